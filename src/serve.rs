@@ -38,7 +38,11 @@ pub fn run(
     stop: &Arc<Stop>,
 ) -> Result<(), Failure> {
     // A worker would wait for a missing program, but here a user is waiting for "ready".
-    if let Some(cause) = cannot_start_handler(&options.worker.fixed, &options.worker.reloadable.handler) {
+    if let Some(cause) = cannot_start_handler(
+        &options.worker.fixed,
+        &options.worker.reloadable.handler,
+        &worker::ProgramDir::inherited(),
+    ) {
         return Err(cause.into());
     }
     let dir = open(&options.listen.place)?;

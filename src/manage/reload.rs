@@ -191,6 +191,12 @@ fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<
             return Ok(processes);
         };
         if clock::now() >= until {
+            for process in processes
+                .iter_mut()
+                .filter(|process| process.is_settling && process.detail.is_empty())
+            {
+                "the new server does not accept Hits yet; raise --wait".clone_into(&mut process.detail);
+            }
             return Ok(processes);
         }
         let trial = if open.outcome == Outcome::OnTrial && !open.is_settling {

@@ -46,13 +46,18 @@ pub fn typed_path(typed: OsString) -> PathBuf {
 
 /// Finds an existing program, either at the given path or on PATH, as execvp(3) does.
 pub fn path_of(program: &OsStr) -> Option<PathBuf> {
+    path_in(Path::new(""), program)
+}
+
+/// Like [`path_of`], for a process that starts in `working_dir`.
+pub fn path_in(working_dir: &Path, program: &OsStr) -> Option<PathBuf> {
     if program.as_encoded_bytes().contains(&b'/') {
-        return Some(PathBuf::from(program)).filter(|path| path.exists());
+        return Some(working_dir.join(program)).filter(|path| path.exists());
     }
     let path = std::env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into());
     let files = || {
         std::env::split_paths(&path)
-            .map(|dir| dir.join(program))
+            .map(|dir| working_dir.join(dir).join(program))
             .filter(|path| path.is_file())
     };
     // Like execvp(3), keep searching if a file is not executable.

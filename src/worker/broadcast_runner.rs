@@ -109,7 +109,12 @@ impl BroadcastRunner {
             return Some(answer);
         }
         let mut handler: Box<dyn RunningHandler> = match worker.fixed.settings.on_broadcast() {
-            OnBroadcast::Command(program) => handler::start(&Handler::Shell(program.to_owned()), &context, now),
+            OnBroadcast::Command(program) => handler::start(
+                &Handler::Shell(program.to_owned()),
+                &worker.reloadable().dir,
+                &context,
+                now,
+            ),
             _ => Box::new(ServerBroadcast::new(Arc::clone(&worker.servers), id, &context, now)),
         };
         handler.feed(ask.body, true);

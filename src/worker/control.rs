@@ -169,6 +169,9 @@ impl Control {
             self.waker.wake();
         }
         self.servers.turn();
+        if let Some(test) = &self.worker.reloadable().start_test {
+            test.turn(clock::now(), self.slots.len());
+        }
         self.check_state();
         if let Some(watch) = &mut self.watch {
             let due = watch.turn();

@@ -29,7 +29,7 @@ pub use self::guard::{Excess, Guard, memory_kills};
 pub use self::leader::{Exit, Leader};
 pub use self::notes::{cannot_start, cause_of_sigsys, name_of, start_error};
 pub use self::pipes::Outlet;
-pub use self::process::{HandlerProcess, cannot_start_handler, command_of};
+pub use self::process::{HandlerProcess, cannot_start_handler, cannot_start_server, command_of};
 pub(super) use self::running::TURN_BYTES_MAX;
 pub use self::running::{RequestContext, RunningHandler, TurnResult};
 pub use self::start::{not_started, start};

@@ -114,6 +114,18 @@ impl Program {
         self.lock().cause(now).is_some()
     }
 
+    /// The resource that the host lacks, if any.
+    pub(super) fn shortage(&self) -> Option<String> {
+        self.lock().shortage.clone()
+    }
+
+    /// Like [`trouble`](Self::trouble), but only if the program itself is at fault.
+    pub(super) fn fault(&self) -> Option<String> {
+        let state = self.lock();
+        let failed = state.failed.as_ref().map(|(cause, _)| cause);
+        state.missing.as_ref().or(failed).cloned()
+    }
+
     /// Describes the problem for the user. The problem is reported until a start or a probe succeeds.
     pub(super) fn trouble(&self) -> Option<String> {
         self.lock().cause(Moment::ZERO)

@@ -1,23 +1,35 @@
 //! Applies the options from a new layout to a running worker, and reports the progress.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use tracing::{error, info, warn};
 use zhit_core::protocol::message::{LayoutState, Outcome};
 
-use super::handler::cannot_start_handler;
+use super::generation::Generation;
+use super::handler::{cannot_start_handler, cannot_start_server};
 use super::shared::Worker;
-use super::{FixedOptions, WorkerOptions};
-use crate::layout::Tracker;
+use super::start_test::StartTest;
+use super::{FixedOptions, ProgramDir, WorkerOptions};
+use crate::layout::{Handler, OnBroadcast, Tracker, read_file};
+use crate::os::{clock, start_dir};
+
+/// A reload that has been read but not applied yet.
+struct Update {
+    options: WorkerOptions,
+    dir: ProgramDir,
+}
 
 /// The reloads of a worker.
 pub(super) struct Reloads {
     worker: Arc<Worker>,
     pub(super) layout: Tracker,
     /// New options whose program cannot start, and the reason. The worker applies them once the program is available.
-    waiting: Option<(WorkerOptions, String)>,
-    /// Whether the latest servers are the first to use their settings. If so, even `--layout-only` waits for their trial; otherwise,
-    /// repeating that command would spread refused settings to the next host.
+    waiting: Option<(Update, String)>,
+    /// Why the last reload kept the programs' old directory.
+    dir_note: Option<String>,
+    /// Whether the latest servers or programs are the first to use their settings. If so, even `--layout-only` waits for their trial or
+    /// test; otherwise, repeating that command would spread refused settings to the next host.
     has_new_settings: bool,
     for_next_entry: FixedOptions,
 }
@@ -27,6 +39,7 @@ impl Reloads {
         Self {
             layout: Tracker::new(&worker.fixed.place, worker.fixed.timing.interval),
             waiting: None,
+            dir_note: None,
             has_new_settings: false,
             for_next_entry: worker.fixed.clone(),
             worker,
@@ -66,7 +79,8 @@ impl Reloads {
                     .need_restart("the sandbox (until the restart, only changes to keys take effect)".to_owned());
             }
             Ok(options) => {
-                let changes = self.worker.fixed.changes_after_restart(&options.fixed);
+                let outdated = options.fixed.place.layout_file().and_then(outdated_layout);
+                let changes = outdated.unwrap_or_else(|| self.worker.fixed.changes_after_restart(&options.fixed));
                 self.offer(options, is_layout_only);
                 if !changes.is_empty() {
                     warn!("restart the worker to apply: {changes}");
@@ -79,55 +93,107 @@ impl Reloads {
 
     /// Checks the program again, and any resource that it lacked. Call this every interval.
     pub(super) fn check_program(&mut self) {
-        if let Some((options, _)) = &self.waiting
-            && self.obstacle(options).is_none()
-            && let Some((options, _)) = self.waiting.take()
+        if let Some((update, _)) = &self.waiting
+            && self.obstacle(update).is_none()
+            && let Some((update, _)) = self.waiting.take()
         {
-            self.apply(options, false);
+            self.apply(update, false);
         }
         self.worker.check_program(&self.worker.reloadable());
         self.worker.probe_resources();
     }
 
     /// If the new handler cannot start but the old one can, returns the reason. The old handler then stays in use.
-    fn obstacle(&self, options: &WorkerOptions) -> Option<String> {
-        let cause = cannot_start_handler(&self.worker.fixed, &options.reloadable.handler)?;
-        let can_start_old = cannot_start_handler(&self.worker.fixed, &self.worker.reloadable().handler).is_none();
+    fn obstacle(&self, update: &Update) -> Option<String> {
+        let fixed = &self.worker.fixed;
+        let old = self.worker.reloadable();
+        let cause = match (&old.handler, &update.options.reloadable.handler) {
+            // The trial protects the old servers.
+            (Handler::Server(_), Handler::Server(_)) => None,
+            (_, new @ Handler::Server(_)) => cannot_start_server(new, &fixed.place.host),
+            (_, new) => cannot_start_handler(fixed, new, &update.dir),
+        }?;
+        let can_start_old = cannot_start_handler(fixed, &old.handler, &old.dir).is_none();
         can_start_old.then_some(cause)
     }
 
     /// Applies these options, or holds them until their program can start.
     fn offer(&mut self, options: WorkerOptions, is_layout_only: bool) {
         self.waiting = None;
-        match self.obstacle(&options) {
+        let dir = self.next_dir(&options.reloadable.handler, is_layout_only);
+        let update = Update { options, dir };
+        match self.obstacle(&update) {
             Some(cause) => {
                 let cause = format!("{cause}; the old handler stays in use");
                 error!("cannot reload the layout: {cause}");
-                self.waiting = Some((options, cause));
+                self.waiting = Some((update, cause));
             }
-            None => self.apply(options, is_layout_only),
+            None => self.apply(update, is_layout_only),
         }
     }
 
-    fn apply(&mut self, options: WorkerOptions, is_layout_only: bool) {
+    /// The directory in which programs start after this reload.
+    fn next_dir(&mut self, handler: &Handler, is_layout_only: bool) -> ProgramDir {
+        self.dir_note = None;
+        let current = self.worker.reloadable();
+        let settings = &self.worker.fixed.settings;
+        let has_programs = !matches!(handler, Handler::Server(_) | Handler::Builtin(_))
+            || matches!(settings.on_broadcast(), OnBroadcast::Command(_));
+        // A sandboxed program runs in a private directory.
+        if !has_programs || settings.sandbox().is_some() || (is_layout_only && current.handler == *handler) {
+            return current.dir.clone();
+        }
+        current.dir.reopen().unwrap_or_else(|cause| {
+            let note = format!("programs stay in the old directory: {cause}");
+            warn!("{note}");
+            self.dir_note = Some(note);
+            current.dir.clone()
+        })
+    }
+
+    /// Begins a test of this handler, if it needs one. A missing file is reported without a test.
+    fn new_test(&self, handler: &Handler, dir: &ProgramDir) -> Option<Arc<StartTest>> {
+        if !StartTest::applies_to(handler) || cannot_start_handler(&self.worker.fixed, handler, dir).is_some() {
+            return None;
+        }
+        let test = StartTest::new(clock::now());
+        if self.worker.program.needs_probe() {
+            test.skip_for_shortage();
+        }
+        Some(test)
+    }
+
+    fn apply(&mut self, Update { options, dir }: Update, is_layout_only: bool) {
         let has_layout = options.fixed.place.layout.is_some();
         self.for_next_entry = options.fixed;
         let options = options.reloadable;
         let worker = &self.worker;
         let before = worker.reloadable();
         let pool = &worker.fixed.pool;
-        let is_changed = before.handler != options.handler || before.grace != options.grace;
-        self.has_new_settings = is_changed || (self.has_new_settings && worker.servers.renewal().0 != Outcome::Done);
+        let is_server = matches!(options.handler, Handler::Server(_));
+        let is_changed = before.handler != options.handler || (is_server && before.grace != options.grace);
+        self.has_new_settings = is_changed || (self.has_new_settings && self.renewal().0 != Outcome::Done);
         // The program may have changed even if its name is the same.
         if is_changed || !is_layout_only {
             worker.servers.set(&options.handler, options.grace);
         }
         options.warn_of_memory_limit();
         crate::term::log::mark_own_lines(options.handler.upkeep().has_plain_output);
-        let is_same = *before == options;
-        worker.set_reloadable(options);
+        let is_same = before.options == options;
+        // A shortage that has ended since the last probe must not prevent the test.
+        worker.probe_resources();
+        let start_test = if is_changed || !is_layout_only {
+            self.new_test(&options.handler, &dir)
+        } else {
+            before.start_test.clone()
+        };
+        worker.set_reloadable(Generation {
+            options,
+            dir,
+            start_test,
+        });
         worker.program.forget_failure();
-        // A shortage that has ended since the last probe must not make this reload fail.
+        // The new handler may need fewer resources.
         worker.probe_resources();
         // Log last, because a script that reads the log may send its next request immediately.
         if !has_layout {
@@ -153,16 +219,58 @@ impl Reloads {
         if state.outcome == Outcome::Refused || (state.reloads.is_empty() && is_applied) {
             return state;
         }
-        let (outcome, cause) = match self.trouble() {
-            Some(cause) => (Outcome::Refused, cause),
-            None => self.worker.servers.renewal(),
-        };
+        let (outcome, cause) = self.handler_outcome();
         LayoutState {
             outcome: outcome.min(state.outcome),
             cause,
             is_applied,
             is_settling: self.worker.servers.is_settling(),
+            note: self.notes(),
             ..state
         }
     }
+
+    /// The progress of the new program's test, or of the new servers' trial.
+    fn renewal(&self) -> (Outcome, String) {
+        match &self.worker.reloadable().start_test {
+            Some(test) => test.outcome(),
+            None => self.worker.servers.renewal(),
+        }
+    }
+
+    /// Whether the new handler works. A shortage does not count, because it says nothing about the next host.
+    fn handler_outcome(&self) -> (Outcome, String) {
+        if let Some((_, cause)) = &self.waiting {
+            return (Outcome::Refused, cause.clone());
+        }
+        match (self.renewal(), self.worker.program.fault()) {
+            ((Outcome::Done, _), Some(fault)) => (Outcome::Refused, fault),
+            (renewal, _) => renewal,
+        }
+    }
+
+    /// What the operator should know about the last reload, besides its outcome.
+    fn notes(&self) -> String {
+        let test = self.worker.reloadable().start_test.clone();
+        let notes = [
+            self.dir_note.clone(),
+            test.and_then(|test| test.note()),
+            self.worker.program.shortage(),
+        ];
+        notes.into_iter().flatten().collect::<Vec<_>>().join("; ")
+    }
+}
+
+/// Explains that a relative `--layout` still names the old release's file, if the new release has a different one.
+fn outdated_layout(file: &Path) -> Option<String> {
+    let relative = file.strip_prefix(std::env::current_dir().ok()?).ok()?;
+    let of_new_release = start_dir().join(relative);
+    let differs = read_file(&of_new_release, "").ok()? != read_file(file, "").ok()?;
+    differs.then(|| {
+        format!(
+            "the layout {} (now {}; pass the full path to --layout so that reloads follow it)",
+            of_new_release.display(),
+            file.display()
+        )
+    })
 }

@@ -11,9 +11,11 @@ use zhit_core::text::human::count;
 
 use super::control::Control;
 use super::crashes::{self, CrashReports};
+use super::generation::Generation;
 use super::journal::Journals;
 use super::kept;
 use super::program::Program;
+use super::program_dir::ProgramDir;
 use super::server::Servers;
 use super::shared::{HostDrain, ShutdownOrder, Worker};
 use super::slot::SlotThread;
@@ -66,6 +68,7 @@ pub fn serve(
     let waker = Waker::new()?;
     stop.register(&waker);
     let mut options = options.clone();
+    let mut program_dir = ProgramDir::inherited();
     // The scope waits for the Hits of earlier entries, even if this function fails.
     thread::scope(|scope| {
         let tickets = SlotTickets::default();
@@ -74,8 +77,8 @@ pub fn serve(
         let mut serve = || {
             loop {
                 let entered = open(&options.fixed.place).map_err(Failure::from);
-                let entered =
-                    entered.and_then(|dir| Entry::new(&options, foreground, dir, context, stop, &mut brokers));
+                let entered = entered
+                    .and_then(|dir| Entry::new(&options, &program_dir, foreground, dir, context, stop, &mut brokers));
                 let mut entry = match entered {
                     // The cause may be temporary, such as a full disk or a directory that is still being removed.
                     Err(error) if !earlier_entries.is_empty() && stop.stage() == 0 => {
@@ -96,7 +99,9 @@ pub fn serve(
                     return served.and(left).and_then(|()| entry.failure());
                 }
                 options.fixed = entry.control.reloads.for_next_entry().clone();
-                options.reloadable = entry.control.worker.reloadable().as_ref().clone();
+                let latest = entry.control.worker.reloadable();
+                options.reloadable = latest.options.clone();
+                program_dir = latest.dir.clone();
                 brokers = entry.control.stop_watching_broker();
                 earlier_entries.push(scope.spawn(move || {
                     if let Err(error) = entry.leave(stop, true) {
@@ -153,6 +158,7 @@ impl Entry {
     /// Creates the entry. `started_brokers` are the brokers that the worker started under an earlier entry.
     fn new(
         options: &WorkerOptions,
+        program_dir: &ProgramDir,
         foreground: Option<&Arc<Foreground>>,
         dir: RuntimeDir,
         context: &Context,
@@ -214,7 +220,7 @@ impl Entry {
         servers.set(&reloadable.handler, reloadable.grace);
         let worker = Arc::new(Worker {
             fixed: fixed.clone(),
-            reloadable: RwLock::new(Arc::new(reloadable.clone())),
+            reloadable: RwLock::new(Arc::new(Generation::first(reloadable, program_dir))),
             foreground: foreground.cloned(),
             presence: Arc::clone(&presence),
             context: context.clone(),
@@ -228,7 +234,7 @@ impl Entry {
             failed_slots: AtomicU32::new(0),
             host_drain: HostDrain::new(fixed.slots),
         });
-        worker.check_program(reloadable);
+        worker.check_program(&worker.reloadable());
         let watch = || {
             BrokerWatcher::new(
                 &dir,

@@ -8,12 +8,13 @@ use std::time::Duration;
 use zhit_core::protocol::message::{Register, ServerState, Work};
 use zhit_core::protocol::{Member, SlotId};
 
+use super::generation::Generation;
 use super::handler::{HandlerProcess, RequestContext, cannot_start_handler, memory_kills};
 use super::journal::Journals;
 use super::program::Program;
 use super::scratch::Scratch;
 use super::server::Servers;
-use super::{FixedOptions, Foreground, ReloadableOptions};
+use super::{FixedOptions, Foreground};
 use crate::layout::Handler;
 use crate::net::Context;
 use crate::os::{clock, start_ticks};
@@ -34,7 +35,7 @@ pub(super) enum ShutdownOrder {
 pub(super) struct Worker {
     pub(super) fixed: FixedOptions,
     /// The options after the last SIGHUP; new Hits use them.
-    pub(super) reloadable: RwLock<Arc<ReloadableOptions>>,
+    pub(super) reloadable: RwLock<Arc<Generation>>,
     /// `None` unless the worker is part of `zhit serve`.
     pub(super) foreground: Option<Arc<Foreground>>,
     /// Its number, state file and scratch directory on this host.
@@ -146,9 +147,11 @@ impl Worker {
     }
 
     /// Checks the program in these options, and returns whether it can start.
-    pub(super) fn check_program(&self, options: &ReloadableOptions) -> bool {
-        self.program
-            .on_look(clock::now(), cannot_start_handler(&self.fixed, &options.handler))
+    pub(super) fn check_program(&self, options: &Generation) -> bool {
+        self.program.on_look(
+            clock::now(),
+            cannot_start_handler(&self.fixed, &options.handler, &options.dir),
+        )
     }
 
     /// If a start failed for lack of a resource, checks whether that resource is available again.
@@ -184,12 +187,12 @@ impl Worker {
     }
 
     /// The options for the next Hit.
-    pub(super) fn reloadable(&self) -> Arc<ReloadableOptions> {
+    pub(super) fn reloadable(&self) -> Arc<Generation> {
         Arc::clone(&self.reloadable.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Sets the options for the next Hits.
-    pub(super) fn set_reloadable(&self, new_options: ReloadableOptions) {
+    pub(super) fn set_reloadable(&self, new_options: Generation) {
         *self.reloadable.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new_options);
     }
 }

@@ -50,15 +50,12 @@ impl Reader<'_> {
         let (outcome, detail) = match self.layout.filter(|layout| layout.reloads.contains(&manage.id)) {
             None if self.is_too_old() || self.would_misread(manage) => (Outcome::TooOld, String::new()),
             None => (Outcome::Pending, "it has not answered".to_owned()),
-            Some(layout) if manage.is_layout_only && layout.is_applied => match layout.restart.as_str() {
-                "" => (Outcome::Done, String::new()),
-                changes => (Outcome::NeedsRestart, changes.to_owned()),
-            },
-            Some(layout) if !layout.cause.is_empty() => (layout.outcome, layout.cause.clone()),
-            Some(layout) if layout.outcome == Outcome::OnTrial && !layout.restart.is_empty() => {
-                (layout.outcome, format!("it also needs a restart: {}", layout.restart))
+            Some(layout) => {
+                let (outcome, detail) = outcome_of(layout, manage);
+                let parts = [detail.as_str(), layout.note.as_str()];
+                let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+                (outcome, parts.join("; "))
             }
-            Some(layout) => (layout.outcome, layout.restart.clone()),
         };
         Reloaded {
             process: self.name.clone(),
@@ -67,6 +64,22 @@ impl Reader<'_> {
             detail,
             is_settling: outcome == Outcome::OnTrial && self.layout.is_some_and(|layout| layout.is_settling),
         }
+    }
+}
+
+/// The outcome of an order that a process has carried out, and its explanation.
+fn outcome_of(layout: &LayoutState, manage: &Manage) -> (Outcome, String) {
+    if manage.is_layout_only && layout.is_applied {
+        match layout.restart.as_str() {
+            "" => (Outcome::Done, String::new()),
+            changes => (Outcome::NeedsRestart, changes.to_owned()),
+        }
+    } else if !layout.cause.is_empty() {
+        (layout.outcome, layout.cause.clone())
+    } else if layout.outcome == Outcome::OnTrial && !layout.restart.is_empty() {
+        (layout.outcome, format!("it also needs a restart: {}", layout.restart))
+    } else {
+        (layout.outcome, layout.restart.clone())
     }
 }
 

@@ -135,6 +135,9 @@ pub struct LayoutState {
     /// release 0.10.0.
     #[cbor(n(7), skip_if = "fields::is_default")]
     pub is_settling: bool,
+    /// What the operator should know even if the reload succeeded, such as a full disk. Always empty up to release 0.10.0.
+    #[cbor(n(8), with = "fields::note", skip_if = "fields::is_default")]
+    pub note: String,
 }
 
 impl LayoutState {

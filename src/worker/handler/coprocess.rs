@@ -27,12 +27,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use humantime::format_duration;
 use zhit_core::protocol::message::Channel;
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::Reply;
 
-use self::hidden::{HiddenRequests, Purpose};
+use self::hidden::{Failure, HiddenRequests, Purpose};
 use self::history::History;
 pub use self::history::{Circumstances, Reason};
 use self::remarks::Remarks;
@@ -42,10 +43,15 @@ use super::sent::SentRequest;
 use crate::layout::{Ends, Handler, Lifecycle};
 use crate::net::Poll;
 use crate::os::start_ticks;
+use crate::worker::ProgramDir;
+use crate::worker::start_test::StartReporter;
 
 /// How long to wait before closing a warm co-process's stdin after its Hit. An exiting interpreter uses the CPU for tens of milliseconds,
 /// just when the client that received the last reply needs it too.
 const CLOSE_AFTER: Duration = Duration::from_millis(3);
+
+/// How long a reused program may take to start if no request is waiting for it. A JVM or a large model needs up to a minute on a busy host.
+const UNATTENDED_START_MAX: Duration = Duration::from_secs(120);
 
 /// The exit code of a request whose co-process broke its framing (`EX_PROTOCOL` in sysexits.h).
 const BROKEN_FRAMING: u8 = 76;
@@ -69,6 +75,10 @@ pub struct Coprocess {
     remarks: Remarks,
     /// Bytes of the request that were taken since the last turn.
     taken: u64,
+    /// When to give up on the start-up, unless a request is waiting for it then.
+    start_limit_at: Moment,
+    /// Set after a reload, until the start-up has ended.
+    pub(in crate::worker) start_reporter: Option<StartReporter>,
 }
 
 enum Phase {
@@ -117,7 +127,12 @@ struct Interruption {
 impl Coprocess {
     /// Starts a co-process, or returns why it cannot be started. Call this on the slot's thread, because the kernel kills the process when
     /// that thread exits.
-    pub fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Result<Self, String> {
+    pub fn start(
+        handler: &Handler,
+        dir: &ProgramDir,
+        context: &RequestContext<'_>,
+        now: Moment,
+    ) -> Result<Self, String> {
         let Handler::Coprocess {
             framing,
             warm,
@@ -143,7 +158,7 @@ impl Coprocess {
             timeout: None,
             ..context.clone()
         };
-        let mut process = HandlerProcess::start(handler, &context, now)?;
+        let mut process = HandlerProcess::start(handler, dir, &context, now)?;
         hidden.write(&mut process);
         // A process that is started for a Hit records its own start time. For others, read it now, while no client is waiting.
         let started_at = match context.hit {
@@ -163,6 +178,8 @@ impl Coprocess {
             has_stderr: false,
             remarks: Remarks::default(),
             taken: 0,
+            start_limit_at: now + UNATTENDED_START_MAX,
+            start_reporter: None,
         })
     }
 
@@ -173,6 +190,40 @@ impl Coprocess {
             Phase::Replying(..) => self.enforce_interrupts(now),
             Phase::Retiring { .. } => self.enforce_exit_wait(now),
             _ => {}
+        }
+    }
+
+    /// Fails a start-up that has taken too long while the program was kept.
+    fn enforce_start_limit(&mut self, now: Moment) -> Option<Failure> {
+        if !matches!(self.phase, Phase::Kept) || !self.hidden.is_starting() || now < self.start_limit_at {
+            return None;
+        }
+        let limit = format_duration(UNATTENDED_START_MAX);
+        let cause = format!("{} did not finish starting within {limit}", self.process.name);
+        self.hidden.fail(cause, true)
+    }
+
+    /// Tells the reload's test how the start-up ended, once it has.
+    fn report_start(&mut self, now: Moment, failure: Option<&Failure>) {
+        let Some(reporter) = self.start_reporter.take_if(|_| self.hidden.is_empty()) else {
+            return;
+        };
+        match (failure, &self.phase) {
+            (
+                Some(Failure {
+                    purpose: Purpose::Init,
+                    cause,
+                    ..
+                }),
+                _,
+            ) => reporter.fail(&format!("during --init, {cause}")),
+            (Some(Failure { cause, .. }), _) | (None, Phase::Dying(cause, _)) => reporter.fail(cause),
+            // zhit cut the start-up short, which says nothing about the program.
+            (None, phase) if self.process.is_stopping() || matches!(phase, Phase::Retiring { .. }) => {}
+            (None, _) => reporter.pass(),
+        }
+        if let (Phase::Kept, Some(reuse)) = (&self.phase, &self.lifecycle.reuse) {
+            self.history.begin_idle(now, reuse);
         }
     }
 
@@ -255,7 +306,10 @@ impl RunningHandler for Coprocess {
         }
         let has_room_for_held = room >= self.held().len();
         let has_taken_input = self.read_output(now, room, done);
-        if let Some(failure) = self.hidden.turn(now, &mut self.process, &self.framing) {
+        let failure = self.hidden.turn(now, &mut self.process, &self.framing);
+        let failure = failure.or_else(|| self.enforce_start_limit(now));
+        self.report_start(now, failure.as_ref());
+        if let Some(failure) = failure {
             self.on_hidden_failure(now, failure);
         }
         self.write_request();
@@ -322,6 +376,7 @@ impl RunningHandler for Coprocess {
             Phase::Replying(_, Some(interruption)) => Some(interruption.stop_at),
             Phase::Retiring { close_at, stop_at } => earliest(*close_at, Some(*stop_at)),
             Phase::Kept if self.is_resetting() => None,
+            Phase::Kept if self.hidden.is_starting() => Some(self.start_limit_at),
             Phase::Kept => self.history.idle_until(),
             Phase::Idle | Phase::Dying(..) | Phase::NotStarted { .. } => None,
         };

@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io;
+use std::path::Path;
 
 use nix::errno::Errno;
 
@@ -37,12 +38,12 @@ pub(super) enum FailedStart {
 }
 
 impl StartError {
-    pub(super) fn classify(self, program: &OsStr, context: &RequestContext<'_>) -> FailedStart {
+    pub(super) fn classify(self, dir: &Path, program: &OsStr, context: &RequestContext<'_>) -> FailedStart {
         let host = context.host;
         match self {
             Self::Preparation(why) => FailedStart::Shortage(format!("cannot start a handler on {host}: {why}")),
             Self::Spawn(error) => {
-                let cause = notes::start_error(program, host, &error);
+                let cause = notes::start_error_in(dir, program, host, &error);
                 let errno = error.raw_os_error().map(Errno::from_raw);
                 let is_shortage = errno.is_some_and(|errno| SHORTAGES.contains(&errno));
                 // A deployment overwrites the program only briefly, so treat this as a shortage, which the next probe will clear.

@@ -15,7 +15,7 @@ use zhit_core::protocol::Status;
 use zhit_core::text::shortened;
 
 use crate::layout::Handler;
-use crate::os::path_of;
+use crate::os::path_in;
 
 /// The maximum number of output bytes to examine for an excerpt.
 const EXCERPT_BYTES_MAX: usize = 240;
@@ -54,8 +54,8 @@ pub(super) fn excerpt(bytes: &[u8]) -> String {
 }
 
 /// Whether the program is on a file system that forbids execution; `false` if that cannot be determined.
-fn is_on_noexec_mount(program: &OsStr) -> bool {
-    let found = path_of(program).and_then(|path| statvfs(&path).ok());
+fn is_on_noexec_mount(dir: &Path, program: &OsStr) -> bool {
+    let found = path_in(dir, program).and_then(|path| statvfs(&path).ok());
     found.is_some_and(|found| found.f_flag.contains(StatVfsMountFlags::NOEXEC))
 }
 
@@ -71,53 +71,63 @@ fn first_line(script: &Path) -> Option<Vec<u8>> {
 }
 
 /// Whether a script's first line ends with a carriage return, which the kernel treats as part of the interpreter's name.
-fn has_dos_lines(script: &OsStr) -> bool {
-    first_line(Path::new(script)).is_some_and(|line| line.ends_with(b"\r"))
+fn has_dos_lines(script: &Path) -> bool {
+    first_line(script).is_some_and(|line| line.ends_with(b"\r"))
 }
 
 /// Why this script cannot be started, if the interpreter in its first line is missing.
-pub(super) fn lacks_interpreter(program: &OsStr, host: &str) -> Option<String> {
+pub(super) fn lacks_interpreter(dir: &Path, program: &OsStr, host: &str) -> Option<String> {
     // If a script's interpreter is missing, the search for the program continues in the next directory of PATH.
-    let script = path_of(program).filter(|path| path == Path::new(program) && path.is_file())?;
+    let script = path_in(dir, program).filter(|path| *path == dir.join(program) && path.is_file())?;
     let line = first_line(&script)?;
     let name = line
         .split(|byte| matches!(byte, b' ' | b'\t'))
         .find(|word| !word.is_empty())?;
     let interpreter = Path::new(OsStr::from_bytes(name));
     let is_missing = interpreter.is_absolute() && matches!(interpreter.try_exists(), Ok(false));
-    is_missing.then(|| start_error(program, host, &io::ErrorKind::NotFound.into()))
+    is_missing.then(|| start_error_in(dir, program, host, &io::ErrorKind::NotFound.into()))
 }
 
 /// Why this program cannot be started on this host, judging only by its file.
 pub fn cannot_start(program: &OsStr, host: &str) -> Option<String> {
-    let error = match path_of(program) {
+    cannot_start_in(Path::new(""), program, host)
+}
+
+/// Like [`cannot_start`], for a process that starts in `dir`.
+pub(super) fn cannot_start_in(dir: &Path, program: &OsStr, host: &str) -> Option<String> {
+    let error = match path_in(dir, program) {
         None => io::ErrorKind::NotFound,
         Some(path) if path.is_dir() || access(&path, Access::EXEC_OK).is_err() => io::ErrorKind::PermissionDenied,
-        Some(_) if is_on_noexec_mount(program) => io::ErrorKind::PermissionDenied,
+        Some(_) if is_on_noexec_mount(dir, program) => io::ErrorKind::PermissionDenied,
         Some(_) => return None,
     };
-    Some(start_error(program, host, &error.into()))
+    Some(start_error_in(dir, program, host, &error.into()))
 }
 
 /// Whether this is a program followed by arguments, such as `sort -n`, rather than the name of a file.
-fn is_whole_command(text: &OsStr) -> bool {
+fn is_whole_command(dir: &Path, text: &OsStr) -> bool {
     let Some((first_word, _)) = text.to_str().and_then(|text| text.split_once(' ')) else {
         return false;
     };
-    let is_program = !first_word.contains('/') || Path::new(first_word).is_file();
-    is_program && !Path::new(text).exists()
+    let is_program = !first_word.contains('/') || dir.join(first_word).is_file();
+    is_program && !dir.join(text).exists()
 }
 
 /// Why a program could not be started, and what to do.
 pub fn start_error(program: &OsStr, host: &str, error: &io::Error) -> String {
+    start_error_in(Path::new(""), program, host, error)
+}
+
+/// Like [`start_error`], for a process that was to start in `dir`.
+pub(super) fn start_error_in(dir: &Path, program: &OsStr, host: &str, error: &io::Error) -> String {
     let quoted = shorten(&program.to_string_lossy());
     let has_path = program.as_encoded_bytes().contains(&b'/');
     let why = match error.kind() {
-        io::ErrorKind::NotFound if has_path && has_dos_lines(program) => {
+        io::ErrorKind::NotFound if has_path && has_dos_lines(&dir.join(program)) => {
             "it has Windows (CRLF) line endings; save it with Unix line endings (sed -i 's/\\r$//' FILE)"
                 .to_owned()
         }
-        io::ErrorKind::NotFound if is_whole_command(program) => {
+        io::ErrorKind::NotFound if is_whole_command(dir, program) => {
             "no such program, because the whole text is taken as its name; remove the quotes around the command, or in a layout's list, \
              separate its words with commas"
                 .to_owned()
@@ -125,14 +135,14 @@ pub fn start_error(program: &OsStr, host: &str, error: &io::Error) -> String {
         io::ErrorKind::NotFound if has_path => {
             "no such file, or the interpreter in its #! line is missing; check the path".to_owned()
         }
-        io::ErrorKind::NotFound if Path::new(program).is_file() => {
+        io::ErrorKind::NotFound if dir.join(program).is_file() => {
             format!("no such command on PATH; to run the file in the working directory, write ./{quoted}")
         }
         io::ErrorKind::NotFound => "no such command on PATH; give its path or install it there".to_owned(),
-        io::ErrorKind::PermissionDenied if Path::new(program).is_dir() => {
+        io::ErrorKind::PermissionDenied if dir.join(program).is_dir() => {
             "it is a directory; name the program in it".to_owned()
         }
-        io::ErrorKind::PermissionDenied if is_on_noexec_mount(program) => NOEXEC.to_owned(),
+        io::ErrorKind::PermissionDenied if is_on_noexec_mount(dir, program) => NOEXEC.to_owned(),
         io::ErrorKind::PermissionDenied => "it may not be executed; check its mode (chmod +x) and owner".to_owned(),
         io::ErrorKind::ArgumentListTooLong => {
             "arguments and environment are too long; pass fewer or shorter ones".to_owned()

@@ -7,6 +7,7 @@
 
 use std::ffi::OsStr;
 use std::io;
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,8 +32,8 @@ use crate::net::{Interest, Key, Poll};
 use crate::os::spawn::{Outfit, own_program};
 use crate::os::{family, start_dir};
 use crate::sandbox::{Cell, Sandbox, explain};
-use crate::worker::FixedOptions;
 use crate::worker::scratch::Scratch;
+use crate::worker::{FixedOptions, ProgramDir};
 
 /// How long a process may take to die after SIGKILL. It takes longer only if it is waiting for a device, or if the kernel refused the
 /// signal because the process belongs to another user.
@@ -86,10 +87,19 @@ struct Stopping {
 
 impl HandlerProcess {
     /// Starts the program of `handler`, or returns why it cannot be started.
-    pub(super) fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Result<Self, String> {
+    pub(super) fn start(
+        handler: &Handler,
+        dir: &ProgramDir,
+        context: &RequestContext<'_>,
+        now: Moment,
+    ) -> Result<Self, String> {
         let mut command = command_of(handler)?;
+        let dir = dir.path();
+        if let Some(dir) = &dir {
+            command.current_dir(dir);
+        }
         let started = Self::prepare_and_spawn(&mut command, handler, context, now);
-        match started.map_err(|error| error.classify(command.get_program(), context)) {
+        match started.map_err(|error| error.classify(&dir.unwrap_or_default(), command.get_program(), context)) {
             Ok(process) => {
                 context.program.inspect(|program| program.forget_failure());
                 Ok(process)
@@ -117,7 +127,7 @@ impl HandlerProcess {
                 process.leader.exclude_from_peak();
                 None
             }
-            Err(error) => match error.classify(program, context) {
+            Err(error) => match error.classify(Path::new(""), program, context) {
                 FailedStart::Shortage(cause) => Some(cause),
                 FailedStart::Program(_) => None,
             },
@@ -470,14 +480,30 @@ impl RunningHandler for HandlerProcess {
 
 /// Why this worker's handler program cannot be started, judging only by its file. Servers start immediately, and report such problems
 /// themselves.
-pub fn cannot_start_handler(options: &FixedOptions, handler: &Handler) -> Option<String> {
+pub fn cannot_start_handler(options: &FixedOptions, handler: &Handler, dir: &ProgramDir) -> Option<String> {
     let (program, host) = (program_of(handler)?, &options.place.host);
     // A sandbox resolves the directory by the name that the user gave, which may point to a newer release by now.
     let is_in_start_dir = options.settings.sandbox().is_some() && program.as_encoded_bytes().contains(&b'/');
     let path = is_in_start_dir.then(|| std::path::absolute(start_dir().join(program)));
     let path = path.and_then(Result::ok);
     let program = path.as_ref().map_or(program, |path| path.as_os_str());
-    notes::cannot_start(program, host).or_else(|| notes::lacks_interpreter(program, host))
+    check_file(&dir.path().unwrap_or_default(), program, host)
+}
+
+/// If this handler is a server that the worker starts, why it cannot be started, judging only by its file.
+pub fn cannot_start_server(handler: &Handler, host: &str) -> Option<String> {
+    let Handler::Server(Server {
+        source: ServerSource::Started { program, .. },
+        ..
+    }) = handler
+    else {
+        return None;
+    };
+    check_file(start_dir(), program_of(program)?, host)
+}
+
+fn check_file(dir: &Path, program: &OsStr, host: &str) -> Option<String> {
+    notes::cannot_start_in(dir, program, host).or_else(|| notes::lacks_interpreter(dir, program, host))
 }
 
 /// The program that a handler starts for a request or a Hit.

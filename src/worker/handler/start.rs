@@ -7,15 +7,21 @@ use super::process::HandlerProcess;
 use super::running::{RequestContext, RunningHandler};
 use super::single::SingleRequest;
 use crate::layout::Handler;
+use crate::worker::ProgramDir;
 
 /// Starts the handler of one request.
 ///
 /// Call this on the slot's thread, because the kernel kills the process when the thread that started it ends.
-pub fn start(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Box<dyn RunningHandler> {
+pub fn start(
+    handler: &Handler,
+    dir: &ProgramDir,
+    context: &RequestContext<'_>,
+    now: Moment,
+) -> Box<dyn RunningHandler> {
     if let Handler::Builtin(builtin) = handler {
         return Box::new(BuiltinRun::start(*builtin, context, now));
     }
-    match HandlerProcess::start(handler, context, now) {
+    match HandlerProcess::start(handler, dir, context, now) {
         Ok(process) => Box::new(SingleRequest::new(process, context.adds_newline)),
         Err(note) => not_started(note),
     }

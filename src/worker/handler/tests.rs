@@ -23,6 +23,7 @@ use zhit_core::slot::{End, Next, Reply};
 use super::{RequestContext, RunningHandler, TurnResult, start};
 use crate::layout::{Builtin, Handler};
 use crate::net::Poll;
+use crate::worker::ProgramDir;
 use crate::worker::scratch::Scratch;
 
 /// No test may take longer.
@@ -115,7 +116,7 @@ impl Bench {
         let context = context(&scratch, limits);
         // Before the start, so that the measured time is never too short.
         let began = now();
-        let running = start(handler, &context, began);
+        let running = start(handler, &ProgramDir::inherited(), &context, began);
         Self {
             running,
             fed: 0,

@@ -12,9 +12,10 @@ use super::warm_programs::WarmPrograms;
 use crate::layout::Handler;
 use crate::net::Poll;
 use crate::os::clock;
+use crate::worker::generation::Generation;
 use crate::worker::handler::{self, Coprocess, RequestContext, RunningHandler};
-use crate::worker::options::ReloadableOptions;
-use crate::worker::shared::Worker;
+use crate::worker::shared::{ShutdownOrder, Worker};
+use crate::worker::start_test::Availability;
 
 /// The result of asking for a handler.
 pub(super) enum Provided {
@@ -45,13 +46,13 @@ impl HandlerFactory {
     }
 
     /// Provides a handler for a Hit that has none. A handler that cannot be started fails its request with the reason.
-    pub(super) fn provide(&mut self, options: &Arc<ReloadableOptions>, context: &RequestContext<'_>) -> Provided {
+    pub(super) fn provide(&mut self, options: &Arc<Generation>, context: &RequestContext<'_>) -> Provided {
         let now = clock::now();
         let provided = match &options.handler {
             // The slot connected before it accepted the Hit, and that connection serves the whole Hit.
             Handler::Server(_) => Err("the connection to the server has ended".to_owned()),
             Handler::Coprocess { .. } => self.provide_coprocess(now, options, context),
-            handler => Ok(Provided::Single(handler::start(handler, context, now))),
+            handler => Ok(Provided::Single(handler::start(handler, &options.dir, context, now))),
         };
         provided.unwrap_or_else(|cause| Provided::Single(handler::not_started(cause)))
     }
@@ -59,7 +60,7 @@ impl HandlerFactory {
     fn provide_coprocess(
         &mut self,
         now: Moment,
-        options: &Arc<ReloadableOptions>,
+        options: &Arc<Generation>,
         context: &RequestContext<'_>,
     ) -> Result<Provided, String> {
         self.kept.turn(now);
@@ -72,7 +73,7 @@ impl HandlerFactory {
             // The program may outlive this Hit, so it must not receive anything that belongs to the Hit.
             None if options.handler.reuse().is_some() => self.warm.start(now, options)?,
             None => {
-                let program = Coprocess::start(&options.handler, context, now)?;
+                let program = Coprocess::start(&options.handler, &options.dir, context, now)?;
                 return Ok(Provided::Coprocess(Box::new(program)));
             }
         };
@@ -83,11 +84,7 @@ impl HandlerFactory {
     }
 
     /// Keeps the program of a finished Hit, or returns it if it must exit with that Hit.
-    pub(super) fn keep(
-        &mut self,
-        program: Box<Coprocess>,
-        options: &Arc<ReloadableOptions>,
-    ) -> Result<(), Box<Coprocess>> {
+    pub(super) fn keep(&mut self, program: Box<Coprocess>, options: &Arc<Generation>) -> Result<(), Box<Coprocess>> {
         self.kept.keep(clock::now(), program, options)
     }
 
@@ -105,6 +102,36 @@ impl HandlerFactory {
     pub(super) fn turn(&mut self, now: Moment) {
         self.kept.turn(now);
         self.warm.turn(now);
+    }
+
+    /// Takes part in the test that follows a reload, and starts its candidate if this slot is chosen.
+    pub(super) fn test_start(&mut self, has_hit: bool) {
+        let options = self.worker.reloadable();
+        let Some(test) = options.unclaimed_test() else { return };
+        self.warm.clear();
+        let Some(reporter) = test.on_slot(self.slot.number, self.availability(has_hit)) else {
+            return;
+        };
+        match self.warm.start(clock::now(), &options) {
+            Ok(mut program) => {
+                program.start_reporter = Some(reporter);
+                self.kept.keep_new(program, &options);
+            }
+            Err(_) if self.worker.program.needs_probe() => test.skip_for_shortage(),
+            Err(cause) => reporter.fail(&cause),
+        }
+    }
+
+    fn availability(&self, has_hit: bool) -> Availability {
+        if has_hit || self.worker.has_order(ShutdownOrder::Drain) || self.kept.programs().any(Coprocess::is_resetting) {
+            Availability::Busy
+        } else if self.kept.programs().next().is_some() {
+            Availability::Clearing
+        } else if self.warm.has_started_any() {
+            Availability::Cleared
+        } else {
+            Availability::Unused
+        }
     }
 
     /// Starts a warm program if one is missing. If `expects_return`, the current Hit's program will be kept and counts as a warm one.

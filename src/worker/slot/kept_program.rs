@@ -6,8 +6,9 @@ use std::time::Duration;
 use tracing::{debug, warn};
 use zhit_core::protocol::{Moment, SlotId, Status};
 
+use crate::worker::generation::Generation;
 use crate::worker::handler::{Circumstances, Coprocess, Reason, RunningHandler as _};
-use crate::worker::options::{EXITING_PROGRAMS_MAX, ReloadableOptions};
+use crate::worker::options::EXITING_PROGRAMS_MAX;
 use crate::worker::shared::{ShutdownOrder, Worker};
 
 /// The kept program, if there is one, and its predecessors that are still exiting.
@@ -15,7 +16,7 @@ pub(super) struct KeptProgram {
     worker: Arc<Worker>,
     slot: SlotId,
     /// The program, and the options that it was started with.
-    kept: Option<(Coprocess, Arc<ReloadableOptions>)>,
+    kept: Option<(Coprocess, Arc<Generation>)>,
     exiting: Vec<Coprocess>,
 }
 
@@ -34,7 +35,7 @@ impl KeptProgram {
         &mut self,
         now: Moment,
         mut program: Box<Coprocess>,
-        options: &Arc<ReloadableOptions>,
+        options: &Arc<Generation>,
     ) -> Result<(), Box<Coprocess>> {
         if let Err(reason) = program.keep(now, self.circumstances(options)) {
             self.log(&program, &reason);
@@ -44,8 +45,14 @@ impl KeptProgram {
         Ok(())
     }
 
+    /// Keeps a program that has served no Hit yet.
+    pub(super) fn keep_new(&mut self, mut program: Coprocess, options: &Arc<Generation>) {
+        program.keep_for_first_hit();
+        self.kept = Some((program, Arc::clone(options)));
+    }
+
     /// The program for a Hit with these options. Call [`turn`](Self::turn) first, to see its latest output.
-    pub(super) fn take(&mut self, options: &Arc<ReloadableOptions>) -> Option<Coprocess> {
+    pub(super) fn take(&mut self, options: &Arc<Generation>) -> Option<Coprocess> {
         let (program, _) = self.kept.take_if(|(_, own)| Arc::ptr_eq(own, options))?;
         Some(program)
     }
@@ -53,9 +60,15 @@ impl KeptProgram {
     /// Reads and discards the programs' output, and retires the kept program if necessary.
     pub(super) fn turn(&mut self, now: Moment) {
         if let Some((mut program, options)) = self.kept.take() {
-            match program.check_kept(now, self.circumstances(&options)) {
+            let circumstances = self.circumstances(&options);
+            match program.check_kept(now, circumstances) {
                 None => self.kept = Some((program, options)),
                 Some(reason) => {
+                    if let Some(cause) = program.start_failure()
+                        && !circumstances.is_outdated
+                    {
+                        self.worker.program.on_own_failure(now, cause);
+                    }
                     self.log(&program, &reason);
                     self.exiting.push(program);
                 }
@@ -95,7 +108,7 @@ impl KeptProgram {
         self.kept.iter().map(|(program, _)| program).chain(&self.exiting)
     }
 
-    fn circumstances(&self, options: &Arc<ReloadableOptions>) -> Circumstances {
+    fn circumstances(&self, options: &Arc<Generation>) -> Circumstances {
         Circumstances {
             is_exiting: self.worker.has_order(ShutdownOrder::Drain),
             // After SIGHUP, even the same command may be a new version.

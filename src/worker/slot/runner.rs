@@ -25,9 +25,9 @@ use crate::os::flood::may_log_line;
 use crate::os::{clock, fault};
 use crate::runtime::state::SlotFile;
 use crate::sockets::Stream;
+use crate::worker::generation::Generation;
 use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
 use crate::worker::journal::{HitClient, Journal};
-use crate::worker::options::ReloadableOptions;
 use crate::worker::scratch::Scratch;
 use crate::worker::server::loan::Terms;
 use crate::worker::server::{Loan, ServerConnection};
@@ -47,7 +47,7 @@ pub(super) struct Runner {
     /// This slot's part of the worker's state file.
     pub(super) file: SlotFile,
     /// The options for the current Hit, or the last one.
-    options: Arc<ReloadableOptions>,
+    options: Arc<Generation>,
     handler: HitHandler,
     /// Handler results that have not been passed to the Hit yet.
     result: TurnResult,
@@ -566,6 +566,11 @@ impl Runner {
                 self.pass_on_advice(hit, advice);
             }
         }
+    }
+
+    /// Starts a program if a reload needs this slot to test one.
+    pub(super) fn test_start(&mut self, has_hit: bool) {
+        self.factory.test_start(has_hit);
     }
 
     /// Starts a warm co-process if one is missing, at most one per turn.

@@ -159,6 +159,7 @@ impl SlotThread {
                 return Ok(());
             }
             // Starting a process takes time, so it comes after the replies, and never during a request.
+            self.io.runner.test_start(self.slot.serving().is_some());
             if !self.slot.is_running() {
                 self.io.runner.keep_warm();
             }

@@ -9,10 +9,11 @@ use zhit_core::protocol::{Moment, SlotId};
 
 use crate::layout::Handler;
 use crate::os::clock;
+use crate::worker::generation::Generation;
 use crate::worker::handler::{Coprocess, RequestContext};
-use crate::worker::options::ReloadableOptions;
 use crate::worker::scratch::Scratch;
 use crate::worker::shared::{ShutdownOrder, Worker};
+use crate::worker::start_test::StartTest;
 
 /// How often the warm co-processes are checked. One that exits immediately is replaced no more often than this.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -27,7 +28,7 @@ pub(super) struct WarmPrograms {
     /// Ordered from oldest to newest.
     programs: VecDeque<Coprocess>,
     /// The options with which they were started.
-    options: Option<Arc<ReloadableOptions>>,
+    options: Option<Arc<Generation>>,
     started: u64,
     /// How many reused programs counted as warm at the last check.
     reused: usize,
@@ -49,7 +50,7 @@ impl WarmPrograms {
     }
 
     /// The oldest usable program for a Hit with these options.
-    pub(super) fn take(&mut self, now: Moment, options: &Arc<ReloadableOptions>) -> Option<Coprocess> {
+    pub(super) fn take(&mut self, now: Moment, options: &Arc<Generation>) -> Option<Coprocess> {
         self.check_at = Some(now + REPLACE_AFTER);
         self.drop_outdated(options);
         while let Some(mut program) = self.programs.pop_front() {
@@ -61,7 +62,7 @@ impl WarmPrograms {
     }
 
     /// Starts a program that belongs to no Hit. It has its own scratch directory, and its own entry in the state file.
-    pub(super) fn start(&mut self, now: Moment, options: &ReloadableOptions) -> Result<Coprocess, String> {
+    pub(super) fn start(&mut self, now: Moment, options: &Generation) -> Result<Coprocess, String> {
         let worker = &self.worker;
         let slot = self.slot;
         let Some(group_record) = worker.presence.file().slot(slot.number).group_ahead() else {
@@ -75,11 +76,17 @@ impl WarmPrograms {
             group_record: Some(group_record),
             ..worker.request_context(slot, &scratch, options.grace)
         };
-        Coprocess::start(&options.handler, &context, now)
+        let mut program = Coprocess::start(&options.handler, &options.dir, &context, now)?;
+        program.start_reporter = options.start_test.as_ref().map(StartTest::reporter);
+        Ok(program)
+    }
+
+    pub(super) const fn has_started_any(&self) -> bool {
+        self.started > 0
     }
 
     /// Stops co-processes that were started with different options. After SIGHUP, even the same program may be a new version.
-    fn drop_outdated(&mut self, options: &Arc<ReloadableOptions>) {
+    fn drop_outdated(&mut self, options: &Arc<Generation>) {
         if !self.options.as_ref().is_some_and(|known| Arc::ptr_eq(known, options)) {
             self.programs.clear();
             self.options = Some(Arc::clone(options));
@@ -107,6 +114,8 @@ impl WarmPrograms {
     pub(super) fn replenish(&mut self, reused: usize) {
         let options = self.worker.reloadable();
         let warm = match options.handler {
+            // A warm program could take the lock or licence that the tested one needs.
+            _ if options.unclaimed_test().is_some() => return self.clear(),
             Handler::Coprocess { warm: warm @ 1.., .. } if !self.worker.has_order(ShutdownOrder::Drain) => {
                 warm as usize
             }

@@ -606,6 +606,7 @@ fn layout_state() -> LayoutState {
         knows_layout_only: true,
         is_applied: true,
         is_settling: false,
+        note: String::new(),
     }
 }
 

@@ -84,6 +84,7 @@ impl Coprocess {
             cause,
         } = failure;
         match purpose {
+            Purpose::Greeting if is_overdue => self.kill(now, cause),
             // The process has exited, which ends the request in the usual way.
             Purpose::Greeting => {}
             Purpose::Init => {

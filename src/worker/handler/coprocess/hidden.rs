@@ -114,6 +114,11 @@ impl HiddenRequests {
         self.0.iter().any(|request| request.purpose == purpose)
     }
 
+    /// Whether the program has yet to answer its start-up mark or `--init`.
+    pub(super) fn is_starting(&self) -> bool {
+        self.has(Purpose::Greeting) || self.has(Purpose::Init)
+    }
+
     /// Whether output must be withheld from clients now. Without `--init`, the first client sees the program's start-up output on stderr.
     pub(super) fn is_muted(&self) -> bool {
         let is_running = self.0.front().is_some_and(|current| current.sent.is_written());
@@ -190,7 +195,8 @@ impl HiddenRequests {
         None
     }
 
-    fn fail(&mut self, mut cause: String, is_overdue: bool) -> Option<Failure> {
+    /// Fails the current request, and discards the remaining ones.
+    pub(super) fn fail(&mut self, mut cause: String, is_overdue: bool) -> Option<Failure> {
         let current = self.0.front()?;
         if let Some(line) = current.last_line() {
             cause = format!("{cause}; its last output was {line}");

@@ -157,6 +157,11 @@ impl History {
         self.idle_until
     }
 
+    /// Starts the wait for the next Hit.
+    pub(super) fn begin_idle(&mut self, now: Moment, reuse: &Reuse) {
+        self.idle_until = Some(now + reuse.shrink_after);
+    }
+
     /// Whether another Hit may follow the current one, as far as is known now.
     pub(super) fn has_hits_left(&self, reuse: &Reuse) -> bool {
         self.flaws.is_empty() && reuse.max_hits.is_none_or(|max| self.hits + 1 < max)
@@ -171,7 +176,7 @@ impl History {
         resident_bytes: impl FnOnce() -> u64,
     ) -> Result<(), Reason> {
         self.hits = self.hits.saturating_add(1);
-        self.idle_until = Some(now + reuse.shrink_after);
+        self.begin_idle(now, reuse);
         if let Some(reason) = self.reason_to_end(now, circumstances) {
             return Err(reason);
         }

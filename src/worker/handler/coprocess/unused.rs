@@ -89,13 +89,19 @@ impl Coprocess {
         Ok(())
     }
 
+    /// Keeps a co-process that was just started for a reload's test. Its idle time counts from the end of its start-up.
+    pub fn keep_for_first_hit(&mut self) {
+        self.phase = Phase::Kept;
+    }
+
     /// Runs a turn of a kept co-process. Returns why it must exit, or `None` if it may stay.
     pub fn check_kept(&mut self, now: Moment, circumstances: Circumstances) -> Option<Reason> {
         self.turn_unused(now);
-        if let Some(cause) = self.start_failure() {
-            self.history.note(Reason::Ended(cause.to_owned()));
+        if let Phase::Dying(cause, _) | Phase::NotStarted { cause, .. } = &self.phase {
+            self.history.note(Reason::Ended(cause.clone()));
         }
-        if let Some(exit) = self.process.leader_exit() {
+        // A start-up fails only once the program's children are gone too, because their output may explain the failure.
+        if let Some(exit) = self.process.leader_exit().filter(|_| !self.hidden.is_starting()) {
             self.history.note(Reason::Ended(self.describe_exit(exit)));
         }
         self.history.reason_to_end(now, circumstances)

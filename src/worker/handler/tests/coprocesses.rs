@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::layout::{Ends, Framing, Marks};
-use crate::worker::handler::Coprocess;
+use crate::worker::handler::{Circumstances, Coprocess};
 
 /// More bytes than a pipe holds.
 const LONG: usize = 3_000_000;
@@ -37,7 +37,7 @@ impl Served {
             lifecycle: Arc::default(),
         };
         Self {
-            process: Coprocess::start(&handler, &context(&scratch, &limits), now()).unwrap(),
+            process: Coprocess::start(&handler, &ProgramDir::inherited(), &context(&scratch, &limits), now()).unwrap(),
             scratch,
             limits,
             _dir: dir,
@@ -150,4 +150,18 @@ fn stderr_stays_with_its_request_when_output_has_little_room() {
             (288, status, Next::Same)
         );
     }
+}
+
+#[test]
+fn a_start_without_a_request_has_a_time_limit() {
+    let marks = Marks::new(Some("echo {mark}".into()), None, false).unwrap().unwrap();
+    let mut hit = Served::with_ends("exec sleep 1000", Ends::Marked(Arc::new(marks)), NO_LIMITS);
+    hit.process.keep_for_first_hit();
+    let limit_at = hit.process.next_deadline().unwrap();
+    assert_eq!(hit.process.check_kept(now(), Circumstances::default()), None);
+    let reason = hit.process.check_kept(limit_at, Circumstances::default()).unwrap();
+    assert!(
+        reason.to_string().contains("did not finish starting within 2m"),
+        "{reason}"
+    );
 }

@@ -116,7 +116,7 @@ fn the_note_on_a_missing_scratch_directory_names_it() {
         label: "",
     };
     let mut done = TurnResult::default();
-    start(&words_handler(&["cat"]), &context, now()).turn(now(), ROOM, &mut done);
+    start(&words_handler(&["cat"]), &ProgramDir::inherited(), &context, now()).turn(now(), ROOM, &mut done);
     let (status, note) = done.end.and_then(|end| end.reply).expect("an end");
     assert!(status == Status::NotStarted && note.contains("scratch"), "{note}");
 }

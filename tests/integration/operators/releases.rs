@@ -1,0 +1,246 @@
+//! Programs follow a reload: they move to the new release's directory, and a reused one must prove that it starts.
+
+use std::os::unix::fs::symlink;
+
+use support::host::Ended;
+
+use super::*;
+
+/// The flags for a reused shell that loads `library`.
+const REUSED: &str = "--reuse --init '. ./library' --request-end 'echo {mark} $?' --reply-end '{mark} {status}'";
+
+/// Shell code that runs until the test creates the file `go`.
+const UNTIL_GO: &str = "echo >$ROOM/began; until [ -e $ROOM/go ]; do sleep 0.01; done";
+
+/// Creates a release, and points the link `current` to it.
+fn deploy(host: &Host, version: &str, library: &str) {
+    let dir = host.room().join(version);
+    fs::create_dir(&dir).unwrap();
+    fs::write(dir.join("version"), version).unwrap();
+    fs::write(dir.join("library"), library).unwrap();
+    symlink("/bin/sh", dir.join("sh")).unwrap();
+    symlink(version, host.room().join("next")).unwrap();
+    fs::rename(host.room().join("next"), host.room().join("current")).unwrap();
+}
+
+/// A host whose worker was started in release `one`.
+fn serving(slots: u32, arguments: &str) -> Host {
+    let mut host = Host::new();
+    deploy(&host, "one", "");
+    start_in_release(&mut host, slots, arguments);
+    host
+}
+
+fn start_in_release(host: &mut Host, slots: u32, arguments: &str) {
+    let script = format!("cd $ROOM/current && export PWD && exec \"$0\" worker --slots {slots} {arguments}");
+    let worker = host.run_program("sh", &["-c", &script, env!("CARGO_BIN_EXE_zhit")]);
+    host.add_worker(worker.start());
+    host.wait_for_slots(slots);
+}
+
+#[track_caller]
+fn run(host: &Host, request: &str) -> String {
+    host.patient_client(&[request])
+        .run()
+        .code(0)
+        .text()
+        .trim_end()
+        .to_owned()
+}
+
+fn reload(host: &Host, flags: &[&str]) -> Ended {
+    host.zhit(&[&["reload", "--wait", LONG], flags].concat()).run()
+}
+
+#[track_caller]
+fn assert_reload(host: &Host, flags: &[&str], code: i32, outcome: &str) {
+    let text = reload(host, flags).code(code).text();
+    assert!(text.contains(&format!("(default): {outcome}")), "{text}");
+}
+
+#[test]
+fn only_a_full_reload_moves_new_hits_and_broadcasts_to_the_new_release() {
+    let host = serving(2, "--on-broadcast 'echo release-$(cat version)' -- ./sh");
+    let running = host.patient_client(&[UNTIL_GO, "cat version"]).start();
+    host.wait_for_file("began");
+    for (old, new) in [("one", "two"), ("two", "three")] {
+        deploy(&host, new, "");
+        assert_reload(&host, &["--layout-only"], 0, "done\n");
+        assert_eq!(run(&host, "cat version"), old);
+        assert_reload(&host, &[], 0, "done\n");
+        assert_eq!(run(&host, "cat version"), new);
+    }
+    let answers = host.zhit(&["broadcast", "x"]).run().code(0).text();
+    assert!(answers.contains("release-three"), "{answers}");
+    host.make_file("go");
+    assert_eq!(running.wait().code(0).text().trim(), "one");
+    fs::remove_dir_all(host.room().join("one")).unwrap();
+    assert_reload(&host, &[], 0, "done\n");
+    assert_eq!(run(&host, "cat version"), "three");
+    host.stop();
+}
+
+#[test]
+fn the_old_directory_stays_until_there_is_a_new_one_with_the_program() {
+    let host = serving(1, "-- ./sh");
+    fs::rename(host.room().join("one"), host.room().join("old")).unwrap();
+    assert_reload(&host, &[], 0, "done: programs stay in the old directory: cannot open");
+    assert_eq!(run(&host, "cat version"), "one");
+    fs::create_dir(host.room().join("one")).unwrap();
+    fs::write(host.room().join("one/version"), "fresh").unwrap();
+    assert_reload(&host, &[], 3, "refused: cannot start \"./sh\"");
+    assert_eq!(run(&host, "cat version"), "one");
+    symlink("/bin/sh", host.room().join("one/sh")).unwrap();
+    assert_reload(&host, &[], 0, "done\n");
+    assert_eq!(run(&host, "cat version"), "fresh");
+    host.stop();
+}
+
+#[test]
+fn a_relative_layout_that_stays_in_the_old_release_needs_a_restart() {
+    let mut host = Host::new();
+    let write_layout = |host: &Host, handler: &str| {
+        let layout = format!("cluster: default\npools: {{default: {{handler: [{handler}]}}}}");
+        fs::write(host.room().join("current/layout.yaml"), layout).unwrap();
+    };
+    deploy(&host, "one", "");
+    write_layout(&host, "sh");
+    start_in_release(&mut host, 1, "--layout layout.yaml");
+    deploy(&host, "two", "");
+    write_layout(&host, "sh");
+    assert_reload(&host, &[], 0, "done\n");
+    deploy(&host, "three", "");
+    write_layout(&host, "cat");
+    let file = host.room().join("current/layout.yaml");
+    assert_reload(
+        &host,
+        &[],
+        0,
+        &format!("needs a restart: the layout {}", file.display()),
+    );
+    host.stop();
+}
+
+#[test]
+fn a_reused_program_that_cannot_start_is_refused() {
+    let only_mark = "--reuse --request-end 'echo {mark}' -- sh -c '. ./library && exec sh'";
+    let with_child = "--reuse --request-end 'echo {mark}' -- sh -c 'tail -f /dev/null & . ./library && exec sh'";
+    for arguments in [
+        &format!("{REUSED} -- sh"),
+        &format!("{REUSED} --warm 1 -- sh"),
+        only_mark,
+        with_child,
+    ] {
+        let host = serving(2, arguments);
+        deploy(&host, "two", "false");
+        assert_reload(&host, &[], 3, "refused: the old programs are gone");
+        assert_reload(&host, &["--layout-only"], 0, "done\n");
+        deploy(&host, "three", "price=3");
+        assert_reload(&host, &[], 0, "done\n");
+        assert_eq!(run(&host, "cat version; echo"), "three");
+        host.stop();
+    }
+}
+
+#[test]
+fn the_tested_program_starts_after_the_old_one_has_exited_and_serves_the_next_hit() {
+    let locking = format!("mkdir $ROOM/lock || exit; sh; {UNTIL_GO}; rmdir $ROOM/lock");
+    let host = serving(1, &format!("{REUSED} --exit-wait 10m -- sh -c '{locking}'"));
+    run(&host, "true");
+    host.wait_for_slots(1);
+    deploy(&host, "two", "echo $$ >$ROOM/tested");
+    let text = host.zhit(&["reload", "--wait", "1s"]).run().code(3).text();
+    assert!(text.contains("not finished"), "{text}");
+    host.make_file("go");
+    let tested = host.wait_for_file("tested");
+    assert_eq!(run(&host, "echo $$"), tested.trim_end());
+    host.stop();
+}
+
+#[test]
+fn a_tested_program_that_gets_no_hit_exits_after_shrink_after() {
+    let host = serving(
+        1,
+        &format!("{REUSED} --shrink-after 1s -- sh -c 'sh; echo >$ROOM/ended'"),
+    );
+    assert_reload(&host, &[], 0, "done\n");
+    host.wait_for_file("ended");
+    host.stop();
+}
+
+#[test]
+fn without_an_idle_slot_the_program_is_not_tested() {
+    let host = serving(1, &format!("{REUSED} -- sh"));
+    let running = host.patient_client(&[UNTIL_GO]).start();
+    host.wait_for_file("began");
+    deploy(&host, "two", "false");
+    assert_reload(
+        &host,
+        &[],
+        0,
+        "done: the program was not tested, because no slot was idle",
+    );
+    host.make_file("go");
+    running.wait().code(0);
+    host.stop();
+}
+
+#[test]
+fn a_refused_init_stops_the_rollout_every_time() {
+    let site = Deployment::started();
+    let [_, beta] = site.hosts();
+    site.change(
+        "[./program]",
+        "[sh], request_end: 'echo {mark}', reuse: true, init: exit",
+    );
+    for _ in 0..2 {
+        assert_reload(
+            beta,
+            &["--all", "--layout-only"],
+            3,
+            "refused: the old programs are gone",
+        );
+    }
+    assert_eq!(ask(beta, &["--on", "beta"]), "beta");
+    site.0.stop();
+}
+
+#[test]
+fn a_missing_server_does_not_replace_a_program() {
+    let site = Deployment::started();
+    let [alpha, _] = site.hosts();
+    site.change("[./program]", "{server: [./typo]}");
+    assert_reload(alpha, &[], 3, "refused: cannot start \"./typo\"");
+    assert_eq!(ask(alpha, &[]), "alpha");
+    site.0.stop();
+}
+
+#[test]
+fn a_shortage_is_a_note_and_does_not_stop_the_rollout() {
+    let site = Deployment::started();
+    let [alpha, beta] = site.hosts();
+    // Like a full disk, this file prevents new scratch directories.
+    let scratch = alpha.runtime_dir().join("scratch");
+    let aside = scratch.with_extension("aside");
+    fs::create_dir_all(&scratch).unwrap();
+    fs::rename(&scratch, &aside).unwrap();
+    fs::write(&scratch, "").unwrap();
+    alpha.client(&["--wait", LONG, "x"]).run().code(1).says("cannot start");
+    site.change("[./program]", "[./program, ' 2']");
+    assert_reload(beta, &["--all"], 0, "done: cannot start a handler on alpha");
+    assert_eq!(ask(beta, &[]), "beta 2");
+    assert_reload(alpha, &["--layout-only"], 0, "done: cannot start a handler on alpha");
+    site.change(
+        "[./program, ' 2'], slots: 2",
+        "[sh], request_end: 'echo {mark}', reuse: true, slots: 3",
+    );
+    assert_reload(
+        alpha,
+        &[],
+        0,
+        "needs a restart: slots 3 (now 2); the program was not tested",
+    );
+    fs::remove_file(&scratch).unwrap();
+    fs::rename(aside, scratch).unwrap();
+    site.0.stop();
+}
