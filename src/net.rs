@@ -16,7 +16,9 @@ mod monitor;
 mod names;
 mod others;
 mod poll;
+mod probes;
 mod remote;
+mod search;
 mod socket;
 mod srv;
 

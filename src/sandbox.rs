@@ -205,6 +205,11 @@ impl Sandbox {
         self.enclose_in(Arc::clone(home), command, None)
     }
 
+    /// The directory that contains the private directories.
+    pub fn parent(&self) -> &Path {
+        &self.parent
+    }
+
     /// Removes all private directories, as dropping the sandbox would. A crash report's thread may still hold it when the worker exits.
     pub fn remove_directories(&self) {
         let base = self.base.lock().unwrap_or_else(PoisonError::into_inner);

@@ -9,6 +9,7 @@ mod crashes;
 mod foreground;
 mod generation;
 pub mod handler;
+mod health;
 mod journal;
 pub mod kept;
 mod options;

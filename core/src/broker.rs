@@ -10,7 +10,8 @@
 //! | `leasing` | leases slots to Hits, and keeps the queue |
 //! | `permits` | knows which listeners may keep a backlog |
 //! | `other_hosts`, `wants` | know the idle slots of other hosts, and which hosts need the idle slots of this one |
-//! | `stepping_back` | keeps Hits away from workers that have only a failing version left |
+//! | `stepping_back` | keeps Hits away from failing workers |
+//! | `listeners` | remembers this host's listeners, and notices one that stops responding |
 //! | `totals` | counts clients without a slot, and waits |
 //! | `mesh` | knows the brokers of other hosts |
 //! | `clusters` | notices senders of another cluster |
@@ -26,6 +27,7 @@ mod ended_hits;
 mod guests;
 mod lease;
 mod leasing;
+mod listeners;
 mod members;
 mod mesh;
 mod operations;
@@ -131,6 +133,7 @@ impl Machine {
             self.members.restart_clock(now);
             self.leasing.restart_clocks(&self.shared, ticked_at);
             self.mesh.restart_clocks(now);
+            self.operations.listeners.restart_clocks(now);
             self.tick_at = now;
         }
         std::mem::swap(&mut self.shared.actions, out);
@@ -200,9 +203,9 @@ impl Machine {
         });
     }
 
-    /// Handles a failure to send MANAGE because this peer has disconnected.
-    pub fn on_order_undelivered(&mut self, peer: Peer) {
-        self.operations.on_disconnected(peer);
+    /// Handles a failure to send MANAGE or PING because this peer has disconnected.
+    pub fn on_undelivered(&mut self, peer: Peer) {
+        self.operations.listeners.on_disconnected(peer);
     }
 
     /// Sets what the broker knows about its own layout.
@@ -252,7 +255,7 @@ impl Machine {
             self.last_used_at = shared.now;
         }
         match message {
-            Message::Listens(listens) => self.operations.on_listens(shared, from, listens),
+            Message::Listens(listens) => self.operations.listeners.on_heartbeat(shared, from, listens),
             Message::Manage(manage) => self.operations.on_manage(shared, &self.members, from, manage),
             Message::Register(register) => {
                 self.members.on_register(shared, &mut self.leasing, from, &register);
@@ -544,6 +547,7 @@ impl Machine {
             }
             machine.shared.backlogs.expire(now, machine.shared.config.silence_max());
             machine.leasing.tick(&mut machine.shared, &machine.members);
+            machine.operations.listeners.tick(&mut machine.shared);
         });
     }
 

@@ -24,6 +24,29 @@ tests:
       - {eval_time: 15m, alertname: ZhitRequestsFail}
       - {eval_time: 15m, alertname: ZhitProblem}
 
+  - name: One worker keeps failing, and a certificate is about to expire
+    interval: 30s
+    input_series:
+      - {series: 'zhit_failures_in_a_row{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 7x20}
+      - {series: 'zhit_failures_in_a_row{job="zhit", instance="alpha", pool="pages", worker="w2"}', values: 4x20}
+      - {series: 'zhit_certificate_expiry_timestamp_seconds{job="zhit", instance="alpha", pool="pages"}', values: 1000000x20}
+      - {series: 'zhit_certificate_expiry_timestamp_seconds{job="zhit", instance="beta", pool="pages"}', values: 2000000x20}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: ZhitWorkerKeepsFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zhit, instance: alpha, pool: pages, worker: w1}
+            exp_annotations:
+              summary: Every request to w1 of pool pages fails on alpha
+              description: Its last 7 requests failed. See the worker's log for the reason.
+      - eval_time: 6m
+        alertname: ZhitCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zhit, instance: alpha, pool: pages}
+            exp_annotations:
+              summary: The certificate of pool pages on alpha expires within two weeks
+              description: Replace its file. The listener rereads it automatically.
+
   - name: A broker that does not answer, and a host that is off
     interval: 30s
     input_series:

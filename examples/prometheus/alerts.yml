@@ -43,6 +43,22 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the requests to pool {{ $labels.pool }} fail"
           description: The logs of the workers have the reasons.
 
+      # This also catches one broken worker in a large or quiet pool. Exclude pools whose program fails routinely, such as grep.
+      - alert: ZhitWorkerKeepsFailing
+        expr: zhit_failures_in_a_row >= 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Every request to {{ $labels.worker }} of pool {{ $labels.pool }} fails on {{ $labels.instance }}"
+          description: Its last {{ $value }} requests failed. See the worker's log for the reason.
+
+      - alert: ZhitCertificateExpires
+        expr: zhit_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of pool {{ $labels.pool }} on {{ $labels.instance }} expires within two weeks"
+          description: Replace its file. The listener rereads it automatically.
+
       # A pool without a worker gets its series with the first client, and increase() misses that one.
       - alert: ZhitClientsTurnedAway
         expr: >-

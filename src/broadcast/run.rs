@@ -10,10 +10,10 @@ use zhit_core::Exit;
 use zhit_core::broadcast::Mode;
 use zhit_core::broadcast::coordinator::{Action, Coordinator, Phase};
 use zhit_core::broadcast::member::Member;
-use zhit_core::protocol::limits::{
-    BROADCAST_BYTES_MAX, BROKER_ABSENCE_MAX, CHUNK_BYTES_MAX, CONNECT_TIMEOUT, MESSAGES_PER_TURN_MAX,
-};
-use zhit_core::protocol::{Message, Moment};
+use zhit_core::protocol::Message;
+use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, CHUNK_BYTES_MAX, MESSAGES_PER_TURN_MAX};
+use zhit_core::protocol::message::Ping;
+use zhit_core::relay::{Presence, RelayStep, RelayWatch};
 use zhit_core::text::human::count;
 
 use super::backlog::Backlog;
@@ -101,6 +101,20 @@ fn explain_outside(options: &BroadcastOptions, host: &str) -> Option<String> {
     })
 }
 
+/// What this process can see of the broker that it uses.
+fn presence(brokers: &mut BrokerClient, home: &RuntimePath) -> Result<Presence, Failure> {
+    if brokers.other_host().is_none() {
+        return Ok(broker_of(home)?.map_or(Presence::NoBroker, |_| Presence::Present));
+    }
+    Ok(if brokers.is_down()? {
+        Presence::Down
+    } else if brokers.has_route() || brokers.is_promising() {
+        Presence::Present
+    } else {
+        Presence::Unconnected
+    })
+}
+
 struct Runner<'a> {
     options: &'a BroadcastOptions,
     /// For each host, its index in `Config::hosts`.
@@ -115,8 +129,7 @@ struct Runner<'a> {
     report: Report<'a>,
     bar: Bar,
     brokers: BrokerClient,
-    /// When the last message from a broker arrived, or when the command switched brokers.
-    last_message_at: Moment,
+    relay: RelayWatch,
     /// The runtime directory of this host. It may not exist.
     home: &'a RuntimePath,
     stop: &'a Stop,
@@ -144,7 +157,8 @@ impl<'a> Runner<'a> {
         let dealer = Dealer::new(context)?;
         let here = &options.place.host;
         let silence_max = options.timing.silence_max();
-        let brokers = BrokerClient::new(dealer, home, here, &options.others, silence_max)?;
+        let mut brokers = BrokerClient::new(dealer, home, here, &options.others, silence_max)?;
+        brokers.prefer(config.hosts.clone());
         let now = clock::now();
         Ok(Self {
             options,
@@ -164,7 +178,7 @@ impl<'a> Runner<'a> {
             bar: Bar::new(options.progress, "broadcast", now),
             coordinator: Coordinator::new(now, config),
             brokers: brokers.with_refusal(options.place.no_key()),
-            last_message_at: now,
+            relay: RelayWatch::new(now, silence_max),
             home,
             stop,
             waker,
@@ -183,7 +197,7 @@ impl<'a> Runner<'a> {
                 self.coordinator.cancel(clock::now(), &mut self.actions);
             }
             self.receive()?;
-            self.try_other_broker()?;
+            self.watch_relay()?;
             if !self.coordinator.has_reached_broker() {
                 self.fail_if_no_broker()?;
             }
@@ -242,7 +256,7 @@ impl<'a> Runner<'a> {
                 break;
             };
             let now = clock::now();
-            self.last_message_at = now;
+            self.relay.on_message(now);
             let (coordinator, actions) = (&mut self.coordinator, &mut self.actions);
             match (self.places.get(host.as_str()), received) {
                 (Some(place), Ok(message)) => coordinator.on_message(now, *place, message, actions),
@@ -259,25 +273,21 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    /// Connects to the broker of another host, if the current one is silent or has exited.
-    fn try_other_broker(&mut self) -> Result<(), Failure> {
+    /// Checks a quiet broker, and connects to another host's if it has exited or hangs.
+    fn watch_relay(&mut self) -> Result<(), Failure> {
         if self.brokers.lacks_directory() {
             self.brokers.connect_to_host(None)?;
         }
-        let now = clock::now();
-        let silent = now.since(self.last_message_at);
-        let silent_max = self.options.timing.silence_max();
-        let is_promising = self.brokers.has_route() || self.brokers.is_promising();
-        let is_absent = || match self.brokers.other_host() {
-            Some(_) => Ok(!is_promising && silent >= CONNECT_TIMEOUT),
-            // A hung broker counts as present, because either the workers will replace it or the silence limit will expire.
-            None => broker_of(self.home).map(|broker| broker.is_none()),
-        };
-        if silent < BROKER_ABSENCE_MAX || (silent < silent_max && !is_absent()?) {
-            return Ok(());
+        match self
+            .relay
+            .turn(clock::now(), || presence(&mut self.brokers, self.home))?
+        {
+            RelayStep::Stay => {}
+            RelayStep::Check => {
+                let (Sent::Done | Sent::NoRoute) = self.brokers.ask(&Message::Ping(Ping { nonce: 0 }))?;
+            }
+            RelayStep::Leave => _ = self.brokers.connect_to_next_host()?,
         }
-        self.last_message_at = now;
-        self.brokers.connect_to_next_host()?;
         Ok(())
     }
 
@@ -289,7 +299,8 @@ impl<'a> Runner<'a> {
         if waited >= patience / 2 && !refusals.is_empty() {
             return Err(Ended::with(Exit::Refused, refusals.join("; ")));
         }
-        if waited < patience {
+        // If only the relay has answered, the coordinator reports the other hosts as unreachable.
+        if waited < patience || self.relay.has_heard_any() {
             return Ok(());
         }
         let socket = self.home.broker_socket();

@@ -1,4 +1,4 @@
-//! Logs what the state machine notices about other hosts.
+//! Logs what the state machine notices about other hosts and listeners.
 
 use tracing::{info, warn};
 use zhit_core::broker::Notice;
@@ -7,7 +7,7 @@ use zhit_core::text::one_line;
 
 use crate::os::{clock, flood};
 
-/// Logs an event about another host. Some lines are rate-limited, because any process that can connect can claim to be a host and change
+/// Logs an event about another host or a listener. Some lines are rate-limited, because any process that can connect can claim to be a host and change
 /// its claim each time.
 pub(super) fn log_notice(host: &str, notice: &Notice) {
     match notice {
@@ -29,6 +29,10 @@ pub(super) fn log_notice(host: &str, notice: &Notice) {
             correct its address in the layout"
         ),
         Notice::Refuses(why) => warn!("cannot reach host {host}: {why}"),
+        Notice::ListenerStopped(pid) => warn!(
+            "the listener at {} has stopped responding; continue it (kill -CONT {pid}), or restart it",
+            one_line(host)
+        ),
         Notice::Dropped(error) => flood::warn_dropped(clock::now(), host, error),
     }
 }

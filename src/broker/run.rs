@@ -320,9 +320,9 @@ impl Loop {
         fault::at_sending(&message);
         if let Some((to, message)) = self.machine.wrap_for_relay(to, message)
             && self.sockets.send(to, message.encode())? == Sent::NoRoute
-            && matches!(message, Message::Manage(_))
+            && matches!(message, Message::Manage(_) | Message::Ping(_))
         {
-            self.machine.on_order_undelivered(to);
+            self.machine.on_undelivered(to);
         }
         Ok(())
     }

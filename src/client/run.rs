@@ -130,7 +130,12 @@ impl Client {
                 // that opened it.
                 Session::attach(started_at, name.key, random_key()?.number().max(1), hit)
             }
-            None => Session::open(started_at, random_key()?, hit),
+            None => {
+                if hit.hosts.only.is_none() {
+                    broker.search_any_host();
+                }
+                Session::open(started_at, random_key()?, hit)
+            }
         };
         Ok(Self {
             driver: Driver::new(session),

@@ -175,7 +175,7 @@ impl Series<'_> {
             && let Some(dir) = RuntimeDir::open_readable(self.prober.home())?
             && let Some(incident) = Incident::last(&dir)?
         {
-            print(&mut Output::Stdout, self.report.incident(&incident))?;
+            print(&mut Output::Stdout, self.report.incident(clock::now(), &incident))?;
         }
         Ok(())
     }

@@ -18,4 +18,5 @@ pub(crate) mod inquiry;
 pub(crate) mod prober;
 pub(crate) mod ready;
 pub(super) mod slots;
+pub(super) mod streak;
 pub(super) mod troubles;

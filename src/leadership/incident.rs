@@ -125,6 +125,12 @@ impl Incident {
         self.outcome == Outcome::Killed && self.elected.is_none()
     }
 
+    /// How long ago the workers decided; `None` if that was before the last reboot.
+    pub fn age(&self, now: Moment) -> Option<Duration> {
+        let at = Moment::from_micros(self.at_us);
+        (at <= now).then(|| now.since(at))
+    }
+
     /// The JSON object, for state files and other programs.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()

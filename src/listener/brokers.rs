@@ -7,11 +7,12 @@ use tracing::warn;
 use zhit_core::host_watch::HostWatch;
 use zhit_core::protocol::message::{AckPoint, BacklogReport, KeepAlive, TurnedAway};
 use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Moment};
+use zhit_core::relay::hosts_in_turn;
 use zhit_core::session::{Hosts, Outbox, Session};
 
 use super::options::ListenOptions;
 use crate::driver::{Brokers, Driver};
-use crate::net::broker_client::{BrokerClient, hosts_in_turn};
+use crate::net::broker_client::BrokerClient;
 use crate::net::{Context, Dealer, NetError, Others, Sent};
 use crate::os::random_key;
 use crate::runtime::{RuntimeDir, expects_broker, other_brokers};

@@ -8,11 +8,14 @@ use tracing::{info, warn};
 use zhit_core::passed_connection::may_overtake;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
+use zhit_core::protocol::message::Listens;
 use zhit_core::protocol::time::Moment;
 
 use super::clients::Clients;
 use super::guest::Guest;
+use super::heartbeat::Heartbeat;
 use super::options::ListenOptions;
+use super::reachability::Reachability;
 use super::reload::Reloads;
 use super::replacement::Predecessor;
 use super::shared::Shared;
@@ -73,6 +76,8 @@ pub(super) struct Listener<'a> {
     predecessor: Option<Predecessor>,
     /// `None` if the listener belongs to a private pool.
     pub(super) reloads: Option<Reloads>,
+    reachability: Reachability,
+    heartbeat: Heartbeat,
     /// How long connected clients have to finish after SIGTERM, according to the latest layout.
     pub(super) grace: Duration,
 }
@@ -93,6 +98,8 @@ impl<'a> Listener<'a> {
         shared.hits.earlier = if predecessor.is_some() { usize::MAX } else { 0 };
         Ok(Self {
             options,
+            reachability: Reachability::new(&options.address, &socket),
+            heartbeat: Heartbeat::new(options.timing.interval),
             acceptor: Acceptor::new(socket),
             tcp: tcp.transpose()?,
             clients: Clients::new(shared)?,
@@ -160,7 +167,8 @@ impl<'a> Listener<'a> {
         }
         self.hear_predecessor();
         let now = clock::now();
-        if now >= self.tick_at {
+        let is_tick = now >= self.tick_at;
+        if is_tick {
             self.tick(now);
         }
         self.clients.disconnect_stalled(now);
@@ -169,16 +177,37 @@ impl<'a> Listener<'a> {
         self.clients.serve_backlogs();
         self.clients.watch_hosts(now);
         self.clients.report_backlogs(now);
-        self.send_heartbeat(now);
+        // Most turns only pass on a caller, and need not assemble the state.
+        if is_tick || found.messages || !self.is_accepting() || self.heartbeat.is_due(now) {
+            self.send_heartbeat(now);
+        }
         flood::log_omitted(now);
         Ok(())
     }
 
-    /// Tells the broker the state of the layout.
+    /// Whether new callers are meant to reach this process.
+    const fn is_accepting(&self) -> bool {
+        !self.acceptor.is_closing() && !self.acceptor.is_closed()
+    }
+
+    /// Tells the broker the state of the layout and the socket, if it has changed or a heartbeat is due.
     fn send_heartbeat(&mut self, now: Moment) {
-        let reloads = self.reloads.as_mut();
-        if let Some(heartbeat) = reloads.and_then(|reloads| reloads.next_message(now, self.options)) {
-            self.clients.shared.brokers.tell(&heartbeat);
+        let state = Listens {
+            pid: std::process::id(),
+            pool: self.options.hit.pool.clone(),
+            layout: self.reloads.as_ref().map(Reloads::state).unwrap_or_default(),
+            socket: self.is_accepting().then(|| self.reachability.state().clone()),
+            is_private: self.reloads.is_none(),
+        };
+        if let Some(message) = self.heartbeat.next_message(now, state) {
+            self.clients.shared.brokers.tell(&message);
+        }
+    }
+
+    fn check_socket(&mut self) {
+        if self.is_accepting() {
+            let expires_at = self.tcp.as_ref().and_then(TcpClients::certificate_expires_at);
+            self.reachability.check(clock::unix_seconds(), expires_at);
         }
     }
 
@@ -192,6 +221,7 @@ impl<'a> Listener<'a> {
         }
         self.clients.shared.brokers.set_others(options.others);
         self.grace = options.grace;
+        self.send_heartbeat(clock::now());
     }
 
     /// Runs once per interval.
@@ -203,6 +233,7 @@ impl<'a> Listener<'a> {
         if self.answers.as_ref().is_some_and(ListenerInbox::is_deleted) {
             self.restore_answers();
         }
+        self.check_socket();
         self.clients.on_tick(now, was_stopped);
     }
 
@@ -263,10 +294,13 @@ impl<'a> Listener<'a> {
                 let broker = &mut self.clients.shared.brokers.clients[at];
                 let Some(message) = broker.recv()? else { break };
                 let host = broker.other_host().map(str::to_owned);
-                if host.is_none()
-                    && let Some(reloads) = &mut self.reloads
-                {
-                    must_reload |= reloads.on_message(clock::now(), &message);
+                if host.is_none() {
+                    self.heartbeat
+                        .on_message(clock::now(), &message, self.reloads.is_none());
+                    must_reload |= self
+                        .reloads
+                        .as_mut()
+                        .is_some_and(|reloads| reloads.on_message(&message));
                 }
                 changed.extend(self.on_message(host.as_deref(), message));
             }
@@ -306,6 +340,7 @@ impl<'a> Listener<'a> {
             self.acceptor.hand_over();
         }
         self.acceptor.close();
+        self.send_heartbeat(clock::now());
         self.clients.shared.first_byte_until = Some(first_byte_until);
         self.clients.drive(self.clients.ids());
     }
@@ -324,6 +359,7 @@ impl<'a> Listener<'a> {
         while self.accept_all() {}
         self.acceptor.change_socket(socket);
         info!("the socket file was deleted; recreated it");
+        self.check_socket();
         Ok(())
     }
 
@@ -413,10 +449,8 @@ impl<'a> Listener<'a> {
             if broker.has_connected(&ready, key) {
                 let host = broker.other_host().map(str::to_owned);
                 self.clients.on_broker_connected(clock::now(), host.as_deref());
-                if host.is_none()
-                    && let Some(reloads) = &mut self.reloads
-                {
-                    reloads.on_connected();
+                if host.is_none() {
+                    self.heartbeat.on_connected();
                 }
             }
         }

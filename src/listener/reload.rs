@@ -1,11 +1,8 @@
 //! `zhit reload` in a listener. The process keeps running, so it adopts only the hosts, guests and grace period of the new layout.
 
-use std::time::Duration;
-
 use tracing::{error, info, warn};
-use zhit_core::protocol::limits::UNUSED_BROKER_LIFETIME;
-use zhit_core::protocol::message::{LayoutState, ListHosts, Listens};
-use zhit_core::protocol::{Message, Moment};
+use zhit_core::protocol::Message;
+use zhit_core::protocol::message::LayoutState;
 
 use super::ListenOptions;
 use crate::layout::{Listen, Tracker};
@@ -13,27 +10,10 @@ use crate::layout::{Listen, Tracker};
 /// Returns the options from the current layout.
 pub type ReadOptions = Box<dyn Fn() -> Result<ListenOptions, String> + Send>;
 
-/// How often to probe a broker from an older release, in case a newer broker has replaced it unnoticed. Each probe counts as activity, so
-/// the pause must be long enough for an unused broker to exit.
-const ASK_OLD_BROKER_AFTER: Duration = UNUSED_BROKER_LIFETIME.saturating_mul(2);
-
 /// The reloads of a listener.
 pub(super) struct Reloads {
     read: ReadOptions,
     layout: Tracker,
-    broker: Broker,
-    /// When the next message to the broker is due.
-    send_at: Moment,
-}
-
-/// What the listener knows about the broker of its host.
-enum Broker {
-    /// The broker may not understand LISTENS. Brokers up to 0.7.0 would log each one as an unknown message, so the listener sends PING
-    /// first.
-    /// Needed by: listeners beside a broker of 0.7.0 or older.
-    Unknown,
-    /// The broker understands LISTENS, and was last sent this state.
-    Informed(Option<LayoutState>),
 }
 
 impl Reloads {
@@ -41,48 +21,17 @@ impl Reloads {
         Self {
             read,
             layout: Tracker::new(&options.place, options.timing.interval),
-            broker: Broker::Unknown,
-            send_at: Moment::ZERO,
         }
-    }
-
-    /// Called when a new local broker has connected.
-    pub(super) fn on_connected(&mut self) {
-        self.broker = Broker::Unknown;
-        self.send_at = Moment::ZERO;
     }
 
     /// Handles a message of this host's broker. Returns whether the listener must reload.
-    pub(super) fn on_message(&mut self, now: Moment, message: &Message) -> bool {
-        match message {
-            Message::Pong(pong) if pong.state.is_some() => self.broker = Broker::Informed(None),
-            Message::Pong(_) => self.send_at = now + ASK_OLD_BROKER_AFTER,
-            Message::Manage(order) => return self.layout.accept(order),
-            _ => {}
-        }
-        false
+    pub(super) fn on_message(&mut self, message: &Message) -> bool {
+        matches!(message, Message::Manage(order) if self.layout.accept(order))
     }
 
-    /// The next message for the broker, if one is due.
-    pub(super) fn next_message(&mut self, now: Moment, options: &ListenOptions) -> Option<Message> {
-        let message = match &mut self.broker {
-            Broker::Unknown if now < self.send_at => return None,
-            Broker::Unknown => Message::ListHosts(ListHosts),
-            Broker::Informed(sent) => {
-                let layout = self.layout.state();
-                if now < self.send_at && sent.as_ref() == Some(&layout) {
-                    return None;
-                }
-                *sent = Some(layout.clone());
-                Message::Listens(Listens {
-                    pid: std::process::id(),
-                    pool: options.hit.pool.clone(),
-                    layout,
-                })
-            }
-        };
-        self.send_at = now + options.timing.interval;
-        Some(message)
+    /// The state, for the broker.
+    pub(super) fn state(&self) -> LayoutState {
+        self.layout.state()
     }
 
     /// Rereads the layout, and returns the new options if it is valid. `now` holds the options currently in use.

@@ -24,7 +24,7 @@ use zhit_core::protocol::time::{Moment, earliest};
 use zhit_core::text::human::count;
 
 use self::client::{Admitted, Client, Turned, log};
-use self::tls::{Certificates, GuestList};
+use self::tls::{Certificates, Expiry, GuestList};
 use super::options::ListenOptions;
 use super::table::{Id, Table, Watched as _};
 use crate::os::{Waker, clock, descriptors_max};
@@ -64,6 +64,8 @@ pub(super) struct TcpClients {
     /// Wakes the listener when a client was admitted or has left.
     news: Waker,
     guests: GuestList,
+    /// `None` without TLS.
+    expiry: Option<Expiry>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -76,6 +78,7 @@ impl TcpClients {
         let certificates = files
             .map(|files| Certificates::new(files, guests.clone()))
             .transpose()?;
+        let expiry = certificates.as_ref().map(Certificates::expiry);
         let (accepted, to_accept) = channel();
         let (admitted, received) = channel();
         let waker = Waker::new()?;
@@ -107,6 +110,7 @@ impl TcpClients {
             waker,
             news,
             guests,
+            expiry,
             thread: Some(thread),
         })
     }
@@ -114,6 +118,11 @@ impl TcpClients {
     /// Sets the guests for new connections. Existing connections are unaffected.
     pub(super) fn set_guests(&self, guests: Option<&[Principal]>) {
         self.guests.set(guests);
+    }
+
+    /// When the certificate in use expires, in seconds since 1970.
+    pub(super) fn certificate_expires_at(&self) -> Option<u64> {
+        self.expiry.as_ref()?.get()
     }
 
     /// Whether the thread can take another client.
@@ -183,6 +192,7 @@ impl Bridges {
         let mut until = None;
         loop {
             let now = clock::now();
+            let look_at = self.certificates.as_mut().map(|certificates| certificates.turn(now));
             if self.take_accepted(now) {
                 until.get_or_insert(now + LAST_BYTES_WITHIN);
             }
@@ -196,7 +206,7 @@ impl Bridges {
                 }
                 return;
             }
-            let due = earliest(self.table.next_deadline(), until);
+            let due = earliest(self.table.next_deadline(), earliest(until, look_at));
             let (events, is_woken) = self.table.wait(due.map(|due| due.since(now))).unwrap_or_else(|why| {
                 log(now, &why);
                 (Vec::new(), false)
@@ -220,11 +230,7 @@ impl Bridges {
                 Err(error) => return error == TryRecvError::Disconnected,
             };
             set_limits(&fd);
-            let tls = self
-                .certificates
-                .as_mut()
-                .map(|certificates| certificates.begin(now))
-                .transpose();
+            let tls = self.certificates.as_ref().map(Certificates::begin).transpose();
             let turned = match tls {
                 Ok(tls) => Client::new(now, fd, from, tls, self.framing),
                 Err(error) => {

@@ -163,14 +163,20 @@ fn require_other_slots(host: &mut Host<'_, '_>, pools: &[&str]) -> Result<(), Fa
     let is_failing = |pool: &&str| answers.pongs().any(|pong| has_slot(pong, Some(pool)));
     let is_broken = |pool: &&str| {
         let mut workers = answers.pongs().flat_map(|pong| workers_of(pong, Some(pool)));
-        workers.any(|worker| matches!(worker.server, ServerState::NoProgram | ServerState::Failed))
+        workers.any(|worker| {
+            worker.processes.is_frozen || matches!(worker.server, ServerState::NoProgram | ServerState::Failed)
+        })
     };
     let pools = last.join(", ");
-    let why = if last.iter().all(is_failing) {
+    let has_setback = |pool: &&str| {
+        let mut workers = answers.pongs().flat_map(|pong| workers_of(pong, Some(pool)));
+        workers.any(|worker| worker.processes.setback.is_some())
+    };
+    let why = if last.iter().all(is_failing) && !last.iter().any(has_setback) {
         format!(
             "the other hosts have only a failing version of pool {pools}; reload a working one there, or add --force"
         )
-    } else if last.iter().all(is_broken) {
+    } else if last.iter().all(|pool| is_broken(pool) || has_setback(pool)) {
         let zhit = shell::zhit();
         format!(
             "the other hosts have only broken workers of pool {pools}; fix what {zhit} ping reports, or add --force"

@@ -11,6 +11,7 @@ use zhit_core::protocol::{Message, Moment};
 
 use crate::net::cluster_check::ClusterCheck;
 use crate::net::link::Link;
+use crate::net::search::Search;
 use crate::net::{
     Dealer, Interest, Key, NetError, Others, Poll, Ready, Refusal, Remote, Sent, dial, endpoint_address, endpoint_path,
     loss,
@@ -52,18 +53,12 @@ pub struct BrokerClient {
     /// For each broker that answered PING, the other hosts that it reported as drained.
     drained: BTreeMap<String, Vec<String>>,
     cluster: ClusterCheck,
-}
-
-/// The other hosts in name order, starting after this one, so that hosts do not all fall back to the same one.
-pub fn hosts_in_turn<'a, T>(own_host: &str, others: &'a BTreeMap<String, T>) -> impl Iterator<Item = &'a String> {
-    let later = others.keys().filter(move |host| host.as_str() > own_host);
-    let earlier = others.keys().filter(move |host| host.as_str() < own_host);
-    later.chain(earlier)
+    search: Search,
 }
 
 impl BrokerClient {
-    /// Connects to the broker of this host, `own_host`. `others` are the brokers of other hosts, which are tried in the
-    /// order of [`hosts_in_turn`]. A connection to another host counts as broken after `silence_max` of silence.
+    /// Connects to the broker of this host, `own_host`. `others` are the brokers of other hosts. A connection to another host counts as
+    /// broken after `silence_max` of silence.
     ///
     /// # Errors
     /// [`NetError`] if no file descriptors are left, or the path of the runtime directory is too long.
@@ -89,6 +84,7 @@ impl BrokerClient {
             hosts_of_broker: None,
             drained: BTreeMap::new(),
             cluster: ClusterCheck::new(runtime_dir.cluster()),
+            search: Search::new(own_host),
         };
         client.connect_to_host(None)?;
         Ok(client)
@@ -207,6 +203,7 @@ impl BrokerClient {
             self.other_host = host.map(str::to_owned);
             self.is_connected = false;
             self.was_reached = false;
+            self.search.on_dial();
             self.unreachable_since = None;
         }
         self.check_name()?;
@@ -237,18 +234,35 @@ impl BrokerClient {
         Ok(())
     }
 
-    /// Connects to the next host's broker, wrapping around to the local one after the last host. Returns `false` if there are no other
-    /// hosts.
+    /// Makes [`connect_to_next_host`](Self::connect_to_next_host) try these hosts first, because the user named them.
+    pub fn prefer(&mut self, hosts: impl IntoIterator<Item = String>) {
+        self.search.choice.prefer(hosts);
+    }
+
+    /// Says that any living host will do. Until a broker answers, [`is_down`](Self::is_down) may then probe all hosts.
+    pub const fn search_any_host(&mut self) {
+        self.search.begin();
+    }
+
+    /// Connects to the broker of the next host that may be up, wrapping around to the local one after the last. Returns `false` if there
+    /// are no other hosts.
     pub fn connect_to_next_host(&mut self) -> Result<bool, NetError> {
-        let next = {
-            let mut hosts = hosts_in_turn(&self.own_host, &self.others);
-            if let Some(other_host) = &self.other_host {
-                hosts.find(|host| *host == other_host);
-            }
-            hosts.next().cloned()
-        };
+        self.search.begin();
+        let next = self
+            .search
+            .choice
+            .next(clock::now(), self.other_host(), &self.others)
+            .cloned();
         self.connect_to_host(next.as_deref())?;
         Ok(!self.others.is_empty())
+    }
+
+    /// Whether the dialled host is down, and a search has found one that is up. Call this regularly while waiting for the connection.
+    pub fn is_down(&mut self) -> Result<bool, NetError> {
+        match &self.other_host {
+            Some(host) if !self.link.dealer.is_accepted() => self.search.should_skip(host, &self.others),
+            _ => Ok(false),
+        }
     }
 
     /// Sends a message to the connected broker without waiting.
@@ -361,6 +375,9 @@ impl BrokerClient {
             .is_some_and(|message| self.cluster.take_greeting(message))
         {
             message = self.link.recv()?;
+        }
+        if message.is_some() {
+            self.search.end();
         }
         if let Some(Message::Placement(placement)) = &message
             && placement.refusal == Some(RefusalReason::Leaving)

@@ -181,7 +181,7 @@ impl Race {
 }
 
 /// Starts a non-blocking connect.
-fn begin(address: SocketAddr) -> Result<OwnedFd, Errno> {
+pub(super) fn begin(address: SocketAddr) -> Result<OwnedFd, Errno> {
     let family = if address.is_ipv4() {
         AddressFamily::INET
     } else {
@@ -197,7 +197,7 @@ fn begin(address: SocketAddr) -> Result<OwnedFd, Errno> {
 }
 
 /// Orders the addresses for connecting: keeps the name server's order, but alternates between IPv6 and IPv4.
-fn in_turn(addresses: &[SocketAddr]) -> VecDeque<SocketAddr> {
+pub(super) fn in_turn(addresses: &[SocketAddr]) -> VecDeque<SocketAddr> {
     let Some(first) = addresses.first() else {
         return VecDeque::new();
     };

@@ -107,6 +107,10 @@ impl Monitor {
     /// Starts a new attempt, in which the socket replaces its earlier connections with `expected` new ones.
     pub(super) fn begin_attempt(&mut self, expected: usize) {
         self.read_events();
+        if self.attempt.failure.is_none() && self.attempt.open.is_empty() {
+            // Nothing answered during the last attempt, so an earlier refusal is out of date.
+            self.refusal = None;
+        }
         self.attempt = Attempt {
             expected,
             ..Attempt::default()

@@ -277,6 +277,12 @@ impl Dealer {
         }) || self.has_route()
     }
 
+    /// Whether the other host is connected, or has accepted the connection and is answering the handshake.
+    pub(super) fn is_accepted(&mut self) -> bool {
+        let now = clock::now();
+        self.has_route() || self.target.as_mut().is_some_and(|target| target.makes_progress(now))
+    }
+
     /// Why the other host refuses the connection; `None` if it does not, or the reason is not known yet. This never
     /// disturbs a connection, so a refusal that happened before the monitor started shows up only after the next attempt.
     pub fn refusal(&mut self) -> Option<Refusal> {

@@ -4,15 +4,21 @@
 #![allow(unsafe_code, reason = "only `pre_exec` can run code between fork and exec")]
 
 use std::collections::BTreeMap;
-use std::ffi::{CString, OsString, c_char};
+use std::ffi::{CStr, CString, OsStr, OsString, c_char};
 use std::io;
 use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
 use std::process::Command;
 use std::ptr;
 
 use nix::libc;
+use rustix::fs::{Mode, OFlags};
 use rustix::process::getpid;
+
+use super::user_files::search_path;
+
+const ELF_MAGIC: &[u8; 4] = b"\x7fELF";
 
 const NAME: &[u8] = b"LISTEN_PID=";
 
@@ -23,6 +29,8 @@ const LISTEN_PID_BYTES: usize = NAME.len() + 11;
 pub(super) struct Image {
     arguments: Vec<*const c_char>,
     variables: Vec<*const c_char>,
+    /// The files that the program's name can refer to, in the order of `PATH`.
+    candidates: Vec<CString>,
     /// `LISTEN_PID=…`; the last entry of `variables` may point to it.
     listen_pid: Box<[u8; LISTEN_PID_BYTES]>,
     #[expect(dead_code, reason = "the pointers lead to these texts")]
@@ -70,6 +78,7 @@ impl Image {
         Ok(Self {
             arguments,
             variables,
+            candidates: candidates(command.get_program())?,
             listen_pid,
             texts,
         })
@@ -84,11 +93,44 @@ impl Image {
     pub(super) fn run(&mut self) -> io::Error {
         write_number(getpid().as_raw_pid().unsigned_abs(), &mut self.listen_pid[NAME.len()..]);
         let (arguments, variables) = (self.arguments.as_ptr(), self.variables.as_ptr());
-        // SAFETY: both arrays end with a null pointer, and all other pointers refer to NUL-terminated strings. The first
-        // argument always exists. If the call succeeds, it never returns.
+        // execvpe(3) passes every file that the kernel rejects to /bin/sh, even a binary for another processor, so try the files first.
+        for file in &self.candidates {
+            // SAFETY: both arrays end with a null pointer, and all other pointers refer to NUL-terminated strings. If the call succeeds,
+            // it never returns.
+            unsafe { libc::execve(file.as_ptr(), arguments, variables) };
+            match io::Error::last_os_error().raw_os_error() {
+                Some(libc::ENOEXEC) if is_elf(file) => return io::Error::from_raw_os_error(libc::ENOEXEC),
+                Some(libc::ENOENT | libc::ENOTDIR | libc::EACCES) => {}
+                _ => break,
+            }
+        }
+        // This runs a script without `#!`, or finds the error to report.
+        // SAFETY: as above. The first argument always exists.
         unsafe { libc::execvpe(*arguments, arguments, variables) };
         io::Error::last_os_error()
     }
+}
+
+/// The paths that execvpe(3) tries for this program.
+fn candidates(program: &OsStr) -> io::Result<Vec<CString>> {
+    let paths: Vec<PathBuf> = if program.as_encoded_bytes().contains(&b'/') {
+        vec![program.into()]
+    } else {
+        std::env::split_paths(&search_path())
+            .map(|dir| dir.join(program))
+            .collect()
+    };
+    let names = paths
+        .into_iter()
+        .map(|path| CString::new(path.into_os_string().into_vec()));
+    Ok(names.collect::<Result<_, _>>()?)
+}
+
+/// Whether the file is an ELF binary. Allocates nothing.
+fn is_elf(file: &CStr) -> bool {
+    let mut start = [0; ELF_MAGIC.len()];
+    let file = rustix::fs::open(file, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
+    file.and_then(|file| rustix::io::read(file, &mut start)).is_ok() && start == *ELF_MAGIC
 }
 
 /// Adds `LISTEN_PID` to the environment of `command`. Call this after all other functions that prepare the command.
@@ -125,7 +167,7 @@ mod tests {
         for number in [0, 7, 10, 4711, u32::MAX] {
             let mut out = [b'x'; 11];
             write_number(number, &mut out);
-            let text = std::ffi::CStr::from_bytes_until_nul(&out).unwrap();
+            let text = CStr::from_bytes_until_nul(&out).unwrap();
             assert_eq!(text.to_str().unwrap(), number.to_string());
         }
     }

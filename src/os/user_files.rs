@@ -44,6 +44,11 @@ pub fn typed_path(typed: OsString) -> PathBuf {
     }
 }
 
+/// The directories in which the C library looks for programs.
+pub(super) fn search_path() -> OsString {
+    std::env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into())
+}
+
 /// Finds an existing program, either at the given path or on PATH, as execvp(3) does.
 pub fn path_of(program: &OsStr) -> Option<PathBuf> {
     path_in(Path::new(""), program)
@@ -54,7 +59,7 @@ pub fn path_in(working_dir: &Path, program: &OsStr) -> Option<PathBuf> {
     if program.as_encoded_bytes().contains(&b'/') {
         return Some(working_dir.join(program)).filter(|path| path.exists());
     }
-    let path = std::env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into());
+    let path = search_path();
     let files = || {
         std::env::split_paths(&path)
             .map(|dir| working_dir.join(dir).join(program))

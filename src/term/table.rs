@@ -114,6 +114,9 @@ const GAP: usize = 2;
 /// Cells up to this width are never truncated. It is the length of a Hit's id.
 const WHOLE: usize = 16;
 
+/// A wider reason goes below its table even in a pipe. A short sentence with an address still fits into its cell.
+const REASON_WIDTH_MAX: usize = 120;
+
 /// Rows below a heading.
 #[derive(Clone, Debug)]
 pub struct Table {
@@ -205,28 +208,26 @@ impl Table {
         lines.collect()
     }
 
-    /// Like [`render`](Self::render), for a table whose last column contains reasons. A reason that does not fit the
-    /// terminal is printed below its row.
+    /// Like [`render`](Self::render), for a table whose last column contains reasons. A reason that is long, or does not fit the terminal,
+    /// is printed below the table. Its cell keeps the part before the first colon or semicolon, if that fits.
     pub fn render_with_reasons(mut self, screen: Screen) -> String {
         let widths = self.widths();
         let last = self.alignments.len() - 1;
         let before: usize = widths[..last].iter().map(|width| width + GAP).sum();
         let room = screen.columns().unwrap_or(usize::MAX).saturating_sub(before);
-        let mut reasons = vec![None];
+        let fits = |text: &str| measure_text_width(&one_line(text)) <= room.min(REASON_WIDTH_MAX);
+        let mut below = String::new();
         for row in &mut self.rows[1..] {
-            let is_cut = row
-                .get(last)
-                .is_some_and(|cell| measure_text_width(&one_line(&cell.text)) > room);
-            reasons.push(row.pop_if(|_| is_cut));
+            let is_long = row.get(last).is_some_and(|cell| !fits(&cell.text));
+            let Some(Cell { text, paint }) = row.pop_if(|_| is_long) else {
+                continue;
+            };
+            let name = row.first().map_or("", Cell::text);
+            below += &paragraph(&Cell::painted(format!("{INDENT}{name}: {text}"), paint), screen);
+            let summary = text.split([':', ';']).next().filter(|summary| fits(summary));
+            row.push(Cell::painted(summary.unwrap_or_default(), paint));
         }
-        let mut text = String::new();
-        for (line, reason) in self.render(screen).split_inclusive('\n').zip(reasons) {
-            text += line;
-            text.extend(
-                reason.map(|cell| paragraph(&Cell::painted([INDENT, &cell.text].concat(), cell.paint), screen)),
-            );
-        }
-        text
+        self.render(screen) + &below
     }
 }
 
@@ -334,11 +335,21 @@ w12     世界     12345  draining
     }
 
     #[test]
-    fn a_reason_that_does_not_fit_stands_below_its_row() {
-        let wanted = "WORKER  POOL       PID  STATE\nw1      default    815\nw12     世界     12345\n  draining\n";
+    fn a_reason_that_does_not_fit_goes_below_the_table() {
+        let wanted = "WORKER  POOL       PID  STATE\nw1      default    815\nw12     世界     12345\n  w12: draining\n";
         assert_eq!(sample().render_with_reasons(Screen::terminal(31, false)), wanted);
         let wide = Screen::terminal(32, false);
         assert_eq!(sample().render_with_reasons(wide), sample().render(wide));
+    }
+
+    #[test]
+    fn a_long_reason_leaves_its_summary_in_the_cell_even_in_a_pipe() {
+        let reason = format!("lost: {}", "x".repeat(REASON_WIDTH_MAX));
+        let mut table = Table::new(&["HOST", "STATE"]);
+        table.row(vec!["a".into(), reason.as_str().into()]);
+        table.row(vec!["b".into(), "ok".into()]);
+        let wanted = format!("HOST  STATE\na     lost\nb     ok\n  a: {reason}\n");
+        assert_eq!(table.render_with_reasons(Screen::PLAIN), wanted);
     }
 
     #[test]

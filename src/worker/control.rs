@@ -10,8 +10,9 @@ use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::protocol::limits::{LIVENESS_MIN, MESSAGES_PER_TURN_MAX};
 use zhit_core::protocol::message::{
-    Answer, Demand, Disconnect, LayoutState, Manage, Ping, Register, Registered, ServerState,
+    Answer, Demand, Disconnect, LayoutState, Manage, Ping, Register, Registered, ServerState, Setback,
 };
+use zhit_core::protocol::time::milliseconds;
 use zhit_core::protocol::{Message, Moment, Term, Timing};
 use zhit_core::text::human::count;
 
@@ -86,6 +87,8 @@ struct Report {
     unstarted: u32,
     is_exiting: bool,
     is_failing: bool,
+    setback: Option<Setback>,
+    probe_pause: Option<Duration>,
     layout: LayoutState,
     is_quiet: bool,
     demand: Option<Demand>,
@@ -353,6 +356,8 @@ impl Control {
             unstarted: servers.unstarted,
             is_exiting: servers.is_exiting,
             is_failing: self.worker.servers.is_failing(),
+            setback: self.worker.journals.health.setback(),
+            probe_pause: self.worker.journals.health.probe_pause(),
             layout: self.reloads.state(),
             is_quiet: self.worker.host_drain.is_quiet(),
             demand: servers.demand,
@@ -375,13 +380,16 @@ impl Control {
         if trouble.is_empty() {
             trouble = self.worker.fixed.trouble().unwrap_or_default();
         }
+        let mut processes = self.servers.describe();
+        processes.setback = self.report.setback;
+        processes.probe_pause_ms = self.report.probe_pause.map(milliseconds).or(processes.probe_pause_ms);
         Register {
             server: self.report.server,
             trouble,
             layout: Some(Box::new(self.report.layout.clone())),
             is_quiet: self.report.is_quiet,
             can_cancel: true,
-            processes: self.servers.describe(),
+            processes,
             work: Some(Box::new(self.worker.total_work())),
             logs: self.worker.journals.access_log.is_some(),
             draining: self.worker.has_order(ShutdownOrder::Drain),

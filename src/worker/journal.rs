@@ -6,7 +6,8 @@ pub(super) mod gaps;
 mod hit;
 mod journals;
 pub(super) mod recorder;
+mod results;
 mod tape;
 
-pub(super) use hit::{HitClient, Journal};
+pub(super) use hit::{HandlerAccount, HitClient, Journal};
 pub(super) use journals::Journals;

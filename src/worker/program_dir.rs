@@ -36,10 +36,15 @@ impl ProgramDir {
             .map_err(|error| format!("cannot open {}: {error}", self.name.display()))
     }
 
-    fn try_reopen(&self) -> io::Result<Self> {
+    /// Whether the name still leads to this directory.
+    pub(super) fn is_named(&self) -> io::Result<bool> {
         // Looking up `.` also checks the permission to enter the directory.
         let identity = |dir: &Path| dir.join(".").metadata().map(|found| (found.dev(), found.ino()));
-        if Some(identity(&self.name)?) == identity(&self.path().unwrap_or_default()).ok() {
+        Ok(Some(identity(&self.name)?) == identity(&self.path().unwrap_or_default()).ok())
+    }
+
+    fn try_reopen(&self) -> io::Result<Self> {
+        if self.is_named()? {
             return Ok(self.clone());
         }
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tracing::{error, info, warn};
-use zhit_core::protocol::message::{LayoutState, Outcome};
+use zhit_core::protocol::message::{LayoutState, Outcome, Setback};
 
 use super::generation::Generation;
 use super::handler::{cannot_start_handler, cannot_start_server};
@@ -95,12 +95,19 @@ impl Reloads {
     pub(super) fn check_program(&mut self) {
         if let Some((update, _)) = &self.waiting
             && self.obstacle(update).is_none()
+            && self.is_still_wanted(update)
             && let Some((update, _)) = self.waiting.take()
         {
             self.apply(update, false);
         }
         self.worker.check_program(&self.worker.reloadable());
         self.worker.probe_resources();
+        self.worker.journals.health.recheck_space();
+    }
+
+    /// Whether a waiting update may still take effect, which it must not after the link to its directory was switched back.
+    fn is_still_wanted(&self, update: &Update) -> bool {
+        update.dir.is_named().unwrap_or(false) || update.dir.path() == self.worker.reloadable().dir.path()
     }
 
     /// If the new handler cannot start but the old one can, returns the reason. The old handler then stays in use.
@@ -157,7 +164,7 @@ impl Reloads {
             return None;
         }
         let test = StartTest::new(clock::now());
-        if self.worker.program.needs_probe() {
+        if self.worker.program.needs_probe() || self.worker.journals.health.lacks_space() {
             test.skip_for_shortage();
         }
         Some(test)
@@ -182,11 +189,17 @@ impl Reloads {
         let is_same = before.options == options;
         // A shortage that has ended since the last probe must not prevent the test.
         worker.probe_resources();
-        let start_test = if is_changed || !is_layout_only {
+        // The new generation replaces a program that is being tested, so such a test must begin again.
+        let is_testing = before
+            .start_test
+            .as_ref()
+            .is_some_and(|test| test.outcome().0 == Outcome::Pending);
+        let start_test = if is_changed || !is_layout_only || is_testing {
             self.new_test(&options.handler, &dir)
         } else {
             before.start_test.clone()
         };
+        worker.journals.health.on_reload(options.grace);
         worker.set_reloadable(Generation {
             options,
             dir,
@@ -243,8 +256,10 @@ impl Reloads {
         if let Some((_, cause)) = &self.waiting {
             return (Outcome::Refused, cause.clone());
         }
+        // A test decides alone. Another start may have failed only because an old program had not exited yet.
+        let has_test = self.worker.reloadable().start_test.is_some();
         match (self.renewal(), self.worker.program.fault()) {
-            ((Outcome::Done, _), Some(fault)) => (Outcome::Refused, fault),
+            ((Outcome::Done, _), Some(fault)) if !has_test => (Outcome::Refused, fault),
             (renewal, _) => renewal,
         }
     }
@@ -252,10 +267,12 @@ impl Reloads {
     /// What the operator should know about the last reload, besides its outcome.
     fn notes(&self) -> String {
         let test = self.worker.reloadable().start_test.clone();
+        let is_out_of_space = self.worker.journals.health.setback() == Some(Setback::NoSpace);
         let notes = [
             self.dir_note.clone(),
             test.and_then(|test| test.note()),
             self.worker.program.shortage(),
+            is_out_of_space.then(|| "zhit's directories have no free space".to_owned()),
         ];
         notes.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }

@@ -12,6 +12,7 @@ use zhit_core::text::human::count;
 use super::control::Control;
 use super::crashes::{self, CrashReports};
 use super::generation::Generation;
+use super::health::SharedHealth;
 use super::journal::Journals;
 use super::kept;
 use super::program::Program;
@@ -185,7 +186,10 @@ impl Entry {
         reloadable.log_default_handler(&fixed.pool);
         reloadable.warn_of_memory_limit();
         let id = presence.member().worker;
-        let journals = Journals::start(fixed)?;
+        let mut directories = vec![dir.path().to_owned()];
+        directories.extend(sandbox.as_ref().map(|sandbox| sandbox.parent().to_owned()));
+        let health = SharedHealth::new(reloadable.grace, directories, control_waker.clone());
+        let journals = Journals::start(fixed, health)?;
         if let Some(log) = &journals.access_log {
             log.add_lost_hits(&dir, presence.member(), &fixed.pool);
         }

@@ -170,6 +170,11 @@ impl Worker {
         self.program.on_probe(shortage);
     }
 
+    /// Whether healthy workers should get this one's Hits (rule Q6).
+    pub(super) fn steps_back(&self) -> bool {
+        self.journals.health.steps_back() || self.servers.is_failing()
+    }
+
     /// Whether the control thread has given this order, or a later one.
     pub(super) fn has_order(&self, order: ShutdownOrder) -> bool {
         self.order.load(Ordering::Acquire) >= order as u8
@@ -181,6 +186,7 @@ impl Worker {
         Work {
             hits,
             memory_kills: memory_kills().0,
+            failures: self.journals.health.failures(),
             peak_memory: self.reloadable().kill_memory.map_or(0, |_| crate::os::memory::peak()),
             ..self.journals.work().clone()
         }
@@ -189,6 +195,11 @@ impl Worker {
     /// The options for the next Hit.
     pub(super) fn reloadable(&self) -> Arc<Generation> {
         Arc::clone(&self.reloadable.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Whether no reload has replaced these options.
+    pub(super) fn is_current(&self, options: &Arc<Generation>) -> bool {
+        Arc::ptr_eq(options, &self.reloadable())
     }
 
     /// Sets the options for the next Hits.

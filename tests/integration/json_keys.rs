@@ -142,6 +142,17 @@ fn add_keys_of_incident(keys: &mut Keys) {
     host.stop();
 }
 
+fn add_keys_of_listener(keys: &mut Keys) {
+    let host = Host::serving(1, &["--", "cat"]);
+    let listener = support::site::listen(&host, "app.sock", &[]);
+    host.wait_for("the listener's heartbeat", |pong| {
+        pong.state.iter().any(|state| !state.listeners.is_empty())
+    });
+    keys.add("ping", &host.zhit(&["ping", "--format", "json"]).run().code(0));
+    listener.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
 fn add_keys_of_running_broadcast(keys: &mut Keys) {
     let host = Host::serving(
         1,
@@ -166,6 +177,7 @@ fn man_pages_document_all_keys_of_json_output() {
     let mut keys = Keys::documented();
     add_keys_of_calls(&mut keys);
     add_keys_of_incident(&mut keys);
+    add_keys_of_listener(&mut keys);
     add_keys_of_running_broadcast(&mut keys);
 
     let mut host = Host::new();

@@ -17,6 +17,7 @@ mod choosing_workers;
 mod clients;
 mod codes;
 mod coprocesses;
+mod dead_hosts;
 mod direct;
 mod directory;
 mod distance;

@@ -277,7 +277,7 @@ fn commands_without_a_working_broker_ask_through_another_host() {
             .code(0)
             .wrote("beta/w[1-2] (2)\n  beta\ngamma/w[1-2] (2)\n  gamma\n");
     }
-    let note = "this host's broker does not answer; using the broker of beta instead\n";
+    let note = "this host's broker does not answer; using the broker of gamma instead\n";
     alpha.zhit(&["ping", "gamma/w2/1"]).run().code(0).says(note);
     // A machine outside the cluster needs no broker.
     unlisted.zhit(&["ping", "gamma/w2/1"]).run().code(0).quiet();

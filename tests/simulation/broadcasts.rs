@@ -49,6 +49,7 @@ fn a_missing_rule_is_noticed() {
         Rule::B9,
         Rule::EndlessBlock,
         Rule::SilentGap,
+        Rule::B10,
     ] {
         SIMULATOR.check_that_seeds_notice(rule);
     }

@@ -1,10 +1,11 @@
 //! The simulator of hosts that go (rules Q3 to Q6). Callers keep four hosts under load. One or two of them end in order, or vanish. They stay
 //! in the layout, and messages to them get lost without an error. In the second simulator, they are drained or lose their program instead.
-//! In the third, they have only a failing version left.
+//! In the third, they have only a failing version left, and in `crashes` their programs crash.
 //!
 //! Brokers, slots, sessions and the listener's watch are the program's own state machines.
 
 mod callers;
+mod crashes;
 mod failing;
 mod hosts;
 mod world;
@@ -36,6 +37,22 @@ fn no_seed_prefers_a_failing_worker_to_a_healthy_one() {
 }
 
 #[test]
+fn a_worker_whose_program_cannot_run_fails_few_hits_even_in_a_quiet_pool() {
+    Simulator {
+        run: crashes::run_broken_host,
+    }
+    .run_seeds(16);
+}
+
+#[test]
+fn a_caller_who_crashes_every_worker_delays_others_only_briefly() {
+    Simulator {
+        run: crashes::run_poisonous_caller,
+    }
+    .run_seeds(16);
+}
+
+#[test]
 fn a_seed_replays_identically() {
     SIMULATOR.check_determinism(2);
 }
@@ -61,6 +78,13 @@ fn each_missing_rule_is_noticed() {
         let is_noticed = (0..48).any(breaks);
         switch_off(None);
         assert!(is_noticed, "no seed notices {rule:?}");
+    }
+    for rule in [Rule::Q6, Rule::SteadyProbes] {
+        switch_off(Some(rule));
+        let result = crashes::run_broken_host(1, false);
+        switch_off(None);
+        let is_noticed = result.is_err_and(|broken| broken.invariant == crashes::FEW_FAILURES);
+        assert!(is_noticed, "a quiet pool does not notice {rule:?}");
     }
     for rule in [Rule::Q4, Rule::Q5] {
         switch_off(Some(rule));

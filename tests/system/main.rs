@@ -1,6 +1,7 @@
 //! Tests that need more than a compiler: other programs, root, or the history of git. If something is missing, the test counts as
 //! ignored, and the runner prints what it needs. All but a few belong to the wide run: see [`runs`].
 
+mod accidents;
 mod completions;
 mod conformance;
 mod containers;
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
         conformance::trials(),
         end_to_end::trials(),
         examples::trials(),
+        accidents::trials(),
         completions::trials(),
         containers::trials(),
         debuggers::trials(),

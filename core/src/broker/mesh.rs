@@ -36,7 +36,7 @@ const REFUSALS_MAX: usize = 16;
 /// The maximum number of hosts named in the description of a problem.
 const HOSTS_SHOWN_MAX: usize = 5;
 
-/// An event concerning another host, for the log.
+/// An event concerning another host or a listener, for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// The host is reachable. This is the term of its broker.
@@ -60,6 +60,8 @@ pub enum Notice {
     CannotConnect,
     /// The host forwarded a message that cannot be decoded.
     Dropped(MessageError),
+    /// The listener with this pid has stopped responding. The notice carries its address instead of a host name.
+    ListenerStopped(u32),
 }
 
 impl Notice {
@@ -95,8 +97,8 @@ struct Link {
     refusal: Option<String>,
     /// The refusal from the previous turn of connection attempts, which has already been logged.
     earlier_refusal: Option<String>,
-    /// Set to the name of a different host if that host answers at this host's address.
-    answers_as: Option<String>,
+    /// Set if a different host answers at this host's address: its name, and when it last answered.
+    answers_as: Option<(String, Moment)>,
     /// The host's incoming connection to this broker.
     caller: Option<Peer>,
     /// Whether the host has been told that this broker cannot connect to it.
@@ -320,10 +322,10 @@ impl Mesh {
 
     /// Logs why unreachable hosts refuse this broker. `refusal_of` returns a host's reason, if any.
     pub(super) fn check_refusals(&mut self, mut refusal_of: impl FnMut(&str) -> Option<String>, out: &mut Vec<Action>) {
-        let unreachable = self.links.iter_mut().filter(|(_, link)| !link.is_up);
-        for (host, link) in unreachable.take(REFUSALS_MAX) {
+        let mut unreachable = self.links.iter_mut().filter(|(_, link)| !link.is_up);
+        for (host, link) in unreachable.by_ref().take(REFUSALS_MAX) {
             let other = link.answers_as.as_ref();
-            let other = other.map(|other| {
+            let other = other.map(|(other, _)| {
                 format!(
                     "its address leads to a host that calls itself {other}; correct the address, or set ZHIT_HOST there"
                 )
@@ -335,6 +337,8 @@ impl Mesh {
             }
             link.refusal = refusal;
         }
+        // An earlier finding about the other hosts can no longer be confirmed.
+        unreachable.for_each(|(_, link)| link.refusal = None);
     }
 
     /// Handles GREET on an incoming connection. The sender receives NEWS from now on.
@@ -510,7 +514,7 @@ impl Mesh {
                 link.greet_at = now + link.news_period(shared.config.interval) * NEWS_PER_GREETING;
                 self.compare_layout(shared, &greeting);
             }
-            Message::Greet(greeting) if greeting.host != host => link.answers_as = Some(greeting.host),
+            Message::Greet(greeting) if greeting.host != host => link.answers_as = Some((greeting.host, now)),
             // The host has a new broker, which has not sent its GREET yet.
             Message::News(news) if link.greeting.is_some() && news.term > link.term() => link.greet_at = now,
             Message::News(news) if link.greeting.is_some() && news.term == link.term() => {
@@ -550,6 +554,8 @@ impl Mesh {
     pub(super) fn tick(&mut self, shared: &mut Shared) {
         let Some(own_greeting) = &self.own_greeting else { return };
         for (host, link) in &mut self.links {
+            link.answers_as
+                .take_if(|(_, at)| shared.now.since(*at) >= shared.config.silence_max());
             if link.check_connection(shared.now, shared.config.silence_max()) {
                 shared.log(host, Some(Notice::CannotConnect));
             }

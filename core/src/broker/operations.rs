@@ -3,23 +3,19 @@
 //! The broker stores nothing about a reload. The command repeats MANAGE, and each time the broker forwards it to the processes that have
 //! not reported its id. A reload therefore survives a change of broker.
 
-use std::collections::BTreeMap;
-
+use super::listeners::Listeners;
 use super::members::Members;
 use super::registry::Worker;
 use super::{Action, Shared};
-use crate::protocol::limits::{LISTENERS_MAX, RELOADED_LISTED_MAX, REMARKS_MAX};
-use crate::protocol::message::{
-    LayoutState, Listens, Manage, Managed, Message, OperatorOrder, Outcome, Reloaded, Remark,
-};
-use crate::protocol::{Moment, Peer};
+use crate::protocol::Peer;
+use crate::protocol::limits::{RELOADED_LISTED_MAX, REMARKS_MAX};
+use crate::protocol::message::{LayoutState, Manage, Managed, Message, OperatorOrder, Outcome, Reloaded, Remark};
 
 /// The layouts of the broker and of this host's listeners. The workers' layouts are in the registry.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Operations {
     pub(super) own: LayoutState,
-    /// Each listener's last heartbeat, and when it arrived.
-    listeners: BTreeMap<Peer, (Moment, Listens)>,
+    pub(super) listeners: Listeners,
 }
 
 /// A process that reads the layout.
@@ -84,21 +80,6 @@ fn outcome_of(layout: &LayoutState, manage: &Manage) -> (Outcome, String) {
 }
 
 impl Operations {
-    pub(super) fn on_listens(&mut self, shared: &Shared, from: Peer, listens: Listens) {
-        if self.listeners.len() >= LISTENERS_MAX {
-            self.listeners.retain(|_, (at, _)| !is_silent(shared, *at));
-        }
-        if self.listeners.len() < LISTENERS_MAX || self.listeners.contains_key(&from) {
-            self.listeners.insert(from, (shared.now, listens));
-        }
-    }
-
-    /// Handles a failure to send an order to this peer. Such a failure is the only way to tell a listener that has exited from one that is
-    /// suspended.
-    pub(super) fn on_disconnected(&mut self, peer: Peer) {
-        self.listeners.remove(&peer);
-    }
-
     /// The broker, the workers that are not draining, and the listeners. Private pools are excluded.
     fn readers<'a>(&'a self, shared: &'a Shared) -> impl Iterator<Item = Reader<'a>> {
         let broker = Reader {
@@ -119,12 +100,12 @@ impl Operations {
             layout: worker.layout.as_deref(),
             is_silent: false,
         });
-        let listeners = self.listeners.iter().map(|(peer, (at, listens))| Reader {
-            name: format!("listener {}", listens.pid),
-            pool: &listens.pool,
-            peer: Some(*peer),
-            layout: Some(&listens.layout),
-            is_silent: is_silent(shared, *at),
+        let listeners = self.listeners.public().map(|(peer, listener)| Reader {
+            name: format!("listener {}", listener.heartbeat.pid),
+            pool: &listener.heartbeat.pool,
+            peer: Some(peer),
+            layout: Some(&listener.heartbeat.layout),
+            is_silent: listener.is_silent(shared),
         });
         std::iter::once(broker).chain(workers).chain(listeners)
     }
@@ -225,10 +206,6 @@ impl Operations {
         };
         shared.send(from, Message::Managed(managed));
     }
-}
-
-fn is_silent(shared: &Shared, last_heartbeat_at: Moment) -> bool {
-    shared.now.since(last_heartbeat_at) >= shared.config.silence_max()
 }
 
 /// Answers an order. `refusal` is empty if the broker carried it out.

@@ -44,7 +44,7 @@ struct Pool {
     able: u32,
     /// The number of workers that are not about to exit but cannot start their program.
     without_program: u32,
-    /// Number of workers that can serve, but [have only a failing version](Worker::is_failing).
+    /// Number of workers that can serve, but [step back](Worker::is_failing).
     failing: u32,
     slots: u32,
     /// Number of slots that serve a Hit.

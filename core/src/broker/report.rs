@@ -82,6 +82,8 @@ impl Report<'_> {
             remarks: self.operations.remarks(self.shared),
             knows_layout_only: true,
             has_refused: self.operations.has_refused(self.shared),
+            knows_private_listeners: true,
+            listeners: self.operations.listeners.describe(self.asker),
         }
     }
 

@@ -58,7 +58,7 @@ pub enum Action {
     SendToHost(String, Message),
     /// Stop trying to connect to this host, until the next GREET for it.
     HangUp(String),
-    /// Log this event concerning another host.
+    /// Log this event concerning another host or a listener.
     Log(String, Notice),
     /// Watch the process with this pid and start time. When it exits, the worker has died.
     Watch(Member, (u32, u64)),

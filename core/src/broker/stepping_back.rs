@@ -1,4 +1,4 @@
-//! Keeps Hits away from workers that have only a failing version left, while a healthy slot is free (rule Q6).
+//! Keeps Hits away from failing workers while a healthy slot is free (rule Q6).
 //!
 //! NEWS is too old to prove that the other hosts are full, and it omits their sleeping servers. So the broker *holds* a client in the
 //! queue, where WANT and ROOM find it a healthy slot. If none turns up, the client gets the failing one.
@@ -63,7 +63,7 @@ impl Shared {
         }
     }
 
-    /// Takes an idle slot that any client may use. A failing worker that is due its one Hit per grace period comes first, followed by
+    /// Takes an idle slot that any client may use. A failing worker that is due its next probing Hit comes first, followed by
     /// healthy workers.
     pub(super) fn take_unrestricted(&mut self, pool: &str) -> Option<SlotKey> {
         if !self.registry.has_failing(pool) {

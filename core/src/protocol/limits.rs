@@ -182,6 +182,9 @@ pub const RELOADED_LISTED_MAX: usize = 200;
 /// The maximum number of listeners that a broker remembers. A reload misses any beyond that.
 pub const LISTENERS_MAX: usize = 4096;
 
+/// The maximum number of listeners in one PONG. Those in trouble come first, so a longer list would not change the verdict.
+pub const PONG_LISTENERS_MAX: usize = 32;
+
 /// How many reload orders a process remembers. It is unlikely that more operators than this reload one host at the same time.
 pub const RELOADS_KEPT: usize = 8;
 

@@ -111,7 +111,7 @@ pub struct PoolNews {
     /// The state of the pool's best worker. A server that is starting counts as working.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub server: ServerState,
-    /// Whether its working servers all have a failing version (rule Q6).
+    /// Whether all its workers that can serve step back (rule Q6).
     #[cbor(n(4), skip_if = "fields::is_default")]
     pub is_failing: bool,
 }

@@ -48,10 +48,14 @@ pub enum Rule {
     Q4,
     /// A drained host leases its slots.
     Q5,
-    /// A worker that has only a failing version left gets Hits like any other.
+    /// A failing worker gets Hits like any other.
     Q6,
     /// Q6: a client never takes the slot of such a worker while another host is healthy, even if that host is full.
     EndlessHold,
+    /// Q6: the pause between a failing worker's probes never grows.
+    SteadyProbes,
+    /// An issuer does not check a quiet relay, and mistakes it for a silent one.
+    B10,
     /// Messages with an old attach number are accepted.
     O8,
     /// A client that leaves a host keeps its attach number.

@@ -3,7 +3,9 @@
 use minicbor::{Decode, Encode};
 
 use super::fields::{self, wire_enum};
-use super::limits::{NAME_BYTES_MAX, PONG_HOSTS_MAX, RELOADED_LISTED_MAX, RELOADS_KEPT, REMARKS_MAX};
+use super::limits::{
+    NAME_BYTES_MAX, PONG_HOSTS_MAX, PONG_LISTENERS_MAX, RELOADED_LISTED_MAX, RELOADS_KEPT, REMARKS_MAX,
+};
 use super::mesh::LayoutDigest;
 
 /// MANAGE: an operator's command. The sender repeats it until it is answered, and repeats have no further effect.
@@ -166,10 +168,49 @@ pub struct Listens {
     /// Its layout.
     #[n(2)]
     pub layout: LayoutState,
+    /// `None` once the listener has stopped accepting callers, and up to release 0.10.0.
+    #[n(3)]
+    pub socket: Option<SocketState>,
+    /// Whether its pool is private. Such a listener ignores reloads, so it sends LISTENS only to a broker that
+    /// [knows this field](HostState::knows_private_listeners).
+    #[cbor(n(4), skip_if = "fields::is_default")]
+    pub is_private: bool,
 }
 
-/// The part of PONG about drains and layouts.
+/// Whether callers can connect to a listener.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct SocketState {
+    /// The socket's absolute path, or its IP address and port.
+    #[cbor(n(0), with = "fields::note")]
+    pub address: String,
+    /// A current or imminent problem and its fix, or empty if there is none.
+    #[cbor(n(1), with = "fields::note")]
+    pub trouble: String,
+    /// Whether that problem keeps every caller out.
+    #[n(2)]
+    pub is_unreachable: bool,
+    /// When the listener's certificate expires, in seconds since 1970; `None` without TLS.
+    #[n(3)]
+    pub certificate_expires_at: Option<u64>,
+}
+
+/// One listener in a PONG.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct PongListener {
+    /// Its process id.
+    #[n(0)]
+    pub pid: u32,
+    /// The default pool for its callers.
+    #[cbor(n(1), decode_with = "fields::name")]
+    pub pool: String,
+    /// Its socket.
+    #[n(2)]
+    pub socket: SocketState,
+}
+
+/// The part of PONG about drains, layouts and listeners.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of a message")]
 pub struct HostState {
     /// The operator who drained this host, or `None` if it is not drained.
     #[cbor(n(0), decode_with = "fields::optional")]
@@ -192,6 +233,16 @@ pub struct HostState {
     /// Whether a process has refused its last reload.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub has_refused: bool,
+    /// Whether the broker knows [`Listens::is_private`].
+    #[cbor(n(7), skip_if = "fields::is_default")]
+    pub knows_private_listeners: bool,
+    /// The listeners that accept callers, beginning with those in trouble. Empty up to release 0.10.0.
+    #[cbor(
+        n(8),
+        skip_if = "fields::is_default",
+        decode_with = "fields::list::<PONG_LISTENERS_MAX, _, _>"
+    )]
+    pub listeners: Vec<PongListener>,
 }
 
 /// The drain of a host.

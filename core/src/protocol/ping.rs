@@ -234,6 +234,26 @@ pub struct Work {
     /// The highest peak memory of its servers and handlers, in bytes. 0 if unknown, or without `--kill-memory`.
     #[cbor(n(11), skip_if = "fields::is_default")]
     pub peak_memory: u64,
+    /// `None` if the latest request succeeded, and up to release 0.10.0.
+    #[n(12)]
+    pub failures: Option<Failures>,
+}
+
+/// The requests that have failed since a worker's last success. Guests can see this, so it contains no text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Failures {
+    /// Their number.
+    #[n(0)]
+    pub count: u64,
+    /// Milliseconds between the first of them and the worker's last heartbeat.
+    #[n(1)]
+    pub first_ago_ms: u64,
+    /// Milliseconds between the latest of them and that heartbeat.
+    #[n(2)]
+    pub last_ago_ms: u64,
+    /// The latest one's [status](super::Status::to_wire), or `None` if its reply was lost.
+    #[n(3)]
+    pub last_status: Option<u32>,
 }
 
 impl Work {

@@ -101,13 +101,29 @@ pub struct Processes {
     /// `None` if the servers never sleep.
     #[n(6)]
     pub demand: Option<Box<Demand>>,
-    /// The worker's grace period in milliseconds, set only while the worker has nothing but a failing version left. The worker then gets
-    /// one Hit per grace period, as long as a healthy worker can take the other Hits.
+    /// Set while the worker steps back (rule Q6): it gets one Hit per this many milliseconds, as long as a healthy worker can take the
+    /// other Hits.
     #[n(7)]
-    pub failing_grace_ms: Option<u32>,
+    pub probe_pause_ms: Option<u32>,
     /// Set while the template of a refused version still runs.
     #[n(8)]
     pub refused_template: Option<Box<TemplateProcess>>,
+    /// Why the worker steps back; `None` if it does not, or if the only reason is a refused version.
+    #[n(9)]
+    pub setback: Option<Setback>,
+    /// Whether every slot is [stuck](Self::stuck), and each of these Hits has outlasted its grace period.
+    #[cbor(n(10), skip_if = "fields::is_default")]
+    pub is_frozen: bool,
+}
+
+wire_enum! {
+    /// Why a worker steps back.
+    pub enum Setback {
+        /// Its program keeps crashing, or exiting with 126 or 127.
+        CannotRun = 0,
+        /// zhit's own directories have no free space.
+        NoSpace = 1,
+    } or CannotRun
 }
 
 /// A template of `--preload`.

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use clap::Args;
 use zhit_core::protocol::Timing;
+use zhit_core::relay::hosts_in_turn;
 use zhit_core::session::{Config, Hosts};
 
 use crate::cli::settings::default_pool;
 use crate::cli::values;
 use crate::layout::{Kind as _, Layout, Period, Place, Span, SpanOrZero};
 use crate::net::Others;
-use crate::net::broker_client::hosts_in_turn;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct HitArgs {

@@ -98,6 +98,8 @@ fn public_cause(pong: &Pong, pool: Option<&str>) -> Option<&'static str> {
         }
         if worker.server == ServerState::NoProgram {
             cause = Some("its program cannot start");
+        } else if worker.processes.is_frozen {
+            cause = Some("its server does not answer");
         }
     }
     cause

@@ -11,6 +11,7 @@ use zhit_core::protocol::limits::REQUEST_MICROS;
 use zhit_core::protocol::message::{Demand, MethodWork, Pong, PongWorker, PoolTotals, ServerHistory, Work};
 
 use crate::inspect::query::hosts::{SlotCounts, drained_by};
+use crate::inspect::query::troubles::listeners;
 
 const MICROS_PER_SECOND: f64 = 1e6;
 
@@ -118,11 +119,13 @@ pub(super) fn describe(pong: Option<&Pong>, is_healthy: bool) -> String {
         text.family("zhit_broker_info", "gauge", "The version of the broker.");
         text.sample("zhit_broker_info", &[("version", &pong.version)], 1);
         workers(&mut text, &pong.workers);
+        failures(&mut text, &pong.workers);
         methods(&mut text, &pong.workers);
         servers(&mut text, &pong.workers);
         sleepers(&mut text, &pong.workers);
         pools(&mut text, pong);
         load(&mut text, pong);
+        certificates(&mut text, pong);
     }
     text.0
 }
@@ -166,6 +169,36 @@ fn workers(text: &mut MetricsText, workers: &[PongWorker]) {
     );
     for (labels, work) in counting() {
         text.histogram(DURATION, &labels.each_ref().map(as_str), &work.times, work.micros);
+    }
+}
+
+fn failures(text: &mut MetricsText, workers: &[PongWorker]) {
+    let name = "zhit_failures_in_a_row";
+    text.family(name, "gauge", "Requests that have failed since the last success.");
+    for worker in workers {
+        if let Some(work) = &worker.work {
+            let count = work.failures.map_or(0, |failures| failures.count);
+            text.sample(name, &labels(worker).each_ref().map(as_str), count);
+        }
+    }
+}
+
+/// Writes the expiry of each pool's certificate. If a pool has several listeners with TLS, the earliest one counts.
+fn certificates(text: &mut MetricsText, pong: &Pong) {
+    let mut earliest = BTreeMap::<&str, u64>::new();
+    for listener in listeners(pong) {
+        if let Some(at) = listener.socket.certificate_expires_at {
+            let known = earliest.entry(&listener.pool).or_insert(at);
+            *known = at.min(*known);
+        }
+    }
+    if earliest.is_empty() {
+        return;
+    }
+    let name = "zhit_certificate_expiry_timestamp_seconds";
+    text.family(name, "gauge", "When the certificate of a listener expires.");
+    for (pool, at) in earliest {
+        text.sample(name, &[("pool", pool)], at);
     }
 }
 

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::json;
-use zhit_core::protocol::Term;
 use zhit_core::protocol::message::{Pong, PongWorker, ProcessState, ServerState};
+use zhit_core::protocol::{Moment, Term};
 use zhit_core::text::human::{count, millis, size, span};
 use zhit_core::text::one_line;
 
@@ -89,10 +89,17 @@ impl Report {
     }
 
     /// Describes the last incident in which this host's broker hung.
-    pub(super) fn incident(&self, incident: &Incident) -> String {
+    pub(super) fn incident(&self, now: Moment, incident: &Incident) -> String {
+        let age = incident.age(now);
         match self.format {
-            Format::Json => json::line(&json!({ "kind": "verdict", "verdict": incident })),
-            Format::Text => format!("last incident: {}\n", one_line(&incident.to_string())),
+            Format::Json => {
+                let ago_ms = age.map(|age| age.as_millis() as u64);
+                json::line(&json!({ "kind": "verdict", "verdict": incident, "ago_ms": ago_ms }))
+            }
+            Format::Text => {
+                let when = age.map_or_else(|| "before a reboot".to_owned(), |age| format!("{} ago", span(age)));
+                format!("last incident: {} ({when})\n", one_line(&incident.to_string()))
+            }
         }
     }
 
@@ -144,7 +151,7 @@ impl Report {
             "{host}  broker pid {}  term {}  up {up}  zhit {version}  rtt {rtt} ms\n",
             pong.pid, pong.term
         );
-        let mut troubles = troubles::lines(pong.workers.iter().map(|worker| (pong.host.as_str(), worker)));
+        let mut troubles = troubles::lines([pong]);
         if !pong.trouble.is_empty() {
             troubles.insert(0, Cell::painted(&pong.trouble, Paint::Warn));
         }
@@ -212,6 +219,11 @@ fn pools(pong: &Pong, screen: Screen) -> String {
     let mut pools: BTreeMap<&str, PoolState> = dead_pools(pong).collect();
     for worker in &pong.workers {
         pools.entry(&worker.pool).or_default().add(&PoolState::of(worker));
+    }
+    for listener in troubles::listeners(pong).filter(|listener| listener.socket.is_unreachable) {
+        if let Some(pool) = pools.get_mut(listener.pool.as_str()) {
+            pool.trouble.get_or_insert("trouble");
+        }
     }
     let mut pools: Vec<_> = pools.into_iter().collect();
     pools.sort_by_key(|(_, pool)| (pool.trouble.is_none(), pool.idle > 0));

@@ -29,7 +29,8 @@ impl Prober<'_> {
         let host = remote_target.unwrap_or(&options.place.host);
         let remote = remote_target.and_then(|host| options.others.get(host));
         let why = if let Some(reason) = reason {
-            format!("cannot reach {host}: {reason}")
+            let address = remote.map(|remote| format!(" (address {})", remote.address));
+            format!("cannot reach {host}: {reason}{}", address.unwrap_or_default())
         } else if let Some(remote) = remote {
             let why = dial::explain(host, &remote.address);
             format!("{why}; start a worker there, open the port, or correct the address in the layout")

@@ -6,12 +6,15 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::{Value, json};
 use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
-use zhit_core::protocol::message::{HostState, Pong, PongWorker, ProcessState, ServerProcess, ServerState};
+use zhit_core::protocol::message::{
+    HostState, Pong, PongListener, PongWorker, ProcessState, ServerProcess, ServerState, Setback,
+};
 use zhit_core::text::human::{count, millis, span};
 use zhit_core::text::one_line;
 
 use super::inquiry::{Answer, Inquiry};
-use super::troubles::{self, LastCrash};
+use super::streak::FailureStreak;
+use super::troubles::{self, LastCrash, listeners};
 use crate::term::{Cell, Format, Paint, Screen, Table, json, paragraph, shell};
 
 /// The state of a drained host that does not answer.
@@ -37,6 +40,7 @@ pub(crate) fn object(seq: u32, host: &str, answer: &Answer) -> Value {
             "workers_total": pong.workers_total,
             "slots": SlotCounts::of(pong),
             "workers": pong.workers.iter().map(worker_object).collect::<Vec<_>>(),
+            "listeners": listeners(pong).map(listener_object).collect::<Vec<_>>(),
             "drained": drained_by(pong).is_some(),
             "drained_by": drained_by(pong),
             "layout": pong.state.as_deref().map(layout_object),
@@ -50,6 +54,17 @@ pub(crate) fn object(seq: u32, host: &str, answer: &Answer) -> Value {
         object["waited_ms"] = json!(json::millis(*waited));
     }
     object
+}
+
+fn listener_object(PongListener { pid, pool, socket }: &PongListener) -> Value {
+    json!({
+        "pid": pid,
+        "pool": pool,
+        "address": socket.address,
+        "trouble": Some(&socket.trouble).filter(|trouble| !trouble.is_empty()),
+        "unreachable": socket.is_unreachable,
+        "certificate_expires_at": socket.certificate_expires_at,
+    })
 }
 
 fn layout_object(state: &HostState) -> Value {
@@ -102,6 +117,7 @@ pub(crate) fn state_without_problem(pong: &Pong) -> Cell {
 
 fn worker_object(worker: &PongWorker) -> Value {
     let crash = LastCrash::of(worker);
+    let streak = FailureStreak::of(worker);
     let refused_template = worker.processes.refused_template.as_deref();
     let mut object = json!({
         "worker": worker.worker.to_string(),
@@ -124,6 +140,10 @@ fn worker_object(worker: &PongWorker) -> Value {
         "last_crash": crash.as_ref().map(|crash| &crash.how),
         "last_crash_ago_ms": crash.as_ref().map(|crash| crash.ago.as_millis() as u64),
         "last_crash_report": crash.as_ref().map(|crash| &crash.report).filter(|path| !path.is_empty()),
+        "failures_in_a_row": streak.as_ref().map_or(0, |streak| streak.count),
+        "failing_for_ms": streak.as_ref().map(|streak| streak.first_ago.as_millis() as u64),
+        "last_failure": streak.as_ref().map(|streak| &streak.last_status),
+        "steps_back": reason_to_step_back(worker),
         "sandbox": worker.processes.is_sandboxed,
         "memory_kills": worker.work.as_ref().map_or(0, |work| work.memory_kills),
         "peak_memory": peak_memory(worker),
@@ -137,6 +157,15 @@ fn worker_object(worker: &PongWorker) -> Value {
         });
     }
     object
+}
+
+fn reason_to_step_back(worker: &PongWorker) -> Option<&'static str> {
+    worker.processes.probe_pause_ms?;
+    Some(match worker.processes.setback {
+        Some(Setback::CannotRun) => "cannot_run",
+        Some(Setback::NoSpace) => "no_space",
+        None => "refused_release",
+    })
 }
 
 /// The highest peak memory among the worker's processes, in bytes. `None` without `--kill-memory`, or before the first measurement.
@@ -240,13 +269,15 @@ pub(crate) fn problem(pong: &Pong) -> Option<Cell> {
     Some(Cell::painted(short.text().to_owned() + &advice, short.paint()))
 }
 
-/// A short form of [`problem`]. In order of priority, it reports hung slots, silent workers, failing servers, and the broker's own
+/// A short form of [`problem`]. In order of priority, it reports hung slots, silent workers, failing servers or listeners, and the broker's own
 /// problems.
 pub(crate) fn short_problem(pong: &Pong) -> Option<Cell> {
     let hung: u32 = pong.workers.iter().map(|worker| worker.hung).sum();
     let silent = pong.workers.iter().filter(|worker| worker.silent).count() as u64;
     let in_trouble = pong.workers.iter().filter(|worker| !worker.trouble.is_empty());
-    let pools: BTreeSet<&str> = in_trouble.map(|worker| worker.pool.as_str()).collect();
+    let mut pools: BTreeSet<&str> = in_trouble.map(|worker| worker.pool.as_str()).collect();
+    let unreachable = listeners(pong).filter(|listener| listener.socket.is_unreachable);
+    pools.extend(unreachable.map(|listener| listener.pool.as_str()));
     let text = match (hung, silent, pools.len()) {
         (0, 0, 0) if pong.trouble.is_empty() => return None,
         (0, 0, 0) => return Some(Cell::painted(one_line(&pong.trouble), Paint::Warn)),
@@ -269,23 +300,19 @@ pub(crate) fn report(hosts: &Inquiry, seq: u32, format: Format, screen: Screen) 
     let mut table = Table::new(&[
         "HOST", ">BROKER", ">TERM", ">UP", ">WORKERS", ">IDLE", ">BUSY", ">WAITING", ">RTT MS", "STATE",
     ]);
-    answers.for_each(|(host, answer)| table.row(row(host, answer)));
-    let workers = hosts
-        .pongs()
-        .flat_map(|pong| pong.workers.iter().map(|worker| (pong.host.as_str(), worker)));
-    let troubles: String = troubles::lines(workers)
+    answers.for_each(|(host, answer)| table.row(row(hosts, host, answer)));
+    let troubles: String = troubles::lines(hosts.pongs())
         .iter()
         .map(|line| paragraph(line, screen))
         .collect();
     format!("\n{troubles}{}", table.render_with_reasons(screen))
 }
 
-fn row(host: &str, answer: &Answer) -> Vec<Cell> {
+fn row(hosts: &Inquiry, host: &str, answer: &Answer) -> Vec<Cell> {
     let Answer::Pong(pong, rtt) = answer else {
-        let reason = answer.silence_reason().unwrap_or_default();
         let state = match answer {
             Answer::Off => Cell::painted(OFF, Paint::Warn),
-            _ => Cell::painted(format!("not reached: {}", one_line(&reason)), Paint::Bad),
+            _ => Cell::painted(hosts.not_reached(host, answer), Paint::Bad),
         };
         let mut row = vec![host.into()];
         row.extend(["-"; 8].map(Cell::from));

@@ -94,6 +94,8 @@ pub(crate) struct Inquiry {
     by: String,
     /// The message for [`Question::Order`].
     order: Option<Manage>,
+    /// The addresses of the hosts that did not answer, where known.
+    addresses: BTreeMap<String, String>,
 }
 
 impl Inquiry {
@@ -102,6 +104,7 @@ impl Inquiry {
             all: all.into_iter().map(|recipient| (recipient, None)).collect(),
             by: String::new(),
             order: None,
+            addresses: BTreeMap::new(),
         }
     }
 
@@ -127,6 +130,22 @@ impl Inquiry {
     /// Sets who is ending a Hit, which is reported to the Hit's client.
     pub(crate) fn by(self, by: String) -> Self {
         Self { by, ..self }
+    }
+
+    /// Looks up the address of each host that did not answer.
+    pub(crate) fn add_addresses(&mut self, address_of: impl Fn(&str) -> Option<String>) {
+        let silent = self.answers().filter(|(_, answer)| answer.silence_reason().is_some());
+        let known = silent.filter_map(|((host, _), _)| Some((host.clone(), address_of(host)?)));
+        self.addresses = known.collect();
+    }
+
+    /// The state of a host that gave this answer instead of PONG.
+    pub(crate) fn not_reached(&self, host: &str, answer: &Answer) -> String {
+        let reason = answer.silence_reason().unwrap_or_default();
+        match self.addresses.get(host) {
+            Some(address) => format!("not reached: {reason} (address {address})"),
+            None => format!("not reached: {reason}"),
+        }
     }
 
     /// The unanswered questions, each with the host whose broker must receive it. All carry `nonce`.

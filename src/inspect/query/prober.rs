@@ -1,7 +1,7 @@
 //! Sends questions to brokers, and waits for the answers. It uses one connection: to this host's broker, or to the
 //! broker of another host, which forwards the messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use nix::unistd::{Uid, User};
@@ -66,6 +66,7 @@ impl<'a> Prober<'a> {
         if !options.place.is_given {
             brokers.follow_host();
         }
+        brokers.prefer(options.target.as_ref().map(|target| target.host.clone()));
         let waker = Waker::new()?;
         stop.register(&waker);
         let target_host = options.target.as_ref().map_or(&own_host, |target| &target.host);
@@ -124,17 +125,27 @@ impl<'a> Prober<'a> {
         if !uses_own_broker && self.brokers.other_host().is_none() {
             self.brokers.connect_to_next_host()?;
         }
-        let first = self.brokers.other_host().map(str::to_owned);
+        let mut tried = BTreeSet::from([self.brokers.other_host().map(str::to_owned)]);
         loop {
             let mut hosts = hosts.clone();
             self.ask(&mut hosts, wait, true)?;
-            let is_over = hosts.has_answer() || self.signal().is_some() || !self.brokers.connect_to_next_host()?;
-            let other_host = self.brokers.other_host();
-            if is_over || other_host == first.as_deref() || (other_host.is_none() && !uses_own_broker) {
+            if hosts.has_answer() || self.signal().is_some() || !self.try_next_broker(&mut tried, uses_own_broker)? {
                 hosts.excuse(&self.brokers.drained_hosts());
+                hosts.add_addresses(|host| Some(self.brokers.others().get(host)?.address.to_string()));
                 return Ok(hosts);
             }
         }
+    }
+
+    /// Connects to the next broker. Returns `false` if the round is complete, because that broker is among those already `tried`.
+    fn try_next_broker(
+        &mut self,
+        tried: &mut BTreeSet<Option<String>>,
+        uses_own_broker: bool,
+    ) -> Result<bool, NetError> {
+        self.brokers.connect_to_next_host()?;
+        let next = self.brokers.other_host().map(str::to_owned);
+        Ok((next.is_some() || uses_own_broker) && tried.insert(next))
     }
 
     /// Repeats the questions until all answers have arrived, `wait` expires or a signal arrives. If `needs_broker` is set, returns early
@@ -198,8 +209,10 @@ impl<'a> Prober<'a> {
                 ask_at = now + ASK_AGAIN_AFTER;
             }
             let waited = now.since(began_at);
+            let is_down = sent_at.is_empty() && self.brokers.is_down()?;
             let wake_at = match self.brokers.other_host() {
                 _ if !sent_at.is_empty() => ends_at,
+                Some(_) if is_down => break refusal.map(Obstacle::Refusal),
                 None if self.brokers.lacks_directory() && !needs_broker => ends_at.min(now + DIRECTORY_CHECK_PAUSE),
                 Some(_) if waited < CONNECT_TIMEOUT => ends_at.min(now + HANDSHAKE_CHECK_PAUSE),
                 Some(_) if is_promising => {

@@ -176,9 +176,9 @@ pub(crate) fn has_slot(pong: &Pong, pool: Option<&str>) -> bool {
     workers_of(pong, pool).any(|worker| can_serve(worker) && !worker.is_drained)
 }
 
-/// Like [`has_slot`], but ignores workers whose only remaining version is failing (rule Q6).
+/// Like [`has_slot`], but ignores workers that step back (rule Q6).
 pub(crate) fn has_healthy_slot(pong: &Pong, pool: &str) -> bool {
-    let mut healthy = workers_of(pong, Some(pool)).filter(|worker| worker.processes.failing_grace_ms.is_none());
+    let mut healthy = workers_of(pong, Some(pool)).filter(|worker| worker.processes.probe_pause_ms.is_none());
     healthy.any(|worker| can_serve(worker) && !worker.is_drained)
 }
 
@@ -189,7 +189,7 @@ pub(crate) fn workers_of<'a>(pong: &'a Pong, pool: Option<&str>) -> impl Iterato
 
 fn can_serve(worker: &PongWorker) -> bool {
     let is_missing = worker.draining || worker.silent || worker.expected || worker.processes.is_exiting;
-    worker.slots > 0 && !is_missing && worker.server == ServerState::Working
+    worker.slots > 0 && !is_missing && worker.server == ServerState::Working && !worker.processes.is_frozen
 }
 
 #[cfg(test)]

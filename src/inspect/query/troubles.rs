@@ -1,13 +1,15 @@
-//! What is wrong with workers and pools. `zhit ping` and `zhit top` show it before their tables. Pure.
+//! What is wrong with workers, listeners and pools. `zhit ping` and `zhit top` show it before their tables. Pure.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use zhit_core::health::IN_A_ROW;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
-use zhit_core::protocol::message::{Pong, PongWorker, ProcessState, ServerState};
+use zhit_core::protocol::message::{Pong, PongListener, PongWorker, ProcessState, ServerState, Setback};
 use zhit_core::text::human::{count, size, span};
 
 use super::hosts::idle_slots;
+use super::streak::FailureStreak;
 use crate::term::{Cell, Paint};
 
 /// A line names at most this many workers or processes, and only counts the rest.
@@ -119,6 +121,40 @@ fn trials(worker: &PongWorker) -> Option<String> {
     (!tried.is_empty()).then_some(text)
 }
 
+/// Notes a worker whose latest requests have all failed.
+fn failures(worker: &PongWorker) -> Option<String> {
+    let streak = FailureStreak::of(worker).filter(|streak| streak.count >= IN_A_ROW)?;
+    Some(streak.to_string())
+}
+
+/// Explains why a worker steps back.
+fn setback(worker: &PongWorker) -> Option<String> {
+    let cause = match worker.processes.setback? {
+        Setback::CannotRun => "its program keeps crashing or cannot run",
+        Setback::NoSpace => "zhit's directories have no free space",
+    };
+    let pause = span(Duration::from_millis(worker.processes.probe_pause_ms?.into()));
+    Some(format!(
+        "{cause}, so it gets only one Hit every {pause} while another worker can serve; see its log"
+    ))
+}
+
+/// A host's listeners; none if its broker is too old to list them.
+pub(crate) fn listeners(pong: &Pong) -> impl Iterator<Item = &PongListener> {
+    pong.state.iter().flat_map(|state| &state.listeners)
+}
+
+fn listener_lines(pong: &Pong) -> impl Iterator<Item = Cell> {
+    let in_trouble = listeners(pong).filter(|listener| !listener.socket.trouble.is_empty());
+    in_trouble.map(|PongListener { pid, pool, socket }| {
+        let text = format!(
+            "pool {pool}, {}/listener {pid} at {}: {}",
+            pong.host, socket.address, socket.trouble
+        );
+        Cell::painted(text, if socket.is_unreachable { Paint::Bad } else { Paint::Warn })
+    })
+}
+
 fn some_of(names: &[String]) -> String {
     match names.split_at_checked(NAMED_MAX) {
         Some((first, others @ [_, ..])) => format!("{} and {} more", first.join(", "), others.len()),
@@ -126,14 +162,27 @@ fn some_of(names: &[String]) -> String {
     }
 }
 
-/// Returns one line for each problem of these workers, followed by lines about their old and new servers. Workers in the same pool share a
-/// line if their text is identical. Each worker is paired with its host's name.
-pub(crate) fn lines<'a>(workers: impl Iterator<Item = (&'a str, &'a PongWorker)>) -> Vec<Cell> {
+/// Returns one line for each problem of these hosts' workers and listeners, followed by the notes.
+pub(crate) fn lines<'a>(hosts: impl IntoIterator<Item = &'a Pong>) -> Vec<Cell> {
+    let hosts: Vec<&Pong> = hosts.into_iter().collect();
+    let workers = hosts
+        .iter()
+        .flat_map(|pong| pong.workers.iter().map(|worker| (pong.host.as_str(), worker)));
+    let mut lines = worker_lines(workers);
+    lines.extend(hosts.iter().flat_map(|pong| listener_lines(pong)));
+    lines.sort_by_key(|line| line.paint() != Paint::Bad);
+    lines
+}
+
+/// Workers in the same pool share a line if their text is identical. Each worker is paired with its host's name.
+fn worker_lines<'a>(workers: impl Iterator<Item = (&'a str, &'a PongWorker)>) -> Vec<Cell> {
     let mut groups: BTreeMap<(bool, &str, String), Vec<String>> = BTreeMap::new();
     for (host, worker) in workers {
         let [old, replaced] = ending_servers(worker);
         let texts = [
             (false, trouble(worker).map(|(_, text)| text)),
+            (true, failures(worker)),
+            (true, setback(worker)),
             (true, old),
             (true, replaced),
             (true, mixed_releases(worker)),

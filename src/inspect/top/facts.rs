@@ -88,13 +88,15 @@ impl Facts {
                 (Question::Broker, Answer::Pong(pong, _)) => {
                     let mut pong = (**pong).clone();
                     pong.workers.retain(|worker| is_wanted(&worker.pool));
+                    if let Some(state) = &mut pong.state {
+                        state.listeners.retain(|listener| is_wanted(&listener.pool));
+                    }
                     host.describe(&pong, rates);
                     pongs.push(pong);
                 }
                 (Question::Broker, Answer::Off) => host.problem = Some(Cell::painted(OFF, Paint::Warn)),
                 (Question::Broker, answer) => {
-                    let reason = answer.silence_reason().unwrap_or_default();
-                    host.problem = Some(Cell::painted(format!("not reached: {reason}"), Paint::Bad));
+                    host.problem = Some(Cell::painted(answers.not_reached(name, answer), Paint::Bad));
                 }
                 (_, Answer::Usage(usage)) => {
                     for queue in usage.queues.iter().filter(|queue| is_wanted(&queue.pool)) {
@@ -142,12 +144,9 @@ impl Facts {
     }
 }
 
-/// The problems of workers, and then those that brokers report.
+/// The problems of workers and listeners, and then those that brokers report.
 fn troubles_of(pongs: &[Pong]) -> Vec<Cell> {
-    let workers = pongs
-        .iter()
-        .flat_map(|pong| pong.workers.iter().map(|worker| (pong.host.as_str(), worker)));
-    let mut lines = troubles::lines(workers);
+    let mut lines = troubles::lines(pongs);
     let brokers = pongs.iter().filter(|pong| !pong.trouble.is_empty());
     let brokers = brokers.map(|pong| Cell::painted(format!("{}: {}", pong.host, pong.trouble), Paint::Warn));
     let at = lines.partition_point(|line| line.paint() == Paint::Bad);

@@ -57,12 +57,27 @@ impl GuestList {
     }
 }
 
+/// When the certificate in use expires, in seconds since 1970. The TCP thread sets it, and the listener's loop reads it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Expiry(Arc<Mutex<Option<u64>>>);
+
+impl Expiry {
+    fn set(&self, expires_at: Option<u64>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = expires_at;
+    }
+
+    pub(super) fn get(&self) -> Option<u64> {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// The certificates of a listener.
 #[derive(Debug)]
 pub(super) struct Certificates {
     files: TlsFiles,
     guests: GuestList,
     current: Arc<Current>,
+    expiry: Expiry,
     watched: WatchedFiles,
     /// Why the changed files cannot be used, and when to warn about it again.
     failure: Option<(String, Moment)>,
@@ -86,10 +101,15 @@ impl Certificates {
     /// A message that says which file cannot be used, and why.
     pub(super) fn new(files: TlsFiles, guests: GuestList) -> Result<Self, String> {
         let paths = [&files.certificate, &files.key, &files.clients].map(Clone::clone);
+        let watched = WatchedFiles::new(paths.into(), Vec::new())?;
+        let current = Current::read(&files)?;
+        let expiry = Expiry::default();
+        expiry.set(current.expires_at);
         Ok(Self {
-            watched: WatchedFiles::new(paths.into(), Vec::new())?,
+            watched,
             failure: None,
-            current: Arc::new(Current::read(&files)?),
+            current: Arc::new(current),
+            expiry,
             files,
             guests,
             look_at: Moment::ZERO,
@@ -103,6 +123,7 @@ impl Certificates {
         }
         match Current::read(&self.files) {
             Ok(current) => {
+                self.expiry.set(current.expires_at);
                 self.current = Arc::new(current);
                 self.failure = None;
                 info!("read the certificates again");
@@ -117,12 +138,21 @@ impl Certificates {
         }
     }
 
-    /// Begins the handshake with a client. Reads the files again if they have changed.
-    pub(super) fn begin(&mut self, now: Moment) -> Result<Encryption, Error> {
+    /// Checks the files for changes if that is due. Returns when the next check is due.
+    pub(super) fn turn(&mut self, now: Moment) -> Moment {
         if now >= self.look_at {
             self.look_at = now + LOOK_EVERY;
             self.look(now);
         }
+        self.look_at
+    }
+
+    pub(super) fn expiry(&self) -> Expiry {
+        self.expiry.clone()
+    }
+
+    /// Begins the handshake with a client.
+    pub(super) fn begin(&self) -> Result<Encryption, Error> {
         let mut connection = ServerConnection::new(Arc::clone(&self.current.config))?;
         // No limit is needed, because the bridge already limits how much it reads from the server.
         connection.set_buffer_limit(None);

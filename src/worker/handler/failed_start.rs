@@ -35,6 +35,8 @@ pub(super) enum FailedStart {
     Shortage(String),
     /// The program is at fault, and only starting it again can show whether the problem is fixed.
     Program(String),
+    /// A deployment is overwriting the program, which takes only a moment.
+    BeingWritten(String),
 }
 
 impl StartError {
@@ -46,10 +48,10 @@ impl StartError {
                 let cause = notes::start_error_in(dir, program, host, &error);
                 let errno = error.raw_os_error().map(Errno::from_raw);
                 let is_shortage = errno.is_some_and(|errno| SHORTAGES.contains(&errno));
-                // A deployment overwrites the program only briefly, so treat this as a shortage, which the next probe will clear.
-                let is_being_written = errno == Some(Errno::ETXTBSY);
-                if is_shortage || is_being_written {
+                if is_shortage {
                     FailedStart::Shortage(cause)
+                } else if errno == Some(Errno::ETXTBSY) {
+                    FailedStart::BeingWritten(cause)
                 } else {
                     FailedStart::Program(explain(context.sandbox, cause))
                 }

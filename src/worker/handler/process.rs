@@ -43,6 +43,10 @@ const KILLED_WITHIN: Duration = Duration::from_secs(1);
 const INVALID_LINES: &str = "zhit: invalid line on file descriptor 3; write progress DONE TOTAL [note], or fail CODE \
                              [message] with a code from 1 to 255\n";
 
+/// The exit codes with which shells and the dynamic loader report that a program cannot run.
+const NOT_EXECUTABLE: u8 = 126;
+const NOT_FOUND: u8 = 127;
+
 /// The shell that runs a handler whose command is a single string.
 const SHELL: &str = "/bin/sh";
 
@@ -112,6 +116,7 @@ impl HandlerProcess {
                 context.program.inspect(|program| program.on_own_failure(now, &cause));
                 Err(cause)
             }
+            Err(FailedStart::BeingWritten(cause)) => Err(cause),
         }
     }
 
@@ -129,7 +134,7 @@ impl HandlerProcess {
             }
             Err(error) => match error.classify(Path::new(""), program, context) {
                 FailedStart::Shortage(cause) => Some(cause),
-                FailedStart::Program(_) => None,
+                FailedStart::Program(_) | FailedStart::BeingWritten(_) => None,
             },
         }
     }
@@ -427,6 +432,15 @@ impl RunningHandler for HandlerProcess {
             self.leader.terminate();
         }
         self.enforce_deadlines(now);
+    }
+
+    fn has_crashed(&self) -> bool {
+        let Some(exit) = self.exit() else { return false };
+        let is_crash = matches!(
+            exit.status,
+            Status::Signal(_) | Status::Exit(NOT_EXECUTABLE | NOT_FOUND)
+        );
+        is_crash && !self.is_stopping() && self.memory_note(exit).is_none()
     }
 
     fn next_deadline(&self) -> Option<Moment> {

@@ -137,6 +137,12 @@ pub trait RunningHandler: Send {
         false
     }
 
+    /// Whether the program crashed during the finished request, or exited with 126 or 127 because it cannot run. A server has crashed
+    /// whatever its exit code. A process that zhit stopped or killed never counts.
+    fn has_crashed(&self) -> bool {
+        self.process().is_some_and(RunningHandler::has_crashed)
+    }
+
     /// When the next turn is due if no event arrives.
     fn next_deadline(&self) -> Option<Moment>;
 

@@ -13,6 +13,7 @@ use zhit_core::text::one_line;
 
 use super::access_log::{Client, ClientProcess, Event, Request};
 use super::journals::Journals;
+use super::results::Results;
 use super::tape::Tape;
 use crate::os::{clock, flood};
 use crate::runtime::state::SlotFile;
@@ -30,6 +31,17 @@ pub(in crate::worker) struct HitClient {
     pub(in crate::worker) pid: u32,
     /// Its user, if the connection reveals it.
     pub(in crate::worker) uid: Option<u32>,
+}
+
+/// What a handler knows about the request that it has just finished.
+#[derive(Debug, Default)]
+pub(in crate::worker) struct HandlerAccount {
+    /// The method call that the server reported.
+    pub(in crate::worker) call: Call,
+    /// Whether the server exited or closed the connection during that call.
+    pub(in crate::worker) has_lost_call: bool,
+    /// See [`RunningHandler::has_crashed`](crate::worker::handler::RunningHandler::has_crashed).
+    pub(in crate::worker) has_crashed: bool,
 }
 
 /// How much of a Hit has been written to the access log.
@@ -57,6 +69,7 @@ pub(in crate::worker) struct Journal {
     /// A request without a complete reply. It is held back because the end of the Hit may supply the reason.
     unanswered: Option<(Moment, Request)>,
     logged: Logged,
+    results: Results,
     /// Whether a handler is running a request.
     is_running: bool,
     /// Why the Hit ended for its caller in the middle of a request. It is stored here because the request's line must be logged first.
@@ -84,6 +97,7 @@ impl Journal {
             client: journals.access_log.as_ref().map(unknown),
             unanswered: None,
             logged: Logged::Nothing,
+            results: Results::default(),
             is_running: false,
             caller_reason: String::new(),
             journals: Arc::clone(journals),
@@ -156,9 +170,13 @@ impl Journal {
         }
     }
 
-    /// The handler finished a request or exited. `call` is the method call that the server reported, and `has_crashed` says whether the
-    /// server crashed during that call.
-    pub(in crate::worker) fn on_end(&mut self, now: Moment, hit: &Hit, end: &End, (call, has_crashed): (Call, bool)) {
+    /// The handler finished a request or exited.
+    pub(in crate::worker) fn on_end(&mut self, now: Moment, hit: &Hit, end: &End, account: HandlerAccount) {
+        let HandlerAccount {
+            call,
+            has_lost_call,
+            has_crashed,
+        } = account;
         self.is_running = false;
         if let Some(tape) = &mut self.tape {
             tape.on_end(hit, end, !call.raised.is_empty());
@@ -187,11 +205,15 @@ impl Journal {
                 micros: took.as_micros() as u64,
                 raised: u64::from(!call.raised.is_empty()),
                 deadlines,
-                crashes: has_crashed.into(),
+                crashes: has_lost_call.into(),
             };
             method.add_to(&mut work.methods);
         }
         drop(work);
+        // If the client has left, a missing reply is no failure of the program.
+        if status.is_some() || has_crashed || hit.is_running_for_client() {
+            self.results.on_end(&self.journals.health, now, status, has_crashed);
+        }
         if is_ok {
             self.stderr.clear();
         }
@@ -235,6 +257,7 @@ impl Journal {
         if answered == Answered::default() {
             return;
         }
+        self.results.on_answered(&self.journals.health, now, &answered);
         let Answered {
             requests,
             failed,
@@ -323,8 +346,9 @@ impl Journal {
         self.add(event.0, event.1);
     }
 
-    /// The last handler has ended. Completes the recording before the slot's next Hit begins another.
+    /// The last handler has ended, and the Hit's files are removed. Completes the recording before the slot's next Hit begins another.
     pub(in crate::worker) fn on_last_handler_end(&mut self) {
+        self.results.on_hit_end(&self.journals.health);
         if let Some(tape) = self.tape.take() {
             tape.close();
         }

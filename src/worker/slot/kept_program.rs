@@ -112,7 +112,7 @@ impl KeptProgram {
         Circumstances {
             is_exiting: self.worker.has_order(ShutdownOrder::Drain),
             // After SIGHUP, even the same command may be a new version.
-            is_outdated: !Arc::ptr_eq(options, &self.worker.reloadable()),
+            is_outdated: !self.worker.is_current(options),
             is_crowded: self.exiting.len() >= EXITING_PROGRAMS_MAX,
         }
     }

@@ -27,7 +27,7 @@ use crate::runtime::state::SlotFile;
 use crate::sockets::Stream;
 use crate::worker::generation::Generation;
 use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
-use crate::worker::journal::{HitClient, Journal};
+use crate::worker::journal::{HandlerAccount, HitClient, Journal};
 use crate::worker::scratch::Scratch;
 use crate::worker::server::loan::Terms;
 use crate::worker::server::{Loan, ServerConnection};
@@ -504,12 +504,14 @@ impl Runner {
             *status = Status::Cancelled;
         }
         if let Some(journal) = &mut self.journal {
-            let call = self
-                .handler
-                .server()
-                .map(ServerConnection::last_call)
-                .unwrap_or_default();
-            journal.on_end(now, hit, &end, call);
+            let server = self.handler.server();
+            let (call, has_lost_call) = server.map(ServerConnection::last_call).unwrap_or_default();
+            let account = HandlerAccount {
+                call,
+                has_lost_call,
+                has_crashed: self.handler.get().is_some_and(RunningHandler::has_crashed),
+            };
+            journal.on_end(now, hit, &end, account);
         }
         if let (Some(sandbox), Some(_), Some((Status::Exit(_) | Status::Failed(_), _))) =
             (&self.worker.sandbox, self.handler.server(), &end.reply)
@@ -526,7 +528,9 @@ impl Runner {
             if hit.is_running() && !hit.is_running_for_client() {
                 program.on_client_left();
             }
-            if let Some(cause) = program.start_failure() {
+            if let Some(cause) = program.start_failure()
+                && self.worker.is_current(&self.options)
+            {
                 self.worker.program.on_own_failure(now, cause);
             }
         }

@@ -190,11 +190,11 @@ impl SlotThread {
         Ok(())
     }
 
-    /// Returns whether the slot may offer itself. If the host is drained, the program cannot start or only a failing version is left,
+    /// Returns whether the slot may offer itself. If the host is drained, the program cannot start or the worker steps back,
     /// the broker must choose the slots (rules Q4 to Q6).
     fn follow_host(&mut self, now: Moment) -> Result<bool, NetError> {
         let is_drained = self.worker.host_drain.is_drained();
-        let may_offer = !is_drained && !self.worker.program.is_missing(now) && !self.worker.servers.is_failing();
+        let may_offer = !is_drained && !self.worker.program.is_missing(now) && !self.worker.steps_back();
         if !may_offer {
             self.withdraw_offer()?;
         }

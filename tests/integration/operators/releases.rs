@@ -158,6 +158,33 @@ fn the_tested_program_starts_after_the_old_one_has_exited_and_serves_the_next_hi
 }
 
 #[test]
+fn a_late_failure_of_the_old_release_does_not_count_against_the_new_one() {
+    let host = serving(2, &format!("{REUSED} -- sh"));
+    fs::write(host.room().join("one/library"), format!("{UNTIL_GO}; false")).unwrap();
+    let failing = host.patient_client(&["true"]).start();
+    host.wait_for_file("began");
+    deploy(&host, "two", "");
+    assert_reload(&host, &[], 0, "done\n");
+    host.make_file("go");
+    failing.wait().code(1);
+    host.wait_for_slots(2);
+    host.zhit(&["ping"]).run().code(0);
+    host.stop();
+}
+
+#[test]
+fn a_reload_of_the_layout_does_not_cut_a_test_short() {
+    let host = serving(1, &format!("{REUSED} -- sh"));
+    deploy(&host, "two", &format!("{UNTIL_GO}; false"));
+    let full = host.zhit(&["reload", "--wait", LONG]).start();
+    host.wait_for_file("began");
+    reload(&host, &["--layout-only"]).code(0);
+    host.make_file("go");
+    assert!(full.wait().code(3).text().contains("refused"));
+    host.stop();
+}
+
+#[test]
 fn a_tested_program_that_gets_no_hit_exits_after_shrink_after() {
     let host = serving(
         1,

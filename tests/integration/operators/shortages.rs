@@ -47,7 +47,7 @@ fn a_worker_without_descriptors_fails_one_request_and_recovers_by_itself() {
 }
 
 #[test]
-fn any_failed_start_breaks_a_worker_but_no_exit_status_does() {
+fn any_failed_start_breaks_a_worker_but_a_few_exit_statuses_do_not() {
     let site = Deployment::started();
     let [alpha, _] = site.hosts();
     alpha.write_program(
@@ -69,16 +69,14 @@ fn any_failed_start_breaks_a_worker_but_no_exit_status_does() {
 }
 
 #[test]
-fn a_worker_whose_program_was_being_overwritten_recovers_without_requests() {
-    let mut site = Deployment::started();
+fn a_program_that_is_being_overwritten_fails_only_that_request() {
+    let site = Deployment::started();
     let [alpha, _] = site.hosts();
     let deployment = fs::File::options().append(true).open(alpha.room().join("program"));
     let deployment = deployment.unwrap();
     alpha.client(&["--wait", LONG, "x"]).run().code(1).says("file busy");
+    alpha.zhit(&["ping"]).run().code(0);
     drop(deployment);
-    site.0.hosts[0].worker().wait_for_stderr("can start requests again");
-    let [alpha, _] = site.hosts();
-    alpha.wait_for("a recovery", |pong| pong.workers[0].trouble.is_empty());
     assert_eq!(ask(alpha, &[]), "alpha");
     site.0.stop();
 }
@@ -125,5 +123,32 @@ fn a_drain_that_cannot_be_stored_takes_effect_and_is_stored_later() {
     signal(alpha.elected_broker().unwrap(), Signal::KILL);
     let pong = eventually("a new broker", || alpha.pong_now().filter(|pong| pong.term != term));
     assert!(pong.state.unwrap().drain.is_some());
+    site.0.stop();
+}
+
+#[test]
+fn a_worker_whose_program_cannot_run_steps_back_until_a_reload() {
+    let site = Deployment::started();
+    let [alpha, beta] = site.hosts();
+    alpha.write_program("program", "755", "#!/bin/sh\necho secret >&2; exit 127");
+    for _ in 0..5 {
+        alpha.client(&["--on", "alpha", "--wait", LONG, "x"]).run().code(1);
+    }
+    alpha.wait_for("a setback", |pong| pong.workers[0].processes.setback.is_some());
+    let worker = &ping(alpha)[0]["workers"][0];
+    let facts = ["failures_in_a_row", "last_failure", "steps_back"].map(|key| worker[key].to_string());
+    assert_eq!(facts, ["5", "\"exit 127\"", "\"cannot_run\""]);
+    let text = alpha.zhit(&["ping"]).run().code(0).text();
+    assert!(
+        text.contains("its last 5 requests failed") && !text.contains("secret"),
+        "{text}"
+    );
+    let metrics = alpha.zhit(&["ping", "--format", "prometheus"]).run().code(0).text();
+    assert!(metrics.contains("zhit_failures_in_a_row{pool=\"default\",worker=\"w1\"} 5"));
+    beta.zhit(&["drain"]).run().code(3).says("only broken workers");
+    alpha.write_program("program", "755", PROGRAM);
+    alpha.zhit(&["reload", "--wait", LONG]).run().code(0);
+    assert_eq!(ping(alpha)[0]["workers"][0]["steps_back"], Value::Null);
+    assert_eq!(ask(alpha, &[]), "alpha");
     site.0.stop();
 }

@@ -42,6 +42,8 @@ pub(crate) struct Checker {
     links: BTreeMap<(usize, usize), Outage>,
     pub(crate) views: BTreeMap<(usize, usize), View>,
     issuer_pause: (Moment, Duration),
+    /// When the issuer last could not talk to its relay.
+    relay_faulty_at: Moment,
 }
 
 fn host_index(member: &Member) -> usize {
@@ -67,6 +69,7 @@ impl Checker {
             links: pairs.iter().map(|pair| (*pair, Outage::default())).collect(),
             views: pairs.iter().map(|pair| (*pair, View::default())).collect(),
             issuer_pause: (clock.now, Duration::ZERO),
+            relay_faulty_at: Moment::ZERO,
         }
     }
 
@@ -82,6 +85,9 @@ impl Checker {
         let through = issuer.through.unwrap_or(0);
         let is_near = issuer.through.is_none_or(|host| net.is_sound(ISSUER, host));
         let is_near = is_near && hosts[through].serves() && !issuer.is_paused();
+        if !is_near {
+            self.relay_faulty_at = clock.now;
+        }
         for host in hosts {
             let there = host.place;
             let is_far = there == through || (net.is_sound(through, there) && host.serves());
@@ -125,6 +131,14 @@ impl Checker {
         assert!(
             was_stopped || had_outage,
             "the issuer has given up although it could reach a broker"
+        );
+    }
+
+    /// Checks that the issuer does not leave a relay that it could reach all along (rule B10).
+    pub(crate) fn check_reason_to_leave(&self, now: Moment, relay: usize) {
+        assert!(
+            self.lossy || now.since(self.relay_faulty_at) <= INTERVAL * LIVENESS,
+            "the issuer has left the healthy broker of host {relay}"
         );
     }
 

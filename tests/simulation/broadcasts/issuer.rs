@@ -1,19 +1,19 @@
-//! The issuer of the broadcast. It runs on the first host, and uses the broker there or on another host, like
-//! `src/broadcast/run.rs`.
+//! The issuer of the broadcast. It runs on the first host, and chooses its relay with the same machines as `src/broadcast/run.rs`.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
 
 use zhit_core::broadcast::coordinator::{Action, Config, Coordinator, Phase};
+use zhit_core::protocol::limits::CONNECT_TIMEOUT;
 use zhit_core::protocol::mesh::Relay;
+use zhit_core::protocol::message::Ping;
 use zhit_core::protocol::{Message, Moment};
+use zhit_core::relay::{Presence, RelayChoice, RelayStep, RelayWatch};
 
 use super::checker::Checker;
 use super::network::{Arrived, ISSUER, Network};
 use super::user::User;
 use super::world::{Clock, INTERVAL, LIVENESS, NAMES, PATIENCE, index_of};
-
-/// How long the issuer waits for the first broker before it tries another one.
-const BROKER_ABSENCE_MAX: Duration = Duration::from_millis(250);
 
 /// The number of the issuer's first connection. Workers have lower numbers.
 const CONNECTIONS: u64 = 1000;
@@ -22,10 +22,15 @@ pub(crate) struct Issuer {
     seed: u64,
     pub(crate) user: User,
     pub(crate) coordinator: Coordinator,
-    hosts: usize,
+    /// The other hosts, each with its index.
+    others: BTreeMap<String, usize>,
     /// The host whose broker the issuer uses. `None`: its own host.
     pub(crate) through: Option<usize>,
-    last_message_at: Moment,
+    choice: RelayChoice,
+    watch: RelayWatch,
+    dialled_at: Moment,
+    /// The hosts that are being probed, and since when.
+    probes: Vec<(String, Moment)>,
     no_route: bool,
     connection: u64,
     inbox: Vec<Message>,
@@ -49,10 +54,13 @@ impl Issuer {
         Self {
             seed,
             user: User::new(now, seed, &mut config),
-            hosts: config.hosts.len(),
+            others: config.hosts.iter().cloned().zip(0..).skip(1).collect(),
             coordinator: Coordinator::new(now, config),
             through: None,
-            last_message_at: now,
+            choice: RelayChoice::new(NAMES[0]),
+            watch: RelayWatch::new(now, INTERVAL * LIVENESS),
+            dialled_at: now,
+            probes: Vec::new(),
             no_route: true,
             connection: CONNECTIONS,
             inbox: Vec::new(),
@@ -99,12 +107,14 @@ impl Issuer {
         }
         let mut out = Vec::new();
         for message in std::mem::take(&mut self.inbox) {
-            self.last_message_at = now;
+            self.watch.on_message(now);
+            self.probes.clear();
+            self.choice.cancel_probes();
             self.on_message(now, message, &mut out);
             self.perform(&mut out, context);
         }
-        self.try_other_broker(context);
-        if !self.coordinator.has_reached_broker() && now.since(self.coordinator.began_at()) >= PATIENCE {
+        self.watch_relay(context);
+        if !self.watch.has_heard_any() && now.since(self.coordinator.began_at()) >= PATIENCE {
             self.gave_up = true;
             context
                 .clock
@@ -145,19 +155,61 @@ impl Issuer {
         }
     }
 
-    fn try_other_broker(&mut self, context: &mut IssuerContext<'_>) {
+    /// Probes the other hosts if the dialled one is not connected, and returns what the issuer can see of its relay.
+    fn presence(&mut self, context: &IssuerContext<'_>) -> Presence {
         let now = context.clock.now;
-        let silent = now.since(self.last_message_at);
-        let is_absent = self.through.is_none() && !context.has_broker;
-        if silent < BROKER_ABSENCE_MAX || (silent < INTERVAL * LIVENESS && !is_absent) {
+        let Some(through) = self.through else {
+            return if context.has_broker {
+                Presence::Present
+            } else {
+                Presence::NoBroker
+            };
+        };
+        if self.is_connected(context) {
+            return Presence::Present;
+        }
+        let due = self.choice.begin_probes(now, self.dialled_at, &self.others, usize::MAX);
+        self.probes.extend(due.into_iter().map(|host| (host, now)));
+        for (host, began_at) in std::mem::take(&mut self.probes) {
+            let accepts = context.net.accepts(ISSUER, self.others[&host]);
+            if accepts || now.since(began_at) >= CONNECT_TIMEOUT {
+                self.choice.on_probe(now, host, accepts);
+            } else {
+                self.probes.push((host, began_at));
+            }
+        }
+        if self.choice.should_skip(now, NAMES[through]) {
+            Presence::Down
+        } else {
+            Presence::Unconnected
+        }
+    }
+
+    fn watch_relay(&mut self, context: &mut IssuerContext<'_>) {
+        let presence = self.presence(context);
+        let Ok(step) = self.watch.turn(context.clock.now, || Ok::<_, Infallible>(presence));
+        match step {
+            RelayStep::Stay => {}
+            RelayStep::Check => {
+                let check = Message::Ping(Ping { nonce: 0 });
+                self.no_route |= !self.send(self.through.unwrap_or(0), check, context);
+            }
+            RelayStep::Leave => self.leave_relay(context),
+        }
+    }
+
+    fn leave_relay(&mut self, context: &mut IssuerContext<'_>) {
+        let now = context.clock.now;
+        let next = self
+            .choice
+            .next(now, self.through.map(|host| NAMES[host]), &self.others);
+        let next = next.map(|host| self.others[host]);
+        if next == self.through {
             return;
         }
-        self.last_message_at = now;
-        if self.hosts == 1 {
-            return;
-        }
-        let next = self.through.map_or(1, |at| at + 1);
-        self.through = Some(next).filter(|next| *next < self.hosts);
+        context.checker.check_reason_to_leave(now, self.through.unwrap_or(0));
+        self.through = next;
+        self.dialled_at = now;
         context.net.close(ISSUER);
         self.inbox.clear();
         self.connection += 1;

@@ -181,6 +181,11 @@ impl Network {
         wire.is_some_and(|wire| wire.number.is_some()) && !self.is_cut(host_of(caller), server)
     }
 
+    /// Whether a host would accept a caller's TCP connection. The kernel does so even for a broker that is stopped.
+    pub(crate) fn accepts(&self, caller: usize, server: usize) -> bool {
+        self.statuses[server].term.is_some() && !self.is_cut(host_of(caller), server)
+    }
+
     /// Whether a caller is connected to a broker.
     pub(crate) fn is_connected(&self, caller: usize, server: usize) -> bool {
         self.wires

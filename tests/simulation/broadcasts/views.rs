@@ -95,9 +95,11 @@ impl Checker {
                 (view.is_up, view.idle) = (false, 0);
             }
             Notice::CannotConnect => assert!(!reverse, "{what}, but that host hears this one"),
-            Notice::OtherLayout | Notice::OtherCluster { .. } | Notice::Refuses(_) | Notice::Dropped(_) => {
-                panic!("{what}")
-            }
+            Notice::OtherLayout
+            | Notice::OtherCluster { .. }
+            | Notice::Refuses(_)
+            | Notice::Dropped(_)
+            | Notice::ListenerStopped(_) => panic!("{what}"),
         }
     }
 

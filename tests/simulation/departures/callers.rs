@@ -1,6 +1,7 @@
 //! A listener that relays all its callers. Each caller sends one request, and its user comes again after a pause.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use zhit_core::host_watch::HostWatch;
@@ -19,6 +20,10 @@ pub(super) struct Listener {
     /// Each caller, and when it came.
     callers: BTreeMap<HitKey, (Moment, Session)>,
     visits: Vec<Moment>,
+    /// How long a user stays away, in milliseconds.
+    pub(super) pause: Range<u64>,
+    /// Whether its callers' requests crash every program.
+    pub(super) is_poisonous: bool,
 }
 
 /// The number of a listener.
@@ -74,6 +79,8 @@ impl Listener {
             watch,
             callers: BTreeMap::new(),
             visits: vec![START + INTERVAL * 3; users as usize],
+            pause: 0..300,
+            is_poisonous: false,
         }
     }
 
@@ -104,6 +111,7 @@ impl Listener {
         for _ in self.visits.extract_if(.., |at| *at <= now) {
             let key =
                 HitKey::from_bytes((u128::from(world.rng.next()) << 64 | u128::from(world.rng.next())).to_be_bytes());
+            world.poisonous.extend(self.is_poisonous.then_some(key));
             self.callers
                 .insert(key, (now, Session::open(now, key, self.config.clone())));
         }
@@ -135,7 +143,7 @@ impl Listener {
             .callers
             .extract_if(.., |_, (_, session)| session.outcome().is_some() || is_cut(session))
         {
-            self.visits.push(now + world.rng.millis(0..300));
+            self.visits.push(now + world.rng.millis(self.pause.clone()));
             let is_well = session.outcome().is_none_or(|outcome| *outcome == Outcome::Done);
             require(is_well, "only the pages on a host that vanishes are lost", || {
                 format!("{key:?}: {:?}", session.outcome())

@@ -16,7 +16,7 @@ const GETS_A_CHANCE: &str = "Q6: a failing worker gets a chance to recover";
 pub(super) const GRACE: Duration = Duration::from_millis(1500);
 
 /// How long a caller may wait beside a failing slot: the longest hold, and the time until the next WANT.
-const HOLD_MAX: Duration = INTERVAL.saturating_mul(2).saturating_add(DELAY_MAX);
+pub(super) const HOLD_MAX: Duration = INTERVAL.saturating_mul(2).saturating_add(DELAY_MAX);
 
 /// When each host last got a Hit.
 #[derive(Default)]

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use zhit_core::broker::{Action, Config, EarlierState, Machine};
+use zhit_core::health::{Health, RequestResult};
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, PATIENCE};
 use zhit_core::protocol::message::{DeclineReason, Drain, Register, ServerState};
+use zhit_core::protocol::time::milliseconds;
 use zhit_core::protocol::{DirId, Incarnation, Message, Moment, SlotId, Status, Term, WorkerId};
 use zhit_core::slot::{self, End, Slot};
 use zhit_core::state::Step;
@@ -46,6 +48,7 @@ pub(super) struct Host {
     heartbeat_at: Moment,
     needed_at: Moment,
     departure: Option<(Departure, Moment)>,
+    health: Health,
 }
 
 impl Host {
@@ -92,7 +95,12 @@ impl Host {
             heartbeat_at: START,
             needed_at: START,
             departure: None,
+            health: Health::new(GRACE),
         }
+    }
+
+    pub(super) const fn steps_back(&self) -> bool {
+        self.health.setback().is_some()
     }
 
     pub(super) const fn is_gone(&self) -> bool {
@@ -132,7 +140,7 @@ impl Host {
             }
             Departure::LosesProgram => return self.heartbeat.server = ServerState::NoProgram,
             Departure::Fails => {
-                self.heartbeat.processes.failing_grace_ms = Some(GRACE.as_millis() as u32);
+                self.heartbeat.processes.probe_pause_ms = Some(GRACE.as_millis() as u32);
                 return self.heartbeat_at = world.now;
             }
         }
@@ -220,7 +228,14 @@ impl Host {
                     world.misplaced = world.misplaced.or(is_out.then_some((self.number, *key)));
                 }
             }
-            thread.turn(world, self.number, number);
+            if let Some(result) = thread.turn(world, self.number, number) {
+                self.health.on_requests(now, 1, result);
+            }
+        }
+        let pause_ms = self.health.probe_pause().map(milliseconds);
+        if self.departure.is_none() && pause_ms != self.heartbeat.processes.probe_pause_ms {
+            self.heartbeat.processes.probe_pause_ms = pause_ms;
+            self.heartbeat_at = now;
         }
         if !self.heartbeat.draining || self.threads.iter().any(|thread| thread.idle_since.is_none()) {
             self.needed_at = now;
@@ -231,12 +246,24 @@ impl Host {
 }
 
 impl Thread {
-    fn turn(&mut self, world: &mut World, host: usize, number: usize) {
+    /// Returns the result of a request that has ended.
+    fn turn(&mut self, world: &mut World, host: usize, number: usize) -> Option<RequestResult> {
         let now = world.now;
+        let mut result = None;
         if self.works_until.take_if(|until| *until <= now).is_some() {
             let hit = self.slot.hit().expect("a handler has a Hit");
+            let mut status = Status::Ok;
+            result = Some(RequestResult::Succeeded);
+            if world.crashes(host, hit.key()) {
+                status = Status::Exit(127);
+                world.crashed += 1;
+                result = Some(RequestResult::Crashed {
+                    status: Some(status),
+                    is_repeat: false,
+                });
+            }
             hit.next_input();
-            hit.on_end(now, End::replied((Status::Ok, String::new())), &mut self.out);
+            hit.on_end(now, End::replied((status, String::new())), &mut self.out);
             self.slot.flush(now, &mut self.out);
         }
         self.slot.on_tick(now, &mut self.out);
@@ -246,11 +273,13 @@ impl Thread {
                 slot::Action::Start { .. } => {
                     let (key, _) = self.slot.serving().expect("a request has a Hit");
                     *world.runs.entry(key).or_default() += 1;
-                    self.works_until = Some(now + world.rng.millis(50..400));
+                    let takes = if world.crashes(host, key) { 1..10 } else { 50..400 };
+                    self.works_until = Some(now + world.rng.millis(takes));
                 }
                 _ => {}
             }
         }
         self.idle_since = self.slot.serving().is_none().then(|| self.idle_since.unwrap_or(now));
+        result
     }
 }

@@ -63,6 +63,18 @@ pub(super) struct World {
     pub(super) misplaced: Option<(usize, HitKey)>,
     /// The host of each lease that a slot has accepted in this step.
     pub(super) leased: Vec<usize>,
+    /// The host whose program crashes on every request.
+    pub(super) broken: Option<usize>,
+    /// The Hits whose requests crash every program.
+    pub(super) poisonous: BTreeSet<HitKey>,
+    /// The number of requests that have crashed.
+    pub(super) crashed: u64,
+}
+
+impl World {
+    pub(super) fn crashes(&self, host: usize, hit: HitKey) -> bool {
+        self.broken == Some(host) || self.poisonous.contains(&hit)
+    }
 }
 
 pub(super) fn number_of(host: &str) -> usize {
@@ -95,7 +107,7 @@ pub(super) fn run_failing(seed: u64, is_traced: bool) -> Result<Summary, BrokenP
 }
 
 /// Delivers the messages of the last step.
-fn deliver(world: &mut World, hosts: &mut [Host], listeners: &mut [Listener], is_traced: bool) {
+pub(super) fn deliver(world: &mut World, hosts: &mut [Host], listeners: &mut [Listener], is_traced: bool) {
     let now = world.now;
     let (inbound, outbound) = (
         std::mem::take(&mut world.to_brokers),

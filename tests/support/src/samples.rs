@@ -636,6 +636,13 @@ fn orders() -> Vec<Sample> {
         pid: 4711,
         pool: "cad".into(),
         layout: layout_state(),
+        socket: Some(SocketState {
+            address: "10.0.0.1:7000".into(),
+            trouble: "its certificate has expired".into(),
+            is_unreachable: true,
+            certificate_expires_at: Some(1_795_843_200),
+        }),
+        is_private: true,
     };
     vec![
         sample("MANAGE", Message::Manage(manage)),
@@ -684,6 +691,8 @@ fn pong() -> Pong {
             }],
             knows_layout_only: true,
             has_refused: true,
+            knows_private_listeners: false,
+            listeners: Vec::new(),
         })),
         has_broadcasts: true,
     }
@@ -723,7 +732,9 @@ fn processes() -> Processes {
         release: 0,
     };
     Processes {
-        failing_grace_ms: None,
+        probe_pause_ms: None,
+        setback: None,
+        is_frozen: false,
         refused_template: None,
         list: vec![process],
         unstarted: 1,
@@ -767,6 +778,7 @@ fn work() -> Work {
         deadlines: 3,
         memory_kills: 4,
         peak_memory: 0,
+        failures: None,
         methods: vec![MethodWork {
             name: "Doc.render".to_owned(),
             calls: 50,

@@ -2,8 +2,8 @@ use super::super::testing::{INTERVAL, config, peer, receive, register};
 use super::*;
 use crate::broker::Machine;
 use crate::protocol::mesh::{News, PoolNews, Want};
-use crate::protocol::message::{Demand, Disconnect, Open, Ping, RefusalReason, Register, ServerState};
-use crate::protocol::{Attach, Attempt, HitKey};
+use crate::protocol::message::{Demand, Disconnect, Listens, Open, Ping, RefusalReason, Register, ServerState};
+use crate::protocol::{Attach, Attempt, HitKey, Moment};
 
 const START: Moment = Moment::from_micros(100_000_000);
 
@@ -133,7 +133,7 @@ fn a_reload_waits_for_a_silent_listener_until_it_disconnects() {
     broker.receive("listener", Message::Listens(Listens::default()));
     broker.now += INTERVAL * 10;
     assert_eq!(broker.order(OperatorOrder::Reload).0.processes.len(), 2);
-    broker.machine.on_order_undelivered(peer("listener"));
+    broker.machine.on_undelivered(peer("listener"));
     assert_eq!(broker.order(OperatorOrder::Reload).0.processes.len(), 1);
 }
 
@@ -242,7 +242,7 @@ fn a_reload_of_the_layout_skips_older_processes_and_the_trials_of_unchanged_serv
 /// Worker 1 is failing, and has just had the Hit of this grace period. Three of its slots are idle.
 fn with_failing_worker() -> Broker {
     let mut broker = Broker::new();
-    broker.add_worker(1, |worker| worker.processes.failing_grace_ms = Some(500));
+    broker.add_worker(1, |worker| worker.processes.probe_pause_ms = Some(500));
     for number in 2..=4 {
         broker.receive(&format!("w1.{number}"), Message::Register(register(1, number)));
     }

@@ -1,4 +1,4 @@
-//! The workers that have only a failing version left (rule Q6).
+//! The *failing* workers, which step back behind the healthy ones (rule Q6).
 
 use std::time::Duration;
 
@@ -12,22 +12,22 @@ use crate::protocol::mutation::{Rule, is_off};
 pub(in crate::broker) enum Among {
     All,
     Healthy,
-    /// Failing workers that have gone a full grace period without a Hit.
+    /// Failing workers that have gone their whole pause without a Hit.
     Due,
 }
 
 impl Worker {
-    /// Whether the worker's only remaining version is a failing one.
+    /// Whether the worker steps back.
     pub(super) fn is_failing(&self) -> bool {
-        self.processes.failing_grace_ms.is_some() && !is_off(Rule::Q6)
+        self.processes.probe_pause_ms.is_some() && !is_off(Rule::Q6)
     }
 
     pub(super) fn is_among(&self, now: Moment, among: Among) -> bool {
-        let grace = Duration::from_millis(self.processes.failing_grace_ms.unwrap_or(0).into());
+        let pause = Duration::from_millis(self.processes.probe_pause_ms.unwrap_or(0).into());
         match among {
             Among::All => true,
             Among::Healthy => !self.is_failing(),
-            Among::Due => self.is_failing() && now.since(self.leased_at) >= grace,
+            Among::Due => self.is_failing() && now.since(self.leased_at) >= pause,
         }
     }
 

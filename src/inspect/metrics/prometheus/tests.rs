@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use zhit_core::protocol::limits::REQUEST_TIMES;
-use zhit_core::protocol::message::PoolQueue;
+use zhit_core::protocol::message::{PongListener, PoolQueue};
 use zhit_core::protocol::{Term, WorkerId};
 
 use super::*;
@@ -18,6 +18,7 @@ fn each_metric_has_its_help_before_all_its_samples() {
         slots: 4,
         busy: 1,
         work: Some(Work {
+            failures: None,
             memory_kills: 0,
             peak_memory: 0,
             methods: Vec::new(),
@@ -105,6 +106,9 @@ fn the_manual_lists_each_metric_and_the_examples_use_no_others() {
     let mut pong = Pong::default();
     pong.workers.push(PongWorker::default());
     pong.workers[0].processes.demand = Some(Box::default());
+    let mut listener = PongListener::default();
+    listener.socket.certificate_expires_at = Some(1);
+    pong.state.get_or_insert_default().listeners.push(listener);
     let text = describe(Some(&pong), true);
     let known: Vec<&str> = text
         .lines()

@@ -210,7 +210,7 @@ fn only_servers_of_an_earlier_release_count_as_old_or_as_a_second_release() {
         for (process, (release, _)) in worker.processes.list.iter_mut().zip(all) {
             process.release = release;
         }
-        let lines = troubles::lines([("alpha", &worker)].into_iter());
+        let lines = troubles::lines([&pong(vec![worker])]);
         let texts: Vec<&str> = lines.iter().map(Cell::text).collect();
         texts.concat().replace("pool app, alpha/w1: ", "")
     };
@@ -330,9 +330,11 @@ fn json_has_one_object_in_each_line() {
         r#"{"kind":"probe","seq":1,"host":"alpha","answered":true,"drained":false,"drained_by":null,"layout":null,"rtt_ms":0.183,"#,
         r#""broker":{"pid":812,"term":1795843200,"uptime_ms":123456,"version":"0.1.0","trouble":null},"#,
         r#""queued":0,"workers_total":1,"slots":{"slots":4,"idle":3,"busy":1,"draining":0,"silent":0,"without_server":0,"drained":0},"#,
+        r#""listeners":[],"#,
         r#""workers":[{"worker":"w1","pool":"default","pid":815,"slots":4,"idle":3,"busy":1,"silent_ms":412,"#,
         r#""draining":false,"hung":0,"still_ms":0,"silent":false,"server":"working","trouble":null,"sandbox":false,"processes":[],"#,
         r#""last_crash":null,"last_crash_ago_ms":null,"last_crash_report":null,"memory_kills":0,"peak_memory":null,"#,
+        r#""failures_in_a_row":0,"failing_for_ms":null,"last_failure":null,"steps_back":null,"#,
         r#""refused_template_pid":null,"refused_template_memory_bytes":null}]}"#,
         "\n"
     );

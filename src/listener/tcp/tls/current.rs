@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
@@ -27,6 +28,8 @@ const KEY_TYPES: &str = "P-256, P-384, Ed25519, or RSA with 2048 to 4096 bits";
 #[derive(Debug)]
 pub(super) struct Current {
     pub(super) config: Arc<ServerConfig>,
+    /// When the listener's own certificate expires, in seconds since 1970.
+    pub(super) expires_at: Option<u64>,
     clients: Arc<dyn ClientCertVerifier>,
 }
 
@@ -63,6 +66,7 @@ impl Current {
             ));
         }
         let trouble = own.iter().find_map(trouble_with_time);
+        let expires_at = own.first().and_then(expiry_of);
         let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
@@ -81,6 +85,7 @@ impl Current {
         }
         Ok(Self {
             config: Arc::new(config),
+            expires_at,
             clients,
         })
     }
@@ -135,6 +140,17 @@ pub(in crate::listener::tcp) fn explain(error: &Error) -> String {
             format!("the client's key has an unsupported type, or does not belong to its certificate; use {KEY_TYPES}")
         }
         error => error.to_string(),
+    }
+}
+
+/// When a certificate expires, in seconds since 1970. webpki reveals the date only in the error for a later time.
+fn expiry_of(certificate: &CertificateDer<'_>) -> Option<u64> {
+    let certificate = EndEntityCert::try_from(certificate).ok()?;
+    let end_of_time = UnixTime::since_unix_epoch(Duration::MAX);
+    let checked = certificate.verify_for_usage(&[], &[], &[], end_of_time, KeyUsage::server_auth(), None, None);
+    match checked.err()? {
+        webpki::Error::CertExpired { not_after, .. } => Some(not_after.as_secs()),
+        _ => None,
     }
 }
 

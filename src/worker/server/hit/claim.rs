@@ -286,7 +286,7 @@ impl Claim {
             servers.on_hit_unended(self.id, process.pid, connection, until, self.keep_for_report());
         } else if !dial::is_closed(&connection) {
             dial::notice_dead_host(&connection);
-            servers.on_hit_stuck(connection);
+            servers.on_hit_stuck(connection, until);
         }
     }
 
@@ -383,6 +383,16 @@ impl Claim {
             process.is_too_large() || Stat::of(process.pid).is_none_or(|stat| stat.is_exiting)
         };
         self.info.as_ref().is_some_and(is_ending) || self.how_ended().is_some()
+    }
+
+    /// Whether the server lost a request of this Hit by exiting, and zhit did not kill it.
+    pub fn has_crashed(&self) -> bool {
+        let was_killed = |process: &Arc<ProcessInfo>| {
+            process.is_too_large()
+                || process.has_hung.load(Ordering::Acquire)
+                || process.is_killed_for_client.load(Ordering::Acquire)
+        };
+        self.has_lost.get() && !self.info.as_ref().is_some_and(was_killed) && self.has_ended()
     }
 
     /// Explains to the client that the server closed the connection, including the report's path after a crash. Returns `None` while the

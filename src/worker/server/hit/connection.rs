@@ -211,6 +211,10 @@ impl RunningHandler for ServerConnection {
         self.dialogue.stop(now, grace, &mut self.line);
     }
 
+    fn has_crashed(&self) -> bool {
+        self.line.claim.has_crashed()
+    }
+
     fn next_deadline(&self) -> Option<Moment> {
         earliest(self.line.next_deadline(), self.dialogue.next_deadline())
     }

@@ -16,7 +16,7 @@ use super::entry::UnendedHit;
 use super::info::ProcessInfo;
 use super::servers::Servers;
 use super::silence::Asker;
-use super::state::State;
+use super::state::{State, StuckHit};
 use super::task::Task;
 use crate::layout::{Server, ServerAddress};
 use crate::worker::handler::Guard;
@@ -194,13 +194,13 @@ impl Servers {
     }
 
     /// Like `on_hit_unended`, but for a server at an address, which zhit cannot replace.
-    pub(crate) fn on_hit_stuck(&self, connection: Arc<OwnedFd>) {
+    pub(crate) fn on_hit_stuck(&self, connection: Arc<OwnedFd>, until: Moment) {
         self.update(|state| {
             state.tasks().push(Task::AwaitClose {
                 connection: Arc::downgrade(&connection),
                 until: None,
             });
-            state.stuck.push(connection);
+            state.stuck.push(StuckHit { connection, until });
             state.count_stuck();
         });
     }
@@ -282,7 +282,8 @@ impl State {
     /// The connections of all finished Hits that still occupy a place.
     fn unended_connections(&self) -> Vec<Arc<OwnedFd>> {
         let hits = self.entries.values().flat_map(|entry| &entry.unended);
-        hits.map(|hit| &hit.connection).chain(&self.stuck).cloned().collect()
+        let stuck = self.stuck.iter().map(|hit| &hit.connection);
+        hits.map(|hit| &hit.connection).chain(stuck).cloned().collect()
     }
 
     fn take_unended(&mut self, connection: &Arc<OwnedFd>) -> Option<(ServerId, UnendedHit)> {
@@ -293,7 +294,7 @@ impl State {
     /// A server has closed the connection of a finished Hit, which frees its place. Both threads may report the same connection.
     pub(super) fn on_connection_closed(&mut self, connection: &Arc<OwnedFd>) {
         let Some((id, unended)) = self.take_unended(connection) else {
-            self.stuck.retain(|stuck| !Arc::ptr_eq(stuck, connection));
+            self.stuck.retain(|stuck| !Arc::ptr_eq(&stuck.connection, connection));
             self.count_stuck();
             return;
         };

@@ -33,7 +33,7 @@ pub(super) struct State {
     pub(super) templates: BTreeMap<TemplateId, Arc<Server>>,
     /// Connections of finished Hits that the server at an address has not closed yet. Each occupies a place, even if the fleet has given
     /// that address a new id since.
-    pub(super) stuck: Vec<Arc<OwnedFd>>,
+    pub(super) stuck: Vec<StuckHit>,
     /// The warning that even a new server exceeds `--max-memory`, if it does.
     pub(super) oversize: Option<String>,
     /// At most one for each position, in the order of the positions.
@@ -91,6 +91,13 @@ struct Outline {
     is_failing: bool,
     has_failed: bool,
     is_empty: bool,
+}
+
+/// A Hit that is over, but that the server at an address is still running.
+pub(super) struct StuckHit {
+    pub(super) connection: Arc<OwnedFd>,
+    /// When its grace period ends.
+    pub(super) until: Moment,
 }
 
 impl State {

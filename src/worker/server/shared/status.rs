@@ -1,9 +1,9 @@
 //! Questions about the servers, for the slots, the broker, `zhit ping` and `zhit reload`.
 
 use zhit_core::fleet::{ServerId, Standing, TemplateId};
-use zhit_core::protocol::SocketFraming;
 use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
 use zhit_core::protocol::message::{Outcome, Processes, ServerProcess, ServerState, TemplateProcess};
+use zhit_core::protocol::{Moment, SocketFraming};
 use zhit_core::text::human::count;
 
 use super::diagnosis::Trouble;
@@ -91,7 +91,9 @@ impl Servers {
                 is_sandboxed: self.context.sandbox.is_some(),
                 history: Some(Box::new(history)),
                 demand: state.demand().map(Box::new),
-                failing_grace_ms: state.failing_grace_ms(),
+                probe_pause_ms: state.probe_pause_ms(),
+                setback: None,
+                is_frozen: state.is_frozen(now),
                 refused_template: state.fleet().refused_template().and_then(template_of).map(Box::new),
             }
         })
@@ -110,12 +112,19 @@ impl State {
     }
 
     /// The grace period in milliseconds, if only a failing version is left.
-    fn failing_grace_ms(&self) -> Option<u32> {
+    fn probe_pause_ms(&self) -> Option<u32> {
         if !self.fleet().is_failing() {
             return None;
         }
         let millis = self.fleet().policy().grace.as_millis();
         Some(u32::try_from(millis).unwrap_or(u32::MAX))
+    }
+
+    /// Whether no slot can serve, because the server has not ended any of their Hits even after the grace period. A server that is merely
+    /// slow ends them by then.
+    fn is_frozen(&self, now: Moment) -> bool {
+        let overdue = self.stuck.iter().filter(|hit| hit.until <= now).count();
+        overdue > 0 && overdue >= self.fleet().policy().slots as usize
     }
 
     fn list_processes(&self, process_of: impl Fn(ServerId) -> Option<(u32, u64)>) -> Vec<ServerProcess> {

@@ -433,7 +433,9 @@ fn the_place_of_a_stuck_hit_is_freed_despite_reloads() {
     let mut world = World::with_upkeep(Rng::new(0), upkeep);
     world.reload_successfully();
     let (connection, server_end) = UnixStream::pair().unwrap();
-    world.servers.on_hit_stuck(Arc::new(OwnedFd::from(connection)));
+    world
+        .servers
+        .on_hit_stuck(Arc::new(OwnedFd::from(connection)), Moment::ZERO);
     // Discard the task, because this test's control thread would report the connection at once.
     world.servers.report(Vec::new());
     world.reload_successfully();

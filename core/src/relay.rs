@@ -1,0 +1,173 @@
+//! Chooses the *relay*: the broker through which a command reaches the cluster. Pure.
+//!
+//! A command prefers its own host's broker. Without one, it dials the hosts that the user named, and then the others. If the host that it
+//! dials does not accept the connection promptly, it *probes* all hosts at once with plain TCP connections, so that it need not wait for
+//! dead hosts one after another.
+
+mod watch;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+pub use self::watch::{Presence, RelayStep, RelayWatch};
+use crate::protocol::Moment;
+
+/// How long a host has to accept the connection before the others are probed. Within a continent, a round trip is shorter.
+pub const HEAD_START: Duration = Duration::from_millis(150);
+
+/// How long the result of a probe is trusted. A command that keeps waiting then probes again, because the host may have started.
+const RESULT_LIFETIME: Duration = Duration::from_secs(2);
+
+/// The other hosts in name order, starting after this one, so that hosts do not all fall back to the same one.
+pub fn hosts_in_turn<'a, T>(own_host: &str, others: &'a BTreeMap<String, T>) -> impl Iterator<Item = &'a String> {
+    let later = others.keys().filter(move |host| host.as_str() > own_host);
+    let earlier = others.keys().filter(move |host| host.as_str() < own_host);
+    later.chain(earlier)
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Probe {
+    Running,
+    Finished { at: Moment, accepts: bool },
+}
+
+/// The order in which a command tries the other hosts, and what its probes have found.
+#[derive(Clone, Debug)]
+pub struct RelayChoice {
+    own_host: String,
+    named: BTreeSet<String>,
+    probes: BTreeMap<String, Probe>,
+}
+
+impl RelayChoice {
+    /// The choice of a command that runs on this host.
+    pub fn new(own_host: &str) -> Self {
+        Self {
+            own_host: own_host.to_owned(),
+            named: BTreeSet::new(),
+            probes: BTreeMap::new(),
+        }
+    }
+
+    /// Sets the hosts that the user named, which are tried first.
+    pub fn prefer(&mut self, named: impl IntoIterator<Item = String>) {
+        self.named = named.into_iter().collect();
+    }
+
+    fn in_order<'a, T>(&self, others: &'a BTreeMap<String, T>) -> Vec<&'a String> {
+        let mut hosts: Vec<&String> = hosts_in_turn(&self.own_host, others).collect();
+        hosts.sort_by_key(|host| !self.named.contains(*host));
+        hosts
+    }
+
+    /// Whether this host accepts connections; `None` without a recent result.
+    fn accepts(&self, now: Moment, host: &str) -> Option<bool> {
+        match self.probes.get(host)? {
+            Probe::Finished { at, accepts } if now.since(*at) < RESULT_LIFETIME => Some(*accepts),
+            _ => None,
+        }
+    }
+
+    /// Returns up to `room` hosts to probe now. Call this while the dialled host has not accepted the connection, which was begun at
+    /// `dialled_at`.
+    pub fn begin_probes<T>(
+        &mut self,
+        now: Moment,
+        dialled_at: Moment,
+        others: &BTreeMap<String, T>,
+        room: usize,
+    ) -> Vec<String> {
+        if now.since(dialled_at) < HEAD_START || others.len() < 2 {
+            return Vec::new();
+        }
+        let mut due = Vec::new();
+        for host in self.in_order(others) {
+            match self.probes.get(host) {
+                None => due.push((Moment::ZERO, host)),
+                Some(Probe::Finished { at, .. }) if now.since(*at) >= RESULT_LIFETIME => due.push((*at, host)),
+                Some(_) => {}
+            }
+        }
+        // In a large cluster, the first results expire before the last hosts have had their turn.
+        due.sort_by_key(|(probed_at, _)| *probed_at);
+        let hosts: Vec<String> = due.into_iter().take(room).map(|(_, host)| host.clone()).collect();
+        self.probes
+            .extend(hosts.iter().map(|host| (host.clone(), Probe::Running)));
+        hosts
+    }
+
+    /// Records whether a probed host accepted the connection in time.
+    pub fn on_probe(&mut self, now: Moment, host: String, accepts: bool) {
+        self.probes.insert(host, Probe::Finished { at: now, accepts });
+    }
+
+    /// Forgets the running probes, because the command has found a relay.
+    pub fn cancel_probes(&mut self) {
+        self.probes.retain(|_, probe| !matches!(probe, Probe::Running));
+    }
+
+    /// Whether this host is down although another one is up. If all are down, the dialled host is as good as any to wait for.
+    pub fn should_skip(&self, now: Moment, host: &str) -> bool {
+        self.accepts(now, host) == Some(false) && self.probes.keys().any(|other| self.accepts(now, other) == Some(true))
+    }
+
+    /// The host to dial after `current`: the next one that is known to be up, or else the next that may be. `None` stands for the own
+    /// host, which begins each round.
+    pub fn next<'a, T>(
+        &self,
+        now: Moment,
+        current: Option<&str>,
+        others: &'a BTreeMap<String, T>,
+    ) -> Option<&'a String> {
+        let hosts = self.in_order(others);
+        let rest = match current {
+            None => &hosts[..],
+            Some(current) => &hosts[hosts.iter().position(|host| *host == current)? + 1..],
+        };
+        let first_with = |result| rest.iter().find(|host| self.accepts(now, host) == result);
+        first_with(Some(true)).or_else(|| first_with(None)).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DIALLED_AT: Moment = Moment::from_micros(1_000_000);
+
+    fn others() -> BTreeMap<String, ()> {
+        ["a", "b", "d", "e"].map(|host| (host.to_owned(), ())).into()
+    }
+
+    fn round(choice: &RelayChoice, now: Moment) -> String {
+        let others = others();
+        let first = choice.next(now, None, &others);
+        let hosts = std::iter::successors(first, |host| choice.next(now, Some(host), &others));
+        hosts.map(String::as_str).collect()
+    }
+
+    #[test]
+    fn named_hosts_come_first_and_a_prompt_host_causes_no_probe() {
+        let mut choice = RelayChoice::new("c");
+        assert_eq!(round(&choice, DIALLED_AT), "deab");
+        choice.prefer(["b".to_owned()]);
+        assert_eq!(round(&choice, DIALLED_AT), "bdea");
+        let soon = DIALLED_AT + HEAD_START / 2;
+        assert_eq!(choice.begin_probes(soon, DIALLED_AT, &others(), 9), [""; 0]);
+    }
+
+    #[test]
+    fn dead_hosts_are_skipped_until_their_results_expire() {
+        let mut choice = RelayChoice::new("c");
+        let now = DIALLED_AT + HEAD_START;
+        assert_eq!(choice.begin_probes(now, DIALLED_AT, &others(), 3), ["d", "e", "a"]);
+        choice.on_probe(now, "d".to_owned(), false);
+        assert!(!choice.should_skip(now, "d"), "no host is known to be better");
+        choice.on_probe(now, "a".to_owned(), true);
+        assert!(choice.should_skip(now, "d") && !choice.should_skip(now, "e"));
+        assert_eq!(round(&choice, now), "ab");
+        let later = now + RESULT_LIFETIME;
+        assert_eq!(round(&choice, later), "deab");
+        assert_eq!(choice.begin_probes(later, DIALLED_AT, &others(), 9), ["b", "d", "a"]);
+    }
+}

@@ -1,0 +1,62 @@
+//! The search for a living host: runs the probes that a [`RelayChoice`] asks for.
+
+use zhit_core::protocol::Moment;
+use zhit_core::relay::RelayChoice;
+
+use super::probes::Probes;
+use super::{NetError, Others};
+use crate::os::clock;
+
+pub(super) struct Search {
+    pub(super) choice: RelayChoice,
+    probes: Probes,
+    /// Set while the command would accept any host. Otherwise it needs the one that it dialled, and probing others is pointless.
+    is_active: bool,
+    dialled_at: Moment,
+}
+
+impl Search {
+    pub(super) fn new(own_host: &str) -> Self {
+        Self {
+            choice: RelayChoice::new(own_host),
+            probes: Probes::default(),
+            is_active: false,
+            dialled_at: Moment::ZERO,
+        }
+    }
+
+    pub(super) const fn begin(&mut self) {
+        self.is_active = true;
+    }
+
+    pub(super) fn on_dial(&mut self) {
+        self.dialled_at = clock::now();
+    }
+
+    /// Ends the search, because a broker has answered.
+    pub(super) fn end(&mut self) {
+        if std::mem::take(&mut self.is_active) {
+            self.probes = Probes::default();
+            self.choice.cancel_probes();
+        }
+    }
+
+    /// Advances the probes, and returns whether to skip the dialled host. Call this while that host has not accepted the connection.
+    pub(super) fn should_skip(&mut self, host: &str, others: &Others) -> Result<bool, NetError> {
+        if !self.is_active {
+            return Ok(false);
+        }
+        let now = clock::now();
+        for host in self
+            .choice
+            .begin_probes(now, self.dialled_at, others, self.probes.room())
+        {
+            let address = others[&host].address.clone();
+            self.probes.begin(now, host, address);
+        }
+        for (host, accepts) in self.probes.turn(now)? {
+            self.choice.on_probe(now, host, accepts);
+        }
+        Ok(self.choice.should_skip(now, host))
+    }
+}

@@ -1,0 +1,126 @@
+//! Commands reach the living hosts, however many others are down, and their diagnoses stay current.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::net::{TcpListener, TcpStream};
+use std::time::Duration;
+
+use rustix::process::Signal;
+use support::cluster::{Cluster, addresses, layout};
+use support::host::{Host, eventually};
+
+/// Waiting half a second for each of these would take far longer than any command does.
+const DEAD_HOSTS: usize = 199;
+
+/// A layout with many hosts, of which only the last has a worker.
+struct MostlyDead {
+    addresses: Vec<String>,
+    living: Host,
+    laptop: Host,
+}
+
+impl MostlyDead {
+    fn new() -> Self {
+        let names: Vec<String> = (0..=DEAD_HOSTS).map(|number| format!("node{number:03}")).collect();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let addresses = addresses(&names);
+        let file = tempfile::tempdir().unwrap().keep().join("layout.yaml");
+        fs::write(&file, layout(&names, &addresses)).unwrap();
+        let mut living = Host::of_cluster(names[DEAD_HOSTS], &file, None);
+        living.start_worker(&["--on-broadcast", "echo done", "--", "cat"]);
+        living.wait_for_slots(1);
+        Self {
+            addresses,
+            living,
+            laptop: Host::of_cluster("laptop", &file, None),
+        }
+    }
+
+    #[track_caller]
+    fn assert_is_found(&self) {
+        self.laptop.client(&["--wait", "20s", "hello"]).run().code(0);
+        let answers = self.laptop.zhit(&["broadcast", "--to", "node0*,node199", "x"]);
+        assert!(answers.run().code(3).text().contains("node199/w1: done"));
+        let table = self.laptop.zhit(&["ping"]).run().code(3).text();
+        let is_ok = |line: &str| line.starts_with("node199") && line.ends_with("ok");
+        assert!(table.lines().any(is_ok), "{table}");
+        assert!(table.contains(&format!("(address {})", self.addresses[0])), "{table}");
+    }
+}
+
+/// A port that ignores new connections, because its queue is full.
+fn dropping_port(address: &str) -> (TcpListener, TcpStream) {
+    let port = TcpListener::bind(address).unwrap();
+    rustix::net::listen(&port, 0).unwrap();
+    let queued = TcpStream::connect(address).unwrap();
+    (port, queued)
+}
+
+#[test(wide("real time"))]
+fn commands_find_one_living_host_behind_many_that_refuse_connections() {
+    let site = MostlyDead::new();
+    site.assert_is_found();
+    site.living.stop();
+}
+
+#[test(wide("real time"))]
+fn commands_find_one_living_host_behind_many_that_drop_packets() {
+    let site = MostlyDead::new();
+    let mut ports = Vec::new();
+    // The living broker must not take the places in the queues.
+    site.living.while_stopped(|| {
+        ports.extend(
+            site.addresses[..DEAD_HOSTS]
+                .iter()
+                .map(|address| dropping_port(address)),
+        )
+    });
+    let address = site.addresses[0].parse().unwrap();
+    let attempt = TcpStream::connect_timeout(&address, Duration::from_millis(50));
+    assert_eq!(attempt.unwrap_err().kind(), ErrorKind::TimedOut);
+    site.assert_is_found();
+    site.living.stop();
+}
+
+#[test]
+fn a_command_for_a_living_host_dials_no_other() {
+    let mut cluster = Cluster::new(&["alpha", "beta"]);
+    cluster.hosts[1].start_worker(&["--on-broadcast", "echo done", "--", "cat"]);
+    cluster.hosts[1].wait_for_slots(1);
+    let text = fs::read_to_string(&cluster.layout).unwrap();
+    let decoy = TcpListener::bind(&addresses(&["aaa"])[0]).unwrap();
+    decoy.set_nonblocking(true).unwrap();
+    let file = cluster.layout.with_extension("laptop");
+    let entry = format!("hosts:\n  aaa: {}\n", decoy.local_addr().unwrap());
+    fs::write(&file, text.replace("hosts:\n", &entry)).unwrap();
+    let laptop = Host::of_cluster("laptop", &file, None);
+    laptop.zhit(&["ping", "beta", "--wait", "1m"]).run().code(0);
+    laptop.zhit(&["broadcast", "--to", "beta", "x"]).run().code(0);
+    assert_eq!(decoy.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+    cluster.stop();
+}
+
+#[test(wide("real time"))]
+fn a_host_that_has_stopped_is_no_longer_said_to_answer_with_another_key() {
+    let mut cluster = Cluster::with_keys(&["alpha", "beta"]).with_short_silence();
+    let other = Cluster::with_keys(&["beta"]);
+    let key_of = |cluster: &Cluster| cluster.hosts.last().unwrap().zhit(&["keygen", "-y"]).run().text();
+    let text = fs::read_to_string(&cluster.layout).unwrap();
+    cluster.hosts[1].start_broker(&[]);
+    fs::write(
+        &cluster.layout,
+        text.replace(key_of(&cluster).trim(), key_of(&other).trim()),
+    )
+    .unwrap();
+    cluster.hosts[0].start_broker(&[]);
+    let beta = cluster.hosts[1].take_broker();
+    let says = |words: &str| {
+        let table = cluster.hosts[0].zhit(&["ping"]).run().text();
+        table.contains(words).then_some(table)
+    };
+    let table = eventually("the wrong key", || says("beta answers, but not with the key"));
+    assert!(table.contains("  not reached\n  beta: not reached: "), "{table}");
+    beta.end_by(Signal::TERM).code(0);
+    eventually("a current diagnosis", || says("has never answered"));
+    cluster.stop();
+}
