@@ -166,7 +166,7 @@ impl Driver {
                 lacks_broker |= route == Route::Broker;
             }
             // Report this once for all these messages. A second call would blame the next host, and the session would switch hosts forever.
-            if lacks_broker && (broker.is_down()? || broker.is_unreachable()) {
+            if lacks_broker && (broker.is_down() || broker.is_unreachable()) {
                 self.session.on_unreachable(clock::now(), &mut self.outbox);
             }
         }

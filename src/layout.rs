@@ -8,6 +8,7 @@
 //! | `settings` | declares the settings of a pool, each with its flag and its key |
 //! | `kind`, `scalars`, `addresses`, `commands` | read single values, also for the command line |
 //! | `check` | checks that the keys are consistent with each other |
+//! | `reuse_doubts` | warns of unsafe or misleading settings of kept programs |
 //! | `error`, `position` | describe errors, and find their line and column |
 //! | `listed` | adds the hosts that name servers list |
 //! | `tracker` | detects that the file has changed since a process read it |
@@ -35,6 +36,7 @@ mod pools;
 mod position;
 mod read;
 mod restart;
+mod reuse_doubts;
 mod scalars;
 mod settings;
 mod tracker;
@@ -49,7 +51,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 pub use changes::changes;
-pub use check::{Misplaced, check_workers_start, odd_modes, sample_keys};
+pub use check::{Misplaced, check_workers_start, odd_modes, odd_programs, sample_keys};
 pub use files::{STDIN, Search, absolute, copy_of_stream, find, name_of, read_file};
 pub use handler::{
     AnyFraming, BROADCAST_VARIABLE, Builtin, Ends, Framing, Handler, SLOTS_MAX, Server, ServerAddress, ServerSource,
@@ -61,6 +63,7 @@ pub use marks::Marks;
 pub use place::{DURATION_MAX, DURATION_MIN, INTERVAL_MIN, Place, identify};
 pub use read::{Layouts, choose, names, parse, parse_all, parse_checked, parse_stored};
 pub use restart::{Difference, WorkerStart};
+pub use reuse_doubts::reuse_doubts;
 pub use scalars::{
     AtLeastOne, Count, Liveness, MemoryBytes, Name, OneOf, Period, Span, SpanOrZero, parse_bytes, parse_duration,
 };
@@ -163,6 +166,8 @@ pub struct Pool {
     pub timeout: Option<Duration>,
     /// Defaults for the flags of its listener.
     pub listen: Option<Listen>,
+    /// Whether the pool says `reuse: false`, although its `reset` turns reuse on.
+    pub has_overruled_reuse: bool,
 }
 
 /// Defaults for the heartbeat flags.

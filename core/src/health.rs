@@ -35,7 +35,7 @@ pub enum RequestResult {
     Crashed {
         /// `None` if the reply was lost.
         status: Option<Status>,
-        /// Whether the Hit's previous request crashed too. A Hit counts only once.
+        /// Whether this Hit or this crash has already been counted. Each counts only once.
         is_repeat: bool,
     },
     /// The request never reached the program.

@@ -8,8 +8,8 @@ use std::time::Duration;
 use crate::protocol::head::Head;
 use crate::protocol::limits::{TTL, TTL_MAX};
 use crate::protocol::message::{
-    Close, CloseReason, ClosedReason, DeclineReason, Declined, Offer, Open, Opened, Probe, ProcessIdentity, Register,
-    Released, State,
+    Close, CloseReason, ClosedReason, DeclineReason, Declined, Offer, Open, Opened, Probe, ProcessIdentity, Readiness,
+    Register, Released, State,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::{earliest, milliseconds};
@@ -390,6 +390,16 @@ impl Slot {
             server_speaks_first: open.server_speaks_first,
             ..Opened::default()
         })
+    }
+
+    /// What the slot last said about its program.
+    pub const fn readiness(&self) -> Readiness {
+        self.registration.me.readiness
+    }
+
+    /// Tells the broker in the next flush if the slot's program has become more or less ready.
+    pub fn set_readiness(&mut self, now: Moment, readiness: Readiness) {
+        self.registration.set_readiness(now, readiness);
     }
 
     /// Registers soon, because the broker is new or has forgotten this slot.

@@ -106,7 +106,7 @@ fn presence(brokers: &mut BrokerClient, home: &RuntimePath) -> Result<Presence, 
     if brokers.other_host().is_none() {
         return Ok(broker_of(home)?.map_or(Presence::NoBroker, |_| Presence::Present));
     }
-    Ok(if brokers.is_down()? {
+    Ok(if brokers.is_down() {
         Presence::Down
     } else if brokers.has_route() || brokers.is_promising() {
         Presence::Present

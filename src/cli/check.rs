@@ -44,6 +44,7 @@ pub(super) fn options(
         let mut doubts = shell::check(layout, &place.host)?;
         doubts.extend(layout::sample_keys(layout));
         doubts.extend(layout::odd_modes(layout));
+        doubts.extend(layout::odd_programs(layout));
         Ok(doubts)
     };
     let (layouts, doubts) = layout::parse_checked(&name, &layout::read_file(file, "correct the path")?, check)?;

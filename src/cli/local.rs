@@ -75,6 +75,7 @@ fn run_in(
         reloadable: ReloadableOptions {
             handler,
             lacks_handler: false,
+            doubts: Vec::new(),
             // The worker exits right after the Hit, and must not cut `--exit-wait` short.
             grace: GRACE + settings.program.exit_wait.unwrap_or_default(),
             timeout_max: None,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use zhit_core::protocol::{Timing, limits};
 
-use crate::layout::{FixedSettings, Handler, Key, Layout, Place, Pool, Settings, Source};
+use crate::layout::{FixedSettings, Handler, Key, Layout, Place, Pool, Settings, Source, reuse_doubts};
 use crate::os::{descriptors_max, memory};
 use crate::worker::{FixedOptions, ReloadableOptions, WorkerOptions, slots_max};
 
@@ -93,6 +93,7 @@ pub(super) fn worker_options(
     guests.retain(|_, guest| guest.may_use(&name));
     check_sandbox(&settings, &handler)?;
     settings.records.crashes = settings.records.crashes.or_else(crashes_of_service);
+    let doubts = reuse_doubts(&handler, pool.is_some_and(|pool| pool.has_overruled_reuse));
     Ok(WorkerOptions {
         guests: guests.into_keys().collect(),
         fixed: FixedOptions {
@@ -112,6 +113,7 @@ pub(super) fn worker_options(
             timeout_max: pool.and_then(|pool| pool.timeout),
             kill_memory: settings.upkeep.kill_memory,
             adds_newline: settings.worker.adds_newline,
+            doubts: doubts.into_iter().map(|(_, warning)| warning).collect(),
         },
     })
 }

@@ -225,6 +225,7 @@ fn serve_keys(keys: Listen, pool: &Pool) -> Listen {
 fn reloaded_part(pool: &Pool) -> Pool {
     let mut pool = pool.clone();
     pool.listen = None;
+    pool.has_overruled_reuse = false;
     pool.settings.clear(|setting| setting.change == Change::Restart);
     if let Some(upkeep) = pool.handler.upkeep_mut() {
         *upkeep = pool.settings.upkeep;

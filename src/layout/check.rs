@@ -6,6 +6,7 @@ use zhit_core::key::PublicKey;
 
 use super::kind::is_stored;
 use super::read::names;
+use super::reuse_doubts::reuse_doubts;
 use super::{Layout, Mode};
 
 /// The public keys in zhit's documentation and examples.
@@ -150,6 +151,14 @@ pub fn odd_modes(layout: &Layout) -> impl Iterator<Item = Misplaced> {
     layout.pools.iter().filter_map(|(name, pool)| {
         let doubt = Mode::doubt(pool.listen.as_ref()?.mode?)?;
         Some((path(["pools", name, "listen", "mode"]), doubt))
+    })
+}
+
+/// Finds [doubtful settings](reuse_doubts) of kept programs.
+pub fn odd_programs(layout: &Layout) -> impl Iterator<Item = Misplaced> {
+    layout.pools.iter().flat_map(|(name, pool)| {
+        let doubts = reuse_doubts(&pool.handler, pool.has_overruled_reuse).into_iter();
+        doubts.map(move |(key, warning)| (path(["pools", name, key]), format!("pools.{name}: {warning}")))
     })
 }
 

@@ -56,8 +56,8 @@ impl Lifecycle {
             return match first_given(&given) {
                 None => Ok(Self::default()),
                 Some(name) => Err(format!(
-                    "cannot use {name}: it is for programs that read one request after another from stdin; add --request-end, \
-                     --reply-end or --framing lines, netstring or u32, or remove it"
+                    "cannot use {name}: it is for programs that read one request after another from stdin; add --request-end with a \
+                     {{mark}}, or --framing netstring or u32, or remove it"
                 )),
             };
         };

@@ -74,6 +74,8 @@ impl PoolKeys {
     fn into_pool(self, handler: Handler) -> Result<Pool, String> {
         // `sandbox: false` turns the sandbox off temporarily, so its other keys may stay.
         let names_sandbox = self.settings.has("sandbox");
+        let program = &self.settings.values.program;
+        let has_overruled_reuse = self.settings.has("reuse") && !program.reuses && program.reset.is_some();
         let mut settings = self.settings.values;
         settings.apply(&Settings {
             upkeep: handler.upkeep(),
@@ -104,6 +106,7 @@ impl PoolKeys {
             tags: names(self.tags),
             timeout: optional(limits.timeout),
             listen: self.listen.map(|listen| listen.of_server(framing)).transpose()?,
+            has_overruled_reuse,
         })
     }
 }

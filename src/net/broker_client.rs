@@ -199,7 +199,9 @@ impl BrokerClient {
     pub fn connect_to_host(&mut self, host: Option<&str>) -> Result<(), NetError> {
         if self.other_host.as_deref() != host {
             self.note_refusal();
-            self.link = Link::new(Dealer::new(self.link.dealer.context())?);
+            if self.is_connected {
+                self.link = Link::new(Dealer::new(self.link.dealer.context())?);
+            }
             self.other_host = host.map(str::to_owned);
             self.is_connected = false;
             self.was_reached = false;
@@ -220,6 +222,8 @@ impl BrokerClient {
                 None if RuntimeDir::open_existing(&self.runtime_dir)?.is_none() => return Ok(()),
                 None => self.link.dealer.connect(&self.runtime_dir.broker_socket())?,
             },
+            // Dialling hundreds of dead hosts in a row would use up the file descriptors, because sockets close in the background.
+            Some(host) if self.search.is_known_down(host) => return Ok(()),
             Some(host) => {
                 if !self.others.contains_key(host) {
                     self.others.update(&self.runtime_dir);
@@ -258,11 +262,12 @@ impl BrokerClient {
     }
 
     /// Whether the dialled host is down, and a search has found one that is up. Call this regularly while waiting for the connection.
-    pub fn is_down(&mut self) -> Result<bool, NetError> {
-        match &self.other_host {
-            Some(host) if !self.link.dealer.is_accepted() => self.search.should_skip(host, &self.others),
-            _ => Ok(false),
-        }
+    pub fn is_down(&mut self) -> bool {
+        let Some(host) = &self.other_host else { return false };
+        !self.link.dealer.has_route()
+            && self
+                .search
+                .should_skip(host, self.link.dealer.is_accepted(), &self.others)
     }
 
     /// Sends a message to the connected broker without waiting.

@@ -1,13 +1,14 @@
-//! Finds out which of many hosts accept connections, without waiting for any of them.
+//! Finds out which of many hosts have a running broker, without waiting for any of them.
+//!
+//! A broker greets every new connection. The kernel accepts connections even for a frozen broker, so only the greeting counts.
 
 use std::os::fd::OwnedFd;
-use std::time::Duration;
 
-use rustix::net::sockopt::socket_error;
+use rustix::io::Errno;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::CONNECT_TIMEOUT;
 
-use super::{Address, Interest, NetError, Poll, dial};
+use super::{Address, dial};
 use crate::os::descriptors_max;
 
 /// The maximum number of hosts that are probed at a time. Each may need a thread for its name lookup.
@@ -19,6 +20,9 @@ const ADDRESSES_PER_HOST: usize = 2;
 /// Probes may use at most one in this many of the process's file descriptors.
 const DESCRIPTOR_SHARE: usize = 4;
 
+/// The size of ZeroMQ's greeting. Reading all that has arrived lets the connection close without a reset.
+const GREETING_BYTES_MAX: usize = 64;
+
 struct Probe {
     host: String,
     address: Address,
@@ -29,36 +33,36 @@ struct Probe {
 }
 
 impl Probe {
-    /// Returns whether the host accepts connections, once that is known.
-    fn turn(&mut self, now: Moment) -> Result<Option<bool>, NetError> {
+    /// Returns whether the host's broker greets, once that is known.
+    fn turn(&mut self, now: Moment) -> Option<bool> {
         if self.sockets.is_none()
             && let Ok(addresses) = self.address.addresses()
         {
             let addresses = dial::in_turn(&addresses).into_iter().take(ADDRESSES_PER_HOST);
             self.sockets = Some(addresses.filter_map(|address| dial::begin(address).ok()).collect());
-            self.until = now + CONNECT_TIMEOUT;
+            // The connection takes one round trip, and the greeting another.
+            self.until = now + 2 * CONNECT_TIMEOUT;
         }
         if let Some(sockets) = &mut self.sockets {
             for socket in std::mem::take(sockets) {
-                match has_connected(&socket)? {
-                    Some(true) => return Ok(Some(true)),
+                match has_greeted(&socket) {
+                    Some(true) => return Some(true),
                     Some(false) => {}
                     None => sockets.push(socket),
                 }
             }
         }
         let has_failed = self.sockets.as_ref().is_some_and(Vec::is_empty) || now >= self.until;
-        Ok(has_failed.then_some(false))
+        has_failed.then_some(false)
     }
 }
 
-/// Whether a connection succeeded; `None` while it is in progress.
-fn has_connected(socket: &OwnedFd) -> Result<Option<bool>, NetError> {
-    let mut poll = Poll::new();
-    let key = poll.fd(socket, Interest::WRITE);
-    let ready = poll.wait(Some(Duration::ZERO))?;
-    let has_ended = ready.writable(key) || ready.failed(key);
-    Ok(has_ended.then(|| socket_error(socket) == Ok(Ok(()))))
+/// Whether the other side has sent anything; `None` while it still may.
+fn has_greeted(socket: &OwnedFd) -> Option<bool> {
+    match rustix::io::read(socket, &mut [0; GREETING_BYTES_MAX]) {
+        Err(Errno::AGAIN | Errno::INTR) => None,
+        result => Some(result.is_ok_and(|count| count > 0)),
+    }
 }
 
 /// The running probes. Dropping one closes its connections.
@@ -81,15 +85,15 @@ impl Probes {
         });
     }
 
-    /// Returns the hosts whose probes have finished, and whether each accepts connections.
-    pub(super) fn turn(&mut self, now: Moment) -> Result<Vec<(String, bool)>, NetError> {
+    /// Returns the hosts whose probes have finished, and whether each has greeted.
+    pub(super) fn turn(&mut self, now: Moment) -> Vec<(String, bool)> {
         let mut results = Vec::new();
         for mut probe in std::mem::take(&mut self.0) {
-            match probe.turn(now)? {
+            match probe.turn(now) {
                 Some(accepts) => results.push((probe.host, accepts)),
                 None => self.0.push(probe),
             }
         }
-        Ok(results)
+        results
     }
 }

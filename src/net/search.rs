@@ -3,8 +3,8 @@
 use zhit_core::protocol::Moment;
 use zhit_core::relay::RelayChoice;
 
+use super::Others;
 use super::probes::Probes;
-use super::{NetError, Others};
 use crate::os::clock;
 
 pub(super) struct Search {
@@ -13,6 +13,7 @@ pub(super) struct Search {
     /// Set while the command would accept any host. Otherwise it needs the one that it dialled, and probing others is pointless.
     is_active: bool,
     dialled_at: Moment,
+    first_to_accept: Option<String>,
 }
 
 impl Search {
@@ -22,6 +23,7 @@ impl Search {
             probes: Probes::default(),
             is_active: false,
             dialled_at: Moment::ZERO,
+            first_to_accept: None,
         }
     }
 
@@ -37,14 +39,24 @@ impl Search {
     pub(super) fn end(&mut self) {
         if std::mem::take(&mut self.is_active) {
             self.probes = Probes::default();
+            self.first_to_accept = None;
             self.choice.cancel_probes();
         }
     }
 
-    /// Advances the probes, and returns whether to skip the dialled host. Call this while that host has not accepted the connection.
-    pub(super) fn should_skip(&mut self, host: &str, others: &Others) -> Result<bool, NetError> {
+    /// Whether the probes have already shown that this host should be skipped.
+    pub(super) fn is_known_down(&self, host: &str) -> bool {
+        self.is_active && self.choice.should_skip(clock::now(), host)
+    }
+
+    /// Advances the probes, and returns whether to skip the dialled host. Call this while that host has not answered.
+    pub(super) fn should_skip(&mut self, host: &str, is_accepted: bool, others: &Others) -> bool {
         if !self.is_active {
-            return Ok(false);
+            return false;
+        }
+        // The first host to accept a connection is usually alive, however far away it is. If it was not, later ones may be frozen too.
+        if is_accepted && self.first_to_accept.get_or_insert_with(|| host.to_owned()) == host {
+            return false;
         }
         let now = clock::now();
         for host in self
@@ -54,9 +66,9 @@ impl Search {
             let address = others[&host].address.clone();
             self.probes.begin(now, host, address);
         }
-        for (host, accepts) in self.probes.turn(now)? {
+        for (host, accepts) in self.probes.turn(now) {
             self.choice.on_probe(now, host, accepts);
         }
-        Ok(self.choice.should_skip(now, host))
+        self.choice.should_skip(now, host)
     }
 }

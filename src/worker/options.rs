@@ -96,6 +96,8 @@ pub struct ReloadableOptions {
     pub kill_memory: Option<u64>,
     /// Whether a newline is added to a request that lacks one (`--add-newline`).
     pub adds_newline: bool,
+    /// Warnings about the handler's settings.
+    pub doubts: Vec<String>,
 }
 
 impl WorkerOptions {
@@ -151,6 +153,13 @@ impl ReloadableOptions {
             );
         } else if self.handler == Handler::default() {
             info!("no program given: the builtin hello answers every request with World; to use a program, add -- CMD");
+        }
+    }
+
+    /// Logs the warnings about the handler's settings that are not among the `known` ones.
+    pub(super) fn log_doubts(&self, known: &[String]) {
+        for doubt in self.doubts.iter().filter(|doubt| !known.contains(doubt)) {
+            warn!("{doubt}");
         }
     }
 

@@ -185,6 +185,7 @@ impl Reloads {
             worker.servers.set(&options.handler, options.grace);
         }
         options.warn_of_memory_limit();
+        options.log_doubts(&before.doubts);
         crate::term::log::mark_own_lines(options.handler.upkeep().has_plain_output);
         let is_same = before.options == options;
         // A shortage that has ended since the last probe must not prevent the test.

@@ -185,6 +185,7 @@ impl Entry {
         let presence = Arc::new(Presence::enter(&dir, &info)?);
         reloadable.log_default_handler(&fixed.pool);
         reloadable.warn_of_memory_limit();
+        reloadable.log_doubts(&[]);
         let id = presence.member().worker;
         let mut directories = vec![dir.path().to_owned()];
         directories.extend(sandbox.as_ref().map(|sandbox| sandbox.parent().to_owned()));

@@ -82,6 +82,15 @@ fn commands_find_one_living_host_behind_many_that_drop_packets() {
     site.living.stop();
 }
 
+#[test(wide("real time"))]
+fn commands_find_one_living_host_behind_many_that_are_frozen() {
+    let site = MostlyDead::new();
+    let bind = |address| TcpListener::bind(address).unwrap();
+    let _ports: Vec<TcpListener> = site.addresses[..DEAD_HOSTS].iter().map(bind).collect();
+    site.assert_is_found();
+    site.living.stop();
+}
+
 #[test]
 fn a_command_for_a_living_host_dials_no_other() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);

@@ -35,6 +35,7 @@ mod hops;
 mod interactive;
 mod isolation;
 mod json_keys;
+mod kept_programs;
 mod keys;
 mod layouts;
 mod lifecycle;

@@ -3,6 +3,8 @@
 //! - Every reply carries its own request's number, or the request fails.
 //! - Output between Hits and the output of hidden requests reach no client.
 //! - A program is reused after a clean Hit, and never after an unclean one.
+//! - A request that gives up while a reused program is starting never runs, and spares the program.
+//! - With several slots, Hits go to the slot that has kept a program.
 //! - No process is left behind.
 //!
 //! The seeds are fixed. To try others, set `ZHIT_SIM_SEED`.
@@ -52,7 +54,12 @@ fn a_program_with_a_mark_answers_only_its_own_requests() {
         fail_on_stderr: true,
         ..Settings::default()
     };
-    run_all(&[interrupted, replaced], QUICK_HITS);
+    let several = Settings {
+        keep: Keep::Reuse,
+        several_slots: true,
+        ..Settings::default()
+    };
+    run_all(&[interrupted, replaced, several], QUICK_HITS);
 }
 
 #[test]

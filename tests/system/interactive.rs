@@ -73,7 +73,7 @@ const CASES: [Case; 10] = [
 type Session = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
 
 /// The programs that report errors in their replies or keep no variables.
-const SESSIONS: [Session; 6] = [
+const SESSIONS: [Session; 8] = [
     (
         "z3",
         "z3",
@@ -92,6 +92,23 @@ const SESSIONS: [Session; 6] = [
         "Node",
         "node",
         &[("let x = 21; x", "21"), ("nothing", "ReferenceError"), ("x * 2", "42")],
+    ),
+    (
+        "jshell",
+        "jshell",
+        &[
+            ("int x = 21", ""),
+            ("int f() {\n  return 2 * x;\n}", ""),
+            ("System.out.println(f())", "42"),
+        ],
+    ),
+    (
+        "PlantUML",
+        "plantuml",
+        &[
+            ("@startuml\nAnn -> Bob\n@enduml", ">Ann<"),
+            ("@startuml\nCy -> Dee\n@enduml", ">Dee<"),
+        ],
     ),
     ("hunspell", "hunspell", &[("^helo", "hello"), ("^world", "*")]),
     (
@@ -145,6 +162,8 @@ pub(crate) fn trials() -> Vec<Test> {
     });
     let others = [
         test(&["exiftool"], exiftool_reports_a_missing_file_by_its_status),
+        test(&["node"], a_function_of_several_lines_brings_no_prompts),
+        test(&["postgres", "psql"], an_open_transaction_does_not_reach_the_next_hit),
         test(&["gnuplot"], a_png_arrives_unchanged),
         test(&["sqlite3"], an_echo_does_not_end_the_reply),
         test(&["bash"], a_backslash_or_a_trace_does_not_capture_the_mark),
@@ -254,6 +273,34 @@ fn survives_an_interrupt(program: &str, [first, endless, last]: [&str; 3]) {
 fn exiftool_reports_a_missing_file_by_its_status() {
     let host = serving_with("exiftool", "", "");
     host.patient_client(&["missing.jpg"]).run().code(1).says("exit 1");
+    host.stop();
+}
+
+fn a_function_of_several_lines_brings_no_prompts() {
+    let host = serving("Node", "");
+    let request = "function answer() {\n  return 42\n}\nanswer()";
+    host.patient_client(&[request]).run().code(0).wrote("42\n");
+    host.stop();
+}
+
+fn an_open_transaction_does_not_reach_the_next_hit() {
+    let flags = "--reset 'discard all' --fail-on-stderr";
+    assert!(MANUAL.contains(flags));
+    let room = tempfile::tempdir().expect("a directory");
+    let _database = Server::start(room.path());
+    let variables = format!("PGUSER=zhit PGDATABASE=postgres PGHOST='{}'", room.path().display());
+    let mut host = serving_with("psql", &variables, flags);
+    eventually("the database", || {
+        (host.client(&["create table basket (item text)"]).run().code == 0).then_some(())
+    });
+    let ask = |request: &str| host.patient_client(&[request]).run().code(0).text();
+    let session = ask("select pg_backend_pid()");
+    assert_eq!(
+        ask("begin; insert into basket values ('pear'); select pg_backend_pid()"),
+        session
+    );
+    assert_eq!(ask("select count(*) from basket"), "0\n");
+    host.worker().wait_for_stderr("cannot run inside a transaction block");
     host.stop();
 }
 

@@ -3,6 +3,7 @@
 
 mod demand;
 mod failing;
+mod readiness;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -11,7 +12,7 @@ use std::time::Duration;
 pub(super) use self::demand::Reserve;
 pub(super) use self::failing::Among;
 use crate::protocol::ids::Side;
-use crate::protocol::message::{LayoutState, PongWorker, Processes, Register, ServerState, Work};
+use crate::protocol::message::{LayoutState, PongWorker, Processes, Readiness, Register, ServerState, Work};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{HitKey, Incarnation, Member, Moment, Peer, SlotId};
@@ -85,6 +86,8 @@ pub(super) struct Worker {
     busy: u32,
     /// The idle slots, in the order in which they became idle. Entries for slots that are busy again are skipped.
     idle: VecDeque<u32>,
+    /// Whether a slot has ever reported a reused program.
+    reuses_programs: bool,
     leased_at: Moment,
     /// The worker's entry in [`Pool::idle`].
     listed: Option<Load>,
@@ -100,6 +103,7 @@ struct Thread {
     is_draining: bool,
     /// Whether the slot is in [`Worker::idle`].
     is_in_idle_list: bool,
+    readiness: Readiness,
 }
 
 /// The registered workers. Two live workers can have the same number if their files were deleted.
@@ -243,9 +247,12 @@ impl Worker {
         (self.lacks_program(), share as u32, self.leased_at)
     }
 
-    /// Takes the slot that has been idle longest, or returns `None` if no slot would start a Hit immediately. Slots with a stalled loop
-    /// move to the end of the list.
+    /// Takes the slot that has been idle longest, unless [another is readier](Self::put_readiest_first). Returns `None` if no slot would
+    /// start a Hit immediately. Slots with a stalled loop move to the end of the list.
     fn take_idle(&mut self, now: Moment, silence_max: Duration) -> Option<u32> {
+        if self.reuses_programs {
+            self.put_readiest_first(now, silence_max);
+        }
         let is_silent = self.is_silent(now, silence_max);
         for _ in 0..if is_silent { 0 } else { self.idle.len() } {
             let number = self.idle.pop_front()?;
@@ -473,13 +480,16 @@ impl Registry {
             }
             worker.is_draining |= register.draining;
             worker.votes |= register.votes;
+            worker.reuses_programs |= register.readiness != Readiness::Usual;
             let thread = worker.threads.entry(number).or_insert(Thread {
                 peer: from,
                 hit: None,
                 is_draining: false,
                 is_in_idle_list: false,
+                readiness: Readiness::Usual,
             });
             thread.is_draining = register.draining;
+            thread.readiness = register.readiness;
             let peer = std::mem::replace(&mut thread.peer, from);
             (before != (worker.is_draining, worker.server.0, worker.room()), peer)
         });

@@ -75,6 +75,23 @@ pub struct Register {
     /// From a control thread: whether the worker can cancel broadcasts; false up to release 0.8.0.
     #[cbor(n(19), skip_if = "fields::is_default")]
     pub can_cancel: bool,
+    /// From a slot: what its next Hit would find. Always the default up to release 0.10.0.
+    #[cbor(n(20), skip_if = "fields::is_default")]
+    pub readiness: Readiness,
+}
+
+wire_enum! {
+    /// Whether a slot's reused program could begin a Hit at once.
+    #[derive(Default)]
+    pub enum Readiness {
+        /// The pool does not reuse programs, or the slot's program has yet to start.
+        #[default]
+        Usual = 0,
+        /// The program is waiting for a Hit.
+        Ready = 1,
+        /// The program is running `--reset`.
+        Resetting = 2,
+    } or Usual
 }
 
 /// The server processes of a worker.

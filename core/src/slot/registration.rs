@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Action;
 use crate::protocol::limits::{LIVENESS_MIN, TTL_MAX};
-use crate::protocol::message::{Disconnect, LastHit, Register, Registered};
+use crate::protocol::message::{Disconnect, LastHit, Readiness, Register, Registered};
 use crate::protocol::time::earliest;
 use crate::protocol::{Message, Moment, Term};
 
@@ -20,12 +20,14 @@ enum Stage {
 
 #[derive(Clone, Debug)]
 pub(super) struct Registration {
-    /// The fields of REGISTER that never change.
+    /// The fields of REGISTER that do not depend on the broker or the Hit.
     pub(super) me: Register,
     /// The last REGISTERED of the broker with the highest term. The slot obeys only this broker.
     pub(super) broker: Option<Registered>,
     /// When to send the next REGISTER, or `None` once the broker has accepted the slot.
     register_at: Option<Moment>,
+    /// The readiness in the last REGISTER.
+    reported: Readiness,
     stage: Stage,
     pub(super) interval: Duration,
     liveness: u32,
@@ -37,6 +39,7 @@ impl Registration {
             me,
             broker: None,
             register_at: Some(Moment::ZERO),
+            reported: Readiness::Usual,
             stage: Stage::Serving,
             interval,
             liveness,
@@ -69,7 +72,8 @@ impl Registration {
         self.interval = Duration::from_millis(u64::from(registered.interval_ms.max(1))).min(TTL_MAX);
         self.liveness = registered.liveness.max(LIVENESS_MIN);
         // Rule L18: the broker uses the slot only after a REGISTER that names this broker's term.
-        self.register_at = (registered.heard != registered.term).then_some(now);
+        let is_known = registered.heard == registered.term && self.reported == self.me.readiness;
+        self.register_at = (!is_known).then_some(now);
         self.broker = Some(registered);
         true
     }
@@ -86,6 +90,12 @@ impl Registration {
     /// Sends REGISTER after `span` at the latest.
     pub(super) fn register_within(&mut self, now: Moment, span: Duration) {
         self.register_at = earliest(self.register_at, Some(now + span));
+    }
+
+    pub(super) fn set_readiness(&mut self, now: Moment, readiness: Readiness) {
+        if std::mem::replace(&mut self.me.readiness, readiness) != readiness {
+            self.register_within(now, Duration::ZERO);
+        }
     }
 
     pub(super) fn drain(&mut self, now: Moment) {
@@ -108,6 +118,7 @@ impl Registration {
         let is_due = is_staying && self.register_at.is_some_and(|at| at <= now);
         is_due.then(|| {
             self.register_at = Some(now + self.interval);
+            self.reported = self.me.readiness;
             self.register_message(last(), false)
         })
     }

@@ -209,7 +209,7 @@ impl<'a> Prober<'a> {
                 ask_at = now + ASK_AGAIN_AFTER;
             }
             let waited = now.since(began_at);
-            let is_down = sent_at.is_empty() && self.brokers.is_down()?;
+            let is_down = sent_at.is_empty() && self.brokers.is_down();
             let wake_at = match self.brokers.other_host() {
                 _ if !sent_at.is_empty() => ends_at,
                 Some(_) if is_down => break refusal.map(Obstacle::Refusal),

@@ -87,8 +87,8 @@ fn of_lifecycle() -> Vec<Setting> {
             .setting("init", Change::Reload, value::<HiddenText>("TEXT", |all| &mut all.program.init))
             .help("Hidden request at start-up, to set modes, load libraries or discard a banner")
             .details(
-                "zhit drops its output, and any banner before it. If the request fails, the program has failed to start. With --framing, \
-                 zhit cannot tell a banner from a reply, so the program must not print one.",
+                "zhit drops its stdout and any banner, and logs its stderr. If the request fails, the program has failed to start. With \
+                 --framing, zhit cannot tell a banner from a reply, so the program must not print one.",
             ),
         GROUP
             .setting("reuse", Change::Reload, switch(|all| &mut all.program.reuses))
@@ -100,16 +100,18 @@ fn of_lifecycle() -> Vec<Setting> {
                  later Hit's reply, and a compromised program sees later Hits.\n\n\
                  Each slot keeps its own program, which counts towards --warm and is used first. zhit replaces it after a deadline, a \
                  cancel, an interrupt, a client that left during a request, or any output between requests, but not after a request that \
-                 merely failed. --max-hits, --max-memory and --shrink-after limit its lifetime. This flag needs --request-end, \
-                 --reply-end or --framing lines, netstring or u32.",
+                 merely failed. --max-hits, --max-memory and --shrink-after limit its lifetime. A request that gives up while \
+                 the program is still starting leaves it running.\n\n\
+                 Use this flag with a {mark}, or with --framing netstring or u32. With --framing lines or a fixed --reply-end, one extra \
+                 answer can shift replies to later callers.",
             ),
         GROUP
             .setting("reset", Change::Reload, value::<HiddenText>("TEXT", |all| &mut all.program.reset))
             .roles(&[Role::Worker, Role::Serve])
             .help("Hidden request between two Hits; implies --reuse")
             .details(
-                "zhit sends it once a Hit has ended, and drops its output. If the request fails or takes longer than --grace, the next Hit \
-                 gets a new program.",
+                "zhit sends it once a Hit has ended, drops its stdout and logs its stderr. If the request fails or takes longer than \
+                 --grace, the next Hit gets a new program. Most programs need --fail-on-stderr for zhit to notice a failure.",
             ),
         GROUP
             .setting("interrupt", Change::Reload, switch(|all| &mut all.program.interrupts))

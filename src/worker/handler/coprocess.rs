@@ -11,6 +11,8 @@
 //! | this file | the phases, the start, and the order of the steps in a turn |
 //! | `request` | writes a client's request and reads its reply |
 //! | `hidden` | zhit's own requests: the first mark, `--init`, `--reset`, and the mark after an interrupt |
+//! | `printed` | remembers the output of those requests for errors and the log |
+//! | `start_up` | limits the start-up, and spares a program that is still starting |
 //! | `ending` | interrupts and stops the process, and reports the end of a request |
 //! | `remarks` | holds zhit's hints and warnings until the reply has room for them |
 //! | `unused` | watches a process that has no Hit |
@@ -19,21 +21,22 @@
 mod ending;
 mod hidden;
 mod history;
+mod printed;
 mod remarks;
 mod request;
+mod start_up;
 mod unused;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use humantime::format_duration;
 use zhit_core::protocol::message::Channel;
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::Reply;
 
-use self::hidden::{Failure, HiddenRequests, Purpose};
+use self::hidden::{HiddenRequests, Purpose};
 use self::history::History;
 pub use self::history::{Circumstances, Reason};
 use self::remarks::Remarks;
@@ -77,6 +80,8 @@ pub struct Coprocess {
     taken: u64,
     /// When to give up on the start-up, unless a request is waiting for it then.
     start_limit_at: Moment,
+    /// The last line on stdout, in quotes, if the program exited before its first mark.
+    last_words: Option<String>,
     /// Set after a reload, until the start-up has ended.
     pub(in crate::worker) start_reporter: Option<StartReporter>,
 }
@@ -93,6 +98,8 @@ enum Phase {
     /// The request's result is known, but the co-process is still reading the rest of the request. It is killed if it reads nothing by the
     /// given time.
     ReadingRest(Reply, Moment),
+    /// The request ends its Hit with this reply, and the program keeps starting.
+    Sparing(Reply),
     /// The process is no longer needed.
     Retiring {
         /// When to close its stdin.
@@ -103,7 +110,12 @@ enum Phase {
     /// The process is being killed for the given reason. If a request is running, it then receives the given reply.
     Dying(String, Option<Reply>),
     /// The process is being killed because `--init` failed.
-    NotStarted { cause: String, has_request: bool },
+    NotStarted {
+        cause: String,
+        /// The cause without the program's output, for `zhit ping`.
+        summary: String,
+        has_request: bool,
+    },
 }
 
 /// A request that has not been written to the co-process yet.
@@ -179,6 +191,7 @@ impl Coprocess {
             remarks: Remarks::default(),
             taken: 0,
             start_limit_at: now + UNATTENDED_START_MAX,
+            last_words: None,
             start_reporter: None,
         })
     }
@@ -193,40 +206,6 @@ impl Coprocess {
         }
     }
 
-    /// Fails a start-up that has taken too long while the program was kept.
-    fn enforce_start_limit(&mut self, now: Moment) -> Option<Failure> {
-        if !matches!(self.phase, Phase::Kept) || !self.hidden.is_starting() || now < self.start_limit_at {
-            return None;
-        }
-        let limit = format_duration(UNATTENDED_START_MAX);
-        let cause = format!("{} did not finish starting within {limit}", self.process.name);
-        self.hidden.fail(cause, true)
-    }
-
-    /// Tells the reload's test how the start-up ended, once it has.
-    fn report_start(&mut self, now: Moment, failure: Option<&Failure>) {
-        let Some(reporter) = self.start_reporter.take_if(|_| self.hidden.is_empty()) else {
-            return;
-        };
-        match (failure, &self.phase) {
-            (
-                Some(Failure {
-                    purpose: Purpose::Init,
-                    cause,
-                    ..
-                }),
-                _,
-            ) => reporter.fail(&format!("during --init, {cause}")),
-            (Some(Failure { cause, .. }), _) | (None, Phase::Dying(cause, _)) => reporter.fail(cause),
-            // zhit cut the start-up short, which says nothing about the program.
-            (None, phase) if self.process.is_stopping() || matches!(phase, Phase::Retiring { .. }) => {}
-            (None, _) => reporter.pass(),
-        }
-        if let (Phase::Kept, Some(reuse)) = (&self.phase, &self.lifecycle.reuse) {
-            self.history.begin_idle(now, reuse);
-        }
-    }
-
     /// How many bytes to read from the process, given that the client can accept `room` bytes.
     fn readable(&self, room: usize) -> usize {
         if self.hidden.is_muted() {
@@ -238,7 +217,9 @@ impl Coprocess {
     /// Routes the process's output to whoever asked for it. Returns whether the process consumed any input.
     fn read_output(&mut self, now: Moment, room: usize, done: &mut TurnResult) -> bool {
         let is_muted = self.hidden.is_muted();
-        let is_between_requests = self.hidden.is_empty() && matches!(self.phase, Phase::Idle | Phase::Kept);
+        // Before the first request, output cannot contain data from an earlier Hit.
+        let is_between_requests =
+            self.history.is_used() && self.hidden.is_empty() && matches!(self.phase, Phase::Idle | Phase::Kept);
         let mut pumped = TurnResult::default();
         self.process.pump(now, self.readable(room), &mut pumped);
         // Check this before stderr, because zhit's own warning about an invalid control line looks like output from the program.
@@ -306,9 +287,13 @@ impl RunningHandler for Coprocess {
         }
         let has_room_for_held = room >= self.held().len();
         let has_taken_input = self.read_output(now, room, done);
+        let was_starting = self.is_starting();
         let failure = self.hidden.turn(now, &mut self.process, &self.framing);
         let failure = failure.or_else(|| self.enforce_start_limit(now));
-        self.report_start(now, failure.as_ref());
+        if was_starting && !self.is_starting() {
+            self.on_started(now);
+        }
+        self.report_start(failure.as_ref());
         if let Some(failure) = failure {
             self.on_hidden_failure(now, failure);
         }
@@ -347,7 +332,11 @@ impl RunningHandler for Coprocess {
 
     fn stop(&mut self, now: Moment, why: Status, grace: Duration) {
         self.history.note(Reason::Cancelled);
+        if self.spare(why) {
+            return;
+        }
         match &mut self.phase {
+            Phase::Sparing(_) => return,
             // None of the request has reached the process.
             Phase::Receiving(_) => return self.reply(now, (why, String::new())),
             Phase::ReadingRest(_, until) => {
@@ -370,13 +359,14 @@ impl RunningHandler for Coprocess {
         let due = match &self.phase {
             Phase::ReadingRest(..) if self.has_read_rest() => (!self.process.has_unread()).then_some(Moment::ZERO),
             Phase::ReadingRest(_, until) => Some(*until),
+            Phase::Sparing(_) => Some(Moment::ZERO),
             Phase::Receiving(request) => request.timeout_at,
             Phase::Replying(sent, None) => sent.hint_at,
             Phase::Replying(..) | Phase::Retiring { .. } if self.process.is_stopping() => None,
             Phase::Replying(_, Some(interruption)) => Some(interruption.stop_at),
             Phase::Retiring { close_at, stop_at } => earliest(*close_at, Some(*stop_at)),
             Phase::Kept if self.is_resetting() => None,
-            Phase::Kept if self.hidden.is_starting() => Some(self.start_limit_at),
+            Phase::Kept if self.is_starting() => Some(self.start_limit_at),
             Phase::Kept => self.history.idle_until(),
             Phase::Idle | Phase::Dying(..) | Phase::NotStarted { .. } => None,
         };

@@ -1,6 +1,6 @@
 //! The worker's ends of a handler's pipes. They never block.
 //!
-//! Linux limits each user's pipe memory (`pipe-user-pages-soft`), so a pipe is enlarged only when a lot of data flows through it.
+//! Linux limits each user's pipe memory (`pipe-user-pages-soft`), so a pipe is enlarged only while a lot of data flows through it.
 
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
@@ -39,6 +39,13 @@ fn widen(fd: &OwnedFd, is_wide: &mut bool) -> bool {
         return false;
     }
     rustix::pipe::fcntl_setpipe_size(fd, WIDE_PIPE_BYTES).is_ok()
+}
+
+/// Restores the usual size of a wide pipe, unless the pipe holds more than would fit.
+fn narrow(fd: Option<&OwnedFd>, is_wide: &mut bool) {
+    if *is_wide {
+        *is_wide = fd.is_some_and(|fd| rustix::pipe::fcntl_setpipe_size(fd, NARROW_PIPE_BYTES) == Err(Errno::BUSY));
+    }
 }
 
 /// The standard input of a handler.
@@ -135,6 +142,14 @@ impl Inlet {
         (before - self.piece.len()) as u64
     }
 
+    pub(super) const fn is_wide(&self) -> bool {
+        self.is_wide
+    }
+
+    pub(super) fn narrow(&mut self) {
+        narrow(self.fd.as_ref(), &mut self.is_wide);
+    }
+
     /// Closes the pipe. The next [`write`](Self::write) drops the waiting piece.
     pub(super) fn close(&mut self) {
         self.fd = None;
@@ -167,6 +182,14 @@ impl Outlet {
 
     pub(super) const fn is_open(&self) -> bool {
         self.fd.is_some()
+    }
+
+    pub(super) const fn is_wide(&self) -> bool {
+        self.is_wide
+    }
+
+    pub(super) fn narrow(&mut self) {
+        narrow(self.fd.as_ref(), &mut self.is_wide);
     }
 
     /// The worker's end, as long as another process holds the other end.
@@ -214,7 +237,9 @@ impl Outlet {
         match rustix::io::retry_on_intr(|| self.buffer.read(&Pipe(fd), room)) {
             Ok((chunk, full)) if !chunk.is_empty() => {
                 self.unread = self.unread.saturating_sub(chunk.len() as u64);
-                if full && chunk.len() >= NARROW_PIPE_BYTES / 4 {
+                // After earlier transfers, the buffer may be too large for a narrow pipe to fill it.
+                let is_busy = (full && chunk.len() >= NARROW_PIPE_BYTES / 4) || chunk.len() > NARROW_PIPE_BYTES / 2;
+                if is_busy {
                     widen(fd, &mut self.is_wide);
                 }
                 Some((chunk, full))

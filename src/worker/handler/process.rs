@@ -39,6 +39,9 @@ use crate::worker::{FixedOptions, ProgramDir};
 /// signal because the process belongs to another user.
 const KILLED_WITHIN: Duration = Duration::from_secs(1);
 
+/// How long a process keeps its wide pipes while no data flows. A few dozen wide pipes use up a user's whole budget.
+const WIDE_IDLE_MAX: Duration = Duration::from_secs(1);
+
 /// Appended to the stderr of a handler that wrote invalid lines to file descriptor 3.
 const INVALID_LINES: &str = "zhit: invalid line on file descriptor 3; write progress DONE TOTAL [note], or fail CODE \
                              [message] with a code from 1 to 255\n";
@@ -59,6 +62,8 @@ pub struct HandlerProcess {
     /// Standard output and standard error. The order in which they are read alternates between turns, so that neither starves the other.
     outlets: [Outlet; 2],
     control: Lines,
+    /// When to narrow the wide pipes.
+    narrow_at: Option<Moment>,
     pub(super) reported: Reported,
     phase: Phase,
     stopping: Option<Stopping>,
@@ -177,6 +182,7 @@ impl HandlerProcess {
             stdin,
             outlets: [stdout, stderr],
             control,
+            narrow_at: None,
             reported: Reported::default(),
             phase: Phase::Running,
             stopping: None,
@@ -254,7 +260,12 @@ impl HandlerProcess {
 
     /// A note that `--kill-memory` caused this exit, if it did.
     pub(super) fn memory_note(&self, exit: Exit) -> Option<String> {
-        Some(format!("{} {}", self.name, exit.excess(self.guard.as_deref())?))
+        Some(format!("{} {}", self.name, self.excess(exit)?))
+    }
+
+    /// That note without the program's name.
+    pub(super) fn excess(&self, exit: Exit) -> Option<String> {
+        exit.excess(self.guard.as_deref()).map(|excess| excess.to_string())
     }
 
     /// Moves bytes between the process and `done`, and returns the number of output bytes, at most `room`. Once the process has exited and
@@ -271,7 +282,8 @@ impl HandlerProcess {
             self.stdin.close();
             self.phase = Phase::Draining(exit, Drain::new(now));
         }
-        done.taken += self.stdin.write(stdin);
+        let taken = self.stdin.write(stdin);
+        done.taken += taken;
         // Once the process has exited, read everything, because the poll result is from before the exit.
         let is_draining = !self.is_running();
         let limit = room.min(TURN_BYTES_MAX);
@@ -290,8 +302,21 @@ impl HandlerProcess {
             read += remark.len();
             done.output.push((Channel::Stderr, remark));
         }
+        self.narrow_idle_pipes(now, taken > 0 || read > 0);
         self.end_if_drained(now, room, read);
         read
+    }
+
+    fn narrow_idle_pipes(&mut self, now: Moment, has_moved_data: bool) {
+        if has_moved_data {
+            self.narrow_at = None;
+        } else if self.narrow_at.take_if(|at| *at <= now).is_some() {
+            self.stdin.narrow();
+            self.outlets.iter_mut().for_each(Outlet::narrow);
+        }
+        if self.stdin.is_wide() || self.outlets.iter().any(Outlet::is_wide) {
+            self.narrow_at.get_or_insert(now + WIDE_IDLE_MAX);
+        }
     }
 
     /// Call this when a co-process has finished a reply. Reads its control lines, and counts the output that still belongs to that request.
@@ -451,7 +476,7 @@ impl RunningHandler for HandlerProcess {
         match &self.phase {
             Phase::Running => {
                 let timeout_at = if self.is_stopping() { None } else { self.timeout_at };
-                earliest(kill_at, timeout_at)
+                earliest(earliest(kill_at, timeout_at), self.narrow_at)
             }
             Phase::Draining(..) if self.is_killed() => Some(Moment::ZERO),
             Phase::Draining(_, drain) => earliest(kill_at, drain.over_at()),

@@ -27,9 +27,10 @@ pub(super) struct Scanner {
     head: String,
     tail: Option<String>,
     is_whole_line: bool,
+    pub(super) has_end_command: bool,
     /// If one of these texts precedes a match, the program is merely echoing the end command.
     echoes: Vec<Vec<u8>>,
-    /// The last bytes that were passed on; enough to recognise an echo or the start of a line.
+    /// The last bytes that were passed on; enough to recognise an echo, or an end marker in the middle of a line.
     passed: Vec<u8>,
     /// Output that may be the start of the end marker.
     pub(super) held: Bytes,
@@ -47,6 +48,7 @@ impl Scanner {
             head: parts.next().unwrap_or_default(),
             tail: parts.next(),
             is_whole_line: !marks.has_mark(),
+            has_end_command: marks.request_end.is_some(),
             echoes: Vec::new(),
             passed: Vec::new(),
             held: Bytes::new(),
@@ -73,7 +75,7 @@ impl Scanner {
         }
         let length = self.find(input).unwrap_or(input.len()).min(CHUNK_BYTES_MAX);
         if length > 0 {
-            let kept = self.echoes.iter().map(Vec::len).max().unwrap_or(1);
+            let kept = self.echoes.iter().map(Vec::len).fold(self.end_bytes_max(), usize::max);
             self.passed
                 .extend_from_slice(&input[length.saturating_sub(kept)..length]);
             self.passed.drain(..self.passed.len().saturating_sub(kept));
@@ -85,6 +87,18 @@ impl Scanner {
         };
         input.advance(input.len() - rest.len());
         Some(Decoded::End(status))
+    }
+
+    /// The greatest length of the end marker and its line ending.
+    fn end_bytes_max(&self) -> usize {
+        let rest = self.tail.as_ref().map_or(0, |tail| STATUS_BYTES_MAX + tail.len());
+        self.head.len() + rest + "\r\n".len()
+    }
+
+    /// Whether the output so far ends with a fixed marker that did not count, because other text precedes it on its line.
+    pub(super) fn has_end_in_mid_line(&self) -> bool {
+        let is_end = |at: usize| matches!(self.parse_end(&self.passed[at..]), Ok(([], _)));
+        self.is_whole_line && !self.head.is_empty() && (0..self.passed.len()).any(is_end)
     }
 
     /// The first position at which the end marker begins, or may begin.

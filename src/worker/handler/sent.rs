@@ -127,18 +127,38 @@ impl SentRequest {
         }
     }
 
+    /// Explains that a fixed end marker needs its own line, if the process has just printed it after other text.
+    pub(super) fn hint_at_mid_line_end(&self, process: &HandlerProcess) -> Option<String> {
+        let Reader::Marked(scanner) = &self.reader else {
+            return None;
+        };
+        scanner.has_end_in_mid_line().then(|| {
+            format!(
+                "{} printed --reply-end in the middle of a line, but without a {{mark}} it must be a whole line; make the program print \
+                 a newline before it",
+                process.name
+            )
+        })
+    }
+
     /// Explains why the process may be waiting for more input instead of replying; `None` if it is not waiting.
     pub(super) fn hint(&self, process: &HandlerProcess) -> Option<String> {
+        if let Some(hint) = self.hint_at_mid_line_end(process) {
+            return Some(hint);
+        }
         if !process.waits_for_input() {
             return None;
         }
         let name = &process.name;
         let seq = self.seq;
-        let what = match self.reader {
+        let what = match &self.reader {
             Reader::Framed(_) if self.has_begun => return None,
             Reader::Framed(_) => format!(
                 "read request {seq} but waits for more input instead of replying: each request needs a reply, unless the worker uses \
                  --request-end"
+            ),
+            Reader::Marked(scanner) if !scanner.has_end_command => format!(
+                "read request {seq} but waits for more input instead of printing --reply-end: the request may be incomplete"
             ),
             Reader::Marked(_) => format!(
                 "read request {seq} but waits for more input instead of finishing its reply: an open quote or a command that reads stdin, \

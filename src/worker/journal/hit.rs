@@ -13,7 +13,7 @@ use zhit_core::text::one_line;
 
 use super::access_log::{Client, ClientProcess, Event, Request};
 use super::journals::Journals;
-use super::results::Results;
+use super::results::{Crash, Results};
 use super::tape::Tape;
 use crate::os::{clock, flood};
 use crate::runtime::state::SlotFile;
@@ -41,7 +41,7 @@ pub(in crate::worker) struct HandlerAccount {
     /// Whether the server exited or closed the connection during that call.
     pub(in crate::worker) has_lost_call: bool,
     /// See [`RunningHandler::has_crashed`](crate::worker::handler::RunningHandler::has_crashed).
-    pub(in crate::worker) has_crashed: bool,
+    pub(in crate::worker) crash: Option<Crash>,
 }
 
 /// How much of a Hit has been written to the access log.
@@ -175,7 +175,7 @@ impl Journal {
         let HandlerAccount {
             call,
             has_lost_call,
-            has_crashed,
+            crash,
         } = account;
         self.is_running = false;
         if let Some(tape) = &mut self.tape {
@@ -211,8 +211,8 @@ impl Journal {
         }
         drop(work);
         // If the client has left, a missing reply is no failure of the program.
-        if status.is_some() || has_crashed || hit.is_running_for_client() {
-            self.results.on_end(&self.journals.health, now, status, has_crashed);
+        if status.is_some() || crash.is_some() || hit.is_running_for_client() {
+            self.results.on_end(&self.journals.health, now, status, crash);
         }
         if is_ok {
             self.stderr.clear();

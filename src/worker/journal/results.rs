@@ -6,6 +6,14 @@ use zhit_core::protocol::{Moment, Status};
 use crate::worker::health::SharedHealth;
 use crate::worker::server::loan::Answered;
 
+/// A crash that ended a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::worker) enum Crash {
+    New,
+    /// Another Hit of the same server has already reported it.
+    Counted,
+}
+
 /// What a Hit's earlier requests mean for its later ones.
 #[derive(Debug, Default)]
 pub(super) struct Results {
@@ -15,14 +23,14 @@ pub(super) struct Results {
 
 impl Results {
     /// Reports a request that a handler has finished. `status` is `None` if the reply was lost.
-    pub(super) fn on_end(&mut self, health: &SharedHealth, now: Moment, status: Option<Status>, has_crashed: bool) {
+    pub(super) fn on_end(&mut self, health: &SharedHealth, now: Moment, status: Option<Status>, crash: Option<Crash>) {
         let result = match status {
             Some(Status::Cancelled) => return,
             Some(Status::Ok) => RequestResult::Succeeded,
             Some(status @ (Status::NotStarted | Status::Refused)) => RequestResult::NotRun(status),
-            _ if has_crashed => RequestResult::Crashed {
+            _ if crash.is_some() => RequestResult::Crashed {
                 status,
-                is_repeat: self.has_just_crashed,
+                is_repeat: self.has_just_crashed || crash == Some(Crash::Counted),
             },
             _ => RequestResult::Failed(status),
         };

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use zhit_core::protocol::message::Readiness;
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId};
 
@@ -88,6 +89,27 @@ impl HandlerFactory {
         self.kept.keep(clock::now(), program, options)
     }
 
+    /// Keeps a program whose request has failed while it was still starting.
+    pub(super) fn keep_spared(&mut self, program: Coprocess, options: &Arc<Generation>) {
+        self.kept.keep_new(clock::now(), program, options);
+    }
+
+    /// What the next Hit would find.
+    pub(super) fn readiness(&self) -> Readiness {
+        let is_ready = if self.kept.has_program() {
+            !self.kept.is_starting()
+        } else {
+            self.warm.has_reusable_program()
+        };
+        if self.kept.is_resetting() {
+            Readiness::Resetting
+        } else if is_ready {
+            Readiness::Ready
+        } else {
+            Readiness::Usual
+        }
+    }
+
     /// Whether a Hit would have to wait for `--reset`.
     pub(super) fn is_resetting(&self) -> bool {
         self.kept.is_resetting()
@@ -115,7 +137,7 @@ impl HandlerFactory {
         match self.warm.start(clock::now(), &options) {
             Ok(mut program) => {
                 program.start_reporter = Some(reporter);
-                self.kept.keep_new(program, &options);
+                self.kept.keep_new(clock::now(), program, &options);
             }
             Err(_) if self.worker.program.needs_probe() => test.skip_for_shortage(),
             Err(cause) => reporter.fail(&cause),

@@ -46,8 +46,8 @@ impl KeptProgram {
     }
 
     /// Keeps a program that has served no Hit yet.
-    pub(super) fn keep_new(&mut self, mut program: Coprocess, options: &Arc<Generation>) {
-        program.keep_for_first_hit();
+    pub(super) fn keep_new(&mut self, now: Moment, mut program: Coprocess, options: &Arc<Generation>) {
+        program.keep_unused(now);
         self.kept = Some((program, Arc::clone(options)));
     }
 
@@ -96,6 +96,10 @@ impl KeptProgram {
         self.kept.is_some()
     }
 
+    pub(super) fn is_starting(&self) -> bool {
+        self.kept.as_ref().is_some_and(|(program, _)| program.is_starting())
+    }
+
     pub(super) fn is_resetting(&self) -> bool {
         self.kept.as_ref().is_some_and(|(program, _)| program.is_resetting())
     }
@@ -120,7 +124,8 @@ impl KeptProgram {
     fn log(&self, program: &Coprocess, reason: &Reason) {
         let slot = self.slot;
         let name = program.name();
-        if reason.is_surprising() {
+        // A failed `--init` is logged when it happens.
+        if reason.is_surprising() && program.start_failure().is_none() {
             warn!(%slot, "cannot reuse {name}: {reason}");
         } else if *reason != Reason::NotReused {
             debug!(%slot, "not reusing {name}: {reason}");

@@ -1,13 +1,13 @@
 //! Runs the handlers of a slot: starts them, moves bytes between them and the Hit, and keeps the Hit's journal.
 
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
 use humantime::format_duration;
 use tracing::warn;
-use zhit_core::protocol::message::{Channel, State, WorkState};
+use zhit_core::protocol::message::{Channel, Readiness, State, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
 use zhit_core::slot::connection::Reserved;
@@ -27,7 +27,7 @@ use crate::runtime::state::SlotFile;
 use crate::sockets::Stream;
 use crate::worker::generation::Generation;
 use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
-use crate::worker::journal::{HandlerAccount, HitClient, Journal};
+use crate::worker::journal::{Crash, HandlerAccount, HitClient, Journal};
 use crate::worker::scratch::Scratch;
 use crate::worker::server::loan::Terms;
 use crate::worker::server::{Loan, ServerConnection};
@@ -39,6 +39,17 @@ const LAST_GRACE: Duration = Duration::from_millis(500);
 /// While more requests are queued for a co-process, the slot collects replies for this long and sends them together. One message per reply
 /// would wake three more threads, which costs more than a small query.
 const BATCH_SPAN: Duration = Duration::from_millis(1);
+
+/// Logs once that a caller on a socket never sees the stderr of a successful request. The text may contain that caller's data.
+fn warn_of_lost_stderr(name: &str) {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        warn!(
+            "{name} wrote to stderr during a request that counts as successful, so the caller does not see that text; if it reports \
+             errors there, add --fail-on-stderr"
+        );
+    });
+}
 
 /// The handler of a slot, with its environment.
 pub(super) struct Runner {
@@ -506,10 +517,17 @@ impl Runner {
         if let Some(journal) = &mut self.journal {
             let server = self.handler.server();
             let (call, has_lost_call) = server.map(ServerConnection::last_call).unwrap_or_default();
+            let crash = if !self.handler.get().is_some_and(RunningHandler::has_crashed) {
+                None
+            } else if server.is_some_and(ServerConnection::count_crash) {
+                Some(Crash::Counted)
+            } else {
+                Some(Crash::New)
+            };
             let account = HandlerAccount {
                 call,
                 has_lost_call,
-                has_crashed: self.handler.get().is_some_and(RunningHandler::has_crashed),
+                crash,
             };
             journal.on_end(now, hit, &end, account);
         }
@@ -528,6 +546,12 @@ impl Runner {
             if hit.is_running() && !hit.is_running_for_client() {
                 program.on_client_left();
             }
+            if hit.lease().tell
+                && program.has_complained()
+                && end.reply.as_ref().is_some_and(|(status, _)| status.is_ok())
+            {
+                warn_of_lost_stderr(program.name());
+            }
             if let Some(cause) = program.start_failure()
                 && self.worker.is_current(&self.options)
             {
@@ -537,10 +561,17 @@ impl Runner {
         if self.handler.get().is_some_and(RunningHandler::may_have_missed_request) {
             hit.on_request_possibly_missed();
         }
-        if end.next != Next::Same
-            && let Some(ended) = std::mem::take(&mut self.handler).into_own()
-        {
-            self.remains.keep(now, self.slot, ended, hit);
+        if end.next != Next::Same {
+            match std::mem::take(&mut self.handler) {
+                HitHandler::Coprocess(program) if program.is_spared() => {
+                    self.factory.keep_spared(*program, &self.options)
+                }
+                handler => {
+                    if let Some(ended) = handler.into_own() {
+                        self.remains.keep(now, self.slot, ended, hit);
+                    }
+                }
+            }
         }
         if let Some(why) = end.next.note_of_end()
             && end.reply.is_none()
@@ -581,6 +612,16 @@ impl Runner {
     pub(super) fn keep_warm(&mut self) {
         let expects_return = matches!(&self.handler, HitHandler::Coprocess(program) if program.expects_another_hit());
         self.factory.keep_warm(expects_return);
+    }
+
+    /// What the next Hit would find, or `None` while the current Hit has the program.
+    pub(super) fn readiness(&self) -> Option<Readiness> {
+        matches!(self.handler, HitHandler::None).then(|| self.factory.readiness())
+    }
+
+    /// Whether the last Hit's pool reuses its programs.
+    pub(super) fn reuses_programs(&self) -> bool {
+        self.options.handler.reuse().is_some()
     }
 
     /// Runs a turn for the programs that have no Hit.

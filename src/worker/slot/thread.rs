@@ -8,7 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use tracing::debug;
 use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, MESSAGES_PER_TURN_MAX, WINDOW_BYTES};
-use zhit_core::protocol::message::{Close, DeclineReason, Disconnect, Open, Probe, ProcessIdentity, Register};
+use zhit_core::protocol::message::{
+    Close, DeclineReason, Disconnect, Open, Probe, ProcessIdentity, Readiness, Register,
+};
 use zhit_core::protocol::{Message, Moment, Peer};
 use zhit_core::slot::connection::{CallerConnection, Reserved, TakeBack};
 use zhit_core::slot::{Action, End, Hit, Next, Offering, Slot};
@@ -140,6 +142,9 @@ impl SlotThread {
             }
             // The reply, or the end of the Hit, travels back to the caller in the same turn.
             self.turn_caller()?;
+            // The offer below must know whether a reset has finished, and `is_finished` whether a kept program is still exiting.
+            self.io.runner.turn_unused_programs();
+            let may_offer = self.follow_program(now) && may_offer;
             // Check for silence only now that the steps above have recorded any activity of the handler, the caller and the loan.
             self.check_hang(false);
             self.act(Slot::on_tick)?;
@@ -152,8 +157,6 @@ impl SlotThread {
                 .turn(now, &mut self.slot, may_offer && !self.io.leaving.is_full());
             // Send the last replies to callers of finished Hits. `is_finished` must see which of them remain.
             self.io.leaving.turn(now);
-            // `is_finished` must also see whether a kept program is still exiting.
-            self.io.runner.turn_unused_programs();
             if self.is_finished(now) {
                 debug!(slot = %self.slot.id(), "left");
                 return Ok(());
@@ -162,6 +165,7 @@ impl SlotThread {
             self.io.runner.test_start(self.slot.serving().is_some());
             if !self.slot.is_running() {
                 self.io.runner.keep_warm();
+                self.report_readiness(now);
             }
             // Lending a connection needs no full turn, but the state file must still show that the loop is not hung (rule A1).
             while self.wait()? == Woken::OnlyToLend {
@@ -201,6 +205,28 @@ impl SlotThread {
         let is_idle = self.slot.serving().is_none() && !self.slot.has_offered();
         self.worker.host_drain.set_quiet(self.slot.id(), is_drained && is_idle);
         Ok(may_offer)
+    }
+
+    /// Returns whether a reused program lets the slot offer itself. The slot offers itself after a reset. If it has no ready program, it
+    /// leaves the choice to the broker, which knows the slots that have one.
+    fn follow_program(&mut self, now: Moment) -> bool {
+        self.report_readiness(now);
+        let is_due = self.io.listener.offering == Offering::Due && self.slot.serving().is_none();
+        if !is_due || !self.io.runner.reuses_programs() {
+            return true;
+        }
+        if self.slot.readiness() == Readiness::Usual {
+            self.io.listener.offering = Offering::No;
+            // This makes the broker recall any callers that are waiting for the offer.
+            self.slot.register_again(now);
+        }
+        self.slot.readiness() == Readiness::Ready
+    }
+
+    fn report_readiness(&mut self, now: Moment) {
+        if let Some(readiness) = self.io.runner.readiness() {
+            self.slot.set_readiness(now, readiness);
+        }
     }
 
     /// Whether the thread should exit now.
@@ -363,6 +389,8 @@ impl SlotThread {
             }
             self.perform()?;
         }
+        // The broker must learn this before it hears that the Hit has ended.
+        self.report_readiness(clock::now());
         self.act(Slot::flush)
     }
 

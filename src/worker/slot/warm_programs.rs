@@ -99,6 +99,15 @@ impl WarmPrograms {
         self.check_at = None;
     }
 
+    /// Whether the next program has started, and will be kept after its Hit.
+    pub(super) fn has_reusable_program(&self) -> bool {
+        let reuses = self
+            .options
+            .as_ref()
+            .is_some_and(|known| known.handler.reuse().is_some());
+        reuses && self.programs.front().is_some_and(|program| !program.is_starting())
+    }
+
     /// The programs that need turns, because they have yet to answer `--init`.
     pub(super) fn initializing(&self) -> impl Iterator<Item = &Coprocess> {
         self.programs.iter().filter(|program| program.is_initializing())
@@ -162,7 +171,6 @@ impl WarmPrograms {
         if let Some(note) = too_large {
             warn!(%slot, "before its first request, {note}; raise the limit");
         } else if let Some(cause) = failed_init {
-            warn!(%slot, "{cause}");
             self.worker.program.on_own_failure(now, &cause);
         } else if has_lost_some {
             warn!(%slot, "a warm handler exited or wrote output before its first request");

@@ -1,7 +1,7 @@
 /* An interactive program that misbehaves on request. Usage: program mark|fixed|lines [banner] [noisy] [lingers]
  *
- * A request is a line "VERB NUMBER", and its reply is "reply NUMBER from PID". The program never sleeps: it notes what it does in
- * $ROOM/journal, as lines "PID EVENT NUMBER", and waits for the test's signals. */
+ * A request is a line "VERB NUMBER", and its reply is "reply NUMBER from PID". The program notes what it does in
+ * $ROOM/journal, as lines "PID EVENT NUMBER", and waits for the test's signals. It starts only while $ROOM/hold does not exist. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <poll.h>
@@ -171,6 +171,8 @@ int main(int count, char **values) {
     stray_signals = signalfd(-1, &strays, 0);
     if (count < 2 || journal < 0 || stray_signals < 0) return 2;
     note("start", 0);
+    snprintf(path, sizeof path, "%s/hold", getenv("ROOM"));
+    while (access(path, F_OK) == 0) usleep(2000);
     if (has("banner")) dprintf(STDOUT_FILENO, "hidden banner\n");
     for (;;) {
         long number = 0;

@@ -29,6 +29,17 @@ impl Programs {
         fs::read_to_string(self.room.join("journal")).unwrap()
     }
 
+    /// While this is set, new processes do not finish starting.
+    pub(super) fn hold_starts(&self, holds: bool) {
+        let path = self.room.join("hold");
+        if holds {
+            fs::write(path, "")
+        } else {
+            fs::remove_file(path)
+        }
+        .unwrap();
+    }
+
     /// Returns the pid of each journal entry with this event and number.
     pub(super) fn noted(&self, event: &str, number: u64) -> Vec<u32> {
         let journal = self.journal();

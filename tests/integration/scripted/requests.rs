@@ -96,6 +96,10 @@ impl<'a> Client<'a> {
     /// Signals the client while the program is blocked in the last request.
     pub(super) fn abandon(&mut self, how: Signal) {
         self.wait_until_blocked(*self.requests.last().unwrap());
+        self.signal(how);
+    }
+
+    pub(super) fn signal(&mut self, how: Signal) {
         self.process.signal(how);
     }
 

@@ -1,6 +1,6 @@
-//! Generates the Hits for a worker with one slot, and predicts which process may serve each.
+//! Generates the Hits for one worker, one after another, and predicts which process may serve each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rustix::process::Signal;
 use support::host::{Host, NEVER, Process, eventually, try_signal};
@@ -39,6 +39,8 @@ pub(super) struct Run {
     /// The number of Hits that each process has served.
     hits: BTreeMap<u32, usize>,
     next: Next,
+    /// The programs that other slots may have kept.
+    others: BTreeSet<u32>,
 }
 
 impl Run {
@@ -51,7 +53,7 @@ impl Run {
         let mut command = vec!["--ignore-signal=INT", "zhit", "worker"];
         command.extend(settings.arguments(&program, room.to_str().unwrap()));
         host.add_worker(host.run_program("env", &command).start());
-        host.wait_for_slots(1);
+        host.wait_for_slots(settings.slots());
         Self {
             listener: site::listen(&host, SOCKET, &["--wait", NEVER, "--ttl", NEVER, "--patience", NEVER]),
             host,
@@ -61,12 +63,17 @@ impl Run {
             last_number: 0,
             hits: BTreeMap::new(),
             next: Next::New,
+            others: BTreeSet::new(),
         }
     }
 
     /// Runs a random Hit, and sometimes disturbs the program afterwards.
     pub(super) fn hit(&mut self) {
-        let kinds: [(u64, KindOfHit); 5] = [
+        let kinds: [(u64, KindOfHit); 6] = [
+            (
+                2 * u64::from(self.settings.spares_next_start()),
+                Self::hits_with_a_slow_start,
+            ),
             (10, Self::clean_hit),
             (1, Self::broken_hit),
             (1, Self::abandoned_hit),
@@ -74,6 +81,7 @@ impl Run {
             (2, Self::hit_with_a_cancel),
         ];
         self.rng.pick(&kinds)(self);
+        self.wait_for_all_slots();
         if let Next::Same(pid) | Next::Either(pid) = self.next
             && self.rng.chance(30.0)
         {
@@ -82,6 +90,14 @@ impl Run {
         if self.settings.reload && self.rng.chance(15.0) {
             reload(&self.host);
             self.next = Next::New;
+            self.others.clear();
+        }
+    }
+
+    /// With several slots, the next Hit would not wait for a slot that is still ending the last one.
+    fn wait_for_all_slots(&self) {
+        if self.settings.several_slots {
+            self.host.wait_for_slots(self.settings.slots());
         }
     }
 
@@ -141,7 +157,11 @@ impl Run {
             );
         }
         let earlier_hits = self.hits.get(&pid).copied().unwrap_or(0);
+        if let (Next::Same(kept) | Next::Either(kept), true) = (self.next, self.settings.spreads_hits()) {
+            self.others.insert(kept);
+        }
         let is_expected = match self.next {
+            _ if self.settings.spreads_hits() => self.others.remove(&pid) || earlier_hits == 0,
             Next::New => earlier_hits == 0,
             Next::Same(kept) => pid == kept,
             Next::Either(kept) => pid == kept || earlier_hits == 0,
@@ -192,6 +212,9 @@ impl Run {
         let outcome = client.finish();
         self.expect_results(&outcome, &requests);
         let pid = self.check_process(&requests);
+        if has_reloaded {
+            self.others.clear();
+        }
         if last.verb == Verb::DelayReset {
             // The client has exited, so it did not wait for this reset. The signal stays pending until the program needs it.
             try_signal(pid, Signal::USR1);
@@ -212,6 +235,27 @@ impl Run {
         let outcome = self.send(&[], &requests);
         self.expect_results(&outcome, &requests);
         self.check_process(&requests);
+    }
+
+    /// Requests give up while a program is starting. None of them runs, and the program then serves a Hit.
+    fn hits_with_a_slow_start(&mut self) {
+        self.broken_hit();
+        self.programs.hold_starts(true);
+        let earlier = self.programs.noted("start", 0).len();
+        let first = [self.request(&[(1, Verb::Answer)])];
+        let mut client = Client::start(&self.host, &self.programs, &[], &first);
+        let pid = eventually("a start", || self.programs.noted("start", 0).get(earlier).copied());
+        client.signal(self.rng.pick(&[(1, Signal::INT), (1, Signal::KILL)]));
+        client.finish().expect(first[0], false);
+        let late = [self.request(&[(1, Verb::Answer)])];
+        self.send(&["--timeout", DEADLINE], &late).expect(late[0], false);
+        self.host.wait_for_slots(1);
+        self.programs.hold_starts(false);
+        self.next = Next::Same(pid);
+        self.clean_hit();
+        for request in [first[0], late[0]] {
+            assert_eq!(self.programs.receiver_of(request.number), None, "{request:?} ran");
+        }
     }
 
     /// The client is interrupted or killed during a request.
@@ -293,7 +337,7 @@ impl Run {
             (1, ("descriptor 3", Signal::VTALARM)),
         ]);
         eprintln!("  output on {name}");
-        self.host.wait_for_slots(1);
+        self.host.wait_for_slots(self.settings.slots());
         let resets = self.settings.keep == Keep::Reset;
         if resets {
             self.programs.wait_for(pid, "reset", self.hits[&pid]);
@@ -319,7 +363,7 @@ impl Run {
         self.send(&[], &requests).expect(requests[0], true);
         let last = self.check_process(&requests);
         eventually("the end of all discarded programs", || {
-            let is_discarded = |pid: &u32| *pid != last && self.hits.contains_key(pid);
+            let is_discarded = |pid: &u32| *pid != last && self.hits.contains_key(pid) && !self.others.contains(pid);
             (!self.programs.running().iter().any(is_discarded)).then_some(())
         });
         self.listener.end_by(Signal::TERM).code(0);

@@ -47,6 +47,7 @@ pub(super) struct Settings {
     /// The program ignores the end of its input.
     pub(super) lingers: bool,
     pub(super) sandbox: bool,
+    pub(super) several_slots: bool,
 }
 
 /// Two settings, each as its position and its value.
@@ -85,6 +86,7 @@ impl Settings {
             fail_on_stderr: ends != Ends::Lines && rng.chance(50.0),
             lingers: rng.chance(50.0),
             sandbox: rng.chance(50.0),
+            several_slots: rng.chance(50.0),
         }
     }
 
@@ -99,6 +101,7 @@ impl Settings {
             self.fail_on_stderr,
             self.lingers,
             self.sandbox,
+            self.several_slots,
         ];
         let mut values = vec![self.ends as u8, self.keep as u8];
         values.extend(switches.map(u8::from));
@@ -109,6 +112,21 @@ impl Settings {
             }
         }
         pairs
+    }
+
+    pub(super) const fn slots(&self) -> u32 {
+        if self.several_slots { 3 } else { 1 }
+    }
+
+    /// Whether Hits that follow one another can leave several kept programs, because a Hit may find another slot as ready as the last.
+    pub(super) fn spreads_hits(&self) -> bool {
+        self.several_slots && (self.keep == Keep::Reset || self.warm)
+    }
+
+    /// Whether the next request must wait for a program to start, and leaves it running if it gives up.
+    pub(super) fn spares_next_start(&self) -> bool {
+        let has_start_up = self.ends == Ends::Mark || self.init;
+        self.keep != Keep::No && has_start_up && !self.warm && !self.several_slots
     }
 
     /// Returns the arguments of `zhit worker`.
@@ -122,13 +140,14 @@ impl Settings {
             Ends::Lines => (&["--framing", "lines"], "lines"),
         };
         let may_print_banner = self.ends == Ends::Mark || (self.ends == Ends::Fixed && self.init);
-        let parts: [(bool, &[&str]); 15] = [
+        let parts: [(bool, &[&str]); 16] = [
             (true, framing),
             (true, &["--grace", if self.short_grace { "100ms" } else { NEVER }]),
             (self.keep == Keep::Reuse, &["--reuse"]),
             (self.keep == Keep::Reset, &["--reset", "reset"]),
             (self.init, &["--init", "init"]),
             (self.interrupt, &["--interrupt"]),
+            (self.several_slots, &["--slots", "3"]),
             (self.warm, &["--warm", "1"]),
             (self.max_hits, &["--max-hits", HITS_MAX_TEXT]),
             (self.fail_on_stderr, &["--fail-on-stderr"]),

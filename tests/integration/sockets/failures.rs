@@ -4,7 +4,7 @@ use std::path::Path;
 
 use rustix::process::Signal;
 use support::cluster::Cluster;
-use support::host::AMPLE;
+use support::host::{AMPLE, eventually};
 use support::site::{Client, Reply, SocketHost, listen, server, text};
 
 /// Connects a client with these options.
@@ -90,5 +90,27 @@ fn the_log_has_the_text_of_a_failure_that_did_not_pass_the_worker() {
         .worker()
         .wait_for_stderr("request 2 has failed: code 70000: as you asked");
     drop(caller);
+    site.stop();
+}
+
+#[test]
+fn one_crash_counts_once_however_many_hits_it_ends() {
+    let site = SocketHost::new(8, &[], &[]);
+    let mut bystanders = [(); 7].map(|()| site.connect());
+    for bystander in &mut bystanders {
+        // The reply is far too long to finish while nobody reads it.
+        bystander.send(b"r99999999999\n");
+        eventually("the start of a reply", || bystander.has_input().then_some(()));
+    }
+    site.connect().ask(b"x");
+    for bystander in bystanders {
+        bystander.finish_raw();
+    }
+    site.host.wait_for("the failures", |pong| {
+        let worker = &pong.workers[0];
+        assert_eq!(worker.processes.setback, None);
+        let failures = worker.work.as_ref().and_then(|work| work.failures.as_ref());
+        failures.is_some_and(|failures| failures.count >= 5)
+    });
     site.stop();
 }

@@ -126,6 +126,7 @@ fn registry() -> Vec<Sample> {
         layout: None,
         is_quiet: false,
         can_cancel: true,
+        readiness: Readiness::Resetting,
     };
     let leaving = Register {
         leaves: true,

@@ -114,3 +114,25 @@ fn a_pool_names_a_failed_server_as_long_as_there_is_one() {
     registry.remove_worker(register(2, ServerState::Failed).member());
     assert!(registry.pools.is_empty());
 }
+
+#[test]
+fn ready_slots_come_first_and_resetting_ones_last() {
+    use Readiness::{Ready, Resetting, Usual};
+    let order = |all: [Readiness; 5]| {
+        let mut registry = Registry::default();
+        for (number, readiness) in (1..).zip(all) {
+            let register = Register {
+                readiness,
+                ..register(1, number)
+            };
+            registry.register(Moment::ZERO, peer(&number.to_string()), &register);
+            registry.release((register.member(), number));
+        }
+        all.map(|_| {
+            let slot = registry.take_idle(Moment::ZERO, "default", Among::All, Duration::from_secs(3));
+            slot.expect("an idle slot").1
+        })
+    };
+    assert_eq!(order([Usual; 5]), [1, 2, 3, 4, 5]);
+    assert_eq!(order([Resetting, Ready, Usual, Ready, Usual]), [4, 2, 3, 5, 1]);
+}

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use humantime::format_duration;
+use tracing::warn;
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::{End, Next, Reply};
 
 use super::hidden::{Failure, Purpose};
 use super::{BROKEN_FRAMING, Coprocess, Interruption, Phase, Reason};
 use crate::layout::Ends;
+use crate::os::flood::may_log_line;
 use crate::worker::handler::exit_wait;
 use crate::worker::handler::leader::Exit;
 use crate::worker::handler::running::RunningHandler as _;
@@ -46,7 +48,7 @@ impl Coprocess {
 
     /// Interrupts the request at its deadline, and stops a process that has not recovered in time.
     pub(super) fn enforce_interrupts(&mut self, now: Moment) {
-        if self.process.timeout_at.is_some_and(|at| at <= now) {
+        if self.process.timeout_at.is_some_and(|at| at <= now) && !self.spare(Status::Deadline) {
             // If the request cannot be interrupted, `HandlerProcess` enforces the deadline by stopping the process.
             self.interrupt(now, Status::Deadline);
         }
@@ -69,7 +71,7 @@ impl Coprocess {
         }
     }
 
-    fn interrupted_reply(&self, why: Status, outcome: &str) -> Reply {
+    pub(super) fn interrupted_reply(&self, why: Status, outcome: &str) -> Reply {
         let cause = match (why, self.process.timeout) {
             (Status::Deadline, Some(limit)) => format!("deadline of {} passed", format_duration(limit)),
             _ => why.to_string(),
@@ -81,16 +83,27 @@ impl Coprocess {
         let Failure {
             purpose,
             is_overdue,
+            summary,
             cause,
+            last_words,
         } = failure;
         match purpose {
             Purpose::Greeting if is_overdue => self.kill(now, cause),
             // The process has exited, which ends the request in the usual way.
-            Purpose::Greeting => {}
+            Purpose::Greeting => self.last_words = last_words,
             Purpose::Init => {
                 let cause = format!("cannot start the program, because --init failed: {cause}");
+                if may_log_line(now) {
+                    warn!("{cause}");
+                }
                 let has_request = !matches!(self.phase, Phase::Idle | Phase::Kept);
-                self.phase = Phase::NotStarted { cause, has_request };
+                self.phase = Phase::NotStarted {
+                    summary: format!(
+                        "cannot start the program, because --init failed: {summary}; see the worker's log"
+                    ),
+                    cause,
+                    has_request,
+                };
                 self.process.stop(now, Status::Cancelled, Duration::ZERO);
             }
             Purpose::Reset => {
@@ -100,15 +113,30 @@ impl Coprocess {
                     self.process.stop(now, Status::Cancelled, self.process.grace);
                 }
             }
-            Purpose::Recovery => self.kill(now, format!("after an interrupt, {cause}")),
+            Purpose::Recovery => {
+                let cause = self.without_foreign_output(now, cause, summary);
+                self.kill(now, format!("after an interrupt, {cause}"));
+            }
         }
+    }
+
+    /// Returns the text that quotes the program's output, unless that output may belong to an earlier Hit. In that case, logs it and
+    /// returns the summary.
+    pub(super) fn without_foreign_output(&self, now: Moment, quoting: String, summary: String) -> String {
+        if !self.history.has_earlier_hits() || quoting == summary {
+            return quoting;
+        }
+        if may_log_line(now) {
+            warn!("{quoting}");
+        }
+        summary
     }
 
     /// Kills the process, because its output can no longer be trusted.
     pub(super) fn kill(&mut self, now: Moment, why: String) {
         let reply = match std::mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Receiving(_) | Phase::Replying(..) => Some((Status::Exit(BROKEN_FRAMING), why.clone())),
-            Phase::ReadingRest(reply, _) => Some(reply),
+            Phase::ReadingRest(reply, _) | Phase::Sparing(reply) => Some(reply),
             Phase::Idle | Phase::Kept | Phase::Retiring { .. } | Phase::Dying(..) | Phase::NotStarted { .. } => None,
         };
         self.phase = Phase::Dying(why, reply);
@@ -149,11 +177,19 @@ impl Coprocess {
 
     /// Reports whether the request, the process or both have ended.
     pub(super) fn end(&mut self) -> Option<End> {
+        if let Phase::Sparing(reply) = &self.phase {
+            let end = End {
+                reply: Some(reply.clone()),
+                next: Next::Nothing(format!("{} was still starting", self.process.name)),
+            };
+            self.phase = Phase::Kept;
+            return Some(end);
+        }
         let exit = self.process.exit();
         if exit.is_none() && (!self.has_read_rest() || self.process.has_unread()) {
             return None;
         }
-        if let Phase::NotStarted { cause, has_request } = &self.phase {
+        if let Phase::NotStarted { cause, has_request, .. } = &self.phase {
             // No request has run, so the Hit's next request may try to start the program again.
             let reply = has_request.then(|| (Status::NotStarted, cause.clone()));
             return Some(End { reply, next: Next::New });
@@ -187,12 +223,21 @@ impl Coprocess {
 
     /// The result of a request whose process exited without replying.
     fn reply_after_exit(&self, exit: Exit) -> Reply {
-        match self.process.reply_for(exit) {
+        let (status, note) = match self.process.reply_for(exit) {
             (Status::Ok, _) => {
                 let note = format!("{} ended (exit 0) before it had replied", self.process.name);
                 (Status::Exit(BROKEN_FRAMING), note)
             }
             reply => reply,
+        };
+        match &self.last_words {
+            Some(line) => (status, format!("{note}; its last output was {line}")),
+            None => (status, note),
         }
+    }
+
+    /// Whether the program wrote to stderr during the last request, in a way that `--fail-on-stderr` would detect.
+    pub const fn has_complained(&self) -> bool {
+        self.has_stderr && matches!(self.framing, Ends::Marked(_))
     }
 }

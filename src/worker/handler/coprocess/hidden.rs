@@ -6,14 +6,12 @@ use bytes::Bytes;
 use humantime::format_duration;
 use zhit_core::protocol::Moment;
 
+use super::printed::Printed;
 use crate::layout::Ends;
 use crate::worker::handler::framing::Decoded;
 use crate::worker::handler::notes::excerpt;
 use crate::worker::handler::process::HandlerProcess;
 use crate::worker::handler::sent::SentRequest;
-
-/// How much of a hidden request's latest output is kept, so that a message can quote its last line.
-const PRINTED_BYTES_MAX: usize = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
@@ -34,53 +32,69 @@ pub(super) struct Failure {
     pub(super) is_overdue: bool,
     /// What the program did, as a sentence that begins with its name.
     pub(super) cause: String,
+    /// The same without any of the program's output.
+    pub(super) summary: String,
+    /// The last line on stdout, in quotes.
+    pub(super) last_words: Option<String>,
+}
+
+/// What a program did wrong, as the rest of a sentence that begins with its name.
+pub(super) struct Fault {
+    text: String,
+    /// Replaces a text that quotes the program.
+    summary: Option<&'static str>,
+}
+
+impl From<String> for Fault {
+    fn from(text: String) -> Self {
+        Self { text, summary: None }
+    }
 }
 
 struct HiddenRequest {
     purpose: Purpose,
     sent: SentRequest,
     give_up_at: Option<Moment>,
-    /// The tail of the program's stdout and stderr during this request.
-    printed: Vec<u8>,
+    stdout: Printed,
+    stderr: Printed,
+    /// Both of them, in the order in which they were read.
+    printed: Printed,
+    /// Whether the program has written to stderr since it received the request.
     has_stderr: bool,
     /// The `{status}` once the reply is complete, or a description of the reply if it is invalid.
     result: Option<Result<i64, String>>,
 }
 
 impl HiddenRequest {
-    fn remember(&mut self, bytes: &[u8]) {
-        self.printed
-            .extend_from_slice(&bytes[bytes.len().saturating_sub(PRINTED_BYTES_MAX)..]);
-        self.printed
-            .drain(..self.printed.len().saturating_sub(PRINTED_BYTES_MAX));
-    }
-
     /// The last line that the program printed, in quotes.
     fn last_line(&self) -> Option<String> {
-        let printed = [&self.printed, self.sent.held()].concat();
-        let mut lines = printed.rsplit(|byte| *byte == b'\n');
-        lines.find(|line| !line.trim_ascii().is_empty()).map(excerpt)
+        let mut printed = self.printed.clone();
+        printed.push(self.sent.held());
+        printed.last_line()
     }
 
     /// Describes how this request failed, if it has failed so far. The status is checked only for requests that the user supplied.
-    fn fault(&self, process: &mut HandlerProcess, ends: &Ends) -> Option<String> {
+    fn fault(&self, process: &mut HandlerProcess, ends: &Ends) -> Option<Fault> {
         if let Some(Err(what)) = &self.result {
-            return Some(format!("replied with {what}"));
+            return Some(Fault {
+                text: format!("replied with {what}"),
+                summary: Some("sent an invalid reply"),
+            });
         }
         if !matches!(self.purpose, Purpose::Init | Purpose::Reset) || !self.sent.is_written() {
             return None;
         }
         if let Some((code, message)) = process.reported.failure.take() {
-            return Some(format!(
-                "reported {}",
-                excerpt(format!("fail {code} {message}").as_bytes())
-            ));
+            return Some(Fault {
+                text: format!("reported {}", excerpt(format!("fail {code} {message}").as_bytes())),
+                summary: Some("reported a failure"),
+            });
         }
         let fails_on_stderr = matches!(ends, Ends::Marked(marks) if marks.fails_on_stderr);
         match self.result {
             _ if process.has_unread() => None,
-            Some(Ok(status)) if status != 0 => Some(format!("replied with status {status}")),
-            Some(Ok(_)) if fails_on_stderr && self.has_stderr => Some("wrote to stderr".to_owned()),
+            Some(Ok(status)) if status != 0 => Some(format!("replied with status {status}").into()),
+            Some(Ok(_)) if fails_on_stderr && self.has_stderr => Some("wrote to stderr".to_owned().into()),
             _ => None,
         }
     }
@@ -96,7 +110,9 @@ impl HiddenRequests {
             purpose,
             sent,
             give_up_at,
-            printed: Vec::new(),
+            stdout: Printed::default(),
+            stderr: Printed::default(),
+            printed: Printed::default(),
             has_stderr: false,
             result: None,
         });
@@ -145,7 +161,10 @@ impl HiddenRequests {
         while current.result.is_none() {
             match current.sent.decode(bytes) {
                 Ok(None) => return,
-                Ok(Some(Decoded::Body(body))) => current.remember(&body),
+                Ok(Some(Decoded::Body(body))) => {
+                    current.stdout.push(&body);
+                    current.printed.push(&body);
+                }
                 Ok(Some(Decoded::End(status))) => {
                     process.count_unread();
                     current.result = Some(Ok(status));
@@ -160,7 +179,8 @@ impl HiddenRequests {
 
     pub(super) fn on_stderr(&mut self, bytes: &[u8]) {
         if let Some(current) = self.0.front_mut() {
-            current.remember(bytes);
+            current.stderr.push(bytes);
+            current.printed.push(bytes);
             current.has_stderr = true;
         }
     }
@@ -172,52 +192,73 @@ impl HiddenRequests {
         }
         let current = self.0.front()?;
         if let Some(fault) = current.fault(process, ends) {
-            return self.fail(format!("{} {fault}", process.name), false);
+            return self.fail(&process.name, fault, false);
         }
         if current.result.is_some() && !process.has_unread() && process.stdin.wants_more() {
             if current.purpose != Purpose::Greeting {
                 process.reported.forget();
             }
+            self.log_stderr(&process.name);
             self.0.pop_front();
         }
         if let Some(exit) = process.exit() {
-            let ended = || format!("{} ended ({})", process.name, exit.status);
-            return self.fail(process.memory_note(exit).unwrap_or_else(ended), false);
+            let ended = || format!("ended ({})", exit.status);
+            return self.fail(&process.name, process.excess(exit).unwrap_or_else(ended).into(), false);
         }
         if self.give_up_at().is_some_and(|at| at <= now) {
-            let grace = format_duration(process.grace);
-            return self.fail(
-                format!("{} did not answer within {grace} (--grace)", process.name),
-                true,
-            );
+            let fault = format!("did not answer within {} (--grace)", format_duration(process.grace));
+            return self.fail(&process.name, fault.into(), true);
         }
         self.write(process);
         None
     }
 
+    /// Logs what the program wrote to stderr during the current request, unless a client has received it.
+    fn log_stderr(&self, name: &str) {
+        let Some(current) = self.0.front() else { return };
+        let occasion = match current.purpose {
+            Purpose::Greeting if self.has(Purpose::Init) => "at start-up",
+            Purpose::Init => "during --init",
+            Purpose::Reset => "during --reset",
+            // After an interrupt, a program usually describes the interrupted request.
+            Purpose::Greeting | Purpose::Recovery => return,
+        };
+        current.stderr.log(&format!("{name} wrote to stderr {occasion}"));
+    }
+
     /// Fails the current request, and discards the remaining ones.
-    pub(super) fn fail(&mut self, mut cause: String, is_overdue: bool) -> Option<Failure> {
-        let current = self.0.front()?;
+    pub(super) fn fail(&mut self, name: &str, fault: Fault, is_overdue: bool) -> Option<Failure> {
+        self.log_stderr(name);
+        // With `--init`, the greeting is just a preliminary step, so its failure counts as a failure of `--init`.
+        let has_init = self.has(Purpose::Init);
+        let mut current = self.0.pop_front()?;
+        self.clear();
+        let summary = format!("{name} {}", fault.summary.unwrap_or(&fault.text));
+        let mut cause = format!("{name} {}", fault.text);
         if let Some(line) = current.last_line() {
             cause = format!("{cause}; its last output was {line}");
         }
-        // With `--init`, the greeting is just a preliminary step, so its failure counts as a failure of `--init`.
-        let purpose = if self.has(Purpose::Init) {
-            Purpose::Init
-        } else {
-            current.purpose
-        };
-        self.clear();
+        current.stdout.push(current.sent.held());
+        if current.purpose == Purpose::Greeting {
+            current
+                .stdout
+                .log(&format!("{summary} before its first mark; its stdout"));
+        }
         Some(Failure {
-            purpose,
+            purpose: if has_init { Purpose::Init } else { current.purpose },
             is_overdue,
             cause,
+            summary,
+            last_words: current.stdout.last_line(),
         })
     }
 
     /// Explains why the start-up may be stuck; `None` if it may just be slow.
     pub(super) fn hint(&self, process: &HandlerProcess) -> Option<String> {
         let current = self.0.front()?;
+        if let Some(hint) = current.sent.hint_at_mid_line_end(process) {
+            return Some(hint);
+        }
         let name = &process.name;
         let what = match current.purpose {
             // A program that waits in poll(2) looks busy. But it should answer promptly once it has read the end command.

@@ -22,6 +22,8 @@ pub enum Reason {
     ClientLeft,
     /// The program received several lines without an end command, so it may still be answering them.
     SeveralLines,
+    /// The program received a line with a carriage return in it, which it may have answered twice.
+    CarriageReturn,
     /// The program wrote this output between two requests.
     StrayOutput(String),
     /// `--reset` failed for this reason.
@@ -47,7 +49,12 @@ impl Reason {
     pub const fn is_surprising(&self) -> bool {
         matches!(
             self,
-            Self::SeveralLines | Self::StrayOutput(_) | Self::ResetFailed(_) | Self::Ended(_) | Self::MaxMemory(_)
+            Self::SeveralLines
+                | Self::CarriageReturn
+                | Self::StrayOutput(_)
+                | Self::ResetFailed(_)
+                | Self::Ended(_)
+                | Self::MaxMemory(_)
         )
     }
 }
@@ -62,6 +69,9 @@ impl fmt::Display for Reason {
             Self::SeveralLines => {
                 f.write_str("it may still be answering a request of several lines; add --request-end to delimit them")
             }
+            Self::CarriageReturn => f.write_str(
+                "a request contained a carriage return, so it may answer twice; use a {mark} or a length prefix instead of --framing lines",
+            ),
             Self::StrayOutput(what) => write!(f, "it wrote {what} without a request"),
             Self::ResetFailed(cause) => write!(f, "--reset failed: {cause}"),
             Self::Ended(cause) => f.write_str(cause),
@@ -105,6 +115,8 @@ impl Circumstances {
 pub(super) struct History {
     /// The number of finished Hits.
     hits: u32,
+    /// Whether the program has received a client's request.
+    is_used: bool,
     has_replied: bool,
     /// The events that rule out another Hit, in order, and at most one of each kind.
     flaws: Vec<Reason>,
@@ -115,6 +127,10 @@ pub(super) struct History {
 impl History {
     /// Records a reason why the program cannot serve another Hit. Returns whether it is the first reason of its kind.
     pub(super) fn note(&mut self, reason: Reason) -> bool {
+        if !self.is_used && matches!(reason, Reason::Deadline | Reason::Cancelled | Reason::ClientLeft) {
+            // The program has not seen that request.
+            return false;
+        }
         let is_new = self
             .flaws
             .iter()
@@ -123,6 +139,20 @@ impl History {
             self.flaws.push(reason);
         }
         is_new
+    }
+
+    /// Records that a client's request was written to the program.
+    pub(super) const fn on_request(&mut self) {
+        self.is_used = true;
+    }
+
+    pub(super) const fn is_used(&self) -> bool {
+        self.is_used
+    }
+
+    /// Whether the program's output may belong to another Hit than the current one.
+    pub(super) const fn has_earlier_hits(&self) -> bool {
+        self.hits > 0
     }
 
     /// Records a request's final status. A request that merely failed leaves the program in a known state.
@@ -233,10 +263,19 @@ mod tests {
             (Status::Cancelled, Err(Reason::Cancelled)),
         ] {
             let mut history = History::default();
+            history.on_request();
             history.on_reply(status);
             history.on_reply(Status::Ok);
             assert_eq!(end_hit(&mut history, 0), verdict, "{status}");
         }
+    }
+
+    #[test]
+    fn a_request_that_the_program_has_not_seen_is_no_flaw() {
+        let mut history = History::default();
+        history.on_reply(Status::Deadline);
+        history.note(Reason::ClientLeft);
+        assert_eq!(history.flaw(), None);
     }
 
     #[test]
@@ -267,6 +306,7 @@ mod tests {
     #[test]
     fn the_first_flaw_is_the_reason() {
         let mut history = History::default();
+        history.on_request();
         end_hit(&mut history, 0).unwrap();
         history.on_stray_output("stderr", b"late\n");
         assert!(history.note(Reason::ClientLeft));

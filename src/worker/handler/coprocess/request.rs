@@ -14,6 +14,12 @@ use crate::worker::handler::notes::excerpt;
 use crate::worker::handler::running::TurnResult;
 use crate::worker::handler::sent::{HINT_AFTER, SentRequest, reply_for};
 
+/// Whether Node, Java and .NET would read this line as several.
+fn has_inner_carriage_return(request: &[u8]) -> bool {
+    let line = request.strip_suffix(b"\n").unwrap_or(request);
+    line.strip_suffix(b"\r").unwrap_or(line).contains(&b'\r')
+}
+
 impl Coprocess {
     /// Frames the arriving request once it is complete, or fails it at its deadline.
     pub(super) fn frame_request(&mut self, now: Moment) {
@@ -38,6 +44,9 @@ impl Coprocess {
             return self.reply(now, (Status::Refused, note));
         };
         self.warn_of_several_lines(seq, &body);
+        if self.framing == Ends::Framed(Framing::Lines) && has_inner_carriage_return(&body) {
+            self.history.note(Reason::CarriageReturn);
+        }
         match SentRequest::new(now, &self.framing, seq, body) {
             Ok(sent) => {
                 self.process.timeout_at = timeout_at;
@@ -71,6 +80,7 @@ impl Coprocess {
         let is_written = self.hidden.is_empty() && sent.write(&mut self.process);
         if is_written {
             self.has_stderr = false;
+            self.history.on_request();
         }
         is_written
     }
@@ -93,7 +103,12 @@ impl Coprocess {
                         None => self.on_reply(now, status),
                     }
                 }
-                Err(what) => self.kill(now, format!("{} replied with {what}", self.process.name)),
+                Err(what) => {
+                    let name = &self.process.name;
+                    let summary = format!("{name} sent an invalid reply, which the worker's log quotes");
+                    let why = self.without_foreign_output(now, format!("{name} replied with {what}"), summary);
+                    self.kill(now, why);
+                }
             }
         }
         self.hidden.on_stdout(&mut bytes, &mut self.process);
@@ -116,7 +131,7 @@ impl Coprocess {
         self.history.on_stray_output("stdout", bytes);
         if matches!(
             self.phase,
-            Phase::Kept | Phase::Retiring { .. } | Phase::Dying(..) | Phase::NotStarted { .. }
+            Phase::Kept | Phase::Sparing(_) | Phase::Retiring { .. } | Phase::Dying(..) | Phase::NotStarted { .. }
         ) {
             return;
         }
@@ -126,18 +141,19 @@ impl Coprocess {
             return;
         }
         let name = &self.process.name;
-        let output = excerpt(bytes);
+        let quoting = format!("{name} wrote {}", excerpt(bytes));
+        let wrote = self.without_foreign_output(now, quoting, format!("{name} wrote output (see the worker's log)"));
         let advice = self.advice_on_stray_output();
         if let Phase::ReadingRest(..) = self.phase {
             // The request keeps its result. Warn the client now, because if this is the Hit's last request, it would never learn why the
             // process was killed.
             self.remarks.push(&format!(
-                "warning: {name} wrote {output} after its reply, and zhit dropped it{advice}"
+                "warning: {wrote} after its reply, and zhit dropped it{advice}"
             ));
         }
         self.kill(
             now,
-            format!("{name} wrote {output} without a request, so its replies cannot be trusted{advice}"),
+            format!("{wrote} without a request, so its replies cannot be trusted{advice}"),
         );
     }
 

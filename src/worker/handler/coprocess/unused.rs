@@ -5,7 +5,7 @@ use std::sync::Arc;
 use zhit_core::protocol::Moment;
 
 use super::hidden::Purpose;
-use super::{Circumstances, Coprocess, History, Phase, Reason};
+use super::{Circumstances, Coprocess, Phase, Reason};
 use crate::worker::handler::leader::Exit;
 use crate::worker::handler::running::{RunningHandler as _, TurnResult};
 use crate::worker::handler::sent::SentRequest;
@@ -19,8 +19,6 @@ impl Coprocess {
     /// Whether a warm co-process can serve a Hit: it is running, and has written nothing to stdout except its banner.
     pub fn is_usable(&mut self, now: Moment) -> bool {
         self.turn_unused(now);
-        // No Hit has used the program, so anything it has written to stderr cannot contain data from an earlier Hit.
-        self.history = History::default();
         self.process.is_running() && matches!(self.phase, Phase::Idle)
     }
 
@@ -39,10 +37,10 @@ impl Coprocess {
         self.process.exit().is_some()
     }
 
-    /// Why `--init` failed, if it did.
+    /// Why `--init` failed, if it did. Guests can read the text, so it quotes no output.
     pub fn start_failure(&self) -> Option<&str> {
         match &self.phase {
-            Phase::NotStarted { cause, .. } => Some(cause),
+            Phase::NotStarted { summary, .. } => Some(summary),
             _ => None,
         }
     }
@@ -75,6 +73,10 @@ impl Coprocess {
         if let Phase::Dying(why, _) | Phase::NotStarted { cause: why, .. } = &self.phase {
             self.history.note(Reason::Ended(why.clone()));
         }
+        if !self.history.is_used() && self.history.flaw().is_none() {
+            self.keep_unused(now);
+            return Ok(());
+        }
         let resident_bytes = || self.process.resident_bytes();
         self.history.on_hit_end(now, reuse, circumstances, resident_bytes)?;
         self.phase = Phase::Kept;
@@ -89,9 +91,12 @@ impl Coprocess {
         Ok(())
     }
 
-    /// Keeps a co-process that was just started for a reload's test. Its idle time counts from the end of its start-up.
-    pub fn keep_for_first_hit(&mut self) {
+    /// Keeps a co-process that has received no request. Its idle time counts from the end of its start-up.
+    pub fn keep_unused(&mut self, now: Moment) {
         self.phase = Phase::Kept;
+        if !self.is_starting() {
+            self.on_started(now);
+        }
     }
 
     /// Runs a turn of a kept co-process. Returns why it must exit, or `None` if it may stay.
@@ -101,7 +106,7 @@ impl Coprocess {
             self.history.note(Reason::Ended(cause.clone()));
         }
         // A start-up fails only once the program's children are gone too, because their output may explain the failure.
-        if let Some(exit) = self.process.leader_exit().filter(|_| !self.hidden.is_starting()) {
+        if let Some(exit) = self.process.leader_exit().filter(|_| !self.is_starting()) {
             self.history.note(Reason::Ended(self.describe_exit(exit)));
         }
         self.history.reason_to_end(now, circumstances)

@@ -156,7 +156,7 @@ fn stderr_stays_with_its_request_when_output_has_little_room() {
 fn a_start_without_a_request_has_a_time_limit() {
     let marks = Marks::new(Some("echo {mark}".into()), None, false).unwrap().unwrap();
     let mut hit = Served::with_ends("exec sleep 1000", Ends::Marked(Arc::new(marks)), NO_LIMITS);
-    hit.process.keep_for_first_hit();
+    hit.process.keep_unused(now());
     let limit_at = hit.process.next_deadline().unwrap();
     assert_eq!(hit.process.check_kept(now(), Circumstances::default()), None);
     let reason = hit.process.check_kept(limit_at, Circumstances::default()).unwrap();

@@ -395,6 +395,12 @@ impl Claim {
         self.has_lost.get() && !self.info.as_ref().is_some_and(was_killed) && self.has_ended()
     }
 
+    /// Records that this Hit reports the process's crash. Returns whether another Hit has already done so.
+    pub fn count_crash(&self) -> bool {
+        let count = |process: &Arc<ProcessInfo>| process.is_crash_counted.swap(true, Ordering::AcqRel);
+        self.info.as_ref().is_some_and(count)
+    }
+
     /// Explains to the client that the server closed the connection, including the report's path after a crash. Returns `None` while the
     /// server is still exiting, so ask again later.
     pub fn describe_loss(&self, when: &str) -> Option<String> {

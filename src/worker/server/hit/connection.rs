@@ -54,6 +54,11 @@ impl ServerConnection {
         self.dialogue.late()
     }
 
+    /// Records that this Hit reports the server's crash. Returns whether another Hit has already done so.
+    pub fn count_crash(&self) -> bool {
+        self.line.claim.count_crash()
+    }
+
     /// The method call of the last request, and whether the server exited or closed the connection during that call.
     pub fn last_call(&self) -> (Call, bool) {
         (

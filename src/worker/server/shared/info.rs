@@ -32,6 +32,8 @@ pub(crate) struct ProcessInfo {
     pub(crate) hang_hint: OnceLock<String>,
     /// Set if zhit killed it because a client stopped its request.
     pub(crate) is_killed_for_client: AtomicBool,
+    /// Set once a Hit has reported its crash to the worker's health.
+    pub(crate) is_crash_counted: AtomicBool,
     /// The deadline for reading its stacks, or the time when the last read finished.
     read_until: Mutex<Option<Moment>>,
     /// Its exit status, and a description for messages.
@@ -52,6 +54,7 @@ impl ProcessInfo {
             has_hung: AtomicBool::new(false),
             hang_hint: OnceLock::new(),
             is_killed_for_client: AtomicBool::new(false),
+            is_crash_counted: AtomicBool::new(false),
             read_until: Mutex::default(),
             end: OnceLock::new(),
         }

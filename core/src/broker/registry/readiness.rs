@@ -1,0 +1,26 @@
+//! Chooses among the idle slots of a worker that reuses its programs.
+
+use std::time::Duration;
+
+use super::Worker;
+use crate::protocol::Moment;
+use crate::protocol::message::Readiness;
+
+impl Worker {
+    /// Moves the best slot for a new Hit to the front of the idle list.
+    ///
+    /// That is the ready slot that became idle last, so that a quiet pool lets its other programs expire. Without a ready slot, it is the
+    /// one that has been idle longest, and a slot that is resetting comes last. Visiting every slot costs far less than a program's start.
+    pub(super) fn put_readiest_first(&mut self, now: Moment, silence_max: Duration) {
+        let has = |readiness: Readiness, number: u32| {
+            let slot = self.threads.get(&number);
+            slot.is_some_and(|slot| slot.readiness == readiness && self.may_serve(slot))
+                && self.is_responsive(now, number, silence_max)
+        };
+        let ready = self.idle.iter().rposition(|number| has(Readiness::Ready, *number));
+        let best = ready.or_else(|| self.idle.iter().position(|number| has(Readiness::Usual, *number)));
+        if let Some(number) = best.and_then(|position| self.idle.remove(position)) {
+            self.idle.push_front(number);
+        }
+    }
+}

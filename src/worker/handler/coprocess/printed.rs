@@ -1,0 +1,36 @@
+//! Remembers the latest output of a hidden request, for errors and for the log.
+
+use tracing::warn;
+
+use crate::os::clock;
+use crate::os::flood::may_log_line;
+use crate::worker::handler::notes::excerpt;
+
+/// How much output is kept and logged.
+const BYTES_MAX: usize = 1024;
+
+/// The end of some output.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Printed(Vec<u8>);
+
+impl Printed {
+    pub(super) fn push(&mut self, bytes: &[u8]) {
+        self.0
+            .extend_from_slice(&bytes[bytes.len().saturating_sub(BYTES_MAX)..]);
+        self.0.drain(..self.0.len().saturating_sub(BYTES_MAX));
+    }
+
+    /// The last line that is not blank, in quotes.
+    pub(super) fn last_line(&self) -> Option<String> {
+        let mut lines = self.0.rsplit(|byte| *byte == b'\n');
+        lines.find(|line| !line.trim_ascii().is_empty()).map(excerpt)
+    }
+
+    /// Logs the output on one line, after this introduction. Logs nothing if the output is blank.
+    pub(super) fn log(&self, introduction: &str) {
+        let text = String::from_utf8_lossy(self.0.trim_ascii());
+        if !text.is_empty() && may_log_line(clock::now()) {
+            warn!("{introduction}: {text:?}");
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Follows a co-process's start-up, which ends when it has answered its first mark and `--init`.
+//!
+//! A reused program may need longer to start than a request may wait. If the request's deadline killed it, steady traffic would kill each
+//! replacement too. So such a request fails alone, and the program is *spared*: it keeps starting for a later Hit.
+
+use humantime::format_duration;
+use zhit_core::protocol::{Moment, Status};
+
+use super::hidden::{Failure, Purpose};
+use super::{Coprocess, Phase, UNATTENDED_START_MAX};
+
+impl Coprocess {
+    /// Whether the program has yet to answer its first mark or `--init`.
+    pub fn is_starting(&self) -> bool {
+        self.hidden.is_starting()
+    }
+
+    /// Whether the last request has ended its Hit, and left the program starting.
+    pub const fn is_spared(&self) -> bool {
+        matches!(self.phase, Phase::Kept)
+    }
+
+    /// Fails the waiting request without stopping the program, if that is reused and still starting. Returns whether it did.
+    pub(super) fn spare(&mut self, why: Status) -> bool {
+        let has_waiting_request = matches!(self.phase, Phase::Replying(..)) && self.is_starting();
+        let is_alive = self.process.is_running() && !self.process.is_stopping();
+        if !has_waiting_request || !is_alive || self.lifecycle.reuse.is_none() {
+            return false;
+        }
+        let outcome =
+            "the request did not run, because the program is still starting; it keeps starting for a later Hit";
+        self.process.timeout_at = None;
+        self.phase = Phase::Sparing(self.interrupted_reply(why, outcome));
+        true
+    }
+
+    /// Fails a start-up that has taken too long while the program was kept.
+    pub(super) fn enforce_start_limit(&mut self, now: Moment) -> Option<Failure> {
+        if !matches!(self.phase, Phase::Kept) || !self.is_starting() || now < self.start_limit_at {
+            return None;
+        }
+        let limit = format_duration(UNATTENDED_START_MAX);
+        let cause = format!("did not finish starting within {limit}");
+        self.hidden.fail(&self.process.name, cause.into(), true)
+    }
+
+    /// Begins a kept program's idle time. Call this when its start-up has ended.
+    pub(super) fn on_started(&mut self, now: Moment) {
+        if let (Phase::Kept, Some(reuse)) = (&self.phase, &self.lifecycle.reuse) {
+            self.history.begin_idle(now, reuse);
+        }
+    }
+
+    /// Tells the reload's test how the start-up ended, once it has. Guests can read the result, so it quotes no output.
+    pub(super) fn report_start(&mut self, failure: Option<&Failure>) {
+        let Some(reporter) = self.start_reporter.take_if(|_| self.hidden.is_empty()) else {
+            return;
+        };
+        match (failure, &self.phase) {
+            (Some(failure), _) if failure.purpose == Purpose::Init => {
+                reporter.fail(&format!("during --init, {}", failure.summary));
+            }
+            (Some(failure), _) => reporter.fail(&failure.summary),
+            (None, Phase::Dying(..)) => reporter.fail(&format!("{} wrote output without a request", self.process.name)),
+            // zhit cut the start-up short, which says nothing about the program.
+            (None, phase) if self.process.is_stopping() || matches!(phase, Phase::Retiring { .. }) => {}
+            (None, _) => reporter.pass(),
+        }
+    }
+}
