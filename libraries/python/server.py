@@ -55,7 +55,7 @@ UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimi
 OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
 KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
-SPECULATIVE_COLLECTIONS = 30  # After a cycle, this many states that are too large to search each get a full collection.
+SPECULATIVE_COLLECTIONS = 30  # After a cycle, states that are too large to search get up to this many needless full collections.
 ADVICE_COLLECTIONS = 100  # The cost of full collections is judged over this many, so that a brief burst causes no advice.
 ADVICE_SHARE = 0.5  # The share of the process's CPU time above which the log recommends `gc.freeze()`.
 ADVICE_OBJECTS = 5000  # With fewer survivors, a collection takes well under a millisecond, and freezing them would gain little.
@@ -1488,69 +1488,122 @@ def _free(states: list[Any], resource: object = None) -> None:
     if not states or states[0] is resource or not hasattr(sys, "getrefcount") or not gc.is_tracked(states[0]):
         states.clear()
         return
+    if _costs.is_collecting_cheaper():
+        if _collect_all(states):
+            _large_states.expect_cycles()
+        else:
+            _costs.search_seconds = 0.0  # The states may no longer have cycles, and searching a tree is cheap.
+        return
+    began_at = _thread_time()
     if sys.getrefcount(states[0]) > 2:  # The list, and the argument.
         with _freeing:
             gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
     objects, parts = _graph(states, resource)
-    if _leaves_garbage(states, objects, parts):
+    has_cycle, is_large = _leaves_garbage(states, objects, parts), len(parts) < len(objects)
+    parts.clear()  # Its memory must not count when `_LargeStates` compares the allocated blocks.
+    if has_cycle:
         objects.clear()
+        _costs.search_seconds = _thread_time() - began_at
         _collect_all(states)
         _large_states.expect_cycles()
-    elif len(parts) < len(objects) and _large_states.has_one_slot:
+    elif is_large and _large_states.has_one_slot:
         _large_states.free(states, objects)
     else:
         objects.clear()
         states.clear()
 
 
+class _Costs:
+    """Compares the CPU time of the last search that found a cycle with that of the last full collection."""
+
+    def __init__(self) -> None:
+        self.search_seconds = 0.0
+        self.collection_seconds = 0.0
+
+    def is_collecting_cheaper(self) -> bool:
+        """Whether to collect without a search, as after `gc.freeze()`. With several slots, a needless collection could finalise another
+        Hit's garbage on the wrong thread."""
+        return _large_states.has_one_slot and self.collection_seconds < self.search_seconds
+
+
+_costs = _Costs()
+
+
+@contextlib.contextmanager
+def _paused_collector() -> Iterator[bool]:
+    """Keeps other threads from collecting the state first. Yields whether the collector was enabled."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield was_enabled
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
 def _collect_all(states: list[Any]) -> int:
     """Drops the state and runs a full collection on this thread. Returns the number of unreachable objects."""
     with _freeing:
         began_at = _thread_time()
-        was_enabled = gc.isenabled()
-        gc.disable()  # Otherwise another thread could collect the state first.
-        try:
+        with _paused_collector():
             states.clear()
             collections = gc.get_stats()[-1]["collections"]
             while not (found := gc.collect()) and gc.get_stats()[-1]["collections"] == collections:
                 time.sleep(0.001)  # Another thread is still collecting.
-        finally:
-            if was_enabled:
-                gc.enable()
-        _freeze_advice.count_collection(_thread_time() - began_at)
+        _costs.collection_seconds = _thread_time() - began_at
+        _freeze_advice.count_collection(_costs.collection_seconds)
+        _large_states.on_full_collection()
     return found
 
 
 class _LargeStates:
-    """Frees states that are too large to search. A full collection is slow, so they get one only if there are signs of a cycle.
+    """Frees states that are too large to search. A full collection is slow, so they get one only if there are signs of a cycle, and
+    only if the state may have left something behind. The number of allocated blocks is no sign by itself, because a cache that shrinks
+    can hide garbage.
 
     Needed by: programs for 0.9.0, whose servers usually freed such cycles before the next Hit if they had one slot."""
 
     def __init__(self) -> None:
         self.has_one_slot = False  # With several, a collection could finalise another Hit's garbage on the wrong thread.
         self._collections_left = 0
+        self._blocks = 0  # Allocated after the last full collection; 0 if unknown.
         self._trusts_samples = True  # Cleared once a sample has led to a cycle that stays in use, such as a shared model.
 
     def expect_cycles(self) -> None:
         """Call this when a state had a cycle, because larger states of the same class probably have one too."""
         self._collections_left = SPECULATIVE_COLLECTIONS
 
+    def on_full_collection(self) -> None:
+        if self.has_one_slot:
+            self._blocks = sys.getallocatedblocks()
+
     def free(self, states: list[Any], nearest: dict[int, Any]) -> None:
         """`nearest` holds the objects that the search reached without finding a cycle."""
         has_cyclic_sample = self._trusts_samples and _has_cyclic_sample(nearest)
         nearest.clear()
-        if has_cyclic_sample or self._collections_left:
-            if _collect_all(states) > STATE_OBJECTS:
-                self.expect_cycles()
-            elif self._collections_left:
-                self._collections_left -= 1
-            elif has_cyclic_sample:
-                self._trusts_samples = False
+        if has_cyclic_sample:
+            self._collect(states, has_cyclic_sample=True)
             return
-        states.clear()
-        if gc.isenabled() and gc.collect(1) > STATE_OBJECTS:
-            _collect_all(states)  # Parts of the cycle may be older.
+        with _paused_collector() as was_enabled:
+            states.clear()
+            if was_enabled and gc.collect(1) > STATE_OBJECTS:
+                self.expect_cycles()
+                if self._may_have_garbage():
+                    _collect_all(states)  # Parts of the cycle may be older.
+            elif self._collections_left and self._may_have_garbage():
+                self._collect(states, has_cyclic_sample=False)
+
+    def _may_have_garbage(self) -> bool:
+        return not self._blocks or abs(sys.getallocatedblocks() - self._blocks) >= STATE_OBJECTS
+
+    def _collect(self, states: list[Any], has_cyclic_sample: bool) -> None:
+        """Runs a speculative collection, and learns from its result."""
+        if _collect_all(states) > STATE_OBJECTS:
             self.expect_cycles()
+        elif self._collections_left:
+            self._collections_left -= 1
+        elif has_cyclic_sample:
+            self._trusts_samples = False
 
 
 _large_states = _LargeStates()

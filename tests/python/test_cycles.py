@@ -2,10 +2,11 @@
 
 import importlib
 import random
+from collections import Counter
 
 import pytest
 import zhit
-from support import ROOT, equal
+from support import ROOT, equal, eventually
 
 everywhere = pytest.mark.modes("program", "children", "python39", "python314")
 
@@ -54,9 +55,14 @@ CYCLE = "self.sheet = Cycle('sheet', self)"
 LARGE_CYCLE = "self.sheet = Thing('sheet', *map(list, [[self]] * 2000))"
 HIDDEN_CYCLE = f"{LARGE_CYCLE}; self.sheet.parts[0] = 'heading'"
 MANY_ROWS = "self.rows = [[] for _ in range(2000)]"
+GROWTH = "cache[len(cache)] = [[] for _ in range(3000)]"
 RARE_COLLECTIONS = "gc.set_threshold(100_000)"
 ADVICE = "call gc.freeze() at the end of setup"
 FEW_COLLECTIONS = "zhit.server.ADVICE_COLLECTIONS = 10"
+SLOW_SEARCH = """
+searches, graph = [], zhit.server._graph
+zhit.server._graph = lambda *arguments: searches.append(spend(0.2)) or graph(*arguments)
+"""
 LARGE_HEAP = "LOADED += [[number] for number in range(200_000)]"
 
 
@@ -112,11 +118,15 @@ def deaths_in(pool, seed):
         return get(pool, "deaths")
 
 
+def write_server_of(here, commit):
+    if not here.run("git", "-C", ROOT, "cat-file", "-t", commit, code=None):
+        pytest.skip("needs the history of the repository")
+    here.write("reference_server.py", here.run("git", "-C", ROOT, "show", f"{commit}:libraries/python/server.py"))
+
+
 @pytest.fixture
 def reference(here):
-    if not here.run("git", "-C", ROOT, "cat-file", "-t", REFERENCE_COMMIT, code=None):
-        pytest.skip("needs the history of the repository")
-    here.write("reference_server.py", here.run("git", "-C", ROOT, "show", f"{REFERENCE_COMMIT}:libraries/python/server.py"))
+    write_server_of(here, REFERENCE_COMMIT)
 
 
 @everywhere
@@ -141,6 +151,7 @@ def test_objects_die_on_the_same_thread_and_no_later_than_in_release_0_8(books, 
         pytest.param([f"{LARGE_CYCLE}; gc.collect()"], id="every row is part of it"),
         pytest.param([HIDDEN_CYCLE, f"{HIDDEN_CYCLE}; gc.collect()"], id="the first row is not"),
         pytest.param([CYCLE, f"{HIDDEN_CYCLE}; gc.collect()"], id="a smaller instance had a cycle"),
+        pytest.param([CYCLE, *[MANY_ROWS] * 40, f"{HIDDEN_CYCLE}; gc.collect()"], id="that was long ago"),
     ],
 )
 def test_a_cycle_that_is_too_large_to_search_is_freed_before_the_next_hit(books, sources):
@@ -155,8 +166,10 @@ def test_a_cycle_that_is_too_large_to_search_is_freed_before_the_next_hit(books,
     ("first", "later", "collections"),
     [
         pytest.param("pass", MANY_ROWS, 0, id="without any cycle"),
-        pytest.param(CYCLE, MANY_ROWS, 3, id="after a small cycle"),
-        pytest.param(LARGE_CYCLE, MANY_ROWS, 3, id="after a large cycle"),
+        pytest.param(CYCLE, MANY_ROWS, 0, id="after a small cycle"),
+        pytest.param(LARGE_CYCLE, MANY_ROWS, 0, id="after a large cycle"),
+        pytest.param(CYCLE, f"{MANY_ROWS}; {GROWTH}", 3, id="beside a growing cache"),
+        pytest.param(f"import sys; sys.getallocatedblocks = int; {CYCLE}", MANY_ROWS, 3, id="without a count of blocks"),
         pytest.param("LOADED.extend([LOADED] for _ in range(2000)); gc.collect()", "self.model = LOADED", 1, id="a shared cycle"),
     ],
 )
@@ -167,6 +180,67 @@ def test_large_instances_without_garbage_cause_few_full_collections(books, first
         before = get(pool, full_collections)
         run(pool, *[later] * 10)
         equal(get(pool, full_collections), before + collections)
+
+
+# Each kind of Hit creates one `Thing`, which is garbage once the Hit has ended.
+KINDS = {
+    "plain": "self.sheet = Thing(name); self.rows = [[] for _ in range(2000)]",
+    "small": "self.sheet = Cycle(name, self)",
+    "large": "self.sheet = Thing(name, *map(list, [[self]] * 2000))",
+    "hidden": "self.sheet = Thing(name, 'heading', *map(list, [[self]] * 2000))",
+    "shared": "self.sheet = Thing(name); self.model = LOADED",
+    "temporary": "Cycle(name); self.rows = [[] for _ in range(2000)]",
+}
+COUNT_COLLECTIONS = """
+LOADED.extend([LOADED] for _ in range(2000))
+needless = []
+def counting(states):
+    found = collect_all(states)
+    needless.append(found == 0)
+    return found
+"""
+
+
+def fates_in(pool, seed, cache_changes):
+    """Runs Hits of random kinds. Returns the number of late deaths by kind, and the numbers of foreign deaths and needless collections."""
+    rng = random.Random(seed)
+    kinds = rng.choices(list(KINDS), [20, 1, 1, 1, 4, 1], k=150)
+    with pool:
+        for number, kind in enumerate(kinds):
+            statements = [f"global hit; hit = name = {number}", KINDS[kind]]
+            if rng.random() < cache_changes:
+                statements.append(f"cache[{rng.randrange(4)}] = [[] for _ in range({rng.randrange(6000)})]")
+            if rng.random() < 0.5:  # A long request makes its objects old.
+                statements.append("gc.collect(1)")
+            run(pool, "\n".join(statements))
+        deaths, needless = get(pool, "deaths, sum(needless)")
+    late = Counter(kind for number, kind in enumerate(kinds) if deaths.get(number, (None,))[0] != number)
+    return late, sum(not is_on_own_thread for _, is_on_own_thread in deaths.values()), needless
+
+
+@pytest.mark.modes("program", "python314")
+@pytest.mark.needs("git")
+@pytest.mark.parametrize(("seed", "cache_changes"), [(0, 0), (0, 0.3), (1, 0.3)])
+def test_the_veto_saves_collections_and_frees_instances_as_early_as_release_0_10(books, here, seed, cache_changes):
+    write_server_of(here, "2a2b32f3")
+    counted = "; {0}._collect_all, collect_all = counting, {0}._collect_all"
+    earlier = f"{USE_REFERENCE}; reference_server._large_states.has_one_slot = True" + counted.format("reference_server")
+    old_late, old_foreign, old_needless = fates_in(books(COUNT_COLLECTIONS, earlier), seed, cache_changes)
+    late, foreign, needless = fates_in(books(COUNT_COLLECTIONS, "pass" + counted.format("zhit.server")), seed, cache_changes)
+    print(f"0.10.0: {dict(old_late)} late, {old_foreign} foreign, {old_needless} needless; now: {dict(late)}, {foreign}, {needless}")
+    del late["temporary"], old_late["temporary"]  # No rule covers garbage that the instance does not refer to.
+    assert not late - old_late
+    assert foreign <= old_foreign
+    assert needless < old_needless * 0.6
+
+
+@pytest.mark.parametrize(("slots", "searches"), [(1, 1), (2, 5)])
+def test_only_a_server_with_one_slot_skips_a_search_that_is_slower_than_a_collection(books, slots, searches):
+    with books("gc.freeze()", slots=slots) as pool:
+        pool.ask_all("ask", f"exec({SLOW_SEARCH!r}, globals())")
+        run(pool, *[CYCLE] * 5)
+        eventually("the end of the last Hit", lambda: [*pool.ask_all("ask", "alive").results.values()] == [set()])
+        equal([*pool.ask_all("ask", "len(searches)").results.values()], [searches])
 
 
 @everywhere

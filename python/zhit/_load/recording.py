@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import _imp
 import contextlib
 import os
 import sys
 import sysconfig
 import threading
+import time
 from collections.abc import Callable
 from importlib.machinery import ExtensionFileLoader, ModuleSpec, SourceFileLoader
 from importlib.util import cache_from_source
@@ -20,6 +22,7 @@ if TYPE_CHECKING:
     from zhit._keeper.protocol import FromServer, Settings, ToServer
 
 CACHE_SECONDS = 2  # A .pyc file has the time of its source in whole seconds, so it can hide an edit within this time.
+_TIMESTAMP, _CHECKED_HASH = 0b00, 0b11  # How Python validates a .pyc file (PEP 552).
 
 
 def settings() -> Settings:
@@ -89,7 +92,7 @@ class Recorder:
 
         def get_current_code(loader: SourceFileLoader, fullname: str) -> CodeType | None:
             self._add_module(loader.path, "." in fullname)
-            if self._has_doubtful_cache(loader.path):
+            if not self._may_use_cache(loader.path):
                 return loader.source_to_code(loader.get_data(loader.path), loader.path)
             return get_code(loader, fullname)
 
@@ -134,14 +137,26 @@ class Recorder:
         path = frame.f_code.co_filename if frame else ""
         return path.startswith(("<frozen", self._standard)) and "-packages" not in path
 
-    def _has_doubtful_cache(self, path: str) -> bool:
-        """Returns whether the .pyc file may be older than its source."""
+    def _may_use_cache(self, path: str) -> bool:
+        """Returns false if the .pyc file may hide an edit, and Python cannot write a new one that later servers would trust."""
         try:
-            source, written = os.stat(path), os.stat(cache_from_source(path)).st_mtime
+            cache = cache_from_source(path)
+            source, written = os.stat(path), os.stat(cache).st_mtime
         except (OSError, NotImplementedError):
-            return False
+            return True
         is_installed = path.startswith(self._standard) or "-packages" in path  # An installer writes both files at the same time.
-        return written < (source.st_mtime if is_installed else source.st_ctime + CACHE_SECONDS)
+        trusted_from = source.st_mtime if is_installed else source.st_ctime + CACHE_SECONDS
+        if written >= trusted_from:
+            return True
+        with contextlib.suppress(OSError):
+            with open(cache, "rb") as file:
+                flags = int.from_bytes(file.read(8)[4:], "little")
+            if flags == _CHECKED_HASH and _imp.check_hash_based_pycs != "never":
+                return True
+            if flags == _TIMESTAMP and not sys.dont_write_bytecode and time.time() > trusted_from:
+                os.unlink(cache)
+                return True
+        return False
 
 
 def _loaded(path: str, skipped: int | None = None) -> FromServer:

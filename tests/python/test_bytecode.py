@@ -1,0 +1,68 @@
+"""Servers use an application's bytecode whenever it cannot hide an edit."""
+
+import os
+import py_compile
+import sys
+from importlib.util import cache_from_source
+from pathlib import Path
+from py_compile import PycInvalidationMode
+
+import pytest
+from support import equal, eventually
+from zhit._load.recording import CACHE_SECONDS
+
+# Imports `rules` as a server does, and prints its value and whether Python had to compile it.
+SERVER = """
+import sys, unittest.mock
+from zhit._load.recording import Recorder
+
+sys.dont_write_bytecode = sys.argv[1] == "read-only"
+sys.path.insert(0, "app")
+compiled = []
+sys.addaudithook(lambda event, details: event == "compile" and compiled.append(str(details[1])))
+Recorder(unittest.mock.Mock()).follow_imports()
+import rules
+print(rules.VALUE, "compiled" if any(name.endswith("rules.py") for name in compiled) else "cached")
+"""
+
+
+def deploy(site, mode):
+    """Writes a module and compiles it at once."""
+    site.write("start.py", SERVER)
+    source = site.write("app/rules.py", "VALUE = 1")
+    py_compile.compile(str(source), invalidation_mode=mode)
+    os.utime(cache_from_source(str(source)), (source.stat().st_ctime,) * 2)
+    return source
+
+
+def start(site, tree):
+    return site.run(sys.executable, "start.py", tree).strip()
+
+
+def edit_unnoticeably(source: Path):
+    before = source.stat()
+    source.write_text("VALUE = 2")
+    os.utime(source, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+def test_deployed_bytecode_is_renewed_and_never_hides_an_edit(site):
+    source = deploy(site, PycInvalidationMode.TIMESTAMP)
+    eventually("the use of the bytecode", lambda: start(site, "writable") == "1 cached")
+    assert Path(cache_from_source(str(source))).stat().st_mtime >= source.stat().st_ctime + CACHE_SECONDS
+    edit_unnoticeably(source)
+    equal([start(site, "read-only"), start(site, "writable")], ["2 compiled"] * 2)
+
+
+@pytest.mark.parametrize(
+    ("mode", "first"),
+    [
+        (PycInvalidationMode.CHECKED_HASH, "1 cached"),
+        (PycInvalidationMode.UNCHECKED_HASH, "1 compiled"),
+        (PycInvalidationMode.TIMESTAMP, "1 compiled"),
+    ],
+)
+def test_a_read_only_image_needs_checked_hashes(site, mode, first):
+    source = deploy(site, mode)
+    equal(start(site, "read-only"), first)
+    edit_unnoticeably(source)
+    equal(start(site, "read-only"), "2 compiled")
