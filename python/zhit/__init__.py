@@ -44,9 +44,9 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
-    from zhit._page.proxies import AsyncProxy
-    from zhit._page.transfers import Into as Into
-    from zhit._page.transfers import Stream as Stream
+    from zhit._caller.proxies import AsyncProxy
+    from zhit._caller.transfers import Into as Into
+    from zhit._caller.transfers import Stream as Stream
     from zhit.errors import Raised
     from zhit.everywhere import Answers
     from zhit.executor import Executor
@@ -56,13 +56,13 @@ else:
     # Users of `Hit` need not wait for these imports.
     _LATER = {
         "Answers": "everywhere",
-        "AsyncProxy": "_page.proxies",
+        "AsyncProxy": "_caller.proxies",
         "Executor": "executor",
-        "Into": "_page.transfers",
+        "Into": "_caller.transfers",
         "Pool": "pool",
         "Raised": "errors",
         "Sandbox": "sandbox",
-        "Stream": "_page.transfers",
+        "Stream": "_caller.transfers",
     }
 
     def __getattr__(name):

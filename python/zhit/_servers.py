@@ -8,10 +8,10 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from zhit import _standard, _warning
+from zhit._caller import serve_flags
 from zhit._keeper.life import GRACE_SECONDS, START_SECONDS
 from zhit._load import nesting
 from zhit._load.origins import Origin
-from zhit._page import serve_flags
 from zhit.client import Duration, _importing
 from zhit.server import program
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING or sys.platform == "linux":  # A fork during a later import wou
     from zhit._launch.launcher import Launcher
     from zhit._launch.plan import Planner
 
-_standard.protect(_standard.OF_PAGE)
+_standard.protect(_standard.OF_CALLER)
 
 VARIABLE = "ZHIT_CHILD_SERVERS"
 

@@ -20,7 +20,7 @@ OF_PACKAGE = (
     *(("compression", "glob", "selectors") if sys.version_info >= (3, 14) else ()),
 )
 OF_SERVER = ("hashlib", "hmac", "pkgutil")
-OF_PAGE = (*OF_SERVER, "heapq", "mmap", "queue", "tempfile")
+OF_CALLER = (*OF_SERVER, "heapq", "mmap", "queue", "tempfile")
 
 _folders: dict[str, list[str]] = {}  # Where each protected module is searched.
 

@@ -3,9 +3,9 @@
 `from zhit import *` leaves out `Stream`, `Into` and `Sandbox`, and tools follow the same list. Two classes have their public name only
 here: `Page` is the type of `pool.open()`, and `ServerTraceback` is the `__cause__` of an exception from a server."""
 
-from zhit._page.pages import Page
-from zhit._page.proxies import AsyncProxy
-from zhit._page.transfers import Into, Stream
+from zhit._caller.pages import Page
+from zhit._caller.proxies import AsyncProxy
+from zhit._caller.transfers import Into, Stream
 from zhit.client import AsyncHit, Busy, Error, Failed, Hit, Lost, Timeout
 from zhit.errors import Raised, ServerTraceback
 from zhit.everywhere import Answers

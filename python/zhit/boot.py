@@ -30,8 +30,8 @@ _BUGS = (SyntaxError, ImportError, NameError, AttributeError, TypeError)  # No l
 
 def main() -> None:
     is_sandboxed = refusals.Process.is_sandboxed = sys.argv[2] == INHERITED
-    door, control = sys.argv[2], nesting.take_template()
-    keeper, plan = _join(door)
+    keeper_socket, control = sys.argv[2], nesting.take_template()
+    keeper, plan = _join(keeper_socket)
     recorder = recording.Recorder(keeper, is_sandboxed)
     sys.path[:], sys.argv[:] = plan["path"], plan["argv"]
     nesting.note_server(plan["recipe"]["name"])
@@ -62,7 +62,7 @@ def main() -> None:
     works = functools.cache(lambda: recorder.report({"works": True})) if is_sandboxed else None
 
     def in_copy() -> None:
-        recorder.move_to(_join(door)[0])
+        recorder.move_to(_join(keeper_socket)[0])
         ending.handle_signals()
         if is_sandboxed:
             refusals.on_copy()
@@ -81,12 +81,12 @@ def main() -> None:
     hosting.serve_class(load, arguments, plan["key"], report, ending, serve=serve, before_input=works, preloads=preloads)
 
 
-def _join(door: str) -> tuple[Peer[ToServer, FromServer], ToServer]:
+def _join(keeper_socket: str) -> tuple[Peer[ToServer, FromServer], ToServer]:
     """Returns a new connection to the keeper, and the plan."""
-    keeper: Peer[ToServer, FromServer] = Peer(_inherited() if door == INHERITED else socket.socket(socket.AF_UNIX))
-    if door != INHERITED:
+    keeper: Peer[ToServer, FromServer] = Peer(_inherited() if keeper_socket == INHERITED else socket.socket(socket.AF_UNIX))
+    if keeper_socket != INHERITED:
         keeper.socket.setblocking(True)  # The template may have called `setdefaulttimeout`.
-        keeper.socket.connect(door)
+        keeper.socket.connect(keeper_socket)
     while (lines := keeper.receive(takes_file=True)) == []:
         pass
     if not lines:

@@ -15,13 +15,13 @@ from types import FunctionType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from zhit import _servers
+from zhit._caller import jobs, maps, serve_flags
+from zhit._caller.assigned_submit import Showing, Watcher
+from zhit._caller.callers import NO_KEYWORDS, Served
+from zhit._caller.places import Options
 from zhit._keeper.life import START_SECONDS
 from zhit._load import nesting, script
 from zhit._load.origins import Origin, checked_preload
-from zhit._page import jobs, maps, serve_flags
-from zhit._page.assigned_submit import Showing, Watcher
-from zhit._page.callers import NO_KEYWORDS, Served
-from zhit._page.places import Options
 from zhit._serve import functions
 from zhit._warning import raise_pending, warn_once
 from zhit._wire import copies, pickles

@@ -10,19 +10,19 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, overload
 
 from zhit import _servers
-from zhit._keeper.life import START_SECONDS
-from zhit._load import origins, setup_arguments
-from zhit._page import (
+from zhit._caller import (
     advice,
     broadcasts,  # noqa: F401 - `ask_all` must not import it after an upgrade
     jobs,
     maps,
     serve_flags,
 )
-from zhit._page.callers import Served, connect, connect_async, observe
-from zhit._page.methods import job_method_name
-from zhit._page.pages import Page
-from zhit._page.places import Elsewhere, Here, Options, Place
+from zhit._caller.callers import Served, connect, connect_async, observe
+from zhit._caller.methods import job_method_name
+from zhit._caller.pages import Page
+from zhit._caller.places import Elsewhere, Here, Options, Place
+from zhit._keeper.life import START_SECONDS
+from zhit._load import origins, setup_arguments
 from zhit._warning import check_variable, raise_pending, warn_once
 from zhit._wire import classes, pickles
 from zhit._wire.keys import Request
@@ -168,7 +168,7 @@ class Pool(Generic[P, T]):
         self._served.wants_records = logging and not in_process
         if logging:
             with _importing:
-                from zhit._page import logs  # noqa: F401 - the first call may come after an upgrade
+                from zhit._caller import logs  # noqa: F401 - the first call may come after an upgrade
         if self._served.handles and not uses_pickle:
             raise ValueError("cannot use handles= without pickle: pass pickle=True, or list the types in `handles` of the class")
         _warn_of_copies(

@@ -14,8 +14,8 @@ import traceback
 from collections.abc import Sequence
 from typing import Any
 
+from zhit._caller.links import LocalLink
 from zhit._load import loading, nesting, script
-from zhit._page.links import LocalLink
 from zhit._serve import functions, naming
 from zhit._serve.session import Session
 from zhit._wire import classes, recorded, senders

@@ -25,7 +25,7 @@ pub(super) fn replay_command() -> Option<&'static str> {
 }
 
 /// Overwrites the key that authorises pickle, or as much of it as this first part of a request contains. Both forms of request come from
-/// `python/zhit/_page/callers.py`.
+/// `python/zhit/_caller/callers.py`.
 pub(super) fn hide_key(request: &mut [u8]) {
     let of_caller = request.strip_prefix(br#"{"do":"open","key":""#);
     let of_job = || after_string(request.strip_prefix(br#"{"method":""#)?)?.strip_prefix(br#","last":true,"key":""#);

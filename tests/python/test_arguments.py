@@ -12,8 +12,8 @@ import pytest
 import zhit
 from support import PATIENCE, ROOT, equal, raises
 from zhit import _warning
+from zhit._caller import serve_flags
 from zhit._load import statements
-from zhit._page import serve_flags
 
 both = pytest.mark.modes("program", "children")
 

@@ -6,7 +6,7 @@ import pytest
 import zhit
 from pools import User
 from support import equal
-from zhit._page import broadcasts
+from zhit._caller import broadcasts
 
 PROCESS = """pool.ask_all('ask', 'int(os.environ["ZHIT_PROCESS"])')"""
 TROUBLE = "[lambda: b'fine', lambda: 1 / 0, lambda: os._exit(9), threading.Event().wait][int(os.environ['ZHIT_PROCESS']) - 1]()"

@@ -13,9 +13,9 @@ import pytest
 import zhit
 from pools import wait_for_end
 from support import PATIENCE, ROOT, equal, eventually, raises
+from zhit._caller import jobs
 from zhit._launch import plan
 from zhit._load import statements
-from zhit._page import jobs
 
 both = pytest.mark.modes("program", "children")
 
@@ -91,8 +91,8 @@ future = executor.submit(abs, -1)
 print(future.result())
 """
 
-KEPT_FILE = """import io, zhit._page.jobs
-zhit._page.jobs.PRIVATE_SECONDS = 1000
+KEPT_FILE = """import io, zhit._caller.jobs
+zhit._caller.jobs.PRIVATE_SECONDS = 1000
 FILES = []
 def keep(file): FILES.append(file)
 def write(): FILES[0].write(b"new")
@@ -259,7 +259,7 @@ def test_a_job_wakes_an_idle_thread_while_another_one_is_waking(here, monkeypatc
 
 FORKS = """
 import os, threading, zhit
-from zhit._page import jobs
+from zhit._caller import jobs
 
 jobs.IDLE_SECONDS = jobs.FORK_SECONDS = 6000
 

@@ -20,8 +20,8 @@ import zhit
 from common import frame, passes_with_mock
 from support import PATIENCE, equal
 from zhit import client
-from zhit._page import places
-from zhit._page.links import AsyncHitLink, HitLink
+from zhit._caller import places
+from zhit._caller.links import AsyncHitLink, HitLink
 from zhit._wire.messages import unpack
 
 LARGE = 16 << 20  # More than the buffers of a socket hold.

@@ -55,7 +55,7 @@ def test_the_table_has_all_packages(rows):
 
 
 @pytest.mark.parametrize(
-    "wrong", ["import zhit", "from zhit import pool", "from .._page import links", "def f():\n    import zhit._serve.session"]
+    "wrong", ["import zhit", "from zhit import pool", "from .._caller import links", "def f():\n    import zhit._serve.session"]
 )
 def test_a_wrong_import_is_found(allowed, wrong):
     assert list(forbidden(allowed, ("zhit", "_wire", "values.py"), wrong)), wrong

@@ -16,7 +16,7 @@ import pytest
 import zhit
 from pools import host
 from support import PATIENCE, equal, eventually, raises
-from zhit._page import jobs
+from zhit._caller import jobs
 
 both = pytest.mark.modes("program", "children")
 

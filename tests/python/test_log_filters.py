@@ -13,7 +13,7 @@ import threading
 import pytest
 import zhit
 from support import PATIENCE, equal
-from zhit._page import log_arguments, observers
+from zhit._caller import log_arguments, observers
 
 SEEDS = 300
 

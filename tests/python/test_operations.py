@@ -20,7 +20,7 @@ import pytest
 import zhit
 from pools import IN_PROCESS
 from support import equal, raises
-from zhit._page.remotes import Remote
+from zhit._caller.remotes import Remote
 
 # Most cases change the classes, or need calls that never wait.
 pytestmark = pytest.mark.modes("in_process", "python39", "python314")
@@ -405,7 +405,7 @@ def interrupt_at(step):
     lines = iter(range(step, -1, -1))
 
     def trace(frame, event, _):
-        if event == "line" and "_page" in frame.f_code.co_filename and not next(lines, 1):
+        if event == "line" and "_caller" in frame.f_code.co_filename and not next(lines, 1):
             raise KeyboardInterrupt
         return trace
 

@@ -11,8 +11,8 @@ import re
 import pytest
 import zhit
 from support import equal
-from zhit._page import jobs
-from zhit._page.callers import Caller, Served
+from zhit._caller import jobs
+from zhit._caller.callers import Caller, Served
 from zhit._serve import functions
 from zhit._wire import pickles, plain
 

@@ -15,12 +15,12 @@ from support import PATIENCE, equal, eventually
 from zhit._keeper import life
 from zhit._keeper.life import Action, Event, Life, State
 
-SLOW_SEATS = """
+SLOW_MEMBERSHIPS = """
 import threading
-from zhit._launch.seat import Seat
+from zhit._launch.membership import Membership
 
-run = Seat.run
-Seat.run = lambda seat: (run(seat), threading.Event().wait())
+run = Membership.run
+Membership.run = lambda membership: (run(membership), threading.Event().wait())
 """
 
 FORKS = """
@@ -82,7 +82,7 @@ def test_a_pool_for_each_page_shares_the_servers_and_leaks_no_descriptors(site):
 
 
 def test_a_pool_for_each_page_leaks_no_descriptor_if_its_thread_is_slow_to_end(site):
-    site.write("slow.py", SLOW_SEATS)
+    site.write("slow.py", SLOW_MEMBERSHIPS)
     user = User(site)
     user("pool.start()")
     user("__import__('slow')")

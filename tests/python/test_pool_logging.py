@@ -229,7 +229,7 @@ def test_filters_are_described_again_only_after_a_change(site):
     site.write("marks.py", "def mark(record):\n    record.msg += '!'\n    return True")
     code = """
 import marks
-from zhit._page.logs import attached
+from zhit._caller.logs import attached
 with pool.open() as lib:
     lib.run("import marks; log.addFilter(marks.mark)")
     for filters in [], [marks.mark], []:

@@ -67,18 +67,18 @@ def test_processes_that_start_together_learn_during_the_start_that_they_differ(s
     equal(([model for _, model in answers], len(set(answers))), (list("abab"), 2))
 
 
-def test_a_door_appears_only_when_its_keeper_listens(site, monkeypatch):
-    listen, doors = socket.socket.listen, []
+def test_a_socket_appears_only_when_its_keeper_listens(site, monkeypatch):
+    listen, sightings = socket.socket.listen, []
 
     def look_and_listen(listener, backlog):
-        doors.append(folders.has_door(str(site.folder)))
+        sightings.append(folders.has_socket(str(site.folder)))
         listen(listener, backlog)
 
     monkeypatch.setattr(socket.socket, "listen", look_and_listen)
-    door = str(site.folder / peers.DOOR)
-    with loop._listen(door):
-        assert doors == [False]
-        assert peers.is_listening(door)
+    path = str(site.folder / peers.USER_SOCKET)
+    with loop._listen(path):
+        assert sightings == [False]
+        assert peers.is_listening(path)
 
 
 def test_a_server_that_copies_the_environment_depends_on_all_of_it(site):

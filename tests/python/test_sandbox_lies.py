@@ -23,7 +23,7 @@ import pytest
 import zhit
 from pools import User
 from support import PATIENCE, equal, raises
-from zhit._page.remotes import Remote
+from zhit._caller.remotes import Remote
 from zhit._wire import arrays, guards, notes
 
 LIES = 900
@@ -484,7 +484,7 @@ def test_a_server_that_has_had_a_page_fails_no_start(site):
     os.mkfifo(go := site.folder / "out/go")
     user = User(site, f"'liar:Liar', sandbox=zhit.Sandbox(write=['out']), processes=2, wait={PATIENCE}")
     equal(user("pool.call('say', None)"), 2)
-    equal(user("[starts := [pool._place._seat.ready]] and None"), None)
+    equal(user("[starts := [pool._place._membership.ready]] and None"), None)
     user(f"pool.call('tell_keeper', {line({'failure': '', 'text': 'forged', 'is_bug': True})!r})")
     go.write_text("")
     equal(user(f"[callable(starts[0].result({PATIENCE}))]"), [False])

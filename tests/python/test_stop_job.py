@@ -12,8 +12,8 @@ import pytest
 import zhit
 from pools import host, wait_for_end
 from support import PATIENCE, equal, eventually, free_port, raises
+from zhit._caller import stops
 from zhit._launch import watched
-from zhit._page import stops
 from zhit.server import frame
 
 WORK = """

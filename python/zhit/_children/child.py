@@ -92,7 +92,7 @@ class Child:
 
     def __init__(self, process: Process, grace: float) -> None:
         self.process, self.pid, self._grace = process, process.popen.pid, grace
-        self._pages, self._broadcasts = (_Channel(process, each) for each in process.sockets)
+        self._hits, self._broadcasts = (_Channel(process, each) for each in process.sockets)
         self._broadcasting = threading.Lock()
         self.requests = 0
         self.method = ""  # Of the running call.
@@ -101,7 +101,7 @@ class Child:
 
     def load(self, plan: bytes, is_needless: Callable[[], bool]) -> bytes:
         """Waits for the import and `setup`. Returns their packed exception, if any."""
-        return self._pages.ask(_frame(b"E", plan), is_needless)[1]
+        return self._hits.ask(_frame(b"E", plan), is_needless)[1]
 
     def accepts(self, lease: Lease) -> bool:
         """A server that has died or retired since its last page must not cost the next one."""
@@ -113,7 +113,7 @@ class Child:
 
     def _stays(self, frame: bytes, seconds: float) -> bool:
         end = time.monotonic() + seconds
-        return self._pages.ask(frame, lambda: time.monotonic() > end)[0] == READY
+        return self._hits.ask(frame, lambda: time.monotonic() > end)[0] == READY
 
     def serve(self, lease: Lease, idle: float) -> bool:
         """Runs the calls of a page. Returns whether the server takes another page."""
@@ -152,7 +152,7 @@ class Child:
         return None
 
     def _run_flow(self, lease: Lease, call: Call, flow: Flow) -> None:
-        sender = threading.Thread(target=self._pages.send_all, args=(flow.frames(),), name="zhit stream", daemon=True)
+        sender = threading.Thread(target=self._hits.send_all, args=(flow.frames(),), name="zhit stream", daemon=True)
         sender.start()
         try:
             self._run(lease, call, sender.is_alive)
@@ -166,7 +166,7 @@ class Child:
         self.requests += 1
         deadline, ended_at, kill_at = time.monotonic() + lease.timeout, math.inf, math.inf
         has_arrived = has_cancelled = False
-        for kind, payload in self._pages.exchange(call.frames, call.flow):
+        for kind, payload in self._hits.exchange(call.frames, call.flow):
             has_arrived |= bool(kind)
             if kind in _BODY and not call.is_done:
                 (call.flow or call.reply).feed(payload)
@@ -203,12 +203,12 @@ class Child:
                 raise Gone("was killed, because it hung")
             if call.is_cancelled and has_arrived and not has_cancelled and not is_sending():  # It must not land inside of the request.
                 has_cancelled = True
-                self._pages.cancel(self.requests)
+                self._hits.cancel(self.requests)
 
-    def has_open_page(self) -> bool:
+    def has_open_hit(self) -> bool:
         return bool((lease := self.lease) and not lease.end_reason)
 
-    def is_ending_page(self) -> bool:
+    def is_ending_hit(self) -> bool:
         return bool((lease := self.lease) and lease.end_reason) and self.is_ready and not self.method
 
     def interrupt(self) -> None:

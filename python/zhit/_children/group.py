@@ -11,10 +11,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
+from zhit._caller.forks import daemon
 from zhit._children.child import TICK_SECONDS, Child, Gone
 from zhit._children.leases import WAKE_SECONDS, Lease, Steps, Wake
 from zhit._children.processes import Process
-from zhit._page.forks import daemon
 from zhit._warning import warn_once
 from zhit._wire import failures
 from zhit._wire.markers import Load
@@ -91,7 +91,7 @@ class Group:
 
     def _lacks_server(self, lease: Lease, overdue: float) -> bool:
         """The first waiting pages get the idle servers, and the servers that are just ending a page."""
-        ending = sum(child.is_ending_page() for child in self.children()) if overdue < ENDING_SECONDS else 0
+        ending = sum(child.is_ending_hit() for child in self.children()) if overdue < ENDING_SECONDS else 0
         return lease in itertools.islice(self._waiting, self._idle + ending, None)
 
     def wait_for_all(self, _: Wake) -> Steps[None]:
@@ -132,7 +132,7 @@ class Group:
             self.is_closing = True
             self._changed.notify_all()
         for thread in self.threads.copy():
-            while thread.is_alive() and not ((child := self.threads.get(thread)) and child.has_open_page()):
+            while thread.is_alive() and not ((child := self.threads.get(thread)) and child.has_open_hit()):
                 thread.join(WAKE_SECONDS)
 
     def _is_over(self) -> bool:
@@ -168,7 +168,7 @@ class Group:
             if error := child.load(self._plan, self._is_over):
                 return lambda: failures.rebuild(unpack(error)["error"], self._load)
             self._last_failure = None
-            self._serve_pages(child)
+            self._serve_hits(child)
             child.is_ready = False
             if not child.requests and child.process.popen.poll() is not None:  # Its successors may die at once, too.
                 self._pause()
@@ -180,9 +180,9 @@ class Group:
                 child.lease.end(f"the server (pid {child.pid}) has ended")
             child.process.kill()
 
-    def _serve_pages(self, child: Child) -> None:
+    def _serve_hits(self, child: Child) -> None:
         for _ in itertools.islice(itertools.count(), self._limits.max_hits):
-            if not (lease := self._next_page(child)):
+            if not (lease := self._next_hit(child)):
                 return
             if not child.accepts(lease):
                 with self._changed:
@@ -193,7 +193,7 @@ class Group:
             if not child.serve(lease, self._limits.idle):
                 return
 
-    def _next_page(self, child: Child) -> Lease | None:
+    def _next_hit(self, child: Child) -> Lease | None:
         with self._changed:
             child.is_ready, self._served_at = True, self._served_at or time.monotonic()
             self._idle += 1

@@ -11,8 +11,8 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, 
 from functools import partial
 from typing import TypeVar
 
+from zhit._caller.links import AnyParts
 from zhit._children.flows import Flow
-from zhit._page.links import AnyParts
 from zhit._wire.messages import ANY_KEY, Packed, Reader
 from zhit._wire.notes import Notes
 from zhit.client import Error, Lost, Progress, _take_frames

@@ -12,15 +12,15 @@ from concurrent.futures import BrokenExecutor
 from functools import partial
 from typing import Any
 
+from zhit._caller.forks import PerProcess
+from zhit._caller.links import AsyncLink, Link
+from zhit._caller.places import Decode, Options, Request
+from zhit._caller.serve_flags import seconds
 from zhit._children.child import ASK_SECONDS, Child
 from zhit._children.group import Failure, Group, Limits
 from zhit._children.leases import AsyncChildLink, ChildLink, Lease, Steps, Wake, run, run_async
 from zhit._launch import exits
 from zhit._load import modules, nesting, origins, setup_arguments
-from zhit._page.forks import PerProcess
-from zhit._page.links import AsyncLink, Link
-from zhit._page.places import Decode, Options, Request
-from zhit._page.serve_flags import seconds
 from zhit._warning import warn_once
 from zhit._wire.messages import ANY_KEY
 from zhit.client import Busy, Lost
@@ -142,7 +142,7 @@ class Children(PerProcess):
     def close(self) -> None:
         if group := self._closing():
             if exits.is_interrupted():
-                _end_pages(group, is_interrupted=True)
+                _end_hits(group, is_interrupted=True)
             group.close()
 
     def terminate(self) -> None:
@@ -152,7 +152,7 @@ class Children(PerProcess):
             group.fail(self.refusal)
             for child in group.children():
                 child.process.popen.kill()
-            _end_pages(group, is_interrupted=False)
+            _end_hits(group, is_interrupted=False)
             group.close()
 
 
@@ -162,7 +162,7 @@ def _abandon(reference: weakref.ref[Group]) -> None:
         group.is_closing = True
 
 
-def _end_pages(group: Group, is_interrupted: bool) -> None:
+def _end_hits(group: Group, is_interrupted: bool) -> None:
     group.fail(partial(Busy, "cannot get a server: the pool has ended"))
     for child in group.children():
         if lease := child.lease:
@@ -174,6 +174,6 @@ def _end_pages(group: Group, is_interrupted: bool) -> None:
 def _close_all(is_interrupted: bool) -> None:
     groups = [group for group in _groups.copy() if group.pid == os.getpid()]
     for group in groups:
-        _end_pages(group, is_interrupted)
+        _end_hits(group, is_interrupted)
     for group in groups:
         group.close()

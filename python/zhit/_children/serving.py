@@ -55,8 +55,8 @@ def main() -> None:
         sockets = [socket.fromshare(bytes.fromhex(word)) for word in sys.stdin.read().split()]
     else:
         sockets = [socket.socket(socket.AF_UNIX, socket.SOCK_STREAM, 0, int(word)) for word in sys.argv[2:]]
-    pages, broadcasts = map(_Connection, sockets)
-    frames = server.read_frames(pages)
+    hits, broadcasts = map(_Connection, sockets)
+    frames = server.read_frames(hits)
     plan = json.loads(b"".join(server.read_request(b"D", b"", frames)))
     sys.path[:], sys.argv[:] = plan["path"], plan["argv"]
     nesting.note_server(plan["recipe"]["name"])
@@ -65,7 +65,7 @@ def main() -> None:
     server._large_states.has_one_slot = True
 
     def report(error: BaseException) -> None:
-        pages.send(b"E", messages.joined(failures.pack_error(error, may_pickle=True)))
+        hits.send(b"E", messages.joined(failures.pack_error(error, may_pickle=True)))
         sys.exit(1)
 
     hosting.serve_class(
@@ -73,7 +73,7 @@ def main() -> None:
         lambda: setup_arguments.load(plan["setup_args"]),
         ANY_KEY,
         report,
-        serve=functools.partial(_serve, pages, frames, broadcasts),
+        serve=functools.partial(_serve, hits, frames, broadcasts),
         preloads="preload" in plan["recipe"],
     )
 
@@ -88,12 +88,12 @@ def _prepare_output(lends_stdout: bool) -> None:
         faulthandler.enable()
 
 
-def _serve(pages: _Connection, frames: Frames, broadcasts: _Connection, *functions: Any, **named: Any) -> NoReturn:
+def _serve(hits: _Connection, frames: Frames, broadcasts: _Connection, *functions: Any, **named: Any) -> NoReturn:
     """The last arguments are the same as in `zhit.serve`."""
     library = server._Library(*functions, **named)
 
     def interrupt_call(*_: object) -> None:
-        if pages.is_answering:
+        if hits.is_answering:
             Sigint.interrupt()
 
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
@@ -102,9 +102,9 @@ def _serve(pages: _Connection, frames: Frames, broadcasts: _Connection, *functio
     if library.setup:
         library.setup()
     threading.Thread(target=_answer_broadcasts, args=(broadcasts, library), name="broadcast", daemon=True).start()
-    pages.send(READY)
+    hits.send(READY)
     with contextlib.suppress(KeyboardInterrupt, ConnectionError):
-        _serve_pages(pages, frames, server._Hit(library, library.open))
+        _serve_hits(hits, frames, server._Hit(library, library.open))
     if library.teardown:
         server._call_and_log(library.teardown)
     sys.exit()
@@ -127,7 +127,7 @@ def _answer(connection: _Connection, hit: server._Hit, kind: bytes, payload: byt
             pass
 
 
-def _serve_pages(connection: _Connection, frames: Frames, hit: server._Hit) -> None:
+def _serve_hits(connection: _Connection, frames: Frames, hit: server._Hit) -> None:
     server.thread.connection = connection
     try:
         for kind, payload in frames:

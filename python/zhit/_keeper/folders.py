@@ -13,7 +13,7 @@ import stat
 import time
 
 from zhit import _warning
-from zhit._keeper.peers import DOOR
+from zhit._keeper.peers import USER_SOCKET
 
 BASE_BYTES = 48  # With a longer base, the path of a socket could exceed its 107 bytes.
 _IN_RUNTIME_DIR = ".python"  # The name of the base in a runtime directory.
@@ -25,9 +25,9 @@ def of_family(base: str, family: str) -> list[str]:
     return sorted(os.path.join(base, name) for name in os.listdir(base) if name.startswith(family + "-"))
 
 
-def has_door(folder: str) -> bool:
+def has_socket(folder: str) -> bool:
     """A pool without one is outdated, or is ending."""
-    return os.path.exists(os.path.join(folder, DOOR))
+    return os.path.exists(os.path.join(folder, USER_SOCKET))
 
 
 def is_kept(folder: str) -> bool:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 from zhit._keeper import failed_starts, folders
 from zhit._keeper.life import END_SECONDS, GRACE_SECONDS, INTERRUPT_SECONDS, Action, Event, Life, State
 from zhit._keeper.output import Output
-from zhit._keeper.peers import DOOR, DOOR_OF_SERVERS, PIECE_BYTES, SEND_SECONDS, Peer, is_listening, pid_of
+from zhit._keeper.peers import PIECE_BYTES, SEND_SECONDS, SERVER_SOCKET, USER_SOCKET, Peer, is_listening, pid_of
 from zhit._keeper.servers import SandboxedServer, Server
 from zhit._keeper.service import Service
 from zhit._keeper.sharing import Basis
@@ -60,7 +60,7 @@ class User(Peer["FromUser", "ToUser"]):
 class Keeper:
     """One pool, and its users."""
 
-    def __init__(self, folder: str, family: str, door: socket.socket) -> None:
+    def __init__(self, folder: str, family: str, user_socket: socket.socket) -> None:
         self._folder, self._family = folder, family
         self._life, self._events, self._output = Life(time.monotonic()), selectors.DefaultSelector(), Output()
         self._users: list[User] = []  # The oldest one gets the output.
@@ -75,10 +75,10 @@ class Keeper:
         self._failure: FailedStart | None = None
         self._skipped: int | None = None  # A line of the script.
         self._stdout: int | None = None  # The servers write here, instead of into the output.
-        self._door = door
-        self._accept_at(door, self._on_user)
-        self._door_of_servers = _listen(os.path.join(folder, DOOR_OF_SERVERS))
-        self._accept_at(self._door_of_servers, self._on_server)
+        self._user_socket = user_socket
+        self._accept_at(user_socket, self._on_user)
+        self._server_socket = _listen(os.path.join(folder, SERVER_SOCKET))
+        self._accept_at(self._server_socket, self._on_server)
 
     def run(self) -> None:
         signals, writer = socket.socketpair()
@@ -128,7 +128,7 @@ class Keeper:
             if action is Action.START:
                 self._start()
             elif action is Action.CLOSE:
-                self._close_door()
+                self._close_user_socket()
             elif action is Action.DISMISS:
                 for user in list(self._users):
                     self._forget(user).close()
@@ -158,7 +158,7 @@ class Keeper:
         assert self._basis
         self._had_predecessor = self._has_predecessor()
         if "sandbox" in self._basis.plan:
-            self._door_of_servers.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
+            self._server_socket.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         self._failure = {"output": f"no server works after {self._life.start_seconds:g} s (start_wait)", "is_late": True}
         try:
             self._service = Service(self._basis.plan, self._folder, self._output)
@@ -207,14 +207,14 @@ class Keeper:
     def _has_predecessor(self) -> bool:
         """Returns whether an outdated or ending pool of this class lives. It may hold a lock that the new servers need."""
         others = [folder for folder in folders.of_family(os.path.dirname(self._folder), self._family) if folder != self._folder]
-        return any(not folders.has_door(folder) and folders.is_kept(folder) for folder in others)
+        return any(not folders.has_socket(folder) and folders.is_kept(folder) for folder in others)
 
-    def _close_door(self) -> None:
-        if self._door.fileno() >= 0:
+    def _close_user_socket(self) -> None:
+        if self._user_socket.fileno() >= 0:
             with contextlib.suppress(FileNotFoundError):
-                os.unlink(os.path.join(self._folder, DOOR))
-            self._events.unregister(self._door)
-            self._door.close()
+                os.unlink(os.path.join(self._folder, USER_SOCKET))
+            self._events.unregister(self._user_socket)
+            self._user_socket.close()
 
     # Servers
 
@@ -328,8 +328,8 @@ class Keeper:
                 self._output.say(f"starting another pool of {line['plan']['recipe']['name']}, because {line['why']}")
         self._read_servers()
         is_gone = (serves := self._serving()) and not is_listening(serves["address"])
-        if (change := self._basis.change()) or is_gone or self._door.fileno() < 0:
-            self._close_door()
+        if (change := self._basis.change()) or is_gone or self._user_socket.fileno() < 0:
+            self._close_user_socket()
             user.tell({"other": change, "is_outdated": True})
             self._forget(user).close()
             self._count_users(may_return=False)
@@ -370,7 +370,7 @@ class Keeper:
         self._forget(user, keeps_output=True)
         if user.has_forked and not has_closed and self._service and self._serves:
             arguments = (user.pid, self._serves["cluster"], self._serves["pool"])
-            threading.Thread(target=self._service.end_pages_of, args=arguments, daemon=True).start()
+            threading.Thread(target=self._service.end_hits_of, args=arguments, daemon=True).start()
         if user.plan:
             self._count_users(may_return=not has_closed and not user.has_joined)
         if self._life.state in (State.ENDING, State.ENDED) and not self._users:
@@ -385,7 +385,7 @@ class Keeper:
         """Reports if no user needs the pool. `may_return`: the last one has not had its answer, and another process may take its place."""
         users = [user for user in self._users if user.plan]
         if all(user.is_spare for user in users):
-            self._on(Event.ABANDONED if (may_return or users) and self._door.fileno() >= 0 else Event.UNWANTED)
+            self._on(Event.ABANDONED if (may_return or users) and self._user_socket.fileno() >= 0 else Event.UNWANTED)
 
     def _forget(self, user: User, keeps_output: bool = False) -> User:
         self._users.remove(user)
@@ -430,10 +430,10 @@ def main() -> None:
     signal.pthread_sigmask(signal.SIG_SETMASK, [])
     if (lock := folders.try_lock(base, fcntl.LOCK_EX)) is None:
         return
-    if any(folder not in tried and folders.has_door(folder) and folders.is_kept(folder) for folder in folders.of_family(base, family)):
+    if any(folder not in tried and folders.has_socket(folder) and folders.is_kept(folder) for folder in folders.of_family(base, family)):
         return
     folder = folders.create(base, family)
-    door = _listen(os.path.join(folder, DOOR))
+    user_socket = _listen(os.path.join(folder, USER_SOCKET))
     os.close(lock)
     if os.fork():  # The caller neither has to reap the keeper, nor finds it among its children.
         os._exit(0)
@@ -441,7 +441,7 @@ def main() -> None:
         for file in range(3):
             os.dup2(null.fileno(), file)
     try:
-        Keeper(folder, family, door).run()
+        Keeper(folder, family, user_socket).run()
     finally:
         folders.remove(folder)
     os._exit(0)  # The last user waits for this exit, and Python has nothing to clean up.

@@ -12,7 +12,7 @@ from typing import Generic, TypeVar
 LINE_BYTES = 1 << 28  # A plan may have a copy of a class.
 PIECE_BYTES = 1 << 16
 SEND_SECONDS = 5  # A peer reads a line of the keeper within this time.
-DOOR, DOOR_OF_SERVERS = "door", "servers"  # The names of the sockets in the folder of a pool.
+USER_SOCKET, SERVER_SOCKET = "door", "servers"  # The names of the sockets in the folder of a pool.
 REPORT_BYTES = 4 << 20  # So much may a server in a sandbox send to the keeper in its whole life.
 INHERITED = "inherited"  # Such a server gets this word instead of the path of the door.
 

@@ -16,7 +16,7 @@ from typing import IO, TYPE_CHECKING
 
 from zhit._keeper import folders
 from zhit._keeper.output import Output, read_lines
-from zhit._keeper.peers import DOOR_OF_SERVERS, INHERITED
+from zhit._keeper.peers import INHERITED, SERVER_SOCKET
 from zhit._keeper.sharing import OF_SYSTEMD
 
 if TYPE_CHECKING:
@@ -67,11 +67,11 @@ class Service:
         self.notices.bind(os.path.join(folder, "notices"))
         self.notices.setblocking(False)
         flags = ["--kept", "--broadcast-to-server", *self._flags_of(plan, output), "--listen", self.address]
-        door = os.path.join(folder, DOOR_OF_SERVERS)
+        keeper_socket = os.path.join(folder, SERVER_SOCKET)
         if "sandbox" in plan:
-            flags, door = [*flags, *plan["sandbox"]["flags"], f"--keeper-socket={door}"], INHERITED
+            flags, keeper_socket = [*flags, *plan["sandbox"]["flags"], f"--keeper-socket={keeper_socket}"], INHERITED
         self.process = subprocess.Popen(
-            [self._program, "serve", *flags, "--", *plan["server"], door],
+            [self._program, "serve", *flags, "--", *plan["server"], keeper_socket],
             cwd=plan["directory"],
             env={**self._environment, "NOTIFY_SOCKET": self.notices.getsockname()},
             stdin=subprocess.PIPE,
@@ -134,7 +134,7 @@ class Service:
             return f"{text}\nzhit serve {KILLED_BY_SIGSYS}".lstrip()
         return text or f"zhit serve exited with {self.process.returncode}"
 
-    def end_pages_of(self, pid: int, cluster: str, pool: str) -> None:
+    def end_hits_of(self, pid: int, cluster: str, pool: str) -> None:
         """A child of this dead process may still have the connections of its pages. This blocks, so give it a thread."""
         with contextlib.suppress(OSError, ValueError, subprocess.TimeoutExpired):
             for line in self._run("ping", "--hits", "--format=json", f"--cluster={cluster}", f"--pool={pool}").splitlines():

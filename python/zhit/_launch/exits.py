@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable
 
 from zhit import _warning
-from zhit._page import jobs
+from zhit._caller import jobs
 
 _AFTER_QUEUES = -200  # The priority of a child's last step. multiprocessing has then flushed its queues, and removed its files.
 

@@ -12,16 +12,16 @@ import weakref
 from typing import TYPE_CHECKING, Any
 
 from zhit import _warning
+from zhit._caller.forks import PerProcess
+from zhit._caller.links import AsyncLink, Link
+from zhit._caller.places import Decode, Options, Request, busy
 from zhit._keeper import folders
 from zhit._keeper.peers import is_listening
 from zhit._launch import exits
+from zhit._launch.membership import Failure, Membership, Outcome, close_and_wait
 from zhit._launch.plan import Planner
-from zhit._launch.seat import Failure, Outcome, Seat, close_and_wait
-from zhit._launch.watched import AsyncWatchedLink, OpenPages, WatchedLink
+from zhit._launch.watched import AsyncWatchedLink, OpenHits, WatchedLink
 from zhit._load import nesting, origins
-from zhit._page.forks import PerProcess
-from zhit._page.links import AsyncLink, Link
-from zhit._page.places import Decode, Options, Request, busy
 from zhit.client import Busy, Lost
 
 if TYPE_CHECKING:
@@ -42,11 +42,11 @@ class Launcher(PerProcess):
     def __init__(self, planner: Planner, start_seconds: float) -> None:
         self._planner, self._start_seconds = planner, start_seconds
         self._name = planner.origin.name
-        self._seat: Seat | None = None
+        self._membership: Membership | None = None
         self._serves: Serves | None = None  # From the seat, for pages that need not wait.
         self._finalizer: weakref.finalize[..., Launcher] | None = None
-        self._pages: OpenPages = {}
-        self._closing: Seat | None = None  # The seat for whose end `close` waits.
+        self._hits: OpenHits = {}
+        self._closing: Membership | None = None  # The seat for whose end `close` waits.
         self.lends_stdout = False  # Whether the servers write to the stdout of this process.
         self.refusal: Failure | None = None  # Why the pool never starts again.
         self._has_root_pool = False  # Whether a parent process used the pool as root when it forked.
@@ -61,7 +61,7 @@ class Launcher(PerProcess):
                 break
             except OSError as error:
                 self._on_error(error, serves, attempts)
-        link.begin(self._pages, self._seat)
+        link.begin(self._hits, self._membership)
         return link
 
     async def connect_async(self, options: Options) -> AsyncLink:
@@ -72,7 +72,7 @@ class Launcher(PerProcess):
                 break
             except OSError as error:
                 self._on_error(error, serves, attempts)
-        link.begin(self._pages, self._seat)
+        link.begin(self._hits, self._membership)
         return link
 
     def _on_error(self, error: OSError, serves: Serves, attempts: int) -> None:
@@ -82,7 +82,7 @@ class Launcher(PerProcess):
         self.on_unreachable(serves)
 
     def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
-        from zhit._page import broadcasts  # pool.py has imported it. An `Executor` does not need it.
+        from zhit._caller import broadcasts  # pool.py has imported it. An `Executor` does not need it.
 
         serves = self._start() or self._wait()
         may_lie, variables = bool(self._planner.origin.guard), folders.variables_for(serves["address"])
@@ -92,44 +92,48 @@ class Launcher(PerProcess):
         """Returns what a page must know about the pool, or None if it must wait for that."""
         if self._pid != os.getpid():
             return None
-        if (seat := self._seat) and seat.django != origins.django_settings():  # A test runner has switched the databases.
+        if (membership := self._membership) and membership.django != origins.django_settings():  # A test runner has switched the databases.
             with self._lock:
-                if seat is self._seat:
+                if membership is self._membership:
                     self._leave()
         return self._serves
 
     def _wait(self, for_all: bool = False) -> Serves:
         """Joins or starts the pool. Waits until one server works, or all, or raises the reason."""
-        seat = self._take_seat()
-        future = seat.ready if for_all else seat.served
+        membership = self._join_pool()
+        future = membership.ready if for_all else membership.served
         concurrent.futures.wait([future], None if self._start_seconds == math.inf else self._start_seconds)
-        if future is seat.ready and future.done():
+        if future is membership.ready and future.done():
             with contextlib.suppress(RuntimeError):  # It has run without a thread.
-                seat.thread.join(_THREAD_SECONDS)  # Python warns of a fork beside other threads.
-        return self._result(seat, future)
+                membership.thread.join(_THREAD_SECONDS)  # Python warns of a fork beside other threads.
+        return self._result(membership, future)
 
     async def _wait_async(self) -> Serves:
         import asyncio
 
-        seat, loop = self._take_seat(), asyncio.get_running_loop()
+        membership, loop = self._join_pool(), asyncio.get_running_loop()
         done = asyncio.Event()
 
         def wake(_: object) -> None:
             with contextlib.suppress(RuntimeError):  # The event loop has ended.
                 loop.call_soon_threadsafe(done.set)
 
-        seat.served.add_done_callback(wake)
+        membership.served.add_done_callback(wake)
         timer = loop.call_later(min(self._start_seconds, threading.TIMEOUT_MAX), done.set)
         try:
             await done.wait()
         finally:
             timer.cancel()
-        return self._result(seat, seat.served)
+        return self._result(membership, membership.served)
 
-    def _result(self, seat: Seat, future: Future[Outcome]) -> Serves:
+    def _result(self, membership: Membership, future: Future[Outcome]) -> Serves:
         if not future.done():
-            cause = f"an older pool of this class is still running, and the last attempt raised {seat.obstacle}" if seat.obstacle else ""
-            cause = cause or (seat.rival and f"it is still starting, but {seat.rival}")
+            cause = (
+                f"an older pool of this class is still running, and the last attempt raised {membership.obstacle}"
+                if membership.obstacle
+                else ""
+            )
+            cause = cause or (membership.rival and f"it is still starting, but {membership.rival}")
             raise Busy(
                 f"cannot start the pool of {self._name} within {self._start_seconds:g} s (start_wait): {cause or 'it is still starting'}"
             )
@@ -138,19 +142,19 @@ class Launcher(PerProcess):
                 self.refusal = outcome
             raise error
         with self._lock:
-            if seat is self._seat and not self._serves:
+            if membership is self._membership and not self._serves:
                 self._serves = outcome
-                _spare_others(seat)
+                _spare_others(membership)
         return outcome
 
-    def _take_seat(self) -> Seat:
+    def _join_pool(self) -> Membership:
         nesting.refuse_in_server(self._name)
         exits.prepare(_close_all)
         self._notice_fork()
         with self._lock:
             if self.refusal:
                 raise self.refusal()
-            if not self._seat or self._seat.is_over:
+            if not self._membership or self._membership.is_over:
                 self._leave()
                 self._warn_of_root_pool()
                 try:
@@ -159,16 +163,16 @@ class Launcher(PerProcess):
                     if error.errno not in (errno.EMFILE, errno.ENFILE):
                         raise
                     raise Busy(f"cannot join the pool of {self._name}: {error}") from error
-                seat = Seat(family, plan, _leave_outdated, self.lends_stdout, self._planner.origin)
-                self._finalizer = weakref.finalize(self, _abandon, seat, self._pid, self._planner.origin.is_copied)
+                membership = Membership(family, plan, _leave_outdated, self.lends_stdout, self._planner.origin)
+                self._finalizer = weakref.finalize(self, _abandon, membership, self._pid, self._planner.origin.is_copied)
                 self._finalizer.atexit = False
                 try:
-                    self._seat = seat
-                    seat.thread.start()
+                    self._membership = membership
+                    membership.thread.start()
                 except RuntimeError:  # Python exits, or has no thread left.
-                    seat.run()
-            assert self._seat
-            return self._seat
+                    membership.run()
+            assert self._membership
+            return self._membership
 
     def _warn_of_root_pool(self) -> None:
         if self._has_root_pool and (user := os.geteuid()) != 0:
@@ -197,18 +201,18 @@ class Launcher(PerProcess):
 
     def close(self) -> None:
         """Gives up the pool. If it has no other user, this waits until it has ended. Within a page, the exit of the program waits."""
-        is_in_page = any(thread == threading.get_ident() for thread, _ in self._pages.copy().values())
+        is_in_hit = any(thread == threading.get_ident() for thread, _ in self._hits.copy().values())
         self._notice_fork()
         with self._lock:
-            if self._seat and (other := _abandoned.pop(self._seat.folder, None)):
+            if self._membership and (other := _abandoned.pop(self._membership.folder, None)):
                 other.close()
-            if seat := self._forget():
-                if is_in_page:
-                    _wait_at_exit(seat)
+            if membership := self._forget():
+                if is_in_hit:
+                    _wait_at_exit(membership)
                 else:
-                    self._closing = seat
+                    self._closing = membership
                     try:
-                        close_and_wait([seat], exits.is_interrupted())
+                        close_and_wait([membership], exits.is_interrupted())
                     finally:
                         self._closing = None
 
@@ -219,84 +223,88 @@ class Launcher(PerProcess):
         if (closing := self._closing) and closing.pid == self._pid:
             closing.tell({"terminate": True})
         with self._lock:
-            if seat := self._forget():
-                seat.leave()
-                seat.tell({"terminate": True})
-                close_and_wait([seat], is_interrupted=False)
+            if membership := self._forget():
+                membership.leave()
+                membership.tell({"terminate": True})
+                close_and_wait([membership], is_interrupted=False)
 
     def _leave(self) -> None:
-        if seat := self._forget():
-            seat.close()
+        if membership := self._forget():
+            membership.close()
 
-    def _forget(self) -> Seat | None:
-        seat, self._seat, self._serves = self._seat, None, None
+    def _forget(self) -> Membership | None:
+        membership, self._membership, self._serves = self._membership, None, None
         if self._finalizer:
             self._finalizer.detach()
-        return seat
+        return membership
 
     def _reset(self) -> None:
         """Makes a child forget the seat of its parent. It becomes a user when it needs the pool."""
-        if (seat := self._forget()) and not seat.is_over:
-            self._has_root_pool = seat.user == 0
+        if (membership := self._forget()) and not membership.is_over:
+            self._has_root_pool = membership.user == 0
 
 
 _launchers: weakref.WeakSet[Launcher] = weakref.WeakSet()
-_abandoned: dict[str, Seat] = {}  # By their folders, the seats of Pools that were deleted without `close`.
-_leaving: set[Seat] = set()  # This process has given up their pools, which may still run `teardown`.
+_abandoned: dict[str, Membership] = {}  # By their folders, the seats of Pools that were deleted without `close`.
+_leaving: set[Membership] = set()  # This process has given up their pools, which may still run `teardown`.
 
 
-def _abandon(seat: Seat, pid: int, is_copied: bool) -> None:
+def _abandon(membership: Membership, pid: int, is_copied: bool) -> None:
     """A view may create a `Pool` for each page. One of their seats keeps the pool, and the others must not pile up."""
     if pid != os.getpid():
         return
-    if seat.is_over:
-        seat.close()
+    if membership.is_over:
+        membership.close()
         return
     if is_copied:
-        _wait_at_exit(seat)
+        _wait_at_exit(membership)
         return
-    older, _abandoned[seat.folder] = _abandoned.get(seat.folder), seat
+    older, _abandoned[membership.folder] = _abandoned.get(membership.folder), membership
     if older:
         older.close()
     for launcher in _all_launchers():
-        if launcher._seat and launcher._serves:
-            _spare_others(launcher._seat)
+        if launcher._membership and launcher._serves:
+            _spare_others(launcher._membership)
 
 
-def _wait_at_exit(seat: Seat) -> None:
+def _wait_at_exit(membership: Membership) -> None:
     for ended in [other for other in _leaving.copy() if other.has_ended()]:
         _leaving.discard(ended)
         ended.close()
-    seat.leave()
-    _leaving.add(seat)
+    membership.leave()
+    _leaving.add(membership)
 
 
 def _close_all(is_interrupted: bool) -> None:
     """Runs at the exit. Except after Ctrl-C, a pool that has not served goes on starting, because a web server may replace this process."""
     launchers = [launcher for launcher in _all_launchers() if launcher._pid == os.getpid()]
     for launcher in launchers:
-        for _, reference in launcher._pages.copy().values():
+        for _, reference in launcher._hits.copy().values():
             if link := reference():
                 link.abandon()
-    seats = {*(launcher._seat for launcher in launchers), *_abandoned.copy().values(), *_leaving}
-    closing = [seat for seat in seats if seat and seat.pid == os.getpid() and (is_interrupted or seat.served.done())]
+    memberships = {*(launcher._membership for launcher in launchers), *_abandoned.copy().values(), *_leaving}
+    closing = [
+        membership
+        for membership in memberships
+        if membership and membership.pid == os.getpid() and (is_interrupted or membership.served.done())
+    ]
     for launcher in launchers:
-        if launcher._seat in closing:
+        if launcher._membership in closing:
             launcher._forget()
     close_and_wait(closing, is_interrupted)
 
 
-def _spare_others(seat: Seat) -> None:
+def _spare_others(membership: Membership) -> None:
     """A notebook creates its `Pool` again with other arguments. Then the old servers end, unless a page needs them soon."""
     for other in list(_abandoned.values()):
-        if other.name == seat.name and other.folder != seat.folder:
+        if other.name == membership.name and other.folder != membership.folder:
             other.tell({"spare": True})
 
 
 def _leave_outdated(folder: str) -> None:
     """After an edit, all Pools of this process move to the new servers."""
-    if seat := _abandoned.pop(folder, None):
-        seat.close()
+    if membership := _abandoned.pop(folder, None):
+        membership.close()
     for launcher in _all_launchers():
         if (serves := launcher.running()) and os.path.dirname(serves["address"]) == folder:
             launcher.on_unreachable(serves)

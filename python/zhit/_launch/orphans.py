@@ -6,8 +6,8 @@ import contextlib
 import os
 import time
 
+from zhit._caller.forks import daemon
 from zhit._load import greenlets
-from zhit._page.forks import daemon
 
 LOOK_SECONDS = 0.25  # A greenlet looks this often for the exit. In `waitpid`, it would stop all others.
 
@@ -31,7 +31,7 @@ def _is_orphan_of_pool(pid: int) -> bool:
     with contextlib.suppress(OSError), open(f"/proc/{pid}/stat", "rb") as status, open(f"/proc/{pid}/cmdline", "rb") as command:
         _, parent, _, session = status.read().rpartition(b")")[2].split()[:4]
         words = command.read()
-        is_starter = int(session) == pid and _WORDS[0] in words  # `Seat` waits for the first process of a keeper.
+        is_starter = int(session) == pid and _WORDS[0] in words  # `Membership` waits for the first process of a keeper.
         return int(parent) == 1 and not is_starter and any(word in words for word in _WORDS)
     return False
 

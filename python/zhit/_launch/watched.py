@@ -11,11 +11,11 @@ import time
 import weakref
 from typing import TYPE_CHECKING, Any
 
+from zhit._caller import serve_flags
+from zhit._caller.links import AsyncHitLink, HitLink
+from zhit._caller.places import Options
 from zhit._launch import exits
-from zhit._launch.seat import Seat
-from zhit._page import serve_flags
-from zhit._page.links import AsyncHitLink, HitLink
-from zhit._page.places import Options
+from zhit._launch.membership import Membership
 from zhit.client import Lost, _Connection, _frame, _without_sigpipe
 
 STOP_OPTION = b"stop="
@@ -24,7 +24,7 @@ STOP_SECONDS = 10  # The listener answers a stop within this time.
 if TYPE_CHECKING:
     from zhit._keeper.protocol import Serves
 
-OpenPages = dict[int, tuple[int, "weakref.ref[_Watched]"]]  # By the id of a link: the thread of its page, and the link.
+OpenHits = dict[int, tuple[int, "weakref.ref[_Watched]"]]  # By the id of a link: the thread of its page, and the link.
 
 
 class _Watched(_Connection):
@@ -36,17 +36,17 @@ class _Watched(_Connection):
         self._serves, self._options, self.pool_key = serves, options, serves["key"]
         super().__init__(serves["address"], options.text)
 
-    def begin(self, pages: OpenPages, seat: Seat | None) -> None:
-        self._pages, self._seat = pages, seat
-        pages[id(self)] = (threading.get_ident(), weakref.ref(self))
-        if seat:
-            seat.has_interrupted_page = False
+    def begin(self, hits: OpenHits, membership: Membership | None) -> None:
+        self._hits, self._membership = hits, membership
+        hits[id(self)] = (threading.get_ident(), weakref.ref(self))
+        if membership:
+            membership.has_interrupted_hit = False
 
-    def _end_page(self) -> None:
+    def _end_hit(self) -> None:
         """A program may catch Ctrl-C and exit, as click does. Only this moment shows why its call has no caller."""
-        self._pages.pop(id(self), None)
-        if self._seat and sys.exc_info()[1] is not None and exits.is_interrupted():
-            self._seat.has_interrupted_page = True
+        self._hits.pop(id(self), None)
+        if self._membership and sys.exc_info()[1] is not None and exits.is_interrupted():
+            self._membership.has_interrupted_hit = True
 
     def abandon(self) -> None:
         """Ends the page as the end of this process would. A daemon thread that uses it then waits, and prints no error."""
@@ -93,13 +93,13 @@ class WatchedLink(_Watched, HitLink):
         return True
 
     def close(self) -> None:
-        self._end_page()
+        self._end_hit()
         super().close()
 
 
 class AsyncWatchedLink(_Watched, AsyncHitLink):
     async def close(self) -> None:
-        self._end_page()
+        self._end_hit()
         await super().close()
 
 

@@ -117,17 +117,17 @@ class _Redirection:
         name = str(settings.get("NAME") or "")
         if name not in self._written and name != str(settings.get("TEST", {}).get("NAME")):
             self._real.add(name)
-        of_page = self._databases.get(alias)
-        is_in_memory = of_page and (of_page["NAME"] == ":memory:" or "mode=memory" in of_page["NAME"])
-        if not of_page or (of_page["NAME"] in self._real and not is_in_memory):
+        of_caller = self._databases.get(alias)
+        is_in_memory = of_caller and (of_caller["NAME"] == ":memory:" or "mode=memory" in of_caller["NAME"])
+        if not of_caller or (of_caller["NAME"] in self._real and not is_in_memory):
             return "it had no test database when the pool started; start the pool in a test that may use this database"
-        self._written.add(of_page["NAME"])
-        settings["NAME"] = of_page["NAME"]
+        self._written.add(of_caller["NAME"])
+        settings["NAME"] = of_caller["NAME"]
         if is_in_memory:
             return "the test database is in the memory of the test's process; name a file in DATABASES[...]['TEST']['NAME']"
-        if of_page["ENGINE"] != settings.get("ENGINE"):
+        if of_caller["ENGINE"] != settings.get("ENGINE"):
             return "the test has changed its ENGINE; choose the engine in the settings"
         # The runner cannot drop a database that has connections, so none may outlive its page.
         options = {key: value for key, value in settings.get("OPTIONS", {}).items() if key != "pool"}
-        settings.update(of_page, CONN_MAX_AGE=0, OPTIONS=options)
+        settings.update(of_caller, CONN_MAX_AGE=0, OPTIONS=options)
         return None

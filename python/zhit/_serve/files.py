@@ -1,4 +1,4 @@
-"""Tells the page what a call has done to the `BytesIO` and `StringIO` among its arguments. _page/files.py is the other side."""
+"""Tells the page what a call has done to the `BytesIO` and `StringIO` among its arguments. _caller/files.py is the other side."""
 
 from __future__ import annotations
 

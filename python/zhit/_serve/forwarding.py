@@ -11,7 +11,7 @@ import threading
 import warnings
 from typing import Any
 
-from zhit._serve.page_loggers import OF_CALL, PageLoggers, edited_copy, filtered, filtered_copy
+from zhit._serve.caller_loggers import OF_CALL, CallerLoggers, edited_copy, filtered, filtered_copy
 from zhit._wire import notes, records
 from zhit.server import _Connection, frame
 
@@ -35,7 +35,7 @@ class Forwarder:
     """The block of one call. `levels` has the name and the level of each logger for which the page has set one."""
 
     def __init__(self, connection: _Connection, levels: Any, attached: Any, takes_shapes: bool | None) -> None:
-        self.page, self._takes_shapes = PageLoggers(attached), takes_shapes
+        self.caller, self._takes_shapes = CallerLoggers(attached), takes_shapes
         try:
             self._levels: dict[str, int] = {name: int(level) for name, level in levels}
         except (TypeError, ValueError):
@@ -65,22 +65,22 @@ class Forwarder:
         return self._levels.get("", logging.WARNING)
 
     def handle(self, logger: logging.Logger, original: logging.LogRecord, own_level: int) -> None:
-        own, of_page = self.page.filters(logger)
-        if not (record := filtered(original, own if of_page else [logger])):  # A subclass may have its own method `filter`.
+        own, of_caller = self.caller.filters(logger)
+        if not (record := filtered(original, own if of_caller else [logger])):  # A subclass may have its own method `filter`.
             return
-        collectors = list(self.page.collectors(logger)) if record.levelno >= own_level else []
+        collectors = list(self.caller.collectors(logger)) if record.levelno >= own_level else []
         try:
             is_sent = (collectors and record.levelno < self.level_of(logger)) or self._send_record(record)
         except Exception:  # noqa: BLE001 - as in a handler, a wrong format must not fail the call
             is_sent = True
-            if shown := filtered_copy(record, of_page):  # The report has the arguments.
+            if shown := filtered_copy(record, of_caller):  # The report has the arguments.
                 logging.Handler().handleError(shown)
         if is_sent and collectors:
-            record = edited_copy(record, of_page)
+            record = edited_copy(record, of_caller)
             for handler in collectors:
                 if record.levelno >= handler.level:
                     handler.handle(record)
-        elif not is_sent and record.levelno >= own_level and (record := filtered_copy(record, of_page)):
+        elif not is_sent and record.levelno >= own_level and (record := filtered_copy(record, of_caller)):
             logger.callHandlers(record)
 
     def _send_record(self, record: logging.LogRecord) -> bool:
@@ -114,18 +114,18 @@ def _replace_methods() -> None:
             return
         is_enabled_for, own_level, handle = logging.Logger.isEnabledFor, logging.Logger.getEffectiveLevel, logging.Logger.handle
 
-        def level_for_page(self: logging.Logger) -> int:
+        def level_for_caller(self: logging.Logger) -> int:
             if not (forwarder := _thread.forwarder):
                 return own_level(self)
             level, own = forwarder.level_of(self), own_level(self)
-            return own if own < level and list(forwarder.page.collectors(self)) else level
+            return own if own < level and list(forwarder.caller.collectors(self)) else level
 
-        def is_enabled_for_page(self: logging.Logger, level: int) -> bool:
+        def is_enabled_for_caller(self: logging.Logger, level: int) -> bool:
             if _thread.forwarder:
-                return not self.disabled and level > self.manager.disable and level >= level_for_page(self)
+                return not self.disabled and level > self.manager.disable and level >= level_for_caller(self)
             return is_enabled_for(self, level)
 
-        def handle_in_page(self: logging.Logger, record: logging.LogRecord) -> None:
+        def handle_in_caller(self: logging.Logger, record: logging.LogRecord) -> None:
             if not (forwarder := _thread.forwarder):
                 handle(self, record)
             elif not self.disabled:
@@ -139,9 +139,9 @@ def _replace_methods() -> None:
             add_handler(self, hdlr)
 
         logging.Logger.addHandler = add_for_call  # type: ignore[method-assign]
-        logging.Logger.isEnabledFor = is_enabled_for_page  # type: ignore[method-assign]
-        logging.Logger.getEffectiveLevel = level_for_page  # type: ignore[method-assign]
-        logging.Logger.handle = handle_in_page  # type: ignore[method-assign]
+        logging.Logger.isEnabledFor = is_enabled_for_caller  # type: ignore[method-assign]
+        logging.Logger.getEffectiveLevel = level_for_caller  # type: ignore[method-assign]
+        logging.Logger.handle = handle_in_caller  # type: ignore[method-assign]
         _is_installed = True
 
 
@@ -154,7 +154,7 @@ class _DuringCalls:
         return _thread.forwarder is not None
 
 
-class _ShowInPage:
+class _ShowInCaller:
     """Stands for `warnings.showwarning`."""
 
     def __init__(self, show: Any) -> None:
@@ -174,6 +174,6 @@ def _prepare_warnings() -> None:
     module: Any = warnings
     if _PASS_ALL not in (filters := module.filters):
         filters.insert(filters.index(_FIRST_DEFAULT_FILTER) if _FIRST_DEFAULT_FILTER in filters else len(filters), _PASS_ALL)
-    if not isinstance(module.showwarning, _ShowInPage):
-        module.showwarning = _ShowInPage(module.showwarning)
+    if not isinstance(module.showwarning, _ShowInCaller):
+        module.showwarning = _ShowInCaller(module.showwarning)
     module._filters_mutated()  # Otherwise Python skips a warning that it has shown outside of a call.

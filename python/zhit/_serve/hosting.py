@@ -52,7 +52,7 @@ def serve_class(
             classes.set_up(cls, setup_args())
             databases.renew_connections()
 
-    def open_page() -> Session:
+    def open_hit() -> Session:
         if before_input:
             before_input()
         traces.forget()
@@ -65,7 +65,7 @@ def serve_class(
             databases.renew_connections()
         return not has_retired()
 
-    def close_page(session: Session) -> None:
+    def close_hit(session: Session) -> None:
         try:
             session.close()
         finally:
@@ -81,9 +81,9 @@ def serve_class(
             databases.renew_connections()
 
     serve(
-        open_page,
+        open_hit,
         ending.interruptible(Session.answer_pieces) if ending else Session.answer_pieces,
-        close_page,
+        close_hit,
         answer_broadcast,
         setup=setup,
         teardown=teardown,

@@ -165,8 +165,8 @@ class Session:
     def _answer_observed(self, request: Request, buffers: Buffers, stream: Stream | None) -> Packed | Steps:
         """Answers a page that has a trace, or asks for log records."""
         connection, parent = thread.connection if self._is_server else None, (request.get("traceparent"), request.get("tracestate"))
-        page = request.pop("attached", "{}"), request.pop("shapes", False)
-        records = forwarding.Forwarder(connection, request.pop("levels"), *page) if connection and "levels" in request else _NOTHING
+        caller = request.pop("attached", "{}"), request.pop("shapes", False)
+        records = forwarding.Forwarder(connection, request.pop("levels"), *caller) if connection and "levels" in request else _NOTHING
         with records, traces.child_of(*parent) if parent[0] else _NOTHING:
             reply = self._answer(request, buffers, stream)
         return _observed(reply, records, parent) if isinstance(reply, GeneratorType) else reply

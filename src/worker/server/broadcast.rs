@@ -42,7 +42,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 const FAILURE_BYTES_MAX: usize = 1000;
 
 /// How long to wait for an untrusted server that keeps reporting progress. The timeout of `ask_all` is longer
-/// (`python/zhit/_page/broadcasts.py`).
+/// (`python/zhit/_caller/broadcasts.py`).
 const LIAR_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// The handler of such a broadcast.

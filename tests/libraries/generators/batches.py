@@ -17,7 +17,7 @@ def check_sizes(page):
     """Each item that has been read ahead has a token, so their number shows the size of the batch."""
     tokens = page.tokens(5000)
     for seconds, sizes in (0.049, [16, 32, 64, 128, 256, 512, 512]), (0.051, [512, 256, 128, 64, 32, 16, 8, 4, 2, 1, 1]), (0, [1, 2]):
-        with mock.patch("zhit._page.batches.time", monotonic=itertools.count(step=seconds).__next__):
+        with mock.patch("zhit._caller.batches.time", monotonic=itertools.count(step=seconds).__next__):
             for size in sizes:
                 next(tokens)
                 equal(page.alive(), size - 1)

@@ -8,7 +8,7 @@ import sys
 import warnings
 from typing import TYPE_CHECKING, Any
 
-from zhit._page import log_arguments
+from zhit._caller import log_arguments
 from zhit._wire import guarded_notes, records
 from zhit._wire.keys import WarningNote
 from zhit._wire.notes import Notes

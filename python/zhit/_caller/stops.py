@@ -7,9 +7,9 @@ import time
 from concurrent.futures import Future
 from typing import Any
 
-from zhit._page import serve_flags
-from zhit._page.links import Link, LocalLink
-from zhit._page.places import Options
+from zhit._caller import serve_flags
+from zhit._caller.links import Link, LocalLink
+from zhit._caller.places import Options
 
 REPEAT_SECONDS = 0.05  # The pause between two attempts.
 NOTICE_SECONDS = 2  # With `in_process`, a job has this time to notice its stop.

@@ -21,13 +21,13 @@ from concurrent.futures import Future
 from functools import partial
 from typing import TYPE_CHECKING, Union
 
+from zhit._caller.forks import daemon
 from zhit._keeper import failed_starts, folders, life
-from zhit._keeper.peers import DOOR, PIECE_BYTES, Peer
+from zhit._keeper.peers import PIECE_BYTES, USER_SOCKET, Peer
 from zhit._keeper.service import KILLED_BY_SIGSYS
 from zhit._launch import orphans, plan
 from zhit._load import greenlets, script
 from zhit._load.origins import Origin
-from zhit._page.forks import daemon
 from zhit._warning import note_if_error, rules, warn
 from zhit._wire import failures
 from zhit._wire.messages import unpack
@@ -55,17 +55,17 @@ class Forks:
 
     def __init__(self) -> None:
         self.lock = threading.RLock()
-        self.seats: set[Seat] = set()
+        self.memberships: set[Membership] = set()
 
     def before(self) -> None:
         self.lock.acquire()
-        for seat in list(self.seats):
-            seat.announce_fork()
+        for membership in list(self.memberships):
+            membership.announce_fork()
 
     def in_child(self) -> None:
         self.lock = threading.RLock()
-        while self.seats:
-            if peer := self.seats.pop().peer:
+        while self.memberships:
+            if peer := self.memberships.pop().peer:
                 with contextlib.suppress(OSError):
                     peer.close()
 
@@ -74,7 +74,7 @@ forks = Forks()
 _warnings: set[str] = set()  # This process has printed these. A view may create a `Pool` for each page.
 
 
-class Seat:
+class Membership:
     """`served` is done when one server works, and `ready` when all do, or when one of them has failed."""
 
     def __init__(self, family: str, details: Plan, on_outdated: Callable[[str], None], lends_stdout: bool, origin: Origin) -> None:
@@ -90,7 +90,7 @@ class Seat:
         self.obstacle = ""  # Why the last attempt has failed, while a predecessor lives.
         self.rival = ""  # Why this process does not share another pool of the class, which goes on running.
         self.is_over = self._has_forked = self._has_left = False
-        self.has_interrupted_page = False  # Whether Ctrl-C has ended a page, and no other page has begun since.
+        self.has_interrupted_hit = False  # Whether Ctrl-C has ended a page, and no other page has begun since.
         self._awaits_end = False  # Whether the connection must stay open after `leave`.
         self._has_read_all = False  # Whether the thread, which may still live, is done with the connection.
         self.thread = daemon("zhit start", self.run)
@@ -108,7 +108,7 @@ class Seat:
         why = None
         while not self.is_over and self.pid == os.getpid():  # A greenlet survives a fork.
             if not (
-                untried := [folder for folder in folders.of_family(base, self.family) if folder not in tried and folders.has_door(folder)]
+                untried := [folder for folder in folders.of_family(base, self.family) if folder not in tried and folders.has_socket(folder)]
             ):
                 if time.monotonic() > end:
                     raise Busy(f"cannot join the pool of {self.name}: no keeper answers in {base} within {JOIN_SECONDS} s (JOIN_SECONDS)")
@@ -116,7 +116,7 @@ class Seat:
                 continue
             tried.append(untried[0])
             left = end - time.monotonic()
-            answer = self._knock(untried[0], why)
+            answer = self._ask_keeper(untried[0], why)
             end = time.monotonic() + left  # A keeper answers only after its start.
             if answer is True:
                 return
@@ -128,15 +128,15 @@ class Seat:
                     self.rival = f"another pool of this class is running and may hold a lock or a port. There are two because {why}"
         self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it was closed in the meantime"))
 
-    def _knock(self, folder: str, why: str | None) -> Mismatch | bool:
+    def _ask_keeper(self, folder: str, why: str | None) -> Mismatch | bool:
         """Returns whether this keeper has settled the futures, or why this process needs other servers."""
         with forks.lock:
             peer: Peer[ToUser, FromUser] = Peer(socket.socket(socket.AF_UNIX))
             self.peer, self.folder = peer, folder
-            forks.seats.add(self)
+            forks.memberships.add(self)
         peer.socket.settimeout(None)
         with contextlib.suppress(FileNotFoundError, ConnectionError):
-            peer.socket.connect(os.path.join(folder, DOOR))
+            peer.socket.connect(os.path.join(folder, USER_SOCKET))
             if self._lends_stdout and _is_standard(1):
                 peer.send({"stdout": True}, 1)
             peer.send({"plan": self._plan, "why": why}, 2 if _is_standard(2) else None)
@@ -221,7 +221,7 @@ class Seat:
                 text = (output.read(PIECE_BYTES) or b"").decode(errors="replace") or f"{command[0]} has exited with {first.returncode}"
                 raise RuntimeError(f"cannot start the pool of {self.name}:\n{text}")
         orphans.reap_later()
-        if all(folder in tried or not folders.has_door(folder) for folder in folders.of_family(base, self.family)):
+        if all(folder in tried or not folders.has_socket(folder) for folder in folders.of_family(base, self.family)):
             time.sleep(RETRY_SECONDS)
 
     def announce_fork(self) -> None:
@@ -240,7 +240,7 @@ class Seat:
         if not self._has_left:
             self._awaits_end = self._has_left = self.is_over = True
             self.tell({"close": True})
-            if self.has_interrupted_page and not is_interrupted:
+            if self.has_interrupted_hit and not is_interrupted:
                 self.tell({"interrupt_calls": True})
         if is_interrupted:
             self.tell({"interrupted": True})
@@ -290,35 +290,35 @@ class Seat:
             with contextlib.suppress(OSError):
                 peer.socket.shutdown(socket.SHUT_RDWR)  # A child may have a copy.
             if closes:
-                forks.seats.discard(self)
+                forks.memberships.discard(self)
                 self.peer = None
                 with contextlib.suppress(OSError):
                     peer.close()
 
 
-def close_and_wait(seats: list[Seat], is_interrupted: bool) -> None:
+def close_and_wait(memberships: list[Membership], is_interrupted: bool) -> None:
     """Returns when the pools that have no other user have ended. They end side by side, and Ctrl-C hurries them."""
     try:
-        for seat in seats:
-            seat.leave(is_interrupted)
+        for membership in memberships:
+            membership.leave(is_interrupted)
         began_at = time.monotonic()
-        for seat in seats:
-            seconds = INTERRUPT_SECONDS if is_interrupted else seat.end_seconds
-            if not seat.has_ended(max(0, began_at + seconds - time.monotonic())):
+        for membership in memberships:
+            seconds = INTERRUPT_SECONDS if is_interrupted else membership.end_seconds
+            if not membership.has_ended(max(0, began_at + seconds - time.monotonic())):
                 warn(
                     "pool-not-ended",
-                    f"the pool of {seat.name} did not stop within {seconds:g} s, so its teardown may be incomplete; check zhit ping",
+                    f"the pool of {membership.name} did not stop within {seconds:g} s, so its teardown may be incomplete; check zhit ping",
                 )
             elif rules().is_strict:
-                seat.read_warnings()
+                membership.read_warnings()
     except KeyboardInterrupt:
         if not is_interrupted:
-            close_and_wait(seats, is_interrupted=True)
+            close_and_wait(memberships, is_interrupted=True)
         raise
     finally:
-        for seat in seats:
-            failed_starts.withdraw(seat.family)
-            seat.close()
+        for membership in memberships:
+            failed_starts.withdraw(membership.family)
+            membership.close()
 
 
 def _without_warnings(lines: list[ToUser]) -> list[Answer]:

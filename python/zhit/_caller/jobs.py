@@ -26,10 +26,10 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import CancelledError, Future
 from typing import Any
 
-from zhit._page import spans, stops
-from zhit._page.callers import NO_KEYWORDS, Caller, Chunk, Served, connect, observe
-from zhit._page.forks import PerProcess, daemon
-from zhit._page.places import Options, Place
+from zhit._caller import spans, stops
+from zhit._caller.callers import NO_KEYWORDS, Caller, Chunk, Served, connect, observe
+from zhit._caller.forks import PerProcess, daemon
+from zhit._caller.places import Options, Place
 from zhit._serve import functions
 from zhit.client import Busy, Failed, Lost
 from zhit.server import CANCELLED

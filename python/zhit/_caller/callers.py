@@ -10,13 +10,13 @@ import threading
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from zhit import _warning
-from zhit._page import advice, batches, proxies, spans, strays
-from zhit._page.files import FILES, announce_late, copy_back
-from zhit._page.links import AsyncLink, Link
-from zhit._page.observers import Observed, Observer
-from zhit._page.places import Options, Place
-from zhit._page.remotes import Remote
-from zhit._page.transfers import Argument, Transfer, streams
+from zhit._caller import advice, batches, proxies, spans, strays
+from zhit._caller.files import FILES, announce_late, copy_back
+from zhit._caller.links import AsyncLink, Link
+from zhit._caller.observers import Observed, Observer
+from zhit._caller.places import Options, Place
+from zhit._caller.remotes import Remote
+from zhit._caller.transfers import Argument, Transfer, streams
 from zhit._serve import functions
 from zhit._wire import failures, pickles, plain
 from zhit._wire.keys import Reply, Request
@@ -464,8 +464,8 @@ def observe(served: Served, options: Options, since: int | None = None) -> tuple
     """A job has waited in the caller `since` this time, in nanoseconds."""
     if (tracer := spans.tracer()) is None:
         return Observer(True, None) if served.wants_records else None, options
-    page = spans.Spans(tracer, served.name, options.named.get("label"), since)
-    return Observer(served.wants_records, page), options.traced(page.trace_id())
+    hit_spans = spans.Spans(tracer, served.name, options.named.get("label"), since)
+    return Observer(served.wants_records, hit_spans), options.traced(hit_spans.trace_id())
 
 
 def _ended() -> NoReturn:

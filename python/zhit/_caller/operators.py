@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import Any, NoReturn
 
-from zhit._page.remotes import Remote, set_slot
+from zhit._caller.remotes import Remote, set_slot
 from zhit._warning import warn_once
 from zhit._wire.classes import name_of
 from zhit._wire.operations import EQUALITY, IN_PLACE, OPERATIONS, ORDER, REFLECTED, TEXT
@@ -116,7 +116,7 @@ def _identity(name: str, reason: str) -> Method:
     def compare(self: Remote, other: object) -> Any:
         if Remote.__eq__(self, other) is True:
             return name == "__eq__"
-        if other is not None and not _are_two_pages(self, other):
+        if other is not None and not _are_two_hits(self, other):
             warn_once(
                 "equality-by-identity",
                 f"== and != compare identities, because zhit cannot use __eq__ of {self!r} {reason}; or compare with `is`",
@@ -126,7 +126,7 @@ def _identity(name: str, reason: str) -> Method:
     return compare
 
 
-def _are_two_pages(proxy: Remote, other: object) -> bool:
+def _are_two_hits(proxy: Remote, other: object) -> bool:
     """The instances of two pages differ, with a warning. An error would break `open_documents.remove(document)`, and only under load."""
     if not isinstance(other, Remote) or other._caller is proxy._caller or proxy._number is not None or other._number is not None:
         return False
@@ -141,7 +141,7 @@ def _equality(name: str) -> Method:
     without_server = _identity(name, AFTER_BLOCK)
 
     def compare(self: Remote, other: object) -> Any:
-        if not self._caller.link or _are_two_pages(self, other):
+        if not self._caller.link or _are_two_hits(self, other):
             return without_server(self, other)
         try:
             return self._caller.call(self, name, other)

@@ -6,10 +6,10 @@ import functools
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
-from zhit._page import operators
-from zhit._page.members import AwaitableMember, CallableAttribute, Method, Unknown
-from zhit._page.methods import method_name
-from zhit._page.remotes import Remote, set_slot
+from zhit._caller import operators
+from zhit._caller.members import AwaitableMember, CallableAttribute, Method, Unknown
+from zhit._caller.methods import method_name
+from zhit._caller.remotes import Remote, set_slot
 from zhit._wire.classes import NATIVE
 from zhit._wire.keys import Request
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
 from zhit import _warning
-from zhit._page.callers import Served, connect, connect_async, observe
-from zhit._page.places import Options, Place
-from zhit._page.proxies import AsyncProxy
+from zhit._caller.callers import Served, connect, connect_async, observe
+from zhit._caller.places import Options, Place
+from zhit._caller.proxies import AsyncProxy
 
 T = TypeVar("T")
 

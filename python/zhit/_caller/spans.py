@@ -34,13 +34,13 @@ class Spans:
         self._api: Any = sys.modules["opentelemetry.trace"]
         self._tracer, self._outer, since = tracer, self._api.get_current_span(), since or time.time_ns()
         attributes = {"zhit.class": name, "zhit.label": str(label)} if label else {"zhit.class": name}
-        self._page = tracer.start_span("zhit.page", attributes=attributes, start_time=since)
+        self._hit_span = tracer.start_span("zhit.page", attributes=attributes, start_time=since)
         self.function: str | None = None  # Of an executor's job.
-        self._inside = self._api.set_span_in_context(self._page)
+        self._inside = self._api.set_span_in_context(self._hit_span)
         self._wait = tracer.start_span("zhit.wait", self._inside, start_time=since)
 
     def trace_id(self) -> str | None:
-        context = self._page.get_span_context()
+        context = self._hit_span.get_span_context()
         return f"{context.trace_id:032x}" if context.is_valid else None
 
     def begin_call(self, message: Request) -> Any:
@@ -50,7 +50,7 @@ class Spans:
         name = message.get("method") or f"{message['do']} {message.get('name', '')}".rstrip()
         span = self._tracer.start_span(f"zhit.call {name}", parent, self._api.SpanKind.CLIENT)
         if "last" in message:
-            for each in span, self._page:
+            for each in span, self._hit_span:
                 each.set_attribute("zhit.function", self.function or name)
         if (context := span.get_span_context()).is_valid:
             message["traceparent"] = f"00-{context.trace_id:032x}-{context.span_id:016x}-{context.trace_flags:02x}"
@@ -67,7 +67,7 @@ class Spans:
 
     def end(self, error: BaseException | None) -> None:
         self._end_wait(None, error)
-        self._end(self._page, error)
+        self._end(self._hit_span, error)
 
     def _end_wait(self, at: int | None, error: BaseException | None) -> None:
         wait, self._wait = self._wait, None

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from zhit._page.members import Method
-from zhit._page.proxies import Proxy
-from zhit._page.remotes import Remote
+from zhit._caller.members import Method
+from zhit._caller.proxies import Proxy
+from zhit._caller.remotes import Remote
 from zhit._warning import warn_once
 from zhit._wire import strays
 from zhit._wire.keys import Reply

@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import FunctionType, MethodType, ModuleType
 from typing import Any
 
-from zhit._page import instances
+from zhit._caller import instances
 from zhit._warning import warn_once
 from zhit.client import _importing
 

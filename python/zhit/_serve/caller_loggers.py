@@ -16,14 +16,14 @@ from zhit._warning import warn_once
 from zhit._wire.records import kind_of
 
 OF_CALL = "_zhit_of_call"  # This attribute marks a handler that a call has added.
-REMEMBERED_PAGES = 8  # So many different values of `attached` stay parsed.
+REMEMBERED_CALLERS = 8  # So many different values of `attached` stay parsed.
 
 # The handlers of these packages print or send records, and so do their subclasses. Those in `_BASES` may do anything.
 _REPORTERS = {"absl", "django", "google", "logfire", "logging", "opentelemetry", "rich", "sentry_sdk", "systemd", "watchtower"}
 _BASES = {"Filterer", "Handler", "NullHandler", "StreamHandler", "BufferingHandler", "MemoryHandler"}
 
 
-class PageLoggers:
+class CallerLoggers:
     """`attached` is JSON. For each kind of filter and handler, it names the loggers of the page that have one."""
 
     def __init__(self, attached: Any) -> None:
@@ -56,7 +56,7 @@ class PageLoggers:
         return own, shared
 
 
-@functools.lru_cache(REMEMBERED_PAGES)
+@functools.lru_cache(REMEMBERED_CALLERS)
 def _kinds_by_logger(attached: str) -> dict[str, list[str]]:
     kinds: dict[str, list[str]] = {}
     for kind, names in json.loads(attached).items():

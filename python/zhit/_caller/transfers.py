@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from _typeshed import SupportsRead, SupportsWrite
     from typing_extensions import Buffer
 
-    from zhit._page.links import AsyncLink, Link
+    from zhit._caller.links import AsyncLink, Link
 
 PART_BYTES = 1 << 20  # A longer piece of a source is cut, so that no queue holds much.
 BUFFERED_BYTES = 8 << 20  # If asyncio's writer holds more, zhit warns.

@@ -6,7 +6,7 @@ import collections
 import time
 from typing import Any
 
-from zhit._page.proxies import AsyncRemoteGenerator, RemoteGenerator
+from zhit._caller.proxies import AsyncRemoteGenerator, RemoteGenerator
 from zhit._wire.keys import Reply, Request
 
 FIRST_BATCH_ITEMS = 16  # A loop that ends early wastes little.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-from zhit._page.spans import Spans
+from zhit._caller.spans import Spans
 from zhit._wire.keys import Request
 from zhit._wire.notes import Notes
 
@@ -34,7 +34,7 @@ class Observed:
         self._notes, self._spans, self._link, self._guard = notes, observer.spans, link, guard
         self._takes_records = observer.wants_records or not guard
         if observer.wants_records:
-            from zhit._page import logs  # The `Pool` has imported it.
+            from zhit._caller import logs  # The `Pool` has imported it.
 
             message["levels"], message["attached"], message["shapes"] = logs.levels(), logs.attached(), None if guard else True
         if self._spans:
@@ -48,6 +48,6 @@ class Observed:
             failure = None if self._notes.is_ordinary else error
             self._spans.end_call(self._span, self._sent_at, getattr(self._link, "__dict__", {}).pop("_waited", None), failure)
         if self._notes.lines and self._takes_records:
-            from zhit._page import logs
+            from zhit._caller import logs
 
             logs.hand_over(self._notes, self._guard, has_failed=error is not None)

@@ -8,8 +8,8 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
-from zhit._page.links import AsyncHitLink, AsyncLink, AsyncLocalLink, HitLink, Link, LocalLink
-from zhit._page.serve_flags import limit
+from zhit._caller.links import AsyncHitLink, AsyncLink, AsyncLocalLink, HitLink, Link, LocalLink
+from zhit._caller.serve_flags import limit
 from zhit._wire import classes
 from zhit._wire.factories import Target
 from zhit._wire.messages import ANY_KEY
@@ -78,7 +78,7 @@ class Elsewhere:
         return await _connect_async(self._address, options.text, *self._files)
 
     def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
-        from zhit._page import broadcasts  # pool.py has imported it.
+        from zhit._caller import broadcasts  # pool.py has imported it.
 
         if not self._pool:
             raise ValueError(

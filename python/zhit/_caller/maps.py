@@ -13,9 +13,9 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import Future
 from typing import Any
 
-from zhit._page.callers import NO_KEYWORDS
-from zhit._page.jobs import Jobs
-from zhit._page.places import Options
+from zhit._caller.callers import NO_KEYWORDS
+from zhit._caller.jobs import Jobs
+from zhit._caller.places import Options
 from zhit._warning import warn
 
 AHEAD_PER_SLOT = 8  # `map` submits so many jobs ahead for each slot. The other slots go on with them beside a slow job.
