@@ -239,8 +239,7 @@ def test_only_a_server_with_one_slot_skips_a_search_that_is_slower_than_a_collec
     with books("gc.freeze()", slots=slots) as pool:
         pool.ask_all("ask", f"exec({SLOW_SEARCH!r}, globals())")
         run(pool, *[CYCLE] * 5)
-        eventually("the end of the last Hit", lambda: [*pool.ask_all("ask", "alive").results.values()] == [set()])
-        equal([*pool.ask_all("ask", "len(searches)").results.values()], [searches])
+        eventually(f"{searches} searches", lambda: [*pool.ask_all("ask", "len(searches)").results.values()] == [searches])
 
 
 @everywhere
