@@ -84,7 +84,7 @@ CHANGED = [
         ),
         COMPARES_IDENTITIES,
     ),
-    ("0.5.0/python/attributes", 'with raises(zhit.Lost, "the page has ended"):\n    assert full !=', "assert full !=", COMPARES_IDENTITIES),
+    ("0.5.0/python/attributes", 'with raises(zhit.Lost, "the Hit has ended"):\n    assert full !=', "assert full !=", COMPARES_IDENTITIES),
     ("0.[345].0/python/hints", '(LIBRARIES / "python/check").read_text()', '"mypy==2.5.0"', "the pin of mypy has moved"),
     ("0.[34].0/python/classes", "zhit.errors import read_failure", "zhit._wire.failures import read_failure", "a private name has moved"),
     ("0.4.0/python/trust", "_place._launcher.", "_place.", "a private name has moved"),
@@ -92,6 +92,16 @@ CHANGED = [
     ("0.3.0/python/package", '"--no-index",', '"--no-index", "--no-deps",', "the wheel depends on cloudpickle since 0.4.0"),
     ("0.3.0/python/pool_start", "assert advice in site.run(", "continue  # ", "classes that servers cannot import work since 0.4.0"),
 ]
+
+# Messages that earlier tests expect word for word, and their wording since 0.11.0.
+REWORDED = {
+    '"the page has ended"': '"the Hit has ended"',
+    '"the page has disconnected': '"the caller disconnected',
+    'TypeError, "another page"': 'TypeError, "another Hit"',
+    "another page's instance": "another Hit's instance",
+    "has got only the text": "received only the text",
+    "because it has raised": "because it raised",
+}
 
 
 @dataclass
@@ -147,6 +157,14 @@ def unpack(commit: str, tree: Path) -> None:
     (tree / ".git").symlink_to(ROOT / ".git")  # A test reads the release before its own.
 
 
+def reword(tree: Path) -> None:
+    for file in *tree.glob("tests/**/*.py"), *tree.glob("tests/**/*.cs"):
+        text = file.read_text(encoding="utf-8")
+        for old, new in REWORDED.items():
+            text = text.replace(old, new)
+        file.write_text(text, encoding="utf-8")
+
+
 def replace_libraries(tree: Path) -> None:
     for folder in ROOT / "python", LIBRARIES:
         shutil.rmtree(tree / folder.name)
@@ -186,6 +204,7 @@ def select(folder: Path, names: list[str]) -> list[Case]:
     for release, commit in RELEASES.items():
         tree = folder / release
         unpack(commit, tree)
+        reword(tree)
         cases = [*scripts(tree), *tests(tree)]
         replace_libraries(tree)
         for case in cases:

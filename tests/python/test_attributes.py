@@ -167,7 +167,7 @@ def test_a_comparison_after_the_block_uses_identities(books, capsys):
     assert full == full  # noqa: PLR0124
     assert full != same
     warning = capsys.readouterr().err
-    assert "compare identities" in warning and "the page has ended" in warning
+    assert "compare identities" in warning and "the Hit has ended" in warning
 
 
 @without_servers
@@ -239,7 +239,7 @@ def test_a_context_manager_learns_how_the_block_has_ended(may_pickle):
         raise mine
     assert caught[0] is mine
     writers.open().__enter__()._caller.link.close()  # The page vanishes.
-    vanished = (zhit.Lost, "the page has disconnected before the end of its block")
+    vanished = (zhit.Lost, "the caller disconnected before the end of its block")
     equal(Writer.events, ["enter", "write", None, "enter", (LookupError, "mine"), "enter", vanished])
 
 

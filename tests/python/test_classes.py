@@ -171,9 +171,9 @@ def test_a_handle_belongs_to_its_page(books):
     with books.open() as book:
         tab = book.tab("news")["tab"]
         equal((tab.title(), book.title_of(tab), tab.close()), ("news", "news", "closed"))
-    with raises(zhit.Lost, "the page has ended"):
+    with raises(zhit.Lost, "the Hit has ended"):
         tab.title()
-    with books.open() as book, raises(TypeError, "another page"):
+    with books.open() as book, raises(TypeError, "another Hit"):
         book.title_of(tab)
 
 

@@ -383,5 +383,5 @@ def test_a_filter_that_needs_an_object_fails_no_call(lib, page, capsys):
     logger.addFilter(lambda record: not record.args or record.args[0].size)
     page.run("logging.getLogger('objects.part').warning('got %s', Box(SECRET))")
     equal(lines, ["WARNING got Box(size='hunter2')"])
-    assert "has got only the text of a record" in capsys.readouterr().err
+    assert "received only the text of a record" in capsys.readouterr().err
     logger.filters.clear()

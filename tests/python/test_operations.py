@@ -181,7 +181,7 @@ VALUES = [2, Fraction(1, 2), Vector(4), None]
 
 TRIALS = [(code, name, None) for name in SAMPLES for code in WITH_ONE]
 TRIALS += [(code, name, other) for name in SAMPLES for other in [name, "subterm", *VALUES] for code in WITH_TWO]
-ADVICE = ("add a method", "the page has ended", "cannot send")
+ADVICE = ("add a method", "the Hit has ended", "cannot send")
 
 
 def finish(value):
@@ -326,7 +326,7 @@ def test_a_page_sets_attributes(shelf):
 def test_handles_of_two_pages_cannot_be_compared(pools):
     with pools["pickle"].open() as shelf, pools["pickle"].open() as second:
         shelf.kept = shelf.make("vector")
-        with raises(TypeError, "another page"):
+        with raises(TypeError, "another Hit"):
             operator.eq(shelf.kept, second.make("vector"))
 
 
@@ -397,7 +397,7 @@ def test_an_application_lists_its_open_pages():
                 check_list(first, second)
             check_list(first, second)
             asyncio.run(check_list_with_asyncio(versions))
-    equal(printed.getvalue().count("with another page's instance"), 1)
+    equal(printed.getvalue().count("with another Hit's instance"), 1)
 
 
 def interrupt_at(step):

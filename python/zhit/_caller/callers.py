@@ -210,7 +210,7 @@ class _Caller:
                 files.append(value)
             return None
         if value._caller is not self:
-            raise TypeError(f"cannot send {value!r}: it belongs to another page; a handle works only in the with block that created it")
+            raise TypeError(f"cannot send {value!r}: it belongs to another Hit; a handle works only in the with block that created it")
         if value._number is None and not self.served.uses_pickle:
             raise TypeError(f"cannot send {value!r} to itself: its methods have it as self")
         return {"$": "handle", "v": value._number or INSTANCE}
@@ -469,4 +469,4 @@ def observe(served: Served, options: Options, since: int | None = None) -> tuple
 
 
 def _ended() -> NoReturn:
-    raise Lost("cannot call the server: the page has ended; use its objects and generators inside the with block")
+    raise Lost("cannot call the server: the Hit has ended; use its objects and generators inside the with block")

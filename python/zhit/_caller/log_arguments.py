@@ -224,7 +224,7 @@ def handle(logger: logging.Logger, note: RecordNote) -> None:
     _resume(logger, handlers, record, frames)
     warn_once(
         "log-filter-failed",
-        f"a filter of the logger {logger.name} has got only the text of a record, because it has raised {kind} for "
+        f"a filter of the logger {logger.name} received only the text of a record, because it raised {kind} for "
         f"the arguments, in which a server's objects have only their text; {_REMEDY}",
     )
 

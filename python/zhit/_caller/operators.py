@@ -17,7 +17,7 @@ Method = Callable[..., Any]
 WITH_ASYNCIO = "with asyncio: it would block; add a method"
 WITHOUT_PICKLE = "without pickle: you can only call methods; add a method, or pass pickle=True"
 WITH_OLD_SERVER = "with this server: its zhit is too old; upgrade it, or add a method"
-AFTER_BLOCK = "after its block: the page has ended; compare inside the block"
+AFTER_BLOCK = "after its block: the Hit has ended; compare inside the block"
 
 
 def for_blocking(defined: Collection[str]) -> Members:
@@ -132,7 +132,7 @@ def _are_two_hits(proxy: Remote, other: object) -> bool:
         return False
     warn_once(
         "equality-across-pages",
-        f"cannot use __eq__ of {proxy!r} with another page's instance, so the two count as different; compare attributes, or use `is`",
+        f"cannot use __eq__ of {proxy!r} with another Hit's instance, so the two count as different; compare attributes, or use `is`",
     )
     return True
 

@@ -83,7 +83,7 @@ class Lease:
         self.answered = self.begun = 0
         self.end_reason = ""
 
-    def end(self, reason: str = "cannot call the server: the page has ended") -> None:
+    def end(self, reason: str = "cannot call the server: the Hit has ended") -> None:
         """Takes no lock, so the garbage collector may call it."""
         self.end_reason = self.end_reason or reason
         self.calls.put(None)

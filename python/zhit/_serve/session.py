@@ -200,10 +200,10 @@ class Session:
         return request.get("method") == "__next__" and isinstance(error, StopIteration)
 
     def close(self) -> None:
-        """Call this when the page has disconnected."""
+        """Call this when the caller disconnected."""
         self._next_job = None  # The search for cycles need not follow it.
         if not self._is_closed:
-            self._close(Lost("the page has disconnected before the end of its block") if classes.is_context_manager(self._cls) else None)
+            self._close(Lost("the caller disconnected before the end of its block") if classes.is_context_manager(self._cls) else None)
 
     def _close(self, failure: BaseException | None) -> None:
         """Closes the generators, the newest first, and then the instance. Each runs even if another one fails."""

@@ -259,7 +259,7 @@ internal static partial class Calls
         On(address, hit => { hit.Open("full"); Fails<Raised>("disk full", hit.Close); });
         On(address, hit => hit.Open("full"));
         On(address, hit => Call<bool>(hit, "is_list", 1));
-        On(address, hit => Equal(Call<string>(hit, "last_event").Contains("the page has disconnected"), true));
+        On(address, hit => Equal(Call<string>(hit, "last_event").Contains("the caller disconnected"), true));
         CommitsWithoutOpen(address, hit => Call<bool>(hit, "is_list", 1));
         CommitsWithoutOpen(address, hit => Call<string>(hit, "digest", new Letters(9)));
         CommitsWithoutOpen(address, hit => Fails<Raised>("no b", () => hit.Call("fail", "b", new Named("size", 3))));
