@@ -45,8 +45,8 @@ Serve eight callers at a time, on the threads of one process
 zhit serve --listen app.sock --slots 8 -- python3 app.py
 Run a program for each request, up to four at a time
 zhit serve --listen app.sock --per-request --slots 4 -- base64
-Share two copies of an unmodified program between all callers
-zhit serve --listen app.sock --slots 2 --reuse --request-end 'puts {mark}' -- tclsh
+Keep an unmodified program running for all callers
+zhit serve --listen a.sock --reuse --request-end 'puts {mark}' -- tclsh
 Take the server, the socket and all flags from the layout
 zhit serve --pool pdf
 

@@ -211,6 +211,21 @@ fn the_stdout_of_a_program_that_exits_at_start_up_reaches_the_caller_and_the_log
 }
 
 #[test]
+fn the_log_has_the_stderr_of_a_spared_program_that_fails_to_start() {
+    let script = format!("echo >$ROOM/began; {UNTIL_GO}; cat $ROOM/why >&2; exit 7");
+    let mut host = Host::with_script(1, &[&WITH_MARK[..], &["--reuse"]].concat(), &script);
+    fs::write(host.room().join("why"), "no licence").unwrap();
+    let client = host.patient_client(&["x"]).start();
+    host.wait_for_file("began");
+    client.end_by(Signal::KILL);
+    host.wait_for_slots(1);
+    host.make_file("go");
+    host.worker()
+        .wait_for_stderr("wrote to stderr at start-up: \"no licence\"");
+    host.stop();
+}
+
+#[test]
 fn ping_quotes_no_output_of_a_failed_init() {
     let host = shells(1, &["--reuse", "--init", "echo secret; echo fail 3 secret >&3"]);
     host.patient_client(&["x"]).run().code(1).says("secret");

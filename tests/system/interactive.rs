@@ -107,7 +107,7 @@ const SESSIONS: [Session; 8] = [
         "plantuml",
         &[
             ("@startuml\nAnn -> Bob\n@enduml", ">Ann<"),
-            ("@startuml\nCy -> Dee\n@enduml", ">Dee<"),
+            ("@startuml\nalt ok\nCy -> Dee\nEND\n@enduml", "</svg>"),
         ],
     ),
     ("hunspell", "hunspell", &[("^helo", "hello"), ("^world", "*")]),

@@ -84,13 +84,15 @@ wire_enum! {
     /// Whether a slot's reused program could begin a Hit at once.
     #[derive(Default)]
     pub enum Readiness {
-        /// The pool does not reuse programs, or the slot's program has yet to start.
+        /// The pool does not reuse programs, or the slot has no program.
         #[default]
         Usual = 0,
         /// The program is waiting for a Hit.
         Ready = 1,
         /// The program is running `--reset`.
         Resetting = 2,
+        /// The program has outlived its first request, and is still starting.
+        Starting = 3,
     } or Usual
 }
 

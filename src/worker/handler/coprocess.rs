@@ -53,9 +53,6 @@ use crate::worker::start_test::StartReporter;
 /// just when the client that received the last reply needs it too.
 const CLOSE_AFTER: Duration = Duration::from_millis(3);
 
-/// How long a reused program may take to start if no request is waiting for it. A JVM or a large model needs up to a minute on a busy host.
-const UNATTENDED_START_MAX: Duration = Duration::from_secs(120);
-
 /// The exit code of a request whose co-process broke its framing (`EX_PROTOCOL` in sysexits.h).
 const BROKEN_FRAMING: u8 = 76;
 
@@ -78,8 +75,8 @@ pub struct Coprocess {
     remarks: Remarks,
     /// Bytes of the request that were taken since the last turn.
     taken: u64,
-    /// When to give up on the start-up, unless a request is waiting for it then.
-    start_limit_at: Moment,
+    /// When to give up on the start-up, unless a request is waiting for it then. It is set when the program is first left without one.
+    start_limit_at: Option<Moment>,
     /// The last line on stdout, in quotes, if the program exited before its first mark.
     last_words: Option<String>,
     /// Set after a reload, until the start-up has ended.
@@ -190,7 +187,7 @@ impl Coprocess {
             has_stderr: false,
             remarks: Remarks::default(),
             taken: 0,
-            start_limit_at: now + UNATTENDED_START_MAX,
+            start_limit_at: None,
             last_words: None,
             start_reporter: None,
         })
@@ -366,7 +363,7 @@ impl RunningHandler for Coprocess {
             Phase::Replying(_, Some(interruption)) => Some(interruption.stop_at),
             Phase::Retiring { close_at, stop_at } => earliest(*close_at, Some(*stop_at)),
             Phase::Kept if self.is_resetting() => None,
-            Phase::Kept if self.is_starting() => Some(self.start_limit_at),
+            Phase::Kept if self.is_starting() => self.start_limit_at,
             Phase::Kept => self.history.idle_until(),
             Phase::Idle | Phase::Dying(..) | Phase::NotStarted { .. } => None,
         };

@@ -96,14 +96,11 @@ impl HandlerFactory {
 
     /// What the next Hit would find.
     pub(super) fn readiness(&self) -> Readiness {
-        let is_ready = if self.kept.has_program() {
-            !self.kept.is_starting()
-        } else {
-            self.warm.has_reusable_program()
-        };
         if self.kept.is_resetting() {
             Readiness::Resetting
-        } else if is_ready {
+        } else if self.kept.is_starting() {
+            Readiness::Starting
+        } else if self.kept.has_program() || self.warm.has_reusable_program() {
             Readiness::Ready
         } else {
             Readiness::Usual

@@ -6,6 +6,8 @@ use std::time::Duration;
 use tracing::{debug, warn};
 use zhit_core::protocol::{Moment, SlotId, Status};
 
+use crate::os::clock;
+use crate::os::flood::may_log_line;
 use crate::worker::generation::Generation;
 use crate::worker::handler::{Circumstances, Coprocess, Reason, RunningHandler as _};
 use crate::worker::options::EXITING_PROGRAMS_MAX;
@@ -126,7 +128,9 @@ impl KeptProgram {
         let name = program.name();
         // A failed `--init` is logged when it happens.
         if reason.is_surprising() && program.start_failure().is_none() {
-            warn!(%slot, "cannot reuse {name}: {reason}");
+            if may_log_line(clock::now()) {
+                warn!(%slot, "cannot reuse {name}: {reason}");
+            }
         } else if *reason != Reason::NotReused {
             debug!(%slot, "not reusing {name}: {reason}");
         }

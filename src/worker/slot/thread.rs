@@ -215,7 +215,7 @@ impl SlotThread {
         if !is_due || !self.io.runner.reuses_programs() {
             return true;
         }
-        if self.slot.readiness() == Readiness::Usual {
+        if matches!(self.slot.readiness(), Readiness::Usual | Readiness::Starting) {
             self.io.listener.offering = Offering::No;
             // This makes the broker recall any callers that are waiting for the offer.
             self.slot.register_again(now);

@@ -240,6 +240,7 @@ impl Run {
     /// Requests give up while a program is starting. None of them runs, and the program then serves a Hit.
     fn hits_with_a_slow_start(&mut self) {
         self.broken_hit();
+        self.wait_for_all_slots();
         self.programs.hold_starts(true);
         let earlier = self.programs.noted("start", 0).len();
         let first = [self.request(&[(1, Verb::Answer)])];
@@ -247,9 +248,10 @@ impl Run {
         let pid = eventually("a start", || self.programs.noted("start", 0).get(earlier).copied());
         client.signal(self.rng.pick(&[(1, Signal::INT), (1, Signal::KILL)]));
         client.finish().expect(first[0], false);
+        self.wait_for_all_slots();
         let late = [self.request(&[(1, Verb::Answer)])];
         self.send(&["--timeout", DEADLINE], &late).expect(late[0], false);
-        self.host.wait_for_slots(1);
+        self.host.wait_for_slots(self.settings.slots());
         self.programs.hold_starts(false);
         self.next = Next::Same(pid);
         self.clean_hit();

@@ -126,7 +126,9 @@ impl Settings {
     /// Whether the next request must wait for a program to start, and leaves it running if it gives up.
     pub(super) fn spares_next_start(&self) -> bool {
         let has_start_up = self.ends == Ends::Mark || self.init;
-        self.keep != Keep::No && has_start_up && !self.warm && !self.several_slots
+        // After a reload, another slot may have the program that was tested.
+        let may_find_another = self.warm || self.spreads_hits() || (self.several_slots && self.reload);
+        self.keep != Keep::No && has_start_up && !may_find_another
     }
 
     /// Returns the arguments of `zhit worker`.

@@ -9,8 +9,9 @@ use crate::protocol::message::Readiness;
 impl Worker {
     /// Moves the best slot for a new Hit to the front of the idle list.
     ///
-    /// That is the ready slot that became idle last, so that a quiet pool lets its other programs expire. Without a ready slot, it is the
-    /// one that has been idle longest, and a slot that is resetting comes last. Visiting every slot costs far less than a program's start.
+    /// That is the ready slot that became idle last, so that a quiet pool lets its other programs expire. Next comes a program that is
+    /// already starting, because more starts would only slow it down. A slot that is resetting comes last. Visiting every slot costs far
+    /// less than a program's start.
     pub(super) fn put_readiest_first(&mut self, now: Moment, silence_max: Duration) {
         let has = |readiness: Readiness, number: u32| {
             let slot = self.threads.get(&number);
@@ -18,7 +19,10 @@ impl Worker {
                 && self.is_responsive(now, number, silence_max)
         };
         let ready = self.idle.iter().rposition(|number| has(Readiness::Ready, *number));
-        let best = ready.or_else(|| self.idle.iter().position(|number| has(Readiness::Usual, *number)));
+        let first = |readiness| self.idle.iter().position(|number| has(readiness, *number));
+        let best = ready
+            .or_else(|| first(Readiness::Starting))
+            .or_else(|| first(Readiness::Usual));
         if let Some(number) = best.and_then(|position| self.idle.remove(position)) {
             self.idle.push_front(number);
         }

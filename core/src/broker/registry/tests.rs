@@ -117,7 +117,7 @@ fn a_pool_names_a_failed_server_as_long_as_there_is_one() {
 
 #[test]
 fn ready_slots_come_first_and_resetting_ones_last() {
-    use Readiness::{Ready, Resetting, Usual};
+    use Readiness::{Ready, Resetting, Starting, Usual};
     let order = |all: [Readiness; 5]| {
         let mut registry = Registry::default();
         for (number, readiness) in (1..).zip(all) {
@@ -134,5 +134,5 @@ fn ready_slots_come_first_and_resetting_ones_last() {
         })
     };
     assert_eq!(order([Usual; 5]), [1, 2, 3, 4, 5]);
-    assert_eq!(order([Resetting, Ready, Usual, Ready, Usual]), [4, 2, 3, 5, 1]);
+    assert_eq!(order([Resetting, Ready, Usual, Ready, Starting]), [4, 2, 5, 3, 1]);
 }

@@ -198,7 +198,7 @@ impl HiddenRequests {
             if current.purpose != Purpose::Greeting {
                 process.reported.forget();
             }
-            self.log_stderr(&process.name);
+            self.log_stderr(&process.name, false);
             self.0.pop_front();
         }
         if let Some(exit) = process.exit() {
@@ -213,11 +213,12 @@ impl HiddenRequests {
         None
     }
 
-    /// Logs what the program wrote to stderr during the current request, unless a client has received it.
-    fn log_stderr(&self, name: &str) {
+    /// Logs what the program wrote to stderr during the current request.
+    fn log_stderr(&self, name: &str, has_failed: bool) {
         let Some(current) = self.0.front() else { return };
         let occasion = match current.purpose {
-            Purpose::Greeting if self.has(Purpose::Init) => "at start-up",
+            // Without `--init`, a waiting client receives this output, but a program may fail while none is waiting.
+            Purpose::Greeting if has_failed || self.has(Purpose::Init) => "at start-up",
             Purpose::Init => "during --init",
             Purpose::Reset => "during --reset",
             // After an interrupt, a program usually describes the interrupted request.
@@ -228,7 +229,7 @@ impl HiddenRequests {
 
     /// Fails the current request, and discards the remaining ones.
     pub(super) fn fail(&mut self, name: &str, fault: Fault, is_overdue: bool) -> Option<Failure> {
-        self.log_stderr(name);
+        self.log_stderr(name, true);
         // With `--init`, the greeting is just a preliminary step, so its failure counts as a failure of `--init`.
         let has_init = self.has(Purpose::Init);
         let mut current = self.0.pop_front()?;

@@ -3,11 +3,16 @@
 //! A reused program may need longer to start than a request may wait. If the request's deadline killed it, steady traffic would kill each
 //! replacement too. So such a request fails alone, and the program is *spared*: it keeps starting for a later Hit.
 
+use std::time::Duration;
+
 use humantime::format_duration;
 use zhit_core::protocol::{Moment, Status};
 
 use super::hidden::{Failure, Purpose};
-use super::{Coprocess, Phase, UNATTENDED_START_MAX};
+use super::{Coprocess, History, Phase};
+
+/// How long a reused program may keep starting once no request is waiting for it. A JVM or a large model needs a minute on a busy host.
+const UNATTENDED_START_MAX: Duration = Duration::from_secs(120);
 
 impl Coprocess {
     /// Whether the program has yet to answer its first mark or `--init`.
@@ -30,13 +35,26 @@ impl Coprocess {
         let outcome =
             "the request did not run, because the program is still starting; it keeps starting for a later Hit";
         self.process.timeout_at = None;
+        // The program has seen no request, so nothing that happened in this Hit can have harmed it.
+        self.history = History::default();
         self.phase = Phase::Sparing(self.interrupted_reply(why, outcome));
         true
     }
 
+    /// Keeps a co-process that has received no request. Its idle time counts from the end of its start-up.
+    pub fn keep_unused(&mut self, now: Moment) {
+        self.phase = Phase::Kept;
+        if self.is_starting() {
+            self.start_limit_at.get_or_insert(now + UNATTENDED_START_MAX);
+        } else {
+            self.on_started(now);
+        }
+    }
+
     /// Fails a start-up that has taken too long while the program was kept.
     pub(super) fn enforce_start_limit(&mut self, now: Moment) -> Option<Failure> {
-        if !matches!(self.phase, Phase::Kept) || !self.is_starting() || now < self.start_limit_at {
+        let is_overdue = self.start_limit_at.is_some_and(|at| at <= now);
+        if !matches!(self.phase, Phase::Kept) || !self.is_starting() || !is_overdue {
             return None;
         }
         let limit = format_duration(UNATTENDED_START_MAX);
@@ -58,9 +76,9 @@ impl Coprocess {
         };
         match (failure, &self.phase) {
             (Some(failure), _) if failure.purpose == Purpose::Init => {
-                reporter.fail(&format!("during --init, {}", failure.summary));
+                reporter.fail(&format!("during --init, {}; see the worker's log", failure.summary));
             }
-            (Some(failure), _) => reporter.fail(&failure.summary),
+            (Some(failure), _) => reporter.fail(&format!("{}; see the worker's log", failure.summary)),
             (None, Phase::Dying(..)) => reporter.fail(&format!("{} wrote output without a request", self.process.name)),
             // zhit cut the start-up short, which says nothing about the program.
             (None, phase) if self.process.is_stopping() || matches!(phase, Phase::Retiring { .. }) => {}

@@ -91,14 +91,6 @@ impl Coprocess {
         Ok(())
     }
 
-    /// Keeps a co-process that has received no request. Its idle time counts from the end of its start-up.
-    pub fn keep_unused(&mut self, now: Moment) {
-        self.phase = Phase::Kept;
-        if !self.is_starting() {
-            self.on_started(now);
-        }
-    }
-
     /// Runs a turn of a kept co-process. Returns why it must exit, or `None` if it may stay.
     pub fn check_kept(&mut self, now: Moment, circumstances: Circumstances) -> Option<Reason> {
         self.turn_unused(now);
