@@ -1,1 +1,1 @@
-"""Turns values and exceptions into messages, and back. Pages and servers both run this."""
+"""Turns values and exceptions into messages, and back. Both callers and servers use this package."""

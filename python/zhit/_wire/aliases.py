@@ -1,4 +1,4 @@
-"""Pickles and exceptions name functions and classes of zhit, and pass between releases. So these names never change."""
+"""Pickles and exceptions refer to zhit's functions and classes by name and pass between releases, so those names must never change."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 def travels_in(module: str) -> Callable[[T], T]:
-    """Makes messages name this module instead of the one that defines the function or class. The receiver finds it there, too."""
+    """Makes messages refer to the function or class under `module` rather than where it is defined, and lets the receiver find it there."""
 
     def rename(item: T) -> T:
         sys.modules.setdefault(module, sys.modules[item.__module__])

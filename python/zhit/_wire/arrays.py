@@ -1,4 +1,6 @@
-"""The bytes and the dtype of an `array.array`, and of a numpy array for both formats. A sender of the latter has imported numpy already."""
+"""Converts `array.array` and numpy arrays to and from bytes and a dtype, for both markers and pickles.
+
+Sending never imports numpy: a process that holds a numpy array has already done so."""
 
 from __future__ import annotations
 
@@ -9,10 +11,10 @@ import sys
 from array import array as PlainArray
 from typing import Any
 
-ITEM_BYTES = (1 << 31) - 1  # numpy keeps the size of an item in an int of C. Up to its release 2.1, a larger size overflows unnoticed.
-NAMED_BYTES = 32  # No dtype without a size in its name is larger, such as "longdouble".
+ITEM_BYTES = (1 << 31) - 1  # numpy stores the item size in a C int. Up to numpy 2.1, a larger size silently overflows.
+NAMED_BYTES = 32  # The largest item size of a dtype whose name includes no size, such as "longdouble".
 
-_find_parts = re.compile(r"([^a-zA-Z?]*)([a-zA-Z?]*)(\d*)(?:\[\w*\])?").findall  # Of "<U8", "<M8[ns]" or "(2,3)f4,i8".
+_find_parts = re.compile(r"([^a-zA-Z?]*)([a-zA-Z?]*)(\d*)(?:\[\w*\])?").findall  # Splits dtypes like "<U8", "<M8[ns]" or "(2,3)f4,i8".
 
 
 def _dtype_of(typecode: str) -> str:
@@ -21,11 +23,11 @@ def _dtype_of(typecode: str) -> str:
     return f"{order}{'f' if typecode in 'fd' else 'i' if typecode.islower() else 'u'}{size}"
 
 
-DTYPES = {typecode: _dtype_of(typecode) for typecode in "bBhHiIqQlLfd"}  # Of each `array.array` of numbers.
+DTYPES = {typecode: _dtype_of(typecode) for typecode in "bBhHiIqQlLfd"}  # The dtype for each numeric `array.array` typecode.
 
 
 def rebuild_plain(items: memoryview, dtype: object, shape: list[int], typecode: object) -> PlainArray[Any] | None:
-    """Returns None if no `array.array` has this dtype and shape. If several have, it prefers the sender's typecode."""
+    """Returns None if no `array.array` has this dtype and shape. If several typecodes match, the sender's is preferred."""
     typecodes = [each for each in DTYPES if DTYPES[each] == dtype]
     if not typecodes or len(shape) != 1:
         return None
@@ -45,7 +47,7 @@ def has_numpy() -> bool:
 
 
 def flat_bytes(array: Any) -> Any:
-    """Returns the items as an array of bytes, in C order. It makes a copy only if it must."""
+    """Returns the items as a byte array in C order, copying only when necessary."""
     numpy = sys.modules["numpy"]
     if not array.nbytes:
         return numpy.empty(0, "u1")
@@ -55,13 +57,13 @@ def flat_bytes(array: Any) -> Any:
 
 
 def has_gaps(dtype: Any) -> bool:
-    """A selection such as table[["name", "age"]] has the other columns in its gaps."""
+    """Returns whether the fields leave gaps. In a view such as table[["name", "age"]], the gaps still hold the other columns' data."""
     fields = _fields(dtype)
     return bool(fields) and (sum(field.itemsize for field in fields) != dtype.base.itemsize or any(map(has_gaps, fields)))
 
 
 def describe(dtype: Any) -> Any:
-    """Returns the dtype as .npy files have it. Raises `TypeError` if this would change the items."""
+    """Returns the dtype in the notation of .npy files. Raises `TypeError` if the items would not survive the round trip."""
     if dtype.hasobject:
         raise TypeError(f"cannot send a numpy array with the dtype {dtype}: it holds references; send array.tolist()")
     if _is_extension(dtype):
@@ -70,7 +72,7 @@ def describe(dtype: Any) -> Any:
 
 
 def rebuild(items: memoryview, description: object, shape: list[int]) -> Any:
-    """Returns a writable array in the memory of `items`."""
+    """Returns a writable array backed by the memory of `items`."""
     import numpy  # type: ignore[import-not-found, unused-ignore]
 
     formats: Any = numpy.lib.format
@@ -85,7 +87,7 @@ def rebuild(items: memoryview, description: object, shape: list[int]) -> Any:
 
 
 def _item_bytes(description: Any) -> int:
-    """Returns the size of an item, without asking numpy. For a spelling that .npy files do not have, the result may be too high."""
+    """Computes the item size without calling numpy. It may overestimate for spellings that .npy files don't use."""
     if isinstance(description, str):
         if "-" in description:
             raise ValueError("its dtype is invalid")

@@ -1,4 +1,4 @@
-"""Names, finds and imports classes, and decides which of their methods a page may call."""
+"""Names, finds and imports classes, and decides which of their methods are available to callers."""
 
 from __future__ import annotations
 
@@ -16,50 +16,51 @@ from zhit._wire import factories
 from zhit._wire.factories import Target
 from zhit.client import _importing
 
-CLASSES_KEPT = 256  # The names of the methods are cached for so many classes.
-NATIVE = "native:"  # The names of the handles and errors of a C server begin with this.
+CLASSES_KEPT = 256  # The maximum number of classes whose method names are cached.
+NATIVE = "native:"  # The prefix of a C server's handle and error names.
 SPECIAL = ("__bool__", "__len__", "__iter__", "__next__", "__getitem__", "__setitem__", "__delitem__", "__contains__", "__eq__", "__call__")
 
 _WRAPPERS = (classmethod, staticmethod, functools.partialmethod, functools.singledispatchmethod)
-_CO_COROUTINE = 0x80  # As in `inspect`.
-# Needed by: programs for 0.7.0 that get exceptions and values of these modules without importing them. That release always did.
+_CO_COROUTINE = 0x80  # Same value as `inspect.CO_COROUTINE`.
+# Needed by: programs written for 0.7.0, which always imported these modules. They may receive exceptions and values from them without an
+# import of their own.
 _ON_DEMAND = {
     *("_hashlib", "_lzma", "_queue", "compression.zstd", "_zstd", "dataclasses", "dis", "inspect", "ipaddress", "locale", "pathlib"),
     *("pathlib._abc", "pkgutil", "queue", "shutil", "ssl", "subprocess", "urllib.parse", "zlib"),
 }
 
-# The classes and functions that this process has sent or received as copies (copies.py). Their names are not unique.
+# The classes and functions that this process has sent or received as copies (copies.py). They need keys, as their names aren't unique.
 KEYS: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
 BY_KEY: weakref.WeakValueDictionary[str, Any] = weakref.WeakValueDictionary()
-_preloaded: weakref.WeakSet[Target] = weakref.WeakSet()  # For other classes, `preload` is a name like any other.
+_preloaded: weakref.WeakSet[Target] = weakref.WeakSet()  # Only for these classes is `preload` a hook rather than an ordinary name.
 
 
 def name_of(cls: type) -> str:
-    """Returns a name such as "pdf:Pdf". A child of multiprocessing has another name for the same script."""
+    """Returns a name such as "pdf:Pdf". A multiprocessing child calls the script `__mp_main__`, which becomes `__main__` here."""
     module = "__main__" if cls.__module__ == "__mp_main__" else cls.__module__
     return f"{module}:{cls.__qualname__}"
 
 
 def exact_name_of(cls: type) -> str:
-    """Returns the name for `find_class` in another process. A copied class adds its key: "__main__#c0ffee:Point"."""
+    """Returns the name that another process passes to `find_class`. For a copied class, it includes the key: "__main__#c0ffee:Point"."""
     key = KEYS.get(cls) if KEYS else None
     return name_of(cls).replace(":", f"#{key}:", 1) if key else name_of(cls)
 
 
 def find_class(name: str) -> type | None:
-    """Returns the class if its module has been imported, or is in `_ON_DEMAND`."""
+    """Returns the class, provided that its module is already imported or listed in `_ON_DEMAND`."""
     found = find(name)
     return found if issubclass(type(found), type) else None
 
 
 def find(name: str) -> Any:
-    """The name comes from the wire, so no `__getattr__` may run: it could import."""
+    """Looks up a name from the wire. It bypasses `__getattr__`, which could trigger an import."""
     module, _, path = name.partition(":")
     module, _, key = module.partition("#")
     if key and (copied := BY_KEY.get(key)) is not None:
         return copied
     if module in _ON_DEMAND:
-        with _importing, contextlib.suppress(ImportError, OSError):  # Python may lack the module, or a free file descriptor.
+        with _importing, contextlib.suppress(ImportError, OSError):  # The module may be missing, or file descriptors exhausted.
             importlib.import_module(module)
     found: Any = sys.modules.get(module)
     for part in path.split("."):
@@ -71,7 +72,7 @@ def find(name: str) -> Any:
 
 
 def split_target(target: str) -> tuple[str, str]:
-    """Returns the module and the name of the class."""
+    """Splits a target into its module and class name."""
     module, _, path = target.rpartition(":")
     if not module or not all(part.isidentifier() for part in path.split(".")):
         raise ValueError(
@@ -81,7 +82,7 @@ def split_target(target: str) -> tuple[str, str]:
 
 
 def add_to_path(target: str) -> str:
-    """Makes a target such as "lib/pdf.py:Pdf" importable, and returns its name for `load`."""
+    """Makes a target such as "lib/pdf.py:Pdf" importable, and returns the name to pass to `load`."""
     module, name = split_target(target)
     if not (module.endswith(".py") and os.path.isfile(module)):
         return target
@@ -127,7 +128,7 @@ def _check_decorator(cls: type, name: str) -> None:
 
 
 def hooks_of(cls: Target) -> tuple[str, ...]:
-    """Returns the methods that zhit calls, and pages cannot."""
+    """Returns the names of the methods that zhit calls itself, which are off limits to callers."""
     hooks = ("setup", "close") if _hook(cls, "setup") else ("close",)
     return (*hooks, "preload") if _preloaded and cls in _preloaded else hooks
 
@@ -168,12 +169,12 @@ def teardown_of(cls: Target) -> Callable[[], object] | None:
 
 
 def _hook(cls: Target, name: str) -> Callable[..., object] | None:
-    """An ordinary method of this name belongs to the pages."""
+    """Returns the hook if it is a classmethod or staticmethod. An instance method of that name is left for callers to use."""
     return getattr(cls, name) if isinstance(cls, type) and isinstance(_member(cls, name), (classmethod, staticmethod)) else None
 
 
 def check_public(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
-    """Raises `AttributeError` unless a page may use this name."""
+    """Raises `AttributeError` unless callers may use this name."""
     if name.startswith("_"):
         raise AttributeError(
             f"cannot use {cls.__name__}.{name[:100]}: it is private; callers can use only names without a leading underscore"
@@ -189,18 +190,18 @@ def is_method(cls: type, name: str) -> bool:
 
 
 def plain_methods(instance: object) -> list[str]:
-    """Returns the public names under which the instance has a function of its class. To read them runs no code of the class."""
+    """Returns the instance's public methods that are plain functions of its class, so that looking them up runs no user code."""
     cls: type = type(instance)
     return [] if hides_method(instance) else [name for name in _functions_of(cls) if is_method(cls, name)]
 
 
 def hides_method(instance: object) -> bool:
-    """Returns whether the instance has an attribute with the name of a function of its class."""
+    """Returns whether an instance attribute shadows one of the class's functions."""
     cls: type = type(instance)
     try:
         names = _functions_of(cls)
         return bool(names and cls.__dictoffset__) and not instance.__dict__.keys().isdisjoint(names)
-    except Exception:  # noqa: BLE001 - the class has replaced `__dict__`, so the page must ask
+    except Exception:  # noqa: BLE001 - the class overrides `__dict__`, so the caller has to ask for each name
         return True
 
 
@@ -214,7 +215,7 @@ def _functions_of(cls: type) -> frozenset[str]:
 
 
 def check_method(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
-    """Raises `AttributeError` unless a page without pickle may call this method."""
+    """Raises `AttributeError` unless this method is available to a caller that doesn't use pickle."""
     check_public(cls, name, hooks)
     if not is_method(cls, name):
         is_missing = _member(cls, name) is None
@@ -223,7 +224,7 @@ def check_method(cls: type, name: str, hooks: tuple[str, ...] = ()) -> None:
 
 
 def signatures(cls: type) -> list[str]:
-    """Returns a text for each method that a page may call, such as "render(page, dpi=...)". The methods of handles follow."""
+    """Returns the signature of each method available to callers, such as "render(name, dpi=...)". Methods of handles come last."""
     own = [_signature(cls, name) for name in public_methods(cls) if name not in hooks_of(cls)]
     return own + [f"{kind.__name__}.{_signature(kind, name)}" for kind in getattr(cls, "handles", ()) for name in public_methods(kind)]
 
@@ -233,7 +234,7 @@ def public_methods(cls: type) -> list[str]:
 
 
 def _signature(cls: type, name: str) -> str:
-    """Leaves out the defaults, because they may be secret."""
+    """Formats a signature without its default values, which may be secrets."""
     if (signature := signature_of(cls, name)) is None:
         return f"{name}(...)"
     parameters = signature.parameters.values()
@@ -242,11 +243,11 @@ def _signature(cls: type, name: str) -> str:
 
 
 def signature_of(cls: type, name: str) -> Any:
-    """Returns the `inspect.Signature` without `self`. A function in C may have none."""
+    """Returns the `inspect.Signature` without `self`, or None if there is none, as with some C functions."""
     with _importing:
         import inspect
     options: dict[str, Any] = {}
-    if sys.version_info >= (3, 14):  # An annotation may name a class that only type checkers import.
+    if sys.version_info >= (3, 14):  # Don't evaluate annotations: they may name classes that only type checkers import.
         import annotationlib
 
         options["annotation_format"] = annotationlib.Format.STRING
@@ -280,7 +281,7 @@ def check_classmethod(cls: Target, name: str) -> None:
 
 
 def _member(cls: type, name: str) -> object:
-    """Unlike `getattr`, this runs no descriptor, and finds nothing of the metaclass."""
+    """Looks up a class attribute. Unlike `getattr`, it runs no descriptors and ignores the metaclass."""
     for base in cls.__mro__:
         if name in base.__dict__:
             return base.__dict__[name]
@@ -288,7 +289,7 @@ def _member(cls: type, name: str) -> object:
 
 
 def _is_async(function: object) -> bool:
-    """Most hooks are plain functions, which need no import of `inspect`."""
+    """Like `inspect.iscoroutinefunction`, but avoids importing `inspect` for plain functions, which most hooks are."""
     plain = function.__func__ if type(function) is MethodType else function
     if plain is None or (type(plain) is FunctionType and not vars(plain)):
         return plain is not None and bool(plain.__code__.co_flags & _CO_COROUTINE)

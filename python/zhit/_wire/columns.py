@@ -18,7 +18,7 @@ def rebuild(rows: int, columns: list[Any], take: Take, decode: Callable[[Any], A
     fields = {column["name"]: _values(rows, column, take, decode) for column in columns}
     if len(fields) != len(columns) or set(map(type, fields)) != {str}:
         raise ValueError("it needs at least one column, and each needs a name of its own")
-    records = list(map(dict.copy, repeat(dict.fromkeys(fields), rows)))  # Filling copies is quicker than `dict(zip(...))` for each row.
+    records = list(map(dict.copy, repeat(dict.fromkeys(fields), rows)))  # Filling in copies is faster than `dict(zip(...))` per row.
     for name, values in fields.items():
         for record, value in zip(records, values):
             record[name] = value

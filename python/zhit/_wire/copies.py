@@ -1,7 +1,7 @@
-"""Copies a class that servers cannot import, with cloudpickle: one of a notebook, of a function, or below a main guard.
+"""Uses cloudpickle to copy a class that servers cannot import: one defined in a notebook, in a function, or under a main guard.
 
-Each class and function in the copy gets a key, and later pickles name only this key. So a result arrives with the page's own class. A
-second copy would overwrite the methods of that class, and freeze their globals."""
+Each class and function in the copy gets a key, and later pickles refer to it by that key, so results arrive as instances of the caller's
+own class. Sending a copy back would overwrite that class's methods and freeze their globals."""
 
 from __future__ import annotations
 
@@ -23,20 +23,20 @@ from zhit._wire.classes import BY_KEY, KEYS
 from zhit._wire.factories import Target
 from zhit.client import _importing
 
-SCRIPT = ("__main__", "__mp_main__")  # A child of multiprocessing has the second name for the script.
+SCRIPT = ("__main__", "__mp_main__")  # A multiprocessing child knows the script by the second name.
 METHODS = (MethodType, BuiltinMethodType)
 _GENERATORS = {"random": ("Random",), "numpy.random": ("RandomState", "Generator")}
 CACHE_WRAPPER = type(functools.lru_cache(len))
 
 
 def prepare() -> None:
-    """Imports cloudpickle before a page needs it."""
+    """Imports cloudpickle ahead of time, before a Hit needs it."""
     with contextlib.suppress(ImportError):
         pickler_class()
 
 
 class Copy:
-    """A class with all that it uses, as it is now."""
+    """A snapshot of a class and everything it uses."""
 
     def __init__(self, cls: Target) -> None:
         file = io.BytesIO()
@@ -46,7 +46,7 @@ class Copy:
         pickler.dump(keyed)
         BY_KEY.update(keyed)
         self.keys, self.data = set(keyed), file.getvalue()
-        self.modules: set[str] = pickler.modules  # The receiver imports these.
+        self.modules: set[str] = pickler.modules  # The modules that the receiver will import.
 
     def text(self) -> str:
         return base64.b64encode(self.data).decode()
@@ -67,14 +67,14 @@ def for_pool(cls: Target) -> Copy:
 
 
 def load_class(name: str, text: str) -> type:
-    """The server's side."""
+    """Loads the copy of a class in the server."""
     try:
         return _load(base64.b64decode(text))
     except (AttributeError, pickle.UnpicklingError) as error:
         raise TypeError(f"cannot load the copy of {name}: {error}; move the class to the top level of a module") from error
 
 
-_received: list[object] = []  # A server keeps its copies, because only the first one of a class counts.
+_received: list[object] = []  # Keeps a server's copies alive, because the first copy of a class is the one that stays in use.
 
 
 def _load(data: bytes) -> type:
@@ -88,13 +88,15 @@ def _load(data: bytes) -> type:
 
 
 def reduce(item: Any) -> Any:
-    """Returns how a pickle names this class or function, or `NotImplemented` if it has no key. senders.py copies those of arguments."""
+    """Reduces a class or function to its key, or returns `NotImplemented` if it has none. For arguments, senders.py makes the copies."""
     key = KEYS.get(item) if BY_KEY else None
     return (find, (key, classes.name_of(item), None)) if key else NotImplemented
 
 
 def reduce_draw(method: Any) -> Any:
-    """A function such as `random.randint` is a method of a hidden generator. With copies of that, all servers would draw the same numbers."""
+    """Pickles functions like `random.randint` by name.
+
+    They are methods of a hidden generator, and if that were copied, all servers would draw the same numbers."""
     name = getattr(method, "__name__", "")
     for module in _GENERATORS:
         if getattr(sys.modules.get(module), "__dict__", {}).get(name) is method:
@@ -118,7 +120,7 @@ def lacks_module(item: Any) -> bool:
 
 @travels_in("zhit.copies")
 def find(key: str, name: str, data: bytes | None) -> Any:
-    """Pickles name this function. A server that has run the script knows its classes by their names. Only pages of 0.4.0 send `data`."""
+    """Resolves a key in a pickle. A server that ran the script finds its classes by name instead. Only 0.4.0 callers send `data`."""
     if (item := BY_KEY.get(key)) is not None or (item := classes.find(name)) is not None:
         return item
     if data:
@@ -138,13 +140,13 @@ def pickler_class() -> Any:
             self.copied: list[Any] = []
             self.modules: set[str] = set()
             module = sys.modules.get(cls.__module__)
-            # cloudpickle takes each module but `__main__` for importable.
+            # cloudpickle assumes that every module except `__main__` is importable.
             if module and (module.__name__ == "__mp_main__" or (module.__name__ != "__main__" and is_invented(module))):
                 cloudpickle.register_pickle_by_value(module)
 
         def reducer_override(self, value: Any) -> Any:
             kind = type(value)
-            if kind is functools.cached_property:  # It has a lock.
+            if kind is functools.cached_property:  # It holds a lock, which cannot be pickled.
                 return _cached_property, (value.func, value.attrname)
             if kind is CACHE_WRAPPER and lacks_module(value):  # pickle would send only its name.
                 return _cache_wrapper, (value.__wrapped__, value.cache_parameters())
@@ -164,7 +166,7 @@ def pickler_class() -> Any:
                     self.modules.add(str(value.__module__))
                 elif len(reduced) == 6:
                     self.copied.append(value)
-                    if _has_slots(value):  # cloudpickle would store them in a `__dict__`, which the original lacks.
+                    if _has_slots(value):  # cloudpickle would put the slots in a `__dict__`, which the original lacks.
                         reduced[1][3]["__slots__"] = value.__slots__
                     return self.by_value(value, reduced[0], reduced[1], reduced[2], reduced[5])
             return reduced
@@ -176,7 +178,7 @@ def pickler_class() -> Any:
 
 
 def _has_slots(item: Any) -> bool:
-    """`NamedTuple`, and a metaclass with its own `__new__`, may refuse slots."""
+    """Returns whether the copy should declare `__slots__`. `NamedTuple` and metaclasses with a custom `__new__` may reject them."""
     is_class = type(item).__new__ in (type.__new__, abc.ABCMeta.__new__, type(Protocol).__new__) and not issubclass(item, tuple)
     return is_class and "__slots__" in vars(item) and ("__dict__" not in vars(item) or "__dict__" in vars(item)["__slots__"])
 
@@ -186,12 +188,12 @@ def is_invented(module: ModuleType) -> bool:
     return not any(getattr(each, name, None) for each in (module, package) for name in ("__file__", "__spec__"))
 
 
-# Copies name the following functions.
+# Pickled copies refer to the following functions by name.
 
 
 @travels_in("zhit.copies")
 def _fill_once(item: Any, state: tuple[Any, Any]) -> None:
-    """A class that the receiver already has keeps its attributes, such as those from `setup`."""
+    """Fills in a new copy. A class that the receiver already has keeps its attributes, such as those set by `setup`."""
     if item not in KEYS:
         state[0](item, state[1])
 

@@ -1,4 +1,4 @@
-"""Takes an exception apart, and builds its copy without a constructor. Many constructors would add their words to the text again."""
+"""Takes an exception apart and rebuilds it without calling its constructor, since many constructors would format the message twice."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from zhit._wire.values import imported
 
 GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())  # Since Python 3.11.
 
-_NOT_SENT = {AttributeError: "obj", GROUP: "exceptions"}  # `obj` is the whole object that lacks the attribute.
+_NOT_SENT = {AttributeError: "obj", GROUP: "exceptions"}  # `obj` is the entire object on which the lookup failed.
 _WRITTEN = vars(OSError)["characters_written"]
 
 
@@ -22,7 +22,7 @@ def attributes(error: BaseException) -> Iterator[tuple[str, object]]:
     yield from ((name, value) for name, value in vars(error).items() if is_attribute(name))
     for name, member in _slots(type(error)).items():
         value = getattr(error, name, None)
-        # An OSError would print a file name that was set to None.
+        # Skip None, because an OSError prints its file name even if that was explicitly set to None.
         if value is not None or ("__slots__" in vars(member.__objclass__) and hasattr(error, name)):
             yield name, value
 
@@ -43,7 +43,7 @@ def _slots(cls: type) -> dict[str, Any]:
 
 @travels_in("zhit.exceptions")
 def blank(cls: type[Exception]) -> Exception:
-    """Returns an instance without running Python code. With several bases in C, only one of them can create it."""
+    """Creates an instance without running Python code. If the class has several C bases, only one of them can create it."""
     for base in cls.__mro__:
         if isinstance(new := vars(base).get("__new__"), types.BuiltinFunctionType):
             with contextlib.suppress(TypeError):
@@ -56,14 +56,15 @@ def filled(error: Exception, attributes: dict[str, object], args: object = None)
     slots = _slots(type(error))
     for name, value in attributes.items():
         if name in slots:
-            with contextlib.suppress(AttributeError, TypeError):  # It is read-only.
+            with contextlib.suppress(AttributeError, TypeError):  # The attribute is read-only.
                 slots[name].__set__(error, value)
         elif is_attribute(name):
             vars(error)[name] = value
     if args is not None:
-        vars(BaseException)["args"].__set__(error, args)  # A frozen dataclass refuses `error.args = ...`.
+        vars(BaseException)["args"].__set__(error, args)  # A frozen dataclass rejects `error.args = ...`.
     response = imported("urllib.response", "addbase")
-    if response and isinstance(error, response):  # An HTTPError is also a file, and needs one. A connection cannot be sent.
+    # An HTTPError is also a file object and needs an underlying file, but its connection cannot be sent.
+    if response and isinstance(error, response):
         if (body := vars(error).get("fp")) is None:
             (body := io.BytesIO()).close()
         response.__init__(error, body)
@@ -71,7 +72,7 @@ def filled(error: Exception, attributes: dict[str, object], args: object = None)
 
 
 def stand_in(cls: type[Exception], text: str) -> Exception:
-    """Returns an empty exception that has this text, whatever its arguments and attributes are. Its class is a subclass of the same name."""
+    """Returns an empty exception that prints as `text` regardless of its state. Its class is a subclass of `cls` with the same name."""
     methods = {"__str__": lambda _: text, "__getattr__": _missing, "__reduce__": lambda error: without_stand_in(error).__reduce__()}
     return blank(type(cls.__name__, (cls,), {**methods, "__module__": cls.__module__, "__qualname__": cls.__qualname__}))
 
@@ -81,7 +82,7 @@ def is_stand_in(cls: type) -> bool:
 
 
 def without_stand_in(error: BaseException) -> BaseException:
-    """No other process has the class of a stand-in. So its pickle has the real class, and the text as its argument."""
+    """Converts a stand-in to the real class, with its text as the argument. No other process could unpickle the stand-in's class."""
     return filled(blank(type(error).__bases__[0]), dict(attributes(error)), [str(error)]) if is_stand_in(type(error)) else error
 
 

@@ -1,4 +1,4 @@
-"""A function can be the target of a pool instead of a class. It gets the arguments of `open`, and returns the page's instance."""
+"""A pool's target can be a factory function instead of a class. It receives the arguments of `open` and returns the Hit's instance."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ Target = Callable[..., Any]  # A class, or a factory.
 
 
 def name_of(factory: Any) -> str:
-    """Returns a name such as "docx.api:Document". Servers get a copy of a function in Python that they cannot import."""
+    """Returns a name such as "docx.api:Document". If servers cannot import a Python function by that name, they receive a copy."""
     owner, name = getattr(factory, "__self__", None), getattr(factory, "__name__", "")
     module, path = getattr(factory, "__module__", None), getattr(factory, "__qualname__", "")
-    if isinstance(owner, type):  # A classmethod has the name of the class that defines it, which may be a base class.
+    if isinstance(owner, type):  # A classmethod's qualified name contains the defining class, which may be a base class.
         module, path = owner.__module__, f"{owner.__qualname__}.{name}"
-    elif type(factory) is not FunctionType:  # An extension may invent the path.
+    elif type(factory) is not FunctionType:  # An extension module may report a qualified name that doesn't resolve.
         path = next((each for each in (path, name) if _find(module, each) == factory), "")
     if not module or not path:
         raise TypeError(
@@ -37,7 +37,7 @@ def _find(module: str | None, path: str) -> object:
 
 
 def check(factory: Target) -> None:
-    """Raises an error if a call cannot return an instance."""
+    """Raises `TypeError` if calling the factory cannot return an instance."""
     with _importing:
         import inspect
     problem, inner = f"cannot serve {label(factory)}", inspect.unwrap(factory)

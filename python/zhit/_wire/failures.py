@@ -1,4 +1,4 @@
-"""Sends an exception of the server to the page, and rebuilds it there (docs/calls.md)."""
+"""Sends a server's exception to the caller, and rebuilds it there (docs/calls.md)."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from zhit._wire.values import Encoder, LimitError
 from zhit.client import Busy, Failed, Lost
 from zhit.errors import BAD_SERVER, Raised, ServerTraceback
 
-TEXT_CHARACTERS = 100_000  # Of a message or a traceback. The middle of a longer one is left out.
+TEXT_CHARACTERS = 100_000  # The maximum length of a message or traceback. Longer ones are cut in the middle.
 GROUP_DEPTH = 10  # Exception groups that are nested deeper arrive as plain exceptions.
-PART_DEPTH = 50  # How deep an argument or attribute may be nested. This leaves room for the groups around it.
+PART_DEPTH = 50  # The maximum nesting depth of an argument or attribute. It leaves room for the enclosing groups.
 
-_UNNAMED = (BaseException, LimitError)  # For pages, a LimitError is a plain ValueError.
-_ARGS, _WHOLE = "__args__", "__self__"  # Keys of parts. No attribute that is sent has such a name.
+_UNNAMED = (BaseException, LimitError)  # Callers see a LimitError as a plain ValueError.
+_ARGS, _WHOLE = "__args__", "__self__"  # Special keys among the parts. They cannot clash with an attribute that is sent.
 
 
 def pack_error(error: BaseException, encoder: Encoder | None = None, may_pickle: bool = False) -> Packed:
@@ -39,10 +39,10 @@ def summary(error: BaseException) -> str:
 
 def outline(error: BaseException) -> Description:
     start = error.__traceback__
-    while start and _is_machinery(start.tb_frame.f_globals.get("__package__")):  # The user's code begins below these frames.
+    while start and _is_machinery(start.tb_frame.f_globals.get("__package__")):  # Skip to the first frame of the user's code.
         start = start.tb_next
     text, lines = _text_of(error), traceback.format_exception(type(error), error, start)
-    if sys.version_info < (3, 11):  # These print no notes.
+    if sys.version_info < (3, 11):  # Older versions don't print exception notes.
         lines += [f"{note}\n" for note in notes_of(error) if str(note).startswith("zhit: ")]
     return {
         "classes": [exact_name_of(kind) for kind in type(error).__mro__ if issubclass(kind, BaseException) and kind not in _UNNAMED],
@@ -61,7 +61,7 @@ def _is_machinery(package: object) -> bool:
 
 
 def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int = GROUP_DEPTH) -> Description:
-    """The parts travel as JSON. Only refused parts are pickled, each by itself, so that one failure loses no other part."""
+    """Encodes the parts as JSON where possible. The rest are pickled separately, so that one failure doesn't lose the others."""
     description = outline(error)
     parts: dict[str, object] = dict(exception_parts.attributes(error))
     if not isinstance(error, exception_parts.GROUP):
@@ -73,7 +73,7 @@ def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int
         with encoder.optional():
             encoded[name] = encoder.encode(value, PART_DEPTH)
     if may_pickle:
-        if not exception_parts.is_builtin(type(error), "__reduce__"):  # It may have a state in C, as pydantic's errors do.
+        if not exception_parts.is_builtin(type(error), "__reduce__"):  # It may keep state in C, as pydantic's errors do.
             parts[_WHOLE] = error
         for name in parts.keys() - encoded.keys():
             with encoder.optional():
@@ -87,7 +87,7 @@ def describe(error: BaseException, encoder: Encoder, may_pickle: bool, room: int
 def _text_of(error: BaseException) -> str | None:
     try:
         return str(error)
-    except Exception:  # noqa: BLE001 - the page must get the exception anyway
+    except Exception:  # noqa: BLE001 - the caller must still receive the exception
         return None
 
 
@@ -97,17 +97,17 @@ def shorten(text: str) -> str:
 
 
 def rebuild(description: Any, load: Load | None = None) -> Exception:
-    """Returns the exception, with the nearest class that this process has imported. Without `load`, no constructor in Python runs."""
+    """Rebuilds the exception with the nearest class that this process has imported. Without `load`, no Python constructor runs."""
     if not is_valid(description):
         return ValueError("cannot read the server's exception: it lacks classes, message or traceback")
     names = description["classes"]
     error: Exception | None = None
     for name in names:
         cls = find_class(name)
-        if cls in (Busy, Lost):  # They describe another Hit, which the server has used.
+        if cls in (Busy, Lost):  # These would be about a different Hit: one that the server itself opened.
             break
-        if cls and issubclass(cls, Exception):  # SystemExit of the server must not end the page.
-            with contextlib.suppress(TypeError, ValueError):  # A class in C may refuse this.
+        if cls and issubclass(cls, Exception):  # A SystemExit in the server must not terminate the caller.
+            with contextlib.suppress(TypeError, ValueError):  # A C class may refuse to be created this way.
                 error = _create(cls, description, load, is_exact=name == names[0])
             if load and name == names[0] and type(error) is not cls:
                 error = _unpickled(cls, description, load) or error
@@ -117,13 +117,13 @@ def rebuild(description: Any, load: Load | None = None) -> Exception:
         error = Raised(names[0].removeprefix(NATIVE), description["message"])
     if error is None:
         error = Failed(BAD_SERVER, f"{names[0].partition(':')[2] if names else 'BaseException'}: {description['message']}")
-    if description["traceback"]:  # A C server has none.
+    if description["traceback"]:  # C servers send no traceback.
         vars(BaseException)["__cause__"].__set__(error, ServerTraceback("\n" + description["traceback"].rstrip()))
     return error
 
 
 def only_builtin(description: Any) -> Description | None:
-    """Returns the description without its parts, and without classes that could run code of the application."""
+    """Returns the description without its parts, and without any classes that could run application code."""
     if not is_valid(description):
         return None
     names = [name for name in description["classes"] if name.startswith("builtins:")]
@@ -138,7 +138,7 @@ def is_valid(description: Any) -> bool:
 
 
 def _unpickled(cls: type[Exception], description: Description, load: Load) -> Exception | None:
-    """Returns the copy that pickle makes, if it is right. Many classes get wrong arguments from it."""
+    """Returns the unpickled exception if it matches the original. For many classes, pickle passes the wrong constructor arguments."""
     with contextlib.suppress(KeyError, TypeError):
         error = load(description["pickles"][_WHOLE])
         if type(error) is cls and (_has_text(error, description["message"]) or list(error.args) == description.get("args")):
@@ -157,16 +157,16 @@ def _create(cls: type[Exception], description: Description, load: Load | None, i
         return exception_parts.filled(exception_parts.GROUP.__new__(cls, parts.get("message", ""), members), parts)
     args = parts.get(_ARGS, description.get("args"))
     error = exception_parts.filled(exception_parts.blank(cls), parts, [message] if args is None else args)
-    # The text of a pickled argument may have its address.
+    # A pickled argument may print its memory address, in which case the texts differ even for a correct copy.
     is_right = _has_text(error, message) or (is_exact and _ARGS in parts and exception_parts.is_builtin(cls, "__str__"))
     if _text_of(error) is None or not _can_be_inspected(error) or (not is_right and args is not None):
-        # The page lacks the class that defines `__str__`, or this method or `__getattr__` needs an attribute that could not be sent.
+        # The caller lacks the class that defines `__str__`, or `__str__` or `__getattr__` needs an attribute that could not be sent.
         return exception_parts.filled(exception_parts.stand_in(cls, message), parts, error.args)
     return error
 
 
 def _has_text(error: BaseException, message: str) -> bool:
-    """A set prints its items in another order in each process. A message that was shortened cannot be compared."""
+    """Compares the text loosely: a set prints in a different order in each process, and a shortened message cannot be compared."""
     text = _text_of(error)
     if text is None or len(message) > TEXT_CHARACTERS:
         return text is not None
@@ -176,13 +176,13 @@ def _has_text(error: BaseException, message: str) -> bool:
 def _can_be_inspected(error: Exception) -> bool:
     try:
         hasattr(error, "an_attribute_that_it_lacks")
-    except Exception:  # noqa: BLE001 - this is the test
+    except Exception:  # noqa: BLE001 - this is the failure that we are testing for
         return False
     return True
 
 
 def write_failure(path: str, error: BaseException) -> None:
-    """Leaves the reason why a server cannot start. Several servers may do so at the same time."""
+    """Records why a server failed to start. The write is atomic, because several servers may fail at once."""
     import tempfile
 
     with tempfile.NamedTemporaryFile(dir=os.path.dirname(path) or ".", delete=False) as file:
@@ -191,7 +191,7 @@ def write_failure(path: str, error: BaseException) -> None:
 
 
 def read_failure(path: str | os.PathLike[str]) -> Exception | None:
-    """Returns the exception of `write_failure`, or None if there is none."""
+    """Returns the exception that `write_failure` recorded, or None if there is none."""
     try:
         with open(path, "rb") as file:
             return rebuild(unpack(file.read()).get("error"))

@@ -1,4 +1,4 @@
-"""Makes the log records and warnings of a server in a sandbox harmless for `logging` and `warnings`."""
+"""Sanitizes a sandboxed server's log records and warnings before they reach `logging` and `warnings`."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from zhit._wire.keys import Fields, RecordNote, WarningNote
 from zhit._wire.notes import Notes
 from zhit._wire.shapes import CUT, RECORD_CHARACTERS
 
-WARNING_CHARACTERS = 2000  # Python remembers the text of each warning.
-HIGHEST_LEVEL = 100  # Each logger remembers each level that it has seen.
+WARNING_CHARACTERS = 2000  # Limited because Python remembers the text of every warning.
+HIGHEST_LEVEL = 100  # Limited because a logger caches every level it has seen.
 
 _NAMES = ("name", "levelname", "pathname", "filename", "module", "funcName")
 _NUMBERS = {"levelno": int, "lineno": int, "created": float, "msecs": float, "process": int}
@@ -30,7 +30,7 @@ def parsed(notes: Notes, guard: Guard) -> Iterator[RecordNote | WarningNote]:
 
 
 def _record(sent: Fields, guard: Guard) -> Fields:
-    """The record has no arguments, so its text never serves as a format."""
+    """Sanitizes a record. The result has no arguments, so its message is never used as a format string."""
     note: Fields = {"note": "record", **{key: None if sent[key] is None else _text(sent[key]) for key in _NAMES}}
     note.update({key: None if sent[key] is None else kind(sent[key] + 0) for key, kind in _NUMBERS.items()})
     note["logger"], note["levelno"] = _known(note["name"]), min(max(note["levelno"], 0), HIGHEST_LEVEL)
@@ -46,7 +46,7 @@ def _record(sent: Fields, guard: Guard) -> Fields:
 
 
 def _warning(sent: Fields, guard: Guard) -> Fields:
-    """Python prints the line of a warning, unless the name of its file has angle brackets."""
+    """Sanitizes a warning. Angle brackets around the file name stop Python from reading that file to print the source line."""
     warning = {"classes": sent["warning"]["classes"], "message": _text(sent["warning"]["message"], WARNING_CHARACTERS), "traceback": ""}
     place = {"filename": f"<{_text(sent['filename'])}>", "lineno": int(sent["lineno"] + 0) % (1 << 31), "module": _text(sent["module"])}
     return {"note": "warning", "warning": guard.describe(warning), **place}
@@ -63,7 +63,7 @@ def _is_extra(key: str) -> bool:
 
 
 def _known(name: str) -> str:
-    """Returns the nearest logger that exists. A new one would stay for ever."""
+    """Returns the name of the nearest existing logger. A newly created logger would never be freed."""
     while name and not isinstance(logging.root.manager.loggerDict.get(name), logging.Logger):
         name = name.rpartition(".")[0]
     return name

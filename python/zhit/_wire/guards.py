@@ -1,6 +1,6 @@
-"""Reads the replies of a server in a sandbox. An upload may have taken over this server, so nothing in them is trusted.
+"""Reads the replies of a sandboxed server. The server may be compromised, so nothing in them is trusted.
 
-A guard loads no pickle, imports nothing, and looks up no name of the server outside of its own table of classes."""
+A guard loads no pickles, lets no reply trigger an import, and resolves the names that a server sends only in its own table of classes."""
 
 from __future__ import annotations
 
@@ -27,33 +27,36 @@ from zhit._wire.markers import CannotReceive, Decoder, Resolve
 from zhit._wire.messages import Buffers, Reader
 from zhit._wire.values import COLLECTIONS, LimitError, Marker
 
-VALUE_BYTES = 32  # Each comma and opening bracket of JSON counts as so many bytes, because Python's objects are larger than their text.
-LEAST_SECONDS = 1  # The CPU time for the markers of one reply, or of all replies of a chunk.
-BYTES_PER_SECOND = 2 << 20  # So many bytes of `max_reply` add one second.
-MOST_SECONDS = 30  # No `max_reply` allows more.
-KEYS_PER_CHECK = 100  # A set or dict takes so many keys with different hashes between two looks at the clock.
-EQUAL_HASHES = 64  # Among the keys of a set or dict. Each is compared with all others, so the counts of nested sets multiply.
-SCALAR_CHARACTERS = 5000  # Of a number or a path. The time to reduce or compare numbers grows with the square of their length.
-ERROR_ARRAY_BYTES = 100_000  # The arrays of an exception together, each with 100 more. Its text may show each item.
-NAME_CHARACTERS = 200  # Longer names are cut.
-GROUP_MEMBERS = 10_000  # On each level of an exception group. Each may need a new class.
-LATE_METHODS = 10  # A reply can cause so many warnings about files.
+VALUE_BYTES = 32  # The bytes charged for each comma and opening bracket in JSON, because Python objects are larger than their text.
+LEAST_SECONDS = 1  # The base CPU time allowed for decoding the markers of one reply, or of all replies in a chunk.
+BYTES_PER_SECOND = 2 << 20  # The CPU budget grows by one second per this many bytes of `max_reply`.
+MOST_SECONDS = 30  # The cap on the CPU budget, however large `max_reply` is.
+KEYS_PER_CHECK = 100  # The number of keys with distinct hashes that are added to a set or dict between two clock checks.
+# The most keys in a set or dict that may share a hash. Each is compared with all the others, so the counts of nested sets multiply.
+EQUAL_HASHES = 64
+SCALAR_CHARACTERS = 5000  # The maximum length of a number or path. Reducing or comparing numbers takes time quadratic in their length.
+ERROR_ARRAY_BYTES = 100_000  # The total size of an exception's arrays, counting 100 extra bytes for each. Its text may print every item.
+NAME_CHARACTERS = 200  # Longer names are truncated.
+GROUP_MEMBERS = 10_000  # The maximum number of members per level of an exception group. Each may require a new class.
+LATE_METHODS = 10  # The maximum number of file warnings that one reply can trigger.
 
 _OWN = (client.Failed, client.Timeout, client.Busy, client.Lost, errors.Raised, server.Failed, server.Disconnected)
-# `isinstance` would evaluate a lazy object that the application has put there.
+# Avoid `isinstance`, which would evaluate any lazy object that the application has added to `builtins`.
 _BUILTIN = [kind for kind in list(vars(builtins).values()) if type(kind) is type and issubclass(kind, Exception)]
 _WITH_SPAN = (UnicodeDecodeError, UnicodeEncodeError, UnicodeTranslateError)
 _FLAGS = ("more", "ran", "done", "ordinary", "hides", "close", "exit", "pickle")
 _LISTS = ("methods", "special", "defines", "late", "strays")
-# To print an exception, Python and debuggers read the file or import the module that these attributes name.
+# When printing an exception, Python and debuggers read the file or import the module that these attributes name.
 _NAMING = ("print_file_and_line", "name_from", "_metadata")
-_OF_SYNTAX = ("filename", "text")  # A traceback would read this file, and draw any number of carets below this text.
-_is_dtype = re.compile(r"[<>|][biufcSUV][1-9]\d{0,8}|[<>][mM]8(\[([1-9]\d{0,8})?[a-zA-Z]{1,2}\])?").fullmatch  # Others crash numpy.
-_OF_MARKERS = ("dataclasses", "decimal", "fractions", "pathlib", "uuid", "zoneinfo")  # A reply must cause no import, so these come first.
+_OF_SYNTAX = ("filename", "text")  # A traceback would read that file, and draw an unbounded number of carets under that text.
+# Other dtype strings can crash numpy.
+_is_dtype = re.compile(r"[<>|][biufcSUV][1-9]\d{0,8}|[<>][mM]8(\[([1-9]\d{0,8})?[a-zA-Z]{1,2}\])?").fullmatch
+# The modules that markers need. They are imported up front, because a reply must never trigger an import.
+_OF_MARKERS = ("dataclasses", "decimal", "fractions", "pathlib", "uuid", "zoneinfo")
 
 
 class _Budget:
-    """The CPU time that a reply may still take. Only the time within `with` counts, because log handlers run between these blocks."""
+    """The CPU time left for a reply. Only time inside `with` counts, because log handlers run between those blocks."""
 
     __slots__ = ("_ends_at", "_left", "_seconds")
 
@@ -75,13 +78,13 @@ class _Budget:
 
 
 class Guard:
-    """The rules of one pool. `limit` is the size of a reply."""
+    """Checks the replies of one pool. `limit` is the maximum reply size in bytes."""
 
     def __init__(self, types: Iterable[type], limit: int) -> None:
         for module in _OF_MARKERS:
             importlib.import_module(module)
         self.limit = limit
-        self._budgets: dict[threading.Thread, _Budget] = {}  # Of the threads that run a chunk.
+        self._budgets: dict[threading.Thread, _Budget] = {}  # One for each thread that is running a chunk.
         self._classes = {classes.name_of(kind): kind for kind in (*_BUILTIN, *_OWN, *types)}
 
     def find(self, name: str) -> type | None:
@@ -89,7 +92,7 @@ class Guard:
 
     @contextlib.contextmanager
     def one_budget(self) -> Iterator[None]:
-        """Within the block, the replies to this thread share one limit of CPU time."""
+        """Makes all replies that this thread reads inside the block share one CPU budget."""
         thread = threading.current_thread()
         self._budgets[thread] = _Budget(self.limit)
         try:
@@ -102,7 +105,7 @@ class Guard:
         return shared or _Budget(self.limit)
 
     def read(self, source: bytes | Reader) -> tuple[Reply, Buffers]:
-        """Like `messages.read`. Apart from the value, the error and the files, each key of the result has its proper type."""
+        """Like `messages.read`, but every key of the result is type-checked, except for the value, the error and the files."""
         message, buffers = messages.read(source)
         reply: Any = {key: message[key] for key in ("value", "error", "files") if key in message}
         if len(reply) < len(message):
@@ -125,7 +128,7 @@ class Guard:
             raise invalid("files")
 
     def _is_report(self, report: Fields) -> bool:
-        """A write behind the end of a file fills the gap."""
+        """Checks a file report. The position is bounded because writing past the end of a file fills the gap."""
         position = report.get("position")
         return "content" not in report or (
             type(report["content"]) in (bytes, str) and type(position) is int and 0 <= position <= self.limit
@@ -140,7 +143,7 @@ class Guard:
         return LimitedNotes(self.limit)
 
     def chunk(self, value: Any, count: int) -> tuple[list[Any], list[int]]:
-        """Returns the results of a chunk, and the positions of the whole replies among them."""
+        """Returns a chunk's results, and the positions of those that are complete replies."""
         if type(value) is not list or list(map(type, value)) != [list, list] or len(value[0]) != count:
             raise invalid("chunk")
         positions = [number for number, item in enumerate(value[0]) if type(item) is bytes]
@@ -155,7 +158,7 @@ class Guard:
             return failures.rebuild(self.describe(description))
 
     def describe(self, sent: Any, room: int = GROUP_MEMBERS) -> Description:
-        """Returns a description with only the nearest allowed class. It keeps only the parts that this class can take."""
+        """Reduces a description to the nearest allowed class, and to the parts that this class can safely take."""
         if not failures.is_valid(sent) or not sent["classes"]:
             raise invalid("exception")
         name, message = sent["classes"][0], failures.shorten(sent["message"])
@@ -186,7 +189,7 @@ def invalid(part: str) -> ValueError:
 
 
 def _weight(line: bytes) -> int:
-    """Closing brackets without a partner take memory, too, in the check of the depth."""
+    """Estimates the memory needed to parse a line. Unmatched closing brackets count too, since the depth check uses memory for them."""
     return VALUE_BYTES * (line.count(b",") + max(sum(map(line.count, brackets)) for brackets in (b"[{", b"]}")))
 
 
@@ -210,13 +213,13 @@ def _description(sent: Fields) -> Fields:
 
 
 def _may_set(cls: type, key: object) -> bool:
-    """An attribute must hide no method."""
+    """Returns whether a server may set this attribute. In particular, it must not shadow a method."""
     refused = _NAMING + _OF_SYNTAX if issubclass(cls, SyntaxError) else _NAMING
     return type(key) is str and key not in refused and not callable(getattr(cls, key, None))
 
 
 def _has_valid_span(cls: type, attributes: Fields) -> bool:
-    """`str` of such an exception reads `object[start]` without any check."""
+    """Checks the span of a Unicode error, whose `str` reads `object[start]` without a bounds check."""
     text, start = attributes.get("object"), attributes.get("start")
     kind = bytes if issubclass(cls, UnicodeDecodeError) else str
     return isinstance(text, (bytes, str)) and type(text) is kind and type(start) is int and 0 <= start < len(text)
@@ -226,11 +229,11 @@ class _Decoder(Decoder):
     __slots__ = ("_array_bytes", "_budget", "_equal_hashes", "_guard")
 
     def __init__(self, guard: Guard, budget: _Budget, buffers: list[io.BytesIO], resolve: Resolve | None, is_error: bool) -> None:
-        """An exception has no handles, because its text would call the server."""
+        """Handles are not allowed in an exception, because printing it would call the server."""
         super().__init__(buffers, None if is_error else resolve, None)
         self._guard, self._budget = guard, budget
-        self._array_bytes = ERROR_ARRAY_BYTES if is_error else sys.maxsize  # So many are left.
-        self._equal_hashes = 1  # The highest count within the keys that are being decoded.
+        self._array_bytes = ERROR_ARRAY_BYTES if is_error else sys.maxsize  # The remaining allowance for arrays.
+        self._equal_hashes = 1  # The highest collision count inside the keys that are being decoded.
 
     def _rebuild(self, name: str, content: Any, marker: Marker) -> Any:
         self._budget.check()
@@ -238,7 +241,7 @@ class _Decoder(Decoder):
             raise ValueError("a sandbox may not send pickles")
         if name in ("handle", "generator"):
             marker = {"$": name, "v": content, **_description(marker)}
-            self._equal_hashes = EQUAL_HASHES  # A comparison would call the server, whose reply could do the same.
+            self._equal_hashes = EQUAL_HASHES  # Comparing handles calls the server, whose reply could trigger more comparisons.
         elif name in ("int", "decimal", "fraction", "path") and len(str(content)) > SCALAR_CHARACTERS:
             raise ValueError(f"it has more than {SCALAR_CHARACTERS} characters (SCALAR_CHARACTERS); from a sandbox, return it as bytes")
         elif "zone" in marker and marker["zone"] not in _zones():
@@ -253,9 +256,9 @@ class _Decoder(Decoder):
         return super()._rebuild(name, content, marker)
 
     def _keys(self, keys: list[Any]) -> Iterator[Any]:
-        """Many keys with different hashes can still crowd one part of a table, so this also checks the time."""
+        """Yields the keys, limiting collisions. It also checks the time, as distinct hashes can still crowd one part of a hash table."""
         outer, self._equal_hashes = self._equal_hashes, 1
-        hashes = collections.Counter(map(hex, map(hash, self.decode(keys))))  # No server can predict the hash of a text.
+        hashes = collections.Counter(map(hex, map(hash, self.decode(keys))))  # Count strings, whose hashes a server cannot predict.
         most = max(hashes.values(), default=1)
         count = self._equal_hashes * most
         self._equal_hashes = max(outer, count)
@@ -269,7 +272,7 @@ class _Decoder(Decoder):
             yield from (self._compared(key, earlier) for key in batch) if earlier else batch
 
     def _compared(self, key: Any, earlier: dict[str, list[Any]]) -> Any:
-        """A table compares a new key with all keys of its hash, and nothing can interrupt that. So this tries each comparison first."""
+        """Tries each comparison under the budget first: a hash table compares a new key with all colliding keys, uninterruptibly."""
         if (others := earlier.get(hex(hash(key)))) is not None:
             for other in others:
                 operator.eq(other, key)
@@ -296,13 +299,13 @@ class _Decoder(Decoder):
             raise CannotReceive(f"cannot receive the {name} {_shown(class_name)} from a sandbox: add it to zhit.Sandbox(types=[...])")
         is_combined = issubclass(cls, enum.Flag) and type(content) is int
         if is_combined and content & ~functools.reduce(operator.or_, (each.value for each in cls.__members__.values()), 0):
-            raise ValueError("its class lacks some of its bits")  # The class would keep each such value for ever.
+            raise ValueError("its class lacks some of its bits")  # The class would cache every such value forever.
         return super()._instance(name, content, classes.exact_name_of(cls), attributes)
 
 
 @functools.cache
 def _zones() -> set[str]:
-    """`ZoneInfo` would open the file, or import the package, of any name."""
+    """Returns the allowed zone names. Given an arbitrary name, `ZoneInfo` would open that file or import that package."""
     import zoneinfo
 
     return zoneinfo.available_timezones()
@@ -314,7 +317,7 @@ def _check_shape(shape: Any, least: int) -> None:
 
 
 def _check_dtype(description: Any) -> None:
-    """Each part of an item must have bytes. Otherwise a tiny array could have billions of parts."""
+    """Requires every part of an item to have a nonzero size. Otherwise, a tiny array could have billions of parts."""
     if type(description) is list and description:
         for _, kind, *shape in description:
             _check_dtype(kind)
@@ -324,7 +327,7 @@ def _check_dtype(description: Any) -> None:
 
 
 class LimitedNotes(notes.Notes):
-    """Collects one reply with its notes. Beyond the limit it raises an error, which ends the Hit, so the rest is never read."""
+    """Collects one reply and its notes. Exceeding the limit raises an error that ends the Hit, so the rest is never read."""
 
     __slots__ = ("__weakref__", "_left", "_limit")
 
@@ -357,7 +360,7 @@ class LimitedNotes(notes.Notes):
         return messages.parse(line)
 
     def _new_reader(self) -> Reader:
-        return _Reader(weakref.proxy(self))  # A cycle would keep the buffers until the next collection.
+        return _Reader(weakref.proxy(self))  # A reference cycle would keep the buffers alive until the next garbage collection.
 
 
 class _Reader(Reader):
@@ -369,5 +372,5 @@ class _Reader(Reader):
         return self._owner.parse(line)
 
     def _new_buffer(self, size: int) -> io.BytesIO:
-        """It grows with the bytes that arrive, whatever size the server has announced."""
+        """Returns a buffer that grows as bytes arrive, ignoring the size that the server announced."""
         return io.BytesIO()

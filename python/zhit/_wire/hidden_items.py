@@ -1,6 +1,6 @@
-"""Removes the values that a container's own text does not show from its shape, such as the password in SQLAlchemy's URL.
+"""Removes from a container's shape any values that its own text hides, such as the password in a SQLAlchemy URL.
 
-If a page's filter copies or changes such a container, it prints as a plain dict, list or tuple, with all its items."""
+Otherwise they would leak: once a caller's filter copies or changes the container, it prints as a plain dict, list or tuple."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 CUT = " [cut]"
-HIDDEN = "[hidden]"  # A filter writes "***". That must count as a change, or the container would keep its own text.
+HIDDEN = "[hidden]"  # Not "***", which filters write: that must register as a change, or the container would keep its original text.
 
 
 def hide(shape: dict[str, Any], text: str, named: Collection[object]) -> dict[str, Any]:
-    """Returns the content of a subclass as far as `text` shows it. The message itself shows the values of the `named` keys."""
+    """Returns a subclass's content without the values that `text` hides. The `named` keys keep theirs, since the message prints them."""
     leaves = list(_leaves(shape))
     if _shows_in_order(text, leaves):
         return shape
@@ -25,7 +25,7 @@ def hide(shape: dict[str, Any], text: str, named: Collection[object]) -> dict[st
 
 
 def _shows_in_order(text: str, leaves: list[tuple[str, str]]) -> bool:
-    """Most containers pass this quick test."""
+    """Returns whether all leaves appear in `text` in order. This is the fast path for most containers."""
     position = 0
     for quoted, _ in leaves:
         position = text.find(quoted, position)
@@ -36,7 +36,7 @@ def _shows_in_order(text: str, leaves: list[tuple[str, str]]) -> bool:
 
 
 def _missing(text: str, leaves: list[tuple[str, str]]) -> set[tuple[str, str]]:
-    """It counts, because a password may be equal to the user's name, or be a part of it."""
+    """Returns the leaves that `text` hides. It counts occurrences, because a password may equal the user name or be part of it."""
     found: dict[tuple[str, str], str] = {}
     expected = []
     for (quoted, bare), count in Counter(leaves).items():
@@ -50,7 +50,7 @@ def _missing(text: str, leaves: list[tuple[str, str]]) -> set[tuple[str, str]]:
 
 
 def _leaves(shape: Any) -> Iterator[tuple[str, str]]:
-    """Yields the spellings of each key and value. The pairs of a dict are lists."""
+    """Yields the spellings of each key and value. A dict's pairs are stored as lists."""
     if (kind := _kind_of(shape)) is not None:
         yield from _leaves(shape[kind])
     elif isinstance(shape, list):
@@ -69,7 +69,7 @@ def _kind_of(shape: Any) -> str | None:
 
 
 def _spellings(shape: Any) -> tuple[str, str] | None:
-    """Returns how `repr` and `str` print a value, without quotes. The result is None if the value cannot be a secret."""
+    """Returns how `repr` and `str` print a value, without quotes, or None if the value cannot be a secret."""
     if shape is None or isinstance(shape, bool) or shape in ("", CUT.strip(), HIDDEN):
         return None
     if isinstance(shape, str):
@@ -87,7 +87,7 @@ def _spellings(shape: Any) -> tuple[str, str] | None:
 
 
 def _without(shape: Any, missing: set[tuple[str, str]], named: Collection[object] = ()) -> Any:
-    """Keys stay, because filters look for them."""
+    """Replaces the missing values with `HIDDEN`. Keys are kept, because filters look for them."""
     if isinstance(shape, list):
         return [_without(item, missing) for item in shape]
     kind = _kind_of(shape)
@@ -97,4 +97,4 @@ def _without(shape: Any, missing: set[tuple[str, str]], named: Collection[object
         content = [[key, item if isinstance(key, str) and key in named else _without(item, missing)] for key, item in shape[kind]]
     else:
         content = _without(shape[kind], missing)
-    return shape if content == shape[kind] else {kind: content}  # The text of an inner container would show the value.
+    return shape if content == shape[kind] else {kind: content}  # Drop a changed container's text, which would reveal the value.

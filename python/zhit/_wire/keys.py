@@ -1,14 +1,14 @@
-"""The keys of requests, replies and notes. docs/calls.md and python/README.md give their meanings."""
+"""The keys of requests, replies and notes. See docs/calls.md and python/README.md for their meanings."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import Any, Literal, TypedDict
 
-Fields = dict[str, Any]  # An object of JSON that is not checked yet, or whose keys depend on a value or a class.
+Fields = dict[str, Any]  # A JSON object that hasn't been validated yet, or whose keys depend on a value or class.
 
 
-class Description(TypedDict, total=False):  # Of an exception.
+class Description(TypedDict, total=False):  # Describes an exception.
     classes: list[str]
     message: str
     traceback: str
@@ -75,10 +75,10 @@ class Reply(TypedDict, total=False):
     methods: list[str]
 
 
-class RecordNote(TypedDict, total=False):  # It also has the other attributes in `records._COPIED`.
+class RecordNote(TypedDict, total=False):  # Also contains the other attributes listed in `records._COPIED`.
     note: Literal["record"]
     name: str
-    logger: str  # Only a guard adds this: the nearest logger that the page has.
+    logger: str  # Only added by a guard: the nearest logger that exists in the caller.
     levelno: int
     pathname: str
     lineno: int

@@ -1,11 +1,11 @@
-"""Rebuilds values from JSON with markers (docs/calls.md). The sender may be hostile, so each marker is checked before its parts are built."""
+"""Rebuilds values from JSON with markers (docs/calls.md). The sender may be hostile, so markers are checked before anything is built."""
 
 from __future__ import annotations
 
 import datetime
 import enum
 import io
-import pathlib  # Not late: at the exit, or after a server has dropped its rights, the import could fail.
+import pathlib  # Imported eagerly: a late import could fail at exit, or after a server has dropped its privileges.
 import re
 from collections.abc import Callable
 from typing import Any
@@ -22,7 +22,7 @@ _NESTED = (list, dict)
 
 
 class CannotReceive(TypeError):
-    """A marker is valid, but this process lacks its class."""
+    """The marker is valid, but its class isn't available in this process."""
 
 
 class Decoder:
@@ -35,10 +35,10 @@ class Decoder:
     ) -> None:
         self._buffers, self._resolve, self._load = dict(enumerate(buffers)), resolve, load
         self._plain_arrays, self._takes_columns = plain_arrays, takes_columns
-        self.problem: Exception | None = None  # Of the first marker that has failed. Such a marker becomes None.
+        self.problem: Exception | None = None  # The error from the first marker that failed. Failed markers decode to None.
 
     def decode(self, part: Any) -> Any:
-        """Changes the lists and dicts of `part` in place."""
+        """Decodes the markers in `part`, modifying its lists and dicts in place."""
         if type(part) is list:
             for index, item in enumerate(part):
                 if type(item) in _NESTED:
@@ -56,13 +56,13 @@ class Decoder:
             return self._rebuild(_expect(marker["$"], str), marker["v"], marker)
         except CannotReceive as error:
             self.problem = self.problem or TypeError(str(error))
-        except Exception as error:  # noqa: BLE001 - each type has its own errors
+        except Exception as error:  # noqa: BLE001 - each type raises its own errors
             self.problem = self.problem or ValueError(f"cannot read the marker {marker['$']!r:.50}: {type(error).__name__}: {error!s:.200}")
         return None
 
     def _rebuild(self, name: str, content: Any, marker: Marker) -> Any:
         if name == "bytes":
-            return self._take(content).getvalue()  # This makes no copy.
+            return self._take(content).getvalue()  # `getvalue` doesn't copy the data.
         if name == "pickle":
             if not self._load:
                 raise ValueError("pickles are not allowed here; they need pickle=True in the caller, and --pickle in zhit.host")
@@ -90,7 +90,7 @@ class Decoder:
         return _simple(name, content, marker)
 
     def _take(self, index: object) -> io.BytesIO:
-        """Each buffer serves one marker. Otherwise a short message could fill the memory with copies."""
+        """Hands out each buffer only once. Otherwise, a short message could exhaust memory with copies."""
         if type(index) is not int or index not in self._buffers:
             raise ValueError("its buffer is missing, or another marker has used it")
         return self._buffers.pop(index)
@@ -104,7 +104,7 @@ class Decoder:
         return _numpy_array(buffer, dtype, shape) if plain is None else plain
 
     def _dtype(self, part: Any) -> Any:
-        """The only markers in a dtype are tuples."""
+        """Decodes a dtype, in which tuples are the only markers allowed."""
         if type(part) is dict and part.get("$") == "tuple":
             return tuple(self._dtype(_expect(part["v"], list)))
         if type(part) is list:
@@ -112,7 +112,7 @@ class Decoder:
         return part if type(part) is int else _expect(part, str)
 
     def _instance(self, name: str, content: Any, class_name: str, attributes: Any) -> Any:
-        """Returns an enum, a dataclass or a named tuple. No constructor of the class runs."""
+        """Rebuilds an enum member, dataclass or named tuple without running the class's constructor."""
         cls: Any = find_class(class_name)
         if cls is None:
             raise CannotReceive(f"cannot receive the {name} {class_name:.200}: the receiver has not imported it; import its module there")
@@ -146,7 +146,7 @@ def _expect(content: Any, kind: type) -> Any:
 
 
 def _numbers(content: Any, *kinds: type) -> list[Any]:
-    """Returns the items of an array that may have only numbers of these types, and their markers."""
+    """Decodes a JSON array that may contain only numbers of these types, either directly or as markers."""
     numbers = [_simple(item["$"], item["v"], item) if _is_number_marker(item) else item for item in _expect(content, list)]
     if not all(type(number) in kinds for number in numbers):
         raise ValueError(f"expected an array of {kinds[0].__name__}")

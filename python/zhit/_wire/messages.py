@@ -1,4 +1,4 @@
-"""Packs and unpacks messages: one line of JSON, and then raw buffers (docs/calls.md)."""
+"""Packs and unpacks messages: one line of JSON followed by raw buffers (docs/calls.md)."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from zhit._wire.values import DEPTH, check_buffers, check_line
 
 LINE_DEPTH = 3 * DEPTH + 10  # A marker needs up to three levels of brackets.
 JOIN_BYTES = 1 << 15  # A message up to this size is sent as one piece.
-ANY_KEY = ""  # The key of a server that loads pickles for every page that asks.
-INSTANCE = 0  # Among the handles, the number of the page's own instance.
-NATIVE_FORMS = ("ndarray", "columns")  # The forms that the calls of a pool without a class accept.
+ANY_KEY = ""  # As a server's key, this enables pickles for any caller that asks.
+INSTANCE = 0  # The handle number of the Hit's own instance.
+NATIVE_FORMS = ("ndarray", "columns")  # The forms that a pool without a class accepts in its replies.
 
-_ONE_PICKLE = {"$": "pickle", "v": [{"$": "bytes", "v": 0}]}  # The marker of a pickle that is the only buffer of its message.
+_ONE_PICKLE = {"$": "pickle", "v": [{"$": "bytes", "v": 0}]}  # The marker for a pickle that is its message's only buffer.
 
 Packed = Union[bytes, list[Union[bytes, memoryview]]]  # A short message, or the parts of a long one.
 Buffers = Optional[list[io.BytesIO]]  # None if the message has no markers.
@@ -34,13 +34,14 @@ def _refuse_constant(name: str) -> NoReturn:
 
 
 def _json_writer() -> Callable[[object, int], Iterable[str]]:
-    """`JSONEncoder` looks up its parts in `json.encoder` for each message. Some applications replace these parts later, in order to round
-    floats. So this creates the encoder once."""
+    """Creates the C encoder once, up front.
+
+    `JSONEncoder` looks up its helpers in `json.encoder` for every message, and some applications patch them later to round floats."""
     encoder = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":"))
     internals: Any = json.encoder
     try:
         writer = internals.c_make_encoder(None, encoder.default, internals.encode_basestring, None, ":", ",", False, False, False)
-    except (AttributeError, TypeError):  # Another implementation of Python.
+    except (AttributeError, TypeError):  # Not CPython.
         return lambda message, _: [encoder.encode(message)]
     return cast("Callable[[object, int], Iterable[str]]", writer)
 
@@ -50,7 +51,7 @@ read_json = json.JSONDecoder(parse_constant=_refuse_constant).raw_decode
 
 
 def pack(message: Request | Reply | Fields, buffers: Sequence[bytes | memoryview] = ()) -> Packed:
-    """The values of the message come from an `Encoder`, which also has the buffers."""
+    """Serializes a message. Its values and `buffers` must come from the same `Encoder`."""
     total = 0
     if buffers:
         message["buffers"] = sizes = list(map(len, buffers))  # type: ignore[typeddict-unknown-key]
@@ -71,13 +72,13 @@ def to_base64(packed: Packed) -> bytes:
 
 
 def marked(reply: Packed, key: bytes) -> Packed:
-    """Adds a key with the value true."""
+    """Adds `key` to a packed reply, with the value true."""
     start = b'{"%b":true,' % key
     return start + reply[1:] if isinstance(reply, bytes) else [start + reply[0][1:], *reply[1:]]
 
 
 def unpack(source: bytes | Reader, resolve: Resolve | None = None, load: Load | None = None, is_native: bool = False) -> Reply:
-    """Returns a reply with its values. `is_native` is for a call with `NATIVE_FORMS`."""
+    """Returns a reply with its values decoded. Set `is_native` if the call accepted `NATIVE_FORMS`."""
     reply: Reply = decode(*read(source), resolve, load, is_native, is_native)
     return reply
 
@@ -107,7 +108,7 @@ def decode(
     plain_arrays: bool = False,
     takes_columns: bool = False,
 ) -> Any:
-    """Replaces the markers by their values. An exception arrives without the parts that fail."""
+    """Replaces markers with their values. In an error reply, parts that fail to decode are dropped instead of raising."""
     if buffers is None:
         return message
     try:
@@ -125,7 +126,7 @@ def decode(
 
 
 def decode_with(decoder: Decoder, message: Any, buffers: list[io.BytesIO]) -> None:
-    buffers.clear()  # So the decoder can free each buffer that it has used.
+    buffers.clear()  # This lets the decoder free each buffer once it has been used.
     decoder.decode(message)
     if decoder.problem and "error" not in message:
         raise decoder.problem
@@ -139,7 +140,7 @@ def collect(pieces: Iterable[bytes | memoryview]) -> Reader:
 
 
 def _has_markers(line: bytes) -> bool:
-    """The search for a single byte is many times faster than that for a text."""
+    """Looks for a single byte first, which is many times faster than a substring search."""
     return (_DOLLAR in line and b'"$"' in line) or (_BACKSLASH in line and b"\\u0024" in line)
 
 
@@ -160,19 +161,19 @@ def parse(line: bytes) -> Fields:
 
 
 class Reader:
-    """Collects one message from pieces of any size. Each buffer goes directly to the memory that its value will have."""
+    """Assembles one message from pieces of any size. Each buffer is written straight into the memory that its value will use."""
 
     def __init__(self) -> None:
-        self._start = bytearray()  # Of a line whose end has not arrived.
+        self._start = bytearray()  # The beginning of a line that is still incomplete.
         self._has_markers = False
-        self._message: Fields | None = None  # With markers that are not decoded yet.
-        self._sizes: list[int] = []  # Of the buffers that have not begun, the next one last.
+        self._message: Fields | None = None  # Its markers are not decoded yet.
+        self._sizes: list[int] = []  # The sizes of the buffers still to come, in reverse order.
         self._buffers: list[io.BytesIO] = []
-        self._missing = 0  # Bytes of the last buffer.
+        self._missing = 0  # The number of bytes that the current buffer still needs.
         self._problem: ValueError | None = None
 
     def feed(self, piece: bytes | memoryview) -> None:
-        """After an error, it drops the pieces. So the caller reads the whole message, and the connection stays usable."""
+        """Adds a piece. After an error, pieces are discarded, so the whole message is still consumed and the connection stays usable."""
         if self._problem:
             return
         try:
@@ -206,7 +207,7 @@ class Reader:
         return parse(line)
 
     def _new_buffer(self, size: int) -> io.BytesIO:
-        return io.BytesIO(bytes(size))  # Large zeros take no memory before they are overwritten.
+        return io.BytesIO(bytes(size))  # Large zeroed blocks use no memory until they are written to.
 
     def _fill(self, piece: memoryview) -> None:
         while True:
@@ -223,7 +224,7 @@ class Reader:
             piece = piece[written:]
 
     def _add_excess(self, piece: memoryview) -> None:
-        """Gets the bytes that follow the buffers."""
+        """Handles any bytes that follow the last buffer."""
         raise ValueError("cannot read the message: it is longer than its buffers")
 
 
@@ -236,14 +237,14 @@ def _sizes(message: Fields) -> list[int]:
 
 
 def _check_depth(line: bytes) -> None:
-    """The parser of JSON is recursive, so this check must come first."""
+    """Rejects deeply nested JSON. This must run before the parser, which is recursive."""
     structure = line.translate(None, _NOT_STRUCTURE)
     if len(structure) - structure.count(b'"') <= LINE_DEPTH:
         return
     if _BACKSLASH in line:
         structure = line.replace(b"\\\\", b"").replace(b'\\"', b"").translate(None, _NOT_STRUCTURE)
     brackets = b"".join(structure.replace(b'""', b"").split(b'"')[::2])
-    if len(brackets.replace(b"[]", b"").replace(b"{}", b"")) + 2 <= LINE_DEPTH:  # Each replacement removes at most one level.
+    if len(brackets.replace(b"[]", b"").replace(b"{}", b"")) + 2 <= LINE_DEPTH:  # Each `replace` strips at most one level.
         return
     if max(itertools.accumulate(map(_STEPS.__getitem__, brackets)), default=0) > LINE_DEPTH:
         raise ValueError(f"cannot read the message: it has more than {LINE_DEPTH} levels of brackets (LINE_DEPTH)")

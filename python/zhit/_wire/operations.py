@@ -1,6 +1,7 @@
-"""The special methods that a page with pickle may call, and what the server does for each.
+"""The special methods available to a caller that uses pickle, and what the server does for each.
 
-The server applies the whole operator instead of one method, so Python's rules for reflected methods and subclasses see the real objects."""
+The server applies the whole operator rather than one method, so Python's rules for reflected methods and subclasses see the real
+objects."""
 
 from __future__ import annotations
 
@@ -11,7 +12,7 @@ import os
 from collections.abc import Callable
 from typing import Any
 
-Operation = Callable[..., Any]  # It gets the object first.
+Operation = Callable[..., Any]  # Takes the target object as its first argument.
 
 EQUALITY = ("__eq__", "__ne__")
 ORDER = ("__lt__", "__le__", "__gt__", "__ge__")
@@ -32,7 +33,7 @@ def _reflected(apply: Operation) -> Operation:
 
 
 def _in_place(apply: Operation) -> Operation:
-    """The result is an empty list if the page must keep its proxy, and otherwise a list with the new value."""
+    """Wraps an in-place operator to return `[]` if the caller should keep its proxy, and `[new_value]` otherwise."""
     return lambda target, other: [] if (result := apply(target, other)) is target else [result]
 
 
@@ -52,8 +53,9 @@ NAMES = frozenset((*OPERATIONS, *TEXT))
 
 
 def defined_by(cls: type) -> list[str]:
-    """A method that the class has set to None also counts, because Python must not use a substitute for it."""
+    """Lists the class's special methods, including those set to None, for which Python must not use a fallback."""
     names = {name for base in cls.__mro__[:-1] for name in NAMES.intersection(base.__dict__)}
-    if issubclass(cls, (bytes, bytearray, array.array)) or hasattr(cls, "__buffer__"):  # `bytes` would take each item for one byte.
+    # Without `__bytes__`, `bytes(proxy)` would treat each item as one byte.
+    if issubclass(cls, (bytes, bytearray, array.array)) or hasattr(cls, "__buffer__"):
         names.add("__bytes__")
     return sorted(names)

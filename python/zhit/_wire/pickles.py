@@ -1,7 +1,7 @@
-"""Copies values with pickle, between a page and a server that trust each other.
+"""Copies values with pickle, between a caller and a server that trust each other.
 
-A pickle travels as a list of ordinary values: its stream, and the parts that stay outside of it. These are handles, and large buffers, which
-pickle would copy."""
+A pickle travels as a list of ordinary values: its stream, followed by the out-of-band parts. These are handles, and large buffers that
+pickle would otherwise copy."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from zhit._wire.senders import CannotCopy, Sender
 from zhit._wire.values import DEPTH, SCALARS, Encoder, LimitError, Refer, Upload, full_name, imported
 
 PROTOCOL = 5
-LARGE_BYTES = 1 << 16  # Larger arrays stay outside of the stream. pickle has the same limit for bytes and text.
+LARGE_BYTES = 1 << 16  # Larger arrays are sent out of band. pickle uses the same threshold for bytes and strings.
 
 _PLAIN_ARGUMENTS = {*SCALARS, Upload}
 _HOOKS = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getnewargs__", "__getnewargs_ex__")
@@ -50,9 +50,9 @@ def pack_call(
     files: list[Any] | None = None,
     sender: Sender | None = None,
 ) -> Packed:
-    """Servers that are elsewhere may belong to other people, so they get no key of a Manager.
+    """Packs a call. With `is_elsewhere`, the servers may belong to someone else, so they never receive a Manager's authkey.
 
-    The encoder's `refer` fills `files` while the arguments are pickled, so this list stands last in the pickle."""
+    The encoder's `refer` fills `files` while the arguments are being pickled, so that list must come last in the pickle."""
     if may_pickle and not _PLAIN_ARGUMENTS.issuperset(map(type, (*args, *kwargs.values()) if kwargs else args)):
         message["pickled"] = {
             "$": "pickle",
@@ -75,7 +75,7 @@ def pack_result(reply: Reply, value: object, refer: Refer | None, may_pickle: bo
 
 
 def dump(value: object, encoder: Encoder, sends_keys: bool = True, sender: Sender | None = None) -> list[Any]:
-    """Returns the parts of the pickle, ready for JSON. The encoder gets their buffers."""
+    """Returns the parts of the pickle, ready for JSON, and adds their buffers to the encoder."""
     stream = _Stream(encoder)
     pickler = _Pickler(stream)
     pickler.sends_keys, pickler.sender, pickler.has_handles = sends_keys, sender, sender.has_handles if sender else bool(encoder.refer)
@@ -99,13 +99,14 @@ def dump(value: object, encoder: Encoder, sends_keys: bool = True, sender: Sende
 
 @travels_in("zhit.pickles")
 class _Refused(TypeError):
-    """The text needs no explanation."""
+    """An error whose message is complete, so `dump` passes it on unchanged."""
 
 
 class _Stream:
-    """The file of a pickler. It takes large values out of the stream, and puts their index there.
+    """The file that a pickler writes to. It moves large values out of the stream and leaves their index in their place.
 
-    A pickler writes whole frames (PEP 3154). Only the head of a large value follows outside of a frame, and the next write is this value."""
+    A pickler writes whole frames (PEP 3154). Only a large value's header comes after a frame, and the next write is then the value
+    itself."""
 
     __slots__ = ("_chunks", "_large", "_parts", "_size", "encoder")
 
@@ -113,8 +114,8 @@ class _Stream:
         self.encoder = encoder
         self._chunks: list[bytes] = []
         self._size = 0
-        self._parts: list[Any] = [None]  # The stream will be the first one.
-        self._large: str | None = None  # The marker for the next write.
+        self._parts: list[Any] = [None]  # The first entry is reserved for the stream.
+        self._large: str | None = None  # The marker name for the next write, if that is a large value.
 
     def add(self, marker: values.Marker) -> int:
         self._parts.append(marker)
@@ -136,7 +137,7 @@ class _Stream:
 
 
 def _length_of_head(data: bytes) -> int:
-    """Returns 5 or 9 if the head of a large value ends this write, and otherwise 0. Up to three bytes before it need no frame."""
+    """Returns the length (5 or 9) of a large value's header at the end of this write, or 0. Up to three unframed bytes may precede it."""
     if sys.implementation.name != "cpython":
         return 0
     start = 2 if data[0] == pickle.PROTO[0] else 0
@@ -147,13 +148,13 @@ def _length_of_head(data: bytes) -> int:
 
 
 class _Outside(NamedTuple):
-    """Stands for a part that is not in the stream."""
+    """A placeholder for an out-of-band part."""
 
     position: int
 
 
 class _Pickler(pickle.Pickler):
-    """Differs from pickle where that would change a value, or run its constructor again."""
+    """Overrides pickle wherever it would change a value or run its constructor again."""
 
     def __init__(self, stream: _Stream) -> None:
         super().__init__(stream, PROTOCOL)
@@ -161,11 +162,11 @@ class _Pickler(pickle.Pickler):
         self._trials: _Trials | None = None
         self._cached: dict[type, list[str]] = {}  # The cached properties of each class.
         self._reducers: dict[type, Callable[[_Pickler, Any], Any] | None] = {}
-        self._is_plain = True  # Whether there was no object yet whose class may depend on the order of its arrays.
-        self.sends_keys = False  # Whether the proxy of a Manager takes the key of this Manager along.
-        self.sender: Sender | None = None  # Only a page has one.
-        self.has_handles = True  # Whether errors may advise `handles`.
-        self.last: type | None = None  # Probably the cause of an error.
+        self._is_plain = True  # True until we see an object whose class may depend on the memory order of its arrays.
+        self.sends_keys = False  # Whether a Manager's proxy is sent with that Manager's authkey.
+        self.sender: Sender | None = None  # Only set in the caller.
+        self.has_handles = True  # Whether error messages may suggest `handles`.
+        self.last: type | None = None  # The most recent type seen, which is the likely cause of an error.
 
     def reducer_override(self, value: Any) -> Any:
         kind = self.last = type(value)
@@ -214,7 +215,7 @@ class _Pickler(pickle.Pickler):
         return None
 
     def _lazy(self, value: object) -> Any:
-        """The receiver would run the function of a `map`."""
+        """Refuses lazy iterators such as `map`, whose function would otherwise run in the receiver."""
         if type(value) is reversed and states.reverses_builtin(value):
             return NotImplemented
         raise _Refused(f"cannot send a value of the type {full_name(type(value))}: convert it to a list")
@@ -228,7 +229,7 @@ class _Pickler(pickle.Pickler):
         )
 
     def _proxy(self, proxy: Any) -> Any:
-        """A child of multiprocessing would have inherited the key."""
+        """Adds the authkey to a Manager's proxy. A multiprocessing child would inherit it, but a server doesn't."""
         rebuild, arguments = proxy.__reduce__()[:2]
         if rebuild is not imported("multiprocessing.managers", "RebuildProxy"):
             return NotImplemented
@@ -245,7 +246,7 @@ class _Pickler(pickle.Pickler):
         return object.__new__, (type(value),), *self._state(value, {**values.slots_of(value), **fields})
 
     def _state(self, value: object, others: dict[str, object]) -> tuple[Any, ...]:
-        """Returns the end of a reduction. If it can, pickle sets the attributes itself, because `_fill` needs more of the stack."""
+        """Returns the tail of a reduce tuple. Where possible, pickle sets the attributes itself, because `_fill` uses more stack."""
         attributes, kind = self._attributes(value), type(value)
         if others or hasattr(kind, "__getattr__") or hasattr(kind, "__setstate__"):
             return (attributes, others), None, None, _fill
@@ -257,7 +258,7 @@ class _Pickler(pickle.Pickler):
         return exception_parts.blank, (type(error),), (attributes, error.args), None, None, _fill_exception
 
     def _subclass(self, value: Any) -> Any:
-        """The pickling of Counter, Decimal, ndarray and others leaves out the attributes of a subclass."""
+        """Preserves a subclass's attributes, which Counter, Decimal, ndarray and others drop when they are pickled."""
         if not vars(value):
             return NotImplemented
         function, arguments, state, items, pairs = (*value.__reduce_ex__(PROTOCOL), None, None, None)[:5]
@@ -267,7 +268,7 @@ class _Pickler(pickle.Pickler):
         return function, arguments, (self._attributes(value), slots), items, pairs, _fill
 
     def _attributes(self, value: object) -> dict[str, object]:
-        """Leaves out cached properties that cannot be pickled. The receiver can compute them again."""
+        """Returns the attributes, minus any cached properties that cannot be pickled. The receiver can recompute those."""
         kind = type(value)
         attributes = dict(vars(value)) if kind.__dictoffset__ else {}
         if kind not in self._cached:
@@ -283,7 +284,7 @@ class _Pickler(pickle.Pickler):
         return self._trials.passes(owner, cached)
 
     def _array(self, array: Any) -> Any:
-        """The array arrives writable, and with its byte order."""
+        """Reduces a numpy array so that it arrives writable and keeps its byte order."""
         if array.dtype.hasobject or not array.nbytes:
             return NotImplemented if array.dtype.hasobject else (type(array), (array.shape, array.dtype))
         is_fortran = array.flags.fnc and not self._is_plain
@@ -303,10 +304,10 @@ class _Pickler(pickle.Pickler):
 
 
 class _Trials:
-    """Finds out which cached properties of one message can be pickled. No trial repeats what an earlier one has pickled."""
+    """Tests which cached properties in a message can be pickled. Each trial skips the objects that earlier ones have pickled."""
 
     def __init__(self, pickler: _Pickler) -> None:
-        # Both are by id, and keep their objects alive. Objects that the message has anyway need no trial.
+        # Both dicts are keyed by id and keep their objects alive. Objects that are already in the message need no trial.
         self.passed: dict[int, object] = pickler.memo.copy()  # type: ignore[assignment]
         self._failed: dict[int, object] = {}
         self.reducers: dict[type, Callable[[_Pickler, Any], Any] | None] = {}
@@ -318,7 +319,7 @@ class _Trials:
             trial = _Trial(self)
             try:
                 trial.dump(value)
-            except Exception:  # noqa: BLE001 - each type has its own errors
+            except Exception:  # noqa: BLE001 - each type raises its own errors
                 self._failed[id(value)] = value
             else:
                 self.passed.update(trial.memo.copy())
@@ -326,7 +327,7 @@ class _Trials:
 
 
 class _Trial(_Pickler):
-    """Pickles a value without its cached properties, because each of these gets its own trial."""
+    """Pickles a value without its cached properties, because each of those gets its own trial."""
 
     def __init__(self, trials: _Trials) -> None:
         super().__init__(_Stream(Encoder()))
@@ -347,11 +348,11 @@ def _marker_of(refer: Refer, value: object) -> values.Marker | None:
 
 
 def _package_of(kind: type) -> str:
-    return str(kind.__module__).partition(".")[0]  # A class that sympy creates has None.
+    return str(kind.__module__).partition(".")[0]  # Classes created by sympy can have None as their module.
 
 
 def _packages_of_hooks(kind: type) -> set[str]:
-    """Returns the packages that define how to pickle this class. The hooks that `namedtuple` and `dataclass` add do not count."""
+    """Returns the packages that customize how this class is pickled, ignoring the hooks that `namedtuple` and `dataclass` add."""
     packages = {"copyreg"} if kind in copyreg.dispatch_table else set()
     for base in set(kind.__mro__) - {object, *_IMMUTABLE}:
         added = ("collections", "dataclasses") if hasattr(base, "_fields") or values.has_fields(base) else ()
@@ -361,12 +362,12 @@ def _packages_of_hooks(kind: type) -> set[str]:
 
 
 def _is_ordinary(kind: type) -> bool:
-    """Returns whether pickle copies this dataclass right by itself, which is several times faster."""
+    """Returns whether default pickling copies this dataclass correctly. If so, it is several times faster."""
     names = {name for base in kind.__mro__[:-1] for name in vars(base)}
     return names.isdisjoint(("__new__", "__getattr__", "__slots__")) and not states.cached_names(kind)
 
 
-# The stream names the following functions.
+# Pickle streams refer to the following functions by name.
 
 
 @travels_in("zhit.pickles")
@@ -403,7 +404,7 @@ def _records(array: Any, kind: type) -> Any:
 
 
 def load(parts: list[Any], served: str | None = None) -> Any:
-    """Returns the value. A page passes the name of the `served` class, and then imports only what cannot load the served library."""
+    """Unpickles a value. A caller passes the name of the `served` class, which restricts imports so that they cannot load its library."""
     unpickler = _Unpickler(io.BytesIO(parts[0]))
     unpickler.parts, unpickler.served = parts, served
     try:
@@ -422,7 +423,7 @@ def load(parts: list[Any], served: str | None = None) -> Any:
 class _Unpickler(pickle.Unpickler):
     parts: list[Any]
     served: str | None
-    has_proxy = False  # Whether the latest name is a part of a Manager's proxy.
+    has_proxy = False  # Whether the most recently resolved name belongs to a Manager's proxy.
 
     def persistent_load(self, index: int) -> Any:
         return self.parts[index]
@@ -431,7 +432,7 @@ class _Unpickler(pickle.Unpickler):
         self.has_proxy = module == "multiprocessing.managers"
         if module == _part.__module__ and name == _part.__name__:
             return self.parts.__getitem__
-        if module == "__mp_main__":  # A child of multiprocessing has this name for the script.
+        if module == "__mp_main__":  # This is what a multiprocessing child calls the script.
             module = "__main__"
         if self.served is not None and module not in sys.modules and (needed := _forbidden_import(module, self.served)):
             raise CannotReceive(f"cannot receive {module}.{name}: this process has not imported it; add `import {needed}`")
@@ -443,7 +444,7 @@ class _Unpickler(pickle.Unpickler):
 
 
 def _forbidden_import(module: str, served: str) -> str | None:
-    """Returns what the page must import itself, or None if zhit may import this module."""
+    """Returns the module that the caller must import itself, or None if zhit may import `module`."""
     package = module.partition(".")[0]
     if package == os.path.basename(served.rpartition(":")[0]).partition(".")[0]:
         return module
@@ -451,7 +452,7 @@ def _forbidden_import(module: str, served: str) -> str | None:
         return None
     if package not in sys.modules:
         return package
-    is_installed = "-packages" in str(getattr(sys.modules[package], "__path__", ""))  # A module of the application may import anything.
+    is_installed = "-packages" in str(getattr(sys.modules[package], "__path__", ""))  # The application's own modules could import anything.
     return None if is_installed else module
 
 

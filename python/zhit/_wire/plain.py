@@ -1,7 +1,7 @@
-"""Shortcuts for the messages of a plain job: a function with small built-in values.
+"""Fast paths for the messages of a plain job: a function call with small built-in values.
 
-The messages are byte for byte those of `pickles.pack_call` and `pickles.pack_result`, so either side may take the general path instead,
-and records and older releases see no difference. The JSON line varies only in the size of the pickle, so nobody needs to parse it."""
+The bytes are identical to those of `pickles.pack_call` and `pickles.pack_result`, so either side may use the general path instead, and
+recordings and older releases see no difference. Only the pickle's size varies in the JSON line, so the line needs no parsing."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from zhit._wire.messages import JOIN_BYTES, read_json
 from zhit._wire.pickles import PROTOCOL, load
 from zhit._wire.senders import CannotCopy, Sender, is_passing
 
-PICKLE_BYTES = JOIN_BYTES - 1024  # This leaves room for the line, so that the message travels as one piece.
+PICKLE_BYTES = JOIN_BYTES - 1024  # Leaves room for the JSON line, so that the message is sent as one piece.
 KEPT_HEADS = 64
 
 _PICKLE = b'{"$":"pickle","v":[{"$":"bytes","v":0}]},"buffers":['
@@ -32,7 +32,7 @@ def job_head(key: str, wants_more: bool) -> bytes:
 
 
 def pack(head: bytes, value: object, sender: Sender | None = None) -> bytes | None:
-    """Returns None unless the value is plain. It calls no method of the value, so the general path can start over."""
+    """Packs a plain value, or returns None. It calls none of the value's methods, so the general path can safely start over."""
     pickler = _Pickler(file := _SmallFile(), PROTOCOL)
     pickler.sender = sender
     try:
@@ -45,7 +45,7 @@ def pack(head: bytes, value: object, sender: Sender | None = None) -> bytes | No
 
 
 def _pickle_in(message: object, head: bytes) -> bytes | None:
-    """Returns the pickle of a whole message that starts with this head."""
+    """Returns the pickle from a complete message that starts with `head`, or None for any other message."""
     if type(message) is not bytes or not message.startswith(head):
         return None
     size, _, data = message[len(head) :].partition(b"]}\n")
@@ -53,7 +53,7 @@ def _pickle_in(message: object, head: bytes) -> bytes | None:
 
 
 def read_job(message: object, head: bytes) -> Any:
-    """Returns the decoded request, or None if the message takes the general path."""
+    """Returns the decoded request, or None if the message needs the general path."""
     try:
         return {"method": "run", "last": True, **load([data])} if (data := _pickle_in(message, head)) else None
     except CannotReceive as error:
@@ -61,7 +61,7 @@ def read_job(message: object, head: bytes) -> Any:
 
 
 def read_result(message: object) -> Any:
-    """Returns the result in a reply that offers to take another job, or `NOT_PLAIN`."""
+    """Returns the result from a plain reply that offers to take another job, or `NOT_PLAIN` for any other message."""
     if type(message) is not bytes or not message.startswith(_MORE):
         return NOT_PLAIN
     if not message.startswith((b"{", b"["), len(_MORE)):

@@ -1,4 +1,4 @@
-"""Reads a file of `--record`. src/sockets/recording.rs has the format."""
+"""Reads a recording made by `--record`. The format is defined in src/sockets/recording.rs."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ _HEAD = struct.Struct(">cI")
 
 class Record(NamedTuple):
     label: str
-    requests: list[list[bytes]]  # The pieces of each whole request.
-    is_cut: bool  # Whether the page has sent more.
+    requests: list[list[bytes]]  # The pieces of each complete request.
+    is_cut: bool  # Whether the caller sent more than was recorded.
 
 
 def read(file: BinaryIO) -> Record:
@@ -25,7 +25,7 @@ def read(file: BinaryIO) -> Record:
     for kind, payload in _frames(file):
         if kind == b"H":
             label = ("\n" + payload.decode(errors="replace")).partition("\nlabel=")[2].partition("\n")[0]
-        elif kind == b"T" and not (is_reply and any(payload)):  # The rest of a long reply is not needed.
+        elif kind == b"T" and not (is_reply and any(payload)):  # A truncated reply is fine: only requests are needed.
             return Record(label, requests, is_cut=True)
         elif is_reply:
             is_reply = kind not in b"EF"
@@ -38,7 +38,7 @@ def read(file: BinaryIO) -> Record:
 
 
 def _frames(file: BinaryIO) -> Iterator[tuple[bytes, bytes]]:
-    """Half a frame counts as a cut."""
+    """Yields each frame's kind and payload. An incomplete frame is reported as a truncation (`T`)."""
     while head := file.read(_HEAD.size):
         kind, size = _HEAD.unpack(head) if len(head) == _HEAD.size else (b"T", 0)
         payload = file.read(size)

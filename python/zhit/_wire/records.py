@@ -1,4 +1,4 @@
-"""Turns log records and warnings into plain JSON, and back. That never fails because of a value, and loads no pickle."""
+"""Converts log records and warnings to plain JSON and back. No value can make the conversion fail, and no pickle is ever loaded."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _named_keys = re.compile(r"%\((.*?)\)").findall
 
 
 class _Plain(shapes.Printer):
-    """Copies values as far as JSON has them, and turns the others into their text."""
+    """Copies the values that JSON can represent, and converts the rest to strings."""
 
     def __call__(self, value: Any, depth: int = RECORD_DEPTH) -> Any:
         self.room -= 4
@@ -39,7 +39,7 @@ class _Plain(shapes.Printer):
 
 
 def kind_of(item: Any) -> str:
-    """Names a filter or a handler in the same way in each process."""
+    """Returns a name for a filter or handler that is the same in every process."""
     item = item.func if isinstance(item, functools.partial) else item
     named = item if hasattr(item, "__qualname__") else type(item)
     detail = getattr(item, "name", "") if isinstance(item, logging.Filter) else ""
@@ -49,7 +49,7 @@ def kind_of(item: Any) -> str:
 
 
 def describe(record: logging.LogRecord, takes_shapes: bool | None = False) -> RecordNote:
-    """Raises what `record.getMessage` raises. With None, the page takes no arguments at all."""
+    """Raises whatever `record.getMessage` raises. If `takes_shapes` is None, the caller gets only formatted text, never arguments."""
     note = cast(RecordNote, {"note": "record"} | {name: getattr(record, name) for name in _COPIED})
     plain, args = _Plain(), record.args
     if isinstance(record.msg, dict) and not args:  # structlog and others format it later.
@@ -72,7 +72,7 @@ def _describe_message(record: logging.LogRecord, takes_shapes: bool | None) -> R
     if (args := record.args) and takes_shapes is not None and type(record).getMessage is logging.LogRecord.getMessage:
         plain = _Plain()
         template = plain.text(record.msg)
-        with contextlib.suppress(Exception):  # If the format is wrong, `getMessage` raises the error about the real values.
+        with contextlib.suppress(Exception):  # If the format is wrong, let `getMessage` raise the error with the real values.
             if type(args) is tuple and _JSON_SCALARS.issuperset(map(type, args)) and plain(args) == list(args) and plain.room > 0:
                 _ = template % args
                 return {"msg": template, "args": args}  # Sentry groups events by the template.
@@ -84,7 +84,7 @@ def _describe_message(record: logging.LogRecord, takes_shapes: bool | None) -> R
 
 
 def rebuild(note: RecordNote) -> logging.LogRecord:
-    """The page's factory of records runs, and its fields replace the server's fields."""
+    """Builds the record with the caller's record factory. Extra fields set by that factory take precedence over the server's."""
     error = failures.rebuild(note["error"]) if "error" in note else None
     message, args = note["msg"], note.get("args", ())
     if "msg_error" in note:
@@ -102,7 +102,7 @@ def rebuild(note: RecordNote) -> logging.LogRecord:
 
 
 def describe_warning(warning: Warning, filename: str, lineno: int) -> WarningNote:
-    """Call this while the warning is issued, because only the stack knows its module."""
+    """Call this while the warning is being issued, because its module can only be found on the stack."""
     frame: Any = sys._getframe()
     while frame and frame.f_code.co_filename != filename:
         frame = frame.f_back
@@ -112,13 +112,13 @@ def describe_warning(warning: Warning, filename: str, lineno: int) -> WarningNot
 
 
 def rebuild_warning(note: WarningNote) -> Warning:
-    """Returns the warning with the nearest class that this process has imported."""
+    """Rebuilds the warning with the nearest class that this process has imported."""
     warning = failures.rebuild(note["warning"])
     return warning if isinstance(warning, Warning) else UserWarning(str(warning))
 
 
 def _error_of(exc_info: object) -> BaseException | None:
-    """Takes all forms of the argument `exc_info`."""
+    """Extracts the exception from any form of the `exc_info` argument."""
     error = sys.exc_info()[1] if exc_info is True else exc_info[1] if isinstance(exc_info, tuple) and len(exc_info) == 3 else exc_info
     return error if isinstance(error, BaseException) else None
 

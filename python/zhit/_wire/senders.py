@@ -1,7 +1,7 @@
-"""Sends a function or class that is an argument of a call, if the server cannot import it: a lambda, or one of the script or a notebook.
+"""Sends a function or class argument that the server cannot import: a lambda, or a definition from the script or a notebook.
 
-All copies from one module share their globals in the server, as they do in the page. The server keeps what it has assigned to a global,
-until the page binds this name again."""
+In the server, all copies from one module share their globals, as they do in the caller. A value that the server assigns to a global stays
+until the caller rebinds that name."""
 
 from __future__ import annotations
 
@@ -22,39 +22,39 @@ from zhit._wire import copies
 from zhit._wire.aliases import travels_in
 from zhit._wire.classes import BY_KEY, KEYS
 
-KEPT_COPIES = 1024  # A server keeps so many copies. It loads an older one again.
-KEPT_MODULES = 256  # It keeps the globals of so many modules of its pages.
+KEPT_COPIES = 1024  # The maximum number of copies that a server caches. Evicted ones are loaded again when needed.
+KEPT_MODULES = 256  # The maximum number of caller modules whose globals a server keeps.
 
-_STAMPS = "__zhit_stamps__"  # Among the globals in a server: for each name, the stamp of the page's binding that has arrived last.
-_FIXED = ""  # The stamp of a global that no page replaces.
+_STAMPS = "__zhit_stamps__"  # A global in the server that maps each name to the stamp of the latest binding received from the caller.
+_FIXED = ""  # The stamp of a global that callers cannot replace.
 _MISSING = object()
 
 Globals = dict[str, Any]
 
 
 class CannotCopy(TypeError):
-    """The text needs no further explanation."""
+    """An error whose message is complete, so it is passed on unchanged."""
 
 
 class _Copy(NamedTuple):
     version: str
     data: bytes
-    bindings: list[tuple[Globals, str, str]]  # The globals that it has, each with its name and its stamp.
+    bindings: list[tuple[Globals, str, str]]  # The globals that the copy depends on, as (namespace, name, stamp).
 
 
 class Sender:
-    """The page's side, for one pool."""
+    """The caller's side. Each pool has one."""
 
     def __init__(self) -> None:
-        self.is_in_script: Callable[[Any], bool] = lambda _: False  # Whether the servers get this item by running the script.
-        self.has_handles = True  # An `Executor` has no such argument.
-        self.keys: set[str] = set()  # The servers have these items from the copy of their class.
+        self.is_in_script: Callable[[Any], bool] = lambda _: False  # Whether the servers get an item by running the script.
+        self.has_handles = True  # False for an `Executor`, which has no `handles` argument.
+        self.keys: set[str] = set()  # The keys of the items that the servers already received with the copy of their class.
         self._copies: weakref.WeakKeyDictionary[Any, _Copy] = weakref.WeakKeyDictionary()
         self._stamps: dict[tuple[int, str], tuple[object, str]] = {}
         self._lock, self._pid = threading.RLock(), os.getpid()
 
     def reduce(self, item: Any) -> Any:
-        """Returns how a pickle carries this class or function, or `NotImplemented` if its name is enough."""
+        """Returns the reduce tuple for a class or function, or `NotImplemented` if it can be pickled by name."""
         if self.keys and KEYS.get(item) in self.keys:
             return copies.reduce(item)
         is_imported = (
@@ -64,7 +64,7 @@ class Sender:
         )
         if is_imported or self.has_name(item):
             return NotImplemented
-        if self._pid != os.getpid():  # A thread of the parent may have had the lock.
+        if self._pid != os.getpid():  # After a fork, the lock may still be held by one of the parent's threads.
             self._lock, self._pid = threading.RLock(), os.getpid()
         with self._lock:
             if is_passing(item):
@@ -80,7 +80,7 @@ class Sender:
         return type(item) is not FunctionType or _is_named(item)
 
     def stamp(self, names: Globals, name: str) -> str:
-        """Returns a text that changes whenever the name has got another object."""
+        """Returns a token that changes whenever the name is bound to a different object."""
         value, known = names.get(name, _MISSING), self._stamps.get((id(names), name))
         if not known or known[0] is not value:
             known = self._stamps[id(names), name] = value, os.urandom(8).hex()
@@ -112,7 +112,7 @@ def _is_named(item: Any) -> bool:
 
 
 def is_passing(item: Any) -> bool:
-    """The variables or defaults of a closure may have changed, so each message has a new copy."""
+    """Returns whether a function needs a fresh copy in every message, because its closure variables or defaults may have changed."""
     return type(item) is FunctionType and bool(item.__closure__ or item.__defaults__ or item.__kwdefaults__) and not _is_named(item)
 
 
@@ -121,13 +121,13 @@ def _can_copy(value: object) -> bool:
 
     try:
         cloudpickle.dumps(None if isinstance(value, (type, FunctionType)) else value)
-    except Exception:  # noqa: BLE001 - each type has its own errors
+    except Exception:  # noqa: BLE001 - each type raises its own errors
         return False
     return True
 
 
 class _Module(NamedTuple):
-    """Stands for the globals of a function."""
+    """A placeholder for a function's globals."""
 
     names: Globals
 
@@ -154,7 +154,7 @@ def _pickler_class() -> Any:
             self.bindings: list[tuple[Globals, str, str]] = []
 
         def reducer_override(self, value: Any) -> Any:
-            if type(value) is CodeType:  # cloudpickle may drop the name of the file, and tracebacks need it.
+            if type(value) is CodeType:  # cloudpickle may drop the file name, which tracebacks need.
                 return marshal.loads, (marshal.dumps(value),)
             if type(value) is _Module:
                 if value.is_importable():
@@ -182,7 +182,7 @@ def _pickler_class() -> Any:
 
 
 def _global_names(code: CodeType) -> set[str]:
-    """The page may bind one of these later. Names of attributes are among them, and do no harm."""
+    """Returns every name that the code may use as a global, as the caller may bind it later. Attribute names slip in, but are harmless."""
     return set(code.co_names).union(*(_global_names(part) for part in code.co_consts if type(part) is CodeType))
 
 
@@ -191,20 +191,20 @@ def _global_names(code: CodeType) -> set[str]:
 
 class _Received(NamedTuple):
     item: Any
-    definitions: list[Any]  # The definitions that it uses. Their keys last as long as they do.
+    definitions: list[Any]  # Keeps the definitions that the item uses alive, and with them their keys.
     in_script: dict[str, Any]
 
 
-_kept: dict[str, _Received] = {}  # By their versions.
-_in_script: dict[str, Any] = {}  # The copies from the top level of a page's script, by their names.
+_kept: dict[str, _Received] = {}  # Keyed by version.
+_in_script: dict[str, Any] = {}  # Copies of the top-level definitions in a caller's script, keyed by name.
 _modules: dict[str, Globals] = {}
-_fixed: dict[object, Globals] = {}  # By the files of modules.
-_replayed: Globals | None = None  # The globals of the script, in a replay.
+_fixed: dict[object, Globals] = {}  # The globals that the initializer prepared, keyed by module file.
+_replayed: Globals | None = None  # The script's globals during a replay.
 _lock = threading.RLock()
 
 
 def prefer_script() -> None:
-    """From now on, the definitions of `__main__` replace their recorded copies, which lack a repair. Call this after `initialize`."""
+    """Makes the definitions in `__main__` replace their recorded copies, so that a replay picks up fixes. Call this after `initialize`."""
     global _replayed
     _replayed = vars(sys.modules["__main__"])
     _replayed[_STAMPS] = dict.fromkeys(_fixed.get(_file_of(_replayed), ()), _FIXED)
@@ -214,20 +214,20 @@ def _original_of(copy: Any, script: Globals) -> Any:
     own: Any = script.get(copy.__qualname__)
     if type(own) is not type(copy) or own.__module__ != copy.__module__ or own.__module__ != "__main__":
         return copy
-    if type(own) is FunctionType:  # The name may belong to the result of a decorator.
+    if type(own) is FunctionType:  # The name may be bound to a decorator's wrapper.
         from inspect import unwrap
 
         own = unwrap(own)
         if type(own) is not FunctionType or own.__code__.co_name != copy.__code__.co_name or copy.__closure__:
             return copy
-    KEYS.setdefault(own, os.urandom(8).hex())  # So `_fill` leaves it alone.
+    KEYS.setdefault(own, os.urandom(8).hex())  # Having a key stops `_fill` from overwriting it.
     return own
 
 
 def initialize(initializer: Callable[..., object], args: tuple[Any, ...]) -> None:
-    """Runs the initializer. From then on, all pages use the globals that it has prepared.
+    """Runs the initializer. From then on, all callers use the globals that it prepared.
 
-    An imported script has other globals than the copies from it, so both get these."""
+    An imported script and the copies made from it have separate globals, so both are updated."""
     script = vars(sys.modules["__main__"])
     before = dict(script)
     initializer(*args)
@@ -253,7 +253,7 @@ def _keep(table: dict[str, Any], key: str, value: object, limit: int) -> None:
 
 
 def _by_script_names(definitions: list[Any]) -> dict[str, Any]:
-    """A job may pickle an object of the script, and pickle looks for its class in `__main__`. The names of this module stay as they are."""
+    """Lets pickle find the script's classes in `__main__`, in case a job pickles their objects. Existing names there are left alone."""
     named = {each.__qualname__: each for each in definitions if each.__module__ == "__main__" and each.__qualname__.isidentifier()}
     if named:
         vars(sys.modules["__main__"]).setdefault("__getattr__", _script_attribute)
@@ -266,7 +266,7 @@ def _script_attribute(name: str) -> Any:
     return _in_script[name]
 
 
-# Pickles name the following functions.
+# Pickles refer to the following functions by name.
 
 
 @travels_in("zhit.senders")
@@ -311,7 +311,7 @@ def _find_or_make(key: str | None, make: Callable[..., Any], arguments: tuple[An
 
 @travels_in("zhit.senders")
 def _fill(item: Any, parts: tuple[Callable[[Any, Any], None], Any, dict[str, tuple[str, object]]]) -> None:
-    """A class that the server already has keeps its attributes."""
+    """Fills in a copy and updates its globals. A class that the server already has keeps its attributes."""
     fill, state, bindings = parts
     if item not in KEYS:
         fill(item, state)

@@ -1,7 +1,7 @@
-"""Carries the arguments of a log record as JSON, so that the page's filters can find a secret in them.
+"""Sends a log record's arguments as JSON, so that the caller's filters can find secrets in them.
 
-A list and a scalar of JSON stand for themselves. Each other value is an object with its *forms*: its content under the name of its built-in
-type. Unless it has exactly this type, it also has the results of `str`, `repr`, `int` and `float` that the message may need."""
+Lists and JSON scalars represent themselves. Any other value becomes an object of *forms*, with its content under the name of its built-in
+type. Unless it is exactly of that type, the object also holds the results of `str`, `repr`, `int` and `float` that the message may need."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from typing import Any
 from zhit._wire import hidden_items
 from zhit._wire.keys import Fields
 
-RECORD_CHARACTERS = 1 << 16  # A message has at most so many, and so do each argument, and the extra fields together.
-SHAPE_DEPTH = 40  # Arguments are cut below this depth.
-SEARCHED_CHARACTERS = 4 * RECORD_CHARACTERS  # Of a container's own text, which is longer than its items.
+RECORD_CHARACTERS = 1 << 16  # The maximum length of a message, of each argument, and of all extra fields together.
+SHAPE_DEPTH = 40  # Arguments are truncated beyond this depth.
+SEARCHED_CHARACTERS = 4 * RECORD_CHARACTERS  # How much of a container's own text is searched. That text is longer than its items.
 CUT = hidden_items.CUT
 
-_LONGEST_INTEGER = 1 << 1024  # Python refuses to print much longer ones.
+_LONGEST_INTEGER = 1 << 1024  # Python refuses to print integers that are much longer.
 
 
 def is_scalar(value: Any) -> bool:
@@ -26,7 +26,7 @@ def is_scalar(value: Any) -> bool:
 
 
 class Printer:
-    """Cuts texts when their room is full."""
+    """Converts values to text, and truncates them once `room` characters are used up."""
 
     def __init__(self, room: int = RECORD_CHARACTERS) -> None:
         self.room = room
@@ -34,14 +34,14 @@ class Printer:
     def text(self, value: object, show: Callable[[Any], str] = str) -> str:
         try:
             text = show(value)
-        except Exception:  # noqa: BLE001 - the rest of the record must arrive
+        except Exception:  # noqa: BLE001 - the rest of the record must still arrive
             text = f"<{type(value).__name__} that cannot be printed>"
-        room, self.room = max(self.room, 100), self.room - len(text)  # A short key stays whole.
+        room, self.room = max(self.room, 100), self.room - len(text)  # Never truncate a short key.
         return text if len(text) <= room else text[:room] + CUT
 
 
 class _Forms(dict[str, Any]):
-    """Adds the forms that the message asks for. Others could be slow, or warn."""
+    """Computes forms only when the message asks for them. Unneeded ones could be slow or emit warnings."""
 
     def __init__(self, value: Any, content: Fields, named: Collection[object]) -> None:
         super().__init__()
@@ -58,7 +58,7 @@ class _Forms(dict[str, Any]):
         return self[form]
 
     def set_content(self, *shows: Callable[[Any], str]) -> None:
-        """Leaves out the values that one of these texts hides. The text of an enum hides nothing: it only has the name instead."""
+        """Sets the content, minus the values that any of these texts hides. Enums are exempt: showing the name instead hides no secret."""
         content = self._content
         if isinstance(self._value, enum.Enum):
             self.update(content)
@@ -69,10 +69,10 @@ class _Forms(dict[str, Any]):
 
 
 class Shaper(Printer):
-    """Describes one argument."""
+    """Builds the shape of one argument."""
 
     def __call__(self, value: Any, named: Collection[object] = (), outer: tuple[int, ...] = ()) -> Any:
-        """The message has the `named` keys as arguments of their own. `outer` has the `id` of each container around the value."""
+        """`named` lists the keys that the message formats as separate arguments. `outer` holds the `id` of each enclosing container."""
         self.room -= 2
         if is_scalar(value):
             self.room -= len(repr(value))
@@ -85,14 +85,15 @@ class Shaper(Printer):
         room = self.room
         try:
             content = self._content(value, named, (*outer, id(value)))
-        except Exception:  # noqa: BLE001 - such a container has only its text
+        except Exception:  # noqa: BLE001 - a container that cannot be read is sent as text only
             content = {}
         if content and type(value) in _TYPES.values():
             return content.get("list", content)
         forms = _Forms(value, content, named)
         printer = Printer() if content else self
         text = printer.text(value)
-        if content and self.room <= 0 and len(text) >= min(room - self.room, RECORD_CHARACTERS):  # It could show what was cut.
+        # Drop the text, which could reveal items that were cut.
+        if content and self.room <= 0 and len(text) >= min(room - self.room, RECORD_CHARACTERS):
             forms.set_content(str, repr)
             return forms.get("list", forms)
         forms.set_content(repr if outer else str)
@@ -103,7 +104,8 @@ class Shaper(Printer):
         return forms
 
     def _content(self, value: Any, named: Collection[object], outer: tuple[int, ...]) -> Fields:
-        if isinstance(value, Mapping) and not isinstance(value, dict) and "{" not in str(value):  # To read it may be slow, or change it.
+        # Reading such a mapping may be slow, or may modify it.
+        if isinstance(value, Mapping) and not isinstance(value, dict) and "{" not in str(value):
             return {"dict": [[key, Shaper()(value[key])] for key in named]} if named else {}
         if isinstance(value, Mapping):
             pairs = [
@@ -121,7 +123,7 @@ class Shaper(Printer):
 
 
 class Printed:
-    """Stands for a value of the server, and prints as that did."""
+    """Stands in for a value in the server, and prints the same way."""
 
     _forms: Fields
 
@@ -148,7 +150,7 @@ class Other(Printed):
 
 
 class Argument(Other):
-    """It compares by its text, for a filter that drops repeated records. Keys of a dict must not, because they would merge."""
+    """Compares by text, for filters that drop repeated records. Dict keys must not use this class, or they could merge."""
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Argument) and str(self) == str(other)
@@ -158,7 +160,7 @@ class Argument(Other):
 
 
 class _Subclass(Printed):
-    """It prints as its built-in type after a filter has changed it."""
+    """Prints like the original until a filter modifies it, and like its built-in type after that."""
 
     _at_first: str | None = None
 
@@ -174,7 +176,7 @@ class _Subclass(Printed):
 
 _TYPES = {"dict": dict, "list": list, "tuple": tuple, "bytes": bytes, "text": str}
 _SUBCLASSES = {name: type(name.title(), (_Subclass, base), {}) for name, base in _TYPES.items()}
-globals().update({cls.__name__: cls for cls in _SUBCLASSES.values()})  # For pickle.
+globals().update({cls.__name__: cls for cls in _SUBCLASSES.values()})  # So that pickle can find these classes.
 
 
 def rebuild(shape: Any, other: type[Other] = Other) -> Any:

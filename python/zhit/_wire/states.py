@@ -1,4 +1,4 @@
-"""Finds out what an object consists of, so that its copy needs no constructor."""
+"""Extracts an object's state, so that it can be copied without running its constructor."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _SEQUENCES = (list, tuple, range, str, bytes, bytearray)
 _SAMPLES: tuple[Any, ...] = ([], (), range(0), range(1 << 70), "", "ä", b"", bytearray(), set(), collections.OrderedDict())
 _TABLE: dict[int, int] = {}
 
-# The iterators of built-in containers. Their copies run no code of the application.
+# The iterator types of built-in containers. Copies of these run no application code.
 ITERATORS = {
     *(type(iter(each)) for each in _SAMPLES),
     *(type(walk(each)) for each in (_TABLE, _TABLE.values(), _TABLE.items()) for walk in (iter, reversed)),
@@ -22,12 +22,12 @@ ITERATORS = {
 
 
 def reverses_builtin(iterator: Any) -> bool:
-    """`reversed` calls `__getitem__` of any sequence."""
+    """Returns whether a `reversed` object wraps a built-in sequence. For any other, it would call a custom `__getitem__`."""
     return type(iterator.__reduce__()[1][0]) in _SEQUENCES
 
 
 def creator_of(kind: type) -> type:
-    """Returns the nearest base with a `__new__` in C. No other `__new__` may create an instance."""
+    """Returns the nearest base whose `__new__` is written in C. No other `__new__` may be used to create an instance."""
     return next(base for base in kind.__mro__ if isinstance(vars(base).get("__new__"), types.BuiltinFunctionType))
 
 
@@ -37,7 +37,7 @@ def cached_names(kind: type) -> list[str]:
 
 
 def described_fields(kind: type) -> list[str]:
-    """Returns the fields of a dataclass that a descriptor stores, except for slots."""
+    """Returns the dataclass fields that are stored through a descriptor other than a slot."""
     members = {name: member for base in reversed(kind.__mro__) for name, member in vars(base).items()}
     return [field.name for field in values.fields_of(kind) if _has_setter(members.get(field.name))]
 
@@ -49,7 +49,7 @@ def _has_setter(member: object) -> bool:
 
 
 def stored_elsewhere(value: object, names: list[str]) -> dict[str, object]:
-    """Returns the fields whose descriptors store them outside of the object. No other setter may run again: it could change the value."""
+    """Returns the fields that descriptors store outside the object. Only their setters may run again: others could change the value."""
     attributes = getattr(value, "__dict__", {}) if type(value).__dictoffset__ else {}
     fields = {name: getattr(value, name) for name in names if name not in attributes and hasattr(value, name)}
     twin: object = object.__new__(type(value))
@@ -62,7 +62,7 @@ def _has(instance: object, name: str, expected: object) -> bool:
     try:
         found = getattr(instance, name)
         return found is expected or bool(found == expected)
-    except Exception:  # noqa: BLE001 - the instance may be empty
+    except Exception:  # noqa: BLE001 - the instance may be uninitialized
         return False
 
 

@@ -1,4 +1,4 @@
-"""Finds copies that point into the server, as a sheet does to its workbook. They look alive, but their changes stay in the page."""
+"""Finds copies that refer to server objects, as a sheet refers to its workbook. They look live, but changes to them stay in the caller."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from zhit._wire.classes import name_of
 from zhit._wire.values import SCALARS
 
 _CONTAINERS = {list, tuple, dict, set, frozenset, collections.deque, collections.OrderedDict, collections.defaultdict}
-_SHARED = (type, FunctionType, ModuleType)  # These are not parts of a copy.
+_SHARED = (type, FunctionType, ModuleType)  # These are referenced rather than copied.
 
-Stays = Callable[[object], bool]  # Returns whether this is an object of the server, and no copy.
+Stays = Callable[[object], bool]  # Returns whether an object stays in the server instead of being copied.
 
 
 def find(result: object, targets: Container[int], stays: Stays, known: Container[str] = ()) -> list[str]:
-    """Returns the classes of the copies that refer to an object whose id is in `targets`. It skips the `known` classes."""
+    """Returns the class names of the copies that refer to an object whose id is in `targets`, skipping the `known` classes."""
     names: list[str] = []
-    seen: set[int] = set()  # No target can be reached from these.
+    seen: set[int] = set()  # Objects from which no target is reachable.
     for copy in _outermost(result, stays):
         name = name_of(type(copy))
         if id(copy) not in targets and name not in known and name not in names and _reaches(copy, targets, stays, seen):
@@ -29,7 +29,7 @@ def find(result: object, targets: Container[int], stays: Stays, known: Container
 
 
 def _outermost(result: object, stays: Stays) -> Iterator[object]:
-    """Yields the objects of a result. A plain container of handles misleads no page."""
+    """Yields a result's outermost objects. It looks inside plain containers, since a container of handles misleads nobody."""
     waiting, seen = [result], set()
     while waiting:
         kind = type(item := waiting.pop())
@@ -43,7 +43,7 @@ def _outermost(result: object, stays: Stays) -> Iterator[object]:
 
 
 def _reaches(start: object, targets: Container[int], stays: Stays, seen: set[int]) -> bool:
-    """Runs no code of the objects, because that could call the server."""
+    """Returns whether a target is reachable from `start`. It runs none of the objects' code, which could call the server."""
     waiting = [start]
     while waiting:
         kind = type(item := waiting.pop())

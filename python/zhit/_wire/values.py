@@ -1,4 +1,4 @@
-"""Converts values to JSON with markers and raw buffers (docs/calls.md). It copies a value exactly, or refuses it."""
+"""Converts values to JSON with markers and raw buffers (docs/calls.md). A value is either copied exactly or refused."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from zhit._wire import arrays
 from zhit._wire.classes import exact_name_of, find_class, name_of
 from zhit.client import _importing
 
-LINE_BYTES = 64 << 20  # The longest line of a message. Long text and bytes are not part of it.
-MESSAGE_BYTES = 2 << 30  # The buffers of a message together.
-BUFFERS = 1_000_000  # The number of buffers of a message.
-DEPTH = 100  # How deep values may be nested.
-FRACTION_BITS = 1 << 17  # Of the shorter part. The time to reduce a fraction grows with the square of its length.
-EXACT_INTEGER = (1 << 53) - 1  # JavaScript would round larger ones.
-LONG_TEXT = 1 << 14  # Longer text travels as a buffer, which needs no escaping.
-PLAIN_VALUES = 100  # So many short texts never exceed LINE_BYTES.
+LINE_BYTES = 64 << 20  # The maximum length of a message's JSON line. Long strings and bytes are sent outside it.
+MESSAGE_BYTES = 2 << 30  # The maximum total size of a message's buffers.
+BUFFERS = 1_000_000  # The maximum number of buffers per message.
+DEPTH = 100  # The maximum nesting depth of a value.
+FRACTION_BITS = 1 << 17  # The limit for a fraction's shorter part. Reducing a fraction takes time quadratic in its length.
+EXACT_INTEGER = (1 << 53) - 1  # JavaScript would round larger integers.
+LONG_TEXT = 1 << 14  # Longer strings are sent as buffers, which need no escaping.
+PLAIN_VALUES = 100  # This many short strings can never exceed LINE_BYTES.
 
 Marker = dict[str, Any]
 Refer = Callable[[Any], Optional[Marker]]  # Returns the marker of an object that stays in the server, or None for other objects.
@@ -46,7 +46,7 @@ class LimitError(ValueError):
 
 
 class Upload:
-    """Stands for the stream among the arguments of a call."""
+    """A placeholder for the stream among a call's arguments."""
 
 
 def check_line(verb: str, size: int) -> None:
@@ -62,7 +62,7 @@ def check_buffers(verb: str, count: int, size: int) -> None:
 
 
 def are_plain(values: tuple[Any, ...]) -> bool:
-    """Returns whether JSON takes these few values as they are, so that they need no `Encoder`."""
+    """Returns whether the values are few and simple enough to go straight into JSON, without an `Encoder`."""
     for value in values:
         kind = type(value)
         if kind is int or kind is float:
@@ -74,7 +74,7 @@ def are_plain(values: tuple[Any, ...]) -> bool:
 
 
 class Encoder:
-    """Converts the values of one message, and collects their buffers without copying them. It stops as soon as it exceeds a limit."""
+    """Converts the values of one message, and collects their buffers without copying them. It raises as soon as a limit is exceeded."""
 
     __slots__ = ("_buffer_bytes", "_known", "_line_bytes", "buffers", "is_request", "refer")
 
@@ -82,8 +82,8 @@ class Encoder:
         self.buffers: list[bytes | memoryview] = []
         self.refer = refer
         self.is_request = False
-        self._line_bytes = self._buffer_bytes = 0  # The line has at least so many.
-        # By the id of a value: the value, its JSON, the bytes of that, and its `room`. The entry is None while the value is converted.
+        self._line_bytes = self._buffer_bytes = 0  # `_line_bytes` is a lower bound.
+        # Maps a value's id to (value, JSON, size of that JSON, `room`). The entry is None while the value is being converted.
         self._known: dict[int, tuple[object, Any, int, int] | None] = {}
 
     def encode(self, value: Any, room: int = DEPTH) -> Any:
@@ -109,7 +109,7 @@ class Encoder:
 
     @contextlib.contextmanager
     def optional(self) -> Iterator[None]:
-        """If the block cannot convert a value, this drops the error, and everything that the block has added."""
+        """If the block fails to convert a value, suppresses the error and rolls back everything that the block added."""
         count, sizes = len(self.buffers), (self._line_bytes, self._buffer_bytes)
         try:
             yield
@@ -124,12 +124,12 @@ class Encoder:
 
     def _text(self, text: str) -> str:
         self._line_bytes += len(text) if text.isascii() and text.isprintable() else len(_quoted(text).encode(errors="surrogatepass"))
-        if self._line_bytes > LINE_BYTES:  # Most calls have a text, so this does without `_count`.
+        if self._line_bytes > LINE_BYTES:  # `_count` is inlined here, because most calls contain a string.
             check_line("send", self._line_bytes)
         return text
 
     def _compound(self, value: Any, room: int) -> Any:
-        """A value that occurs many times is converted once, so a small value with a huge JSON fills no memory."""
+        """Converts a repeated value only once, so that a small value with a huge JSON form cannot exhaust memory."""
         key = id(value)
         known = self._known.get(key, ())
         if known is None or not room:
@@ -142,7 +142,7 @@ class Encoder:
             result = self._convert(value, type(value), room - 1)
         finally:
             del self._known[key]
-        if len(self.buffers) == buffers:  # Each buffer and each handle serves one marker.
+        if len(self.buffers) == buffers:  # Don't cache a result with buffers: each buffer and handle serves only one marker.
             self._known[key] = (value, result, self._line_bytes - start, room)
         return result
 
@@ -211,7 +211,7 @@ class Encoder:
         return None
 
     def _enum(self, member: enum.Enum) -> Marker:
-        """Only C servers need the numbers. Replies do without them, because a replay compares them with those of older releases."""
+        """Only C servers need the numbers. Replies omit them, because a replay compares replies with those recorded by older releases."""
         marker: Marker = {"$": "enum", "v": _member(member), "class": self._text(_findable_name(type(member)))}
         if self.is_request and isinstance(member, int):
             marker["number"] = self.encode(int(member))
@@ -231,18 +231,18 @@ class Encoder:
                     raise TypeError(
                         f"cannot send a value of the type {full_name(kind)}: its attribute {key!r:.100} is not a name; use a dict"
                     )
-                with self.optional() if is_cached(kind, key) else contextlib.nullcontext():  # The receiver can compute it again.
+                with self.optional() if is_cached(kind, key) else contextlib.nullcontext():  # The receiver can recompute it.
                     attributes.update(self._fields([(key, item)], room))
         return {**marker, "attributes": attributes} if attributes else marker
 
 
 def imported(module: str, name: str) -> Any:
-    """A value cannot have a class that has not been imported, so the sender never needs to import one."""
+    """Returns the class only if its module is already imported. Otherwise no value can have that class, so senders never import."""
     return getattr(sys.modules.get(module), name, None)
 
 
 def has_fields(kind: type) -> bool:
-    """As `dataclasses.is_dataclass`, without the import."""
+    """Like `dataclasses.is_dataclass`, but without the import."""
     return hasattr(kind, "__dataclass_fields__")
 
 
@@ -253,7 +253,9 @@ def fields_of(kind: type) -> tuple[Any, ...]:
 
 
 def is_dataclass(kind: type) -> bool:
-    """Returns whether the attributes are all that this dataclass has. With `__del__`, a copy would run code, and free what is in use."""
+    """Returns whether this is a dataclass whose attributes are its entire state.
+
+    Classes with `__del__` are excluded, because a copy would run that code and free resources that are still in use."""
     bases = (dict, list, tuple, set, frozenset, str, bytes, int, float, BaseException)
     return has_fields(kind) and not hasattr(kind, "__del__") and not issubclass(kind, bases)
 
@@ -267,7 +269,7 @@ def is_cached(kind: type, name: str) -> bool:
 
 
 def slots_of(value: object) -> dict[str, object]:
-    """Returns the attributes that are in `__slots__`, and have a value."""
+    """Returns the `__slots__` attributes that are set."""
     slots = {}
     for base in type(value).__mro__:
         for name, member in vars(base).items() if vars(base).get("__slots__") else ():
@@ -282,7 +284,7 @@ def is_attribute(name: str) -> bool:
 
 
 def is_listed(member: enum.Enum) -> bool:
-    """Returns false for a combination of flags, and for a member that `_missing_` has made."""
+    """Returns False for a combination of flags, and for a member created by `_missing_`."""
     return type(member).__members__.get(member._name_) is member
 
 
@@ -295,7 +297,7 @@ def _member(member: enum.Enum) -> str | int:
 
 
 def _parts(flags: enum.Flag) -> Iterator[tuple[str, int]]:
-    """Yields the members that make up a combination. A member with several bits counts only if the single ones lack one of them."""
+    """Yields the members that make up a combination. A multi-bit member is included only if smaller ones don't cover all its bits."""
     rest = flags.value
     for name, member in sorted(type(flags).__members__.items(), key=lambda item: bin(item[1].value).count("1")):
         if member.value & rest and not member.value & ~flags.value:
