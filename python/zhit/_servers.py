@@ -1,4 +1,4 @@
-"""Chooses how a `Pool` or an `Executor` runs its own servers: with the program, or as children."""
+"""Chooses how a `Pool` or an `Executor` runs its own servers: through the `zhit` executable, or as child processes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ if TYPE_CHECKING:
     from zhit._children.place import Children
     from zhit._keeper.protocol import Rights
 
-if TYPE_CHECKING or sys.platform == "linux":  # A fork during a later import would leave its lock to the child.
+# Import these up front: if another thread forked during a lazy import, the child would inherit a held import lock.
+if TYPE_CHECKING or sys.platform == "linux":
     from zhit._launch.launcher import Launcher
     from zhit._launch.plan import Planner
 
@@ -62,7 +63,7 @@ def own(
     shrink_after: Duration | None = None,
     **times: Duration | None,
 ) -> tuple[Launcher | Children, int]:
-    """Checks these arguments of `Pool`. Returns the place, and how many jobs it runs at a time."""
+    """Validates these `Pool` arguments. Returns the place and the number of jobs that it can run at once."""
     flags = serve_flags.flags(processes, slots, max_hits, max_memory, stop_first, **times)
     flags += serve_flags.size_flags("kill_memory", kill_memory)
     pool, paths, processes = serve_flags.pool_name(pool), serve_flags.paths(watch), processes or 1
@@ -74,7 +75,8 @@ def own(
         with _importing:
             from zhit._children.group import Limits
             from zhit._children.place import Children
-        if (kill_memory is not None or rights) and not nesting.forbids(origin.name):  # A server only imports this pool.
+        # A server never starts this pool; it merely imports the module that defines it.
+        if (kill_memory is not None or rights) and not nesting.forbids(origin.name):
             raise ValueError(_NEEDS_PROGRAM.format("sandbox" if rights else "kill_memory"))
         given = {"slots": (slots or 1) > processes, "max_memory": max_memory, "watch": paths, "pool": pool, "isolated": isolated is False}
         given |= {"min_processes": min_processes is not None, "shrink_after": shrink_after is not None}

@@ -1,8 +1,8 @@
-"""Keeps a user's module, such as ast.py, from replacing a module of the standard library that zhit imports late.
+"""Stops a user's module, such as ast.py, from shadowing a standard library module that zhit imports lazily.
 
-Needed by: programs for 0.7.0 that add its folder to `sys.path` after they have imported zhit. That release had imported these modules by
-then. Each list names only modules that it had imported, so that a user's module which replaced a standard one still does.
-The lists are frozen: do not add the imports of later releases."""
+Needed by: programs written for 0.7.0 that add such a module's directory to `sys.path` after importing zhit. By then, that release had
+already imported these modules. The lists name only modules that 0.7.0 imported, so a user's module that shadowed a standard one back then
+still does. They are frozen: don't add the imports of later releases."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ OF_PACKAGE = (
 OF_SERVER = ("hashlib", "hmac", "pkgutil")
 OF_CALLER = (*OF_SERVER, "heapq", "mmap", "queue", "tempfile")
 
-_folders: dict[str, list[str]] = {}  # Where each protected module is searched.
+_folders: dict[str, list[str]] = {}  # The directories to search for each protected module.
 
 
 class _Finder:
@@ -32,12 +32,12 @@ class _Finder:
 
 
 def protect(names: Iterable[str]) -> None:
-    """From now on, these modules are searched only in the folders that `sys.path` has now."""
+    """Restricts future imports of these modules to the directories that are currently in `sys.path`."""
     folders = []
     for folder in sys.path:
-        with contextlib.suppress(OSError, TypeError):  # The working directory may be deleted, and an entry may be no path.
+        with contextlib.suppress(OSError, TypeError):  # The working directory may have been deleted, and an entry may not be a path.
             folders.append(os.path.abspath(folder))
     for name in names:
         _folders.setdefault(name, folders)
-    if PathFinder in sys.meta_path and _Finder not in sys.meta_path:  # The finders of built-in and frozen modules stay first.
+    if PathFinder in sys.meta_path and _Finder not in sys.meta_path:  # The finders for built-in and frozen modules stay in front.
         sys.meta_path.insert(sys.meta_path.index(PathFinder), _Finder)

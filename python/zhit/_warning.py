@@ -1,7 +1,7 @@
-"""The package's warnings, and the variable that rules them. The keeper imports this file, too, so it uses only the standard library.
+"""The package's warnings, and ZHIT_WARNINGS, which controls them. The keeper imports this file, so it uses only the standard library.
 
-`warn` never raises, because it also runs on background threads, in callbacks and at the exit. With `error`, it only notes the warning.
-`raise_pending` then raises at a safe point, and `fail_exit` fails the program even if nobody has seen that exception."""
+`warn` never raises, because it also runs on background threads, in callbacks and at exit. With the `error` rule, it just records the
+warning as an error. `raise_pending` raises it later at a safe point, and `fail_exit` fails the program even if nobody saw the exception."""
 
 from __future__ import annotations
 
@@ -12,21 +12,21 @@ import sys
 from typing import NamedTuple
 
 VARIABLE = "ZHIT_WARNINGS"
-REMEMBERED = 10_000  # Beyond so many texts, a warning may appear again.
+REMEMBERED = 10_000  # How many texts `warn_once` remembers. Beyond that, a warning may be printed again.
 
 _IGNORE = re.compile(r"ignore:([a-z0-9-]+)")
 
-pending: dict[str, str] = {}  # By their names, the texts of the errors that `raise_pending` has not raised yet.
-_failed: set[str] = set()  # The names of all errors of this process.
+pending: dict[str, str] = {}  # The errors that `raise_pending` has not raised yet, as texts by warning name.
+_failed: set[str] = set()  # The names of all warnings that counted as errors in this process.
 _printed: dict[str, object] = {}
 
 
 class Process:
-    is_server = False  # The page gets the errors of a server, whose exit code would look like a crash.
+    is_server = False  # A server's errors go to the caller instead of its exit code, where they would look like a crash.
 
 
 class Rules(NamedTuple):
-    """A value of the variable."""
+    """The parsed value of ZHIT_WARNINGS."""
 
     is_strict: bool
     ignored: frozenset[str]
@@ -49,7 +49,7 @@ class Rules(NamedTuple):
 
 
 def rules() -> Rules:
-    """Reads the variable each time, because a test may change it."""
+    """Reads the variable on every call, because a test may change it."""
     return Rules.parse(os.environ.get(VARIABLE, ""))
 
 
@@ -59,19 +59,19 @@ def check_variable() -> None:
 
 
 def line_of(name: str, text: str) -> str:
-    """Programs look for "zhit: warning: TEXT", so the name comes last."""
+    """Formats a warning. The name comes last, because programs match on "zhit: warning: TEXT"."""
     return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in f"zhit: warning: {text} [{name}]") + "\n"
 
 
 def warn(name: str, text: str) -> None:
-    """Writes one line to the stderr of this process. Each name needs a row in docs/python-warnings.md."""
+    """Writes one line to this process's stderr. Every name needs a row in docs/python-warnings.md."""
     if name not in rules().ignored:
         note_if_error(name, text)
         _write(line_of(name, text))
 
 
 def warn_once(name: str, text: str) -> None:
-    """Skips a text that this process has printed, also on another thread. It is an error each time, so that each test fails."""
+    """Like `warn`, but prints each text only once per process. Repeats still count as errors, so that every affected test fails."""
     if name in rules().ignored:
         return
     note_if_error(name, text)
@@ -88,10 +88,10 @@ def note_if_error(name: str, text: str) -> None:
 
 
 def raise_pending() -> None:
-    """Call this where the user's code gets the exception. A hot path first tests `pending`."""
+    """Raises the pending errors, so call it where the exception will reach the user's code. On a hot path, check `pending` first."""
     lines = []
     for name in list(pending):
-        if (text := pending.pop(name, None)) is not None:  # Another thread may have taken it.
+        if (text := pending.pop(name, None)) is not None:  # Another thread may have popped it already.
             lines.append(line_of(name, text))
     if lines:
         raise RuntimeError(
@@ -100,7 +100,7 @@ def raise_pending() -> None:
 
 
 def fail_exit() -> None:
-    """Call this last. Only `os._exit` can still change the exit code."""
+    """Exits with code 1 if a warning counted as an error. Call this last: it uses `os._exit`, the only way left to change the exit code."""
     if not _failed or Process.is_server:
         return
     remedy = ",".join(f"ignore:{name}" for name in sorted(_failed))
@@ -116,7 +116,7 @@ def forget_errors() -> None:
 
 
 def _write(line: str) -> None:
-    """A broken stderr must not fail the program."""
+    """Ignores all errors, because a broken stderr must not fail the program."""
     with contextlib.suppress(Exception):
         if sys.stderr:
             sys.stderr.write(line)

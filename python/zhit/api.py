@@ -1,7 +1,7 @@
-"""All public names of the package, for type hints, editors and tools such as `pdoc zhit.api`.
+"""All of the package's public names, for type hints, editors and tools such as `pdoc zhit.api`.
 
-`from zhit import *` leaves out `Stream`, `Into` and `Sandbox`, and tools follow the same list. Two classes have their public name only
-here: `Page` is the type of `pool.open()`, and `ServerTraceback` is the `__cause__` of an exception from a server."""
+`from zhit import *` omits `Stream`, `Into` and `Sandbox`, and so do tools that follow `zhit.__all__`. Two classes are exported only
+here: `Page` is the type that `pool.open()` returns, and `ServerTraceback` is the `__cause__` of an exception raised in a server."""
 
 from zhit._caller.pages import Page
 from zhit._caller.proxies import AsyncProxy

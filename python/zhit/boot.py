@@ -1,6 +1,6 @@
-"""The program of each server of a pool that runs by itself. It gets the plan from the keeper, imitates the caller, and serves the class.
+"""The entry point of a keeper's servers. It gets the plan from the keeper, adopts the caller's path and arguments, and serves the class.
 
-A keeper that has outlived an upgrade of the package also starts it by this name."""
+Keep this module's name, because keepers that predate a package upgrade use it to start servers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,8 @@ if TYPE_CHECKING:
 
 _standard.protect(_standard.OF_SERVER)
 
-_BUGS = (SyntaxError, ImportError, NameError, AttributeError, TypeError)  # No lock of an older pool causes these.
+# A lock held by an older pool cannot cause these errors, so there is no point in waiting for that pool to exit.
+_BUGS = (SyntaxError, ImportError, NameError, AttributeError, TypeError)
 
 
 def main() -> None:
@@ -76,13 +77,14 @@ def main() -> None:
 
         if is_sandboxed:
             sqlite_directory = template.SqliteDirectory()
-        serve = functools.partial(template.serve, control, keeper.close, in_copy)  # The keeper signals each process that is connected.
+        # The template disconnects, because the keeper signals every connected process.
+        serve = functools.partial(template.serve, control, keeper.close, in_copy)
     arguments, preloads = functools.partial(setup_arguments.load, plan["setup_args"]), "preload" in plan["recipe"]
     hosting.serve_class(load, arguments, plan["key"], report, ending, serve=serve, before_input=works, preloads=preloads)
 
 
 def _join(keeper_socket: str) -> tuple[Peer[ToServer, FromServer], ToServer]:
-    """Returns a new connection to the keeper, and the plan."""
+    """Connects to the keeper, and returns the connection and the plan."""
     keeper: Peer[ToServer, FromServer] = Peer(_inherited() if keeper_socket == INHERITED else socket.socket(socket.AF_UNIX))
     if keeper_socket != INHERITED:
         keeper.socket.setblocking(True)  # The template may have called `setdefaulttimeout`.
@@ -98,7 +100,9 @@ def _join(keeper_socket: str) -> tuple[Peer[ToServer, FromServer], ToServer]:
 
 
 def _inherited() -> socket.socket:
-    """A sandbox cannot connect, so zhit has done that. The first byte tells the keeper the pid of this process."""
+    """Returns the connection that zhit opened for a sandboxed server, which cannot connect by itself.
+
+    Sending the first byte lets the keeper learn this process's pid."""
     connection = socket.socket(fileno=int(os.environ.pop("ZHIT_KEEPER_FD")))
     connection.set_inheritable(False)
     connection.setblocking(True)

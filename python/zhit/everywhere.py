@@ -1,4 +1,4 @@
-"""The result of `Pool.ask_all`. Stored pickles name this module."""
+"""The result of `Pool.ask_all`. Stored pickles refer to this module by name."""
 
 from __future__ import annotations
 
@@ -10,13 +10,16 @@ T = TypeVar("T")
 
 @dataclass
 class Answers(Generic[T]):
-    """What the servers have answered. A name such as "alpha/w1/4711" has the host, the worker and the process ID. If a whole worker
-    fails or hangs, the name has no process ID."""
+    """The servers' answers to `Pool.ask_all`, by server name.
+
+    A name such as "alpha/w1/4711" consists of the host, the worker and the process ID. If a whole worker fails or hangs, its name appears
+    without a process ID."""
 
     results: dict[str, T] = field(default_factory=dict)
-    failed: dict[str, BaseException] = field(default_factory=dict)  # The exception of the method, or `Lost` if the process has died.
-    hung: list[str] = field(default_factory=list)  # These have not answered in time, and may still run the method.
-    # With `min_processes`: so many servers did not run, and were not asked. It is not a field: `asdict` and `astuple` give three values.
+    failed: dict[str, BaseException] = field(default_factory=dict)  # The method's exception, or `Lost` if the process died.
+    hung: list[str] = field(default_factory=list)  # Servers that didn't answer in time. They may still be running the method.
+    # With `min_processes`, the number of sleeping servers, which weren't asked.
+    # This is not a dataclass field, so that `asdict` and `astuple` return three values.
     asleep = 0
 
     def __repr__(self) -> str:

@@ -1,4 +1,4 @@
-"""`Executor`: runs plain functions as jobs, with the interface of `ProcessPoolExecutor`."""
+"""`Executor` runs plain functions as jobs, with the interface of `ProcessPoolExecutor`."""
 
 from __future__ import annotations
 
@@ -35,33 +35,37 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
-GRACE_SECONDS = 2  # With `timeout`, a server has this time for its exit. Then zhit kills it.
+GRACE_SECONDS = 2  # With `timeout`, how long a server may take to exit before zhit kills it.
 
 _all_jobs: weakref.WeakSet[jobs.Jobs] = weakref.WeakSet()
 
-# As with `ProcessPoolExecutor`, jobs end before the handlers of `atexit` run. These may delete the jobs' files, or read their results.
-with contextlib.suppress(AttributeError, RuntimeError):  # Python already exits.
+# As with `ProcessPoolExecutor`, jobs finish before the `atexit` handlers run, which may delete the jobs' files or read their results.
+with contextlib.suppress(AttributeError, RuntimeError):  # Python may already be shutting down.
     threading._register_atexit(jobs.finish, _all_jobs)  # type: ignore[attr-defined]
 
 
 class Executor(concurrent.futures.Executor):
-    """Runs functions in other processes, as `ProcessPoolExecutor` does. A crash or a deadline fails only its own future:
+    """Runs functions in server processes, like `ProcessPoolExecutor`, except that a crash or timeout fails only the affected job:
 
         with zhit.Executor(max_workers=4, timeout=60) as executor:
             for thumbnail in executor.map(render, paths): ...
 
-    - `max_workers` is the number of servers (one for each CPU). They start with the first job.
-    - `min_processes` keeps only so many servers, even 0. The others start when jobs wait, and end after `shrink_after` without one (5 min).
-    - `initializer(*initargs)` runs in each server before its first job. If it fails at the start, all jobs get `BrokenProcessPool`.
-    - `max_tasks_per_child` and `max_memory` replace a server after so many jobs, or when it has grown to this size, such as "500MiB".
-    - `kill_memory` kills a server at once if it exceeds this size, together with its child programs. Its job gets `zhit.Lost`.
-    - `sandbox` is as for `zhit.Pool`. The module of a job must be an installed package, or be listed in `zhit.Sandbox(read=...)`.
-    - `timeout` is the deadline of each job, from its start (none). Then its future has `zhit.Timeout`; after a crash, `zhit.Lost`.
-    - `pool="name"` shares the servers with all your processes whose executors have this name and the same arguments.
-    - `import_script=True` runs the top level of your script in each server, as spawn does. `False` silences the warning about it.
-    - `preload` lists modules that one process imports, and each server is a fork of it. `True` loads only zhit and the imported script.
+    - `max_workers` is the number of servers (one per CPU by default). The first job starts them.
+    - `min_processes` lets idle servers stop, down to this number, which may be 0. They stop after `shrink_after` without a job (5 min by
+      default), and start again when jobs are waiting.
+    - `initializer(*initargs)` runs in each server before its first job. If it fails at startup, all jobs raise `BrokenProcessPool`.
+    - `max_tasks_per_child` and `max_memory` replace a server after this many jobs, or once it reaches a size such as "500MiB".
+    - `kill_memory` kills a server immediately if it and its subprocesses exceed this size. Its job raises `zhit.Lost`.
+    - `sandbox` works as for `zhit.Pool`. A job's module must be in an installed package or be listed in `zhit.Sandbox(read=...)`.
+    - `timeout` is the deadline for each job, measured from its start (none by default). A job that exceeds it raises `zhit.Timeout`,
+      whereas one that crashes raises `zhit.Lost`.
+    - `pool="name"` shares the servers between all of your processes whose executors have this name and the same arguments.
+    - `import_script=True` runs your script's top level in each server, as multiprocessing's spawn does. `False` skips it, like the default,
+      but silences the warning that the servers may miss your script's configuration.
+    - `preload` lists modules to import once in a template process, from which each server is forked. `True` preloads only zhit and,
+      with `import_script=True`, your script.
     - `access_log`, `record_failed` and `record_raised` log and record jobs, as for `zhit.Pool`.
-    - `mp_context` is ignored, because each server is a new interpreter."""
+    - `mp_context` is ignored, because servers don't use multiprocessing's start methods."""
 
     def __init__(
         self,
@@ -91,7 +95,7 @@ class Executor(concurrent.futures.Executor):
         if initializer is not None and not callable(initializer):
             raise TypeError(f"cannot use initializer={initializer!r:.100}: pass a function, and its arguments as initargs")
         if initializer is not None:
-            from concurrent.futures import process  # noqa: F401 - a page finds only the exceptions that it has imported
+            from concurrent.futures import process  # noqa: F401 - the caller can raise `BrokenProcessPool` only if it has imported it
         self._max_workers = serve_flags.count("max_workers", max_workers)  # dask reads this attribute.
         max_hits = None if max_tasks_per_child is None else serve_flags.count("max_tasks_per_child", max_tasks_per_child)
         main = _script_to_import(import_script)
@@ -105,7 +109,7 @@ class Executor(concurrent.futures.Executor):
             from concurrent.futures.process import BrokenProcessPool
 
             origin.load, origin.guard, rights = None, sandbox._guard(BrokenProcessPool), sandbox._rights()
-        # Subclasses may have attributes such as `_jobs`.
+        # The names below are mangled, because subclasses may define attributes such as `_jobs`.
         self.__place, slots = _servers.own(
             origin,
             setup_args,
@@ -124,9 +128,9 @@ class Executor(concurrent.futures.Executor):
         self.__place.lends_stdout = not (pool or sandbox)
         served = Served(origin.name, uses_pickle=True, handles=[])
         served.guard, served.sender = origin.guard, origin.sender
-        served.load = None if sandbox else pickles.load  # A result may import its module.
+        served.load = None if sandbox else pickles.load  # Unpickling a result may import its module.
         self.__jobs, self.__options = jobs.Jobs(served, self.__place, slots, START_SECONDS, may_share), Options()
-        self.__jobs.is_private = not pool and max_memory is None  # zhit checks the memory between Hits.
+        self.__jobs.is_private = not pool and max_memory is None  # zhit checks `max_memory` only between Hits.
         self.__showing = Showing()
         self.__has_begun = self._is_shut_down = False
         self._finalizer = weakref.finalize(self, _close_later, self.__jobs)
@@ -134,7 +138,7 @@ class Executor(concurrent.futures.Executor):
         _all_jobs.add(self.__jobs)
 
     def submit(self, fn: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Future[R]:
-        """Returns the future of `fn(*args, **kwargs)`. Do not change an argument until the job is done."""
+        """Schedules `fn(*args, **kwargs)` and returns its `Future`. Don't modify an argument until the job is done."""
         if (future := self.__showing.future_for(fn, args, kwargs)) is not None:
             return future
         self._check_open()
@@ -151,9 +155,9 @@ class Executor(concurrent.futures.Executor):
         chunksize: int = 1,
         buffersize: int | None = None,
     ) -> Iterator[R]:
-        """Submits a job for each `chunksize` items, and yields the results in order. `timeout` limits the wait for all of them.
+        """Submits one job per `chunksize` items, and yields the results in order. `timeout` limits the total wait for the results.
 
-        With `buffersize`, only so many jobs are submitted whose results you have not taken."""
+        `buffersize` limits the number of submitted jobs whose results you haven't read yet."""
         serve_flags.count("chunksize", chunksize)
         if buffersize is not None:
             serve_flags.count("buffersize", buffersize)
@@ -161,7 +165,8 @@ class Executor(concurrent.futures.Executor):
         items = zip(itertools.repeat(fn), zip(*iterables))
         has_length = any(isinstance(each, Sized) for each in iterables)
         is_wrapped = "submit" in vars(self) and type(self).submit is _SUBMIT
-        if not is_wrapped and maps.is_replaced(self.submit, _SUBMIT):  # Needed by: subclasses for 0.6.0 with another meaning of `submit`.
+        # Needed by: subclasses written for 0.6.0 that give `submit` a different meaning.
+        if not is_wrapped and maps.is_replaced(self.submit, _SUBMIT):
             warn_once(
                 "map-skips-submit",
                 f"map does not call the submit of {type(self).__name__}; if its jobs need that, "
@@ -183,14 +188,14 @@ class Executor(concurrent.futures.Executor):
         return _keeping(self, results) if buffersize else results
 
     def stop_job(self, future: Future[Any]) -> bool:
-        """Ends the job of this future. Returns false if it has ended before.
+        """Stops the job behind this future, even if it is running. Returns `False` if the job had already finished.
 
-        A waiting job is cancelled. A running job can notice `zhit.cancelled()`; otherwise zhit kills its server after 0.5 s. Its future
-        then has `zhit.Failed` with code 125, unless the job has ended first."""
+        A queued job is cancelled. A running job can check `zhit.cancelled()` and return; otherwise zhit kills its server after 0.5 s. The
+        future then raises `zhit.Failed` with code 125, unless the job finished first."""
         return self.__jobs.stop(future)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        """Takes no more jobs, and ends the servers after the last one. `cancel_futures` cancels the jobs that have not begun."""
+        """Stops accepting jobs, and stops the servers after the last one. `cancel_futures=True` cancels jobs that haven't started."""
         self._stop_accepting()
         if cancel_futures:
             self.__jobs.refuse(_after_shutdown)
@@ -202,7 +207,7 @@ class Executor(concurrent.futures.Executor):
             _close_later(self.__jobs)
 
     def terminate_workers(self) -> None:
-        """Shuts down at once: waiting jobs are cancelled, and running jobs get `zhit.Lost`. Servers that others share go on."""
+        """Cancels queued jobs and kills the servers immediately, unless they are shared. Running jobs raise `zhit.Lost`."""
         self._stop_accepting()
         self.__jobs.refuse(_after_shutdown)
         self.__jobs.abort()
@@ -211,7 +216,7 @@ class Executor(concurrent.futures.Executor):
     kill_workers = terminate_workers
 
     def __prepare(self, function: object) -> None:
-        """While the servers start, this imports what the first job needs."""
+        """Imports what the first job needs while the servers are still starting."""
         self.__has_begun = True
         if type(function) is FunctionType and not self.__jobs.served.sender.has_name(function):
             copies.prepare()
@@ -221,7 +226,7 @@ class Executor(concurrent.futures.Executor):
         self._finalizer.detach()
 
     def _check_open(self) -> None:
-        nesting.stop_loading()  # A script without a guard begins its work here.
+        nesting.stop_loading()  # A server that is loading a script without a `__main__` guard must stop here, where the real work begins.
         if self._is_shut_down:
             raise _after_shutdown()
         if failure := self.__place.refusal:
@@ -246,23 +251,23 @@ def _script_to_import(import_script: bool | None) -> script.Script | None:
 
 
 def _after_shutdown() -> RuntimeError:
-    return RuntimeError("cannot schedule new futures after shutdown")  # Programs look for this text of concurrent.futures.
+    return RuntimeError("cannot schedule new futures after shutdown")  # Programs match on this message from concurrent.futures.
 
 
 def _keeping(executor: Executor, results: Iterator[R]) -> Iterator[R]:
-    """A `map` with `buffersize` submits jobs later, so its executor must not be deleted before."""
+    """Keeps the executor alive while the results are read, because a `map` with `buffersize` submits its jobs lazily."""
     yield from results
 
 
 def _close(engine: jobs.Jobs) -> None:
-    """A `map` with `buffersize` must not start the servers again."""
+    """Closes the engine and refuses further jobs, so that a `map` with `buffersize` cannot restart the servers."""
     try:
         engine.close()
     finally:
         engine.refuse(_after_shutdown)
-    engine.close()  # Another thread may have read such a map meanwhile.
+    engine.close()  # Another thread may have read from such a map in the meantime, and so restarted them.
 
 
 def _close_later(engine: jobs.Jobs) -> None:
-    with contextlib.suppress(RuntimeError):  # Python exits, and then closes all pools.
+    with contextlib.suppress(RuntimeError):  # Python is shutting down, and will close all pools anyway.
         threading.Thread(target=_close, args=(engine,), name="zhit shutdown", daemon=True).start()

@@ -1,4 +1,4 @@
-"""Serves a class to the pages of `zhit.Pool`:
+"""Serves a class to callers that use `zhit.Pool` with `address`:
 
 zhit serve --listen pdf.sock --processes 4 -- python -m zhit.host pdf:Pdf"""
 
@@ -23,7 +23,7 @@ _standard.protect(_standard.OF_SERVER)
 
 
 def main(arguments: Sequence[str] | None = None) -> NoReturn:
-    """Serves until SIGTERM."""
+    """Serves the class until SIGTERM arrives."""
     parser = argparse.ArgumentParser(prog="python -m zhit.host", description="Serve a class. Start this command with zhit serve.")
     parser.add_argument("target", metavar="MODULE:CLASS", help="the class, such as pdf:Pdf or lib/pdf.py:Pdf")
     parser.add_argument(
@@ -46,7 +46,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
 
     def report(error: BaseException) -> None:
         if options.failure:
-            with contextlib.suppress(OSError):  # The log gets the exception anyway.
+            with contextlib.suppress(OSError):  # The exception is logged anyway.
                 write_failure(options.failure, error)
 
     serve: Callable[..., NoReturn] = server.serve

@@ -1,4 +1,4 @@
-"""The program of the keeper. A process that has outlived an upgrade of the package also starts it by this name."""
+"""The keeper's entry point. Keep this module's name, because processes that predate a package upgrade use it to start a keeper."""
 
 from zhit._keeper.loop import main
 

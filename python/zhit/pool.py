@@ -1,4 +1,4 @@
-"""`Pool`: the servers of one class, and the pages that use them."""
+"""`Pool` runs a class in server processes, and lets callers use its instances."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, ove
 from zhit import _servers
 from zhit._caller import (
     advice,
-    broadcasts,  # noqa: F401 - `ask_all` must not import it after an upgrade
+    broadcasts,  # noqa: F401 - imported now, because pip may have upgraded the package by the time `ask_all` needs it
     jobs,
     maps,
     serve_flags,
@@ -46,7 +46,8 @@ else:
 T = TypeVar("T")
 R = TypeVar("R")
 
-_ALWAYS_COPIED = (dict, list, tuple, set, frozenset, bytearray, bytes, str, int, float, bool)  # pickle calls no hook for these.
+# pickle calls no hook for these types, so they cannot become handles.
+_ALWAYS_COPIED = (dict, list, tuple, set, frozenset, bytearray, bytes, str, int, float, bool)
 
 
 class _Arguments(TypedDict, total=False):
@@ -82,42 +83,49 @@ class _Arguments(TypedDict, total=False):
 
 
 class Pool(Generic[P, T]):
-    """Runs a class in other processes. Each page gets its own instance, which stays on one thread until the page ends:
+    """Runs a class in server processes. Each `with pool.open()` block is one Hit, with its own instance that stays on one thread:
 
         pdfs = zhit.Pool(Pdf, processes=4)
 
         with pdfs.open(data) as doc:
             png = doc.render(page=3)
 
-    `target` is the class, a function that returns the instance, or a name such as "pdf:Pdf". The pool starts at its first use, and the
-    processes of an application share it. Without `target`, the pool calls the methods of a C server at `address`, and gets
-    arrays of numbers as `array.array`.
+    `target` is a class, a function that returns the instance, or a name such as "pdf:Pdf". The pool starts on first use and is shared
+    by your application's processes. Without `target`, it calls the methods of a C server at `address`, and one-dimensional numeric
+    results arrive as `array.array`.
 
-    - `processes` is the number of servers (1). `slots` is the number of pages that they serve at a time (one each).
-    - `min_processes` keeps only so many servers, even 0. The others start when pages wait, and end after `shrink_after` without one (5 min).
-    - `wait` is how long a page waits for a slot before `Busy` (10 s). `timeout` is the deadline of each call before `Timeout` (30 s).
-    - `start_wait` is how long a page waits for the start of the pool before `Busy` (600 s). For all three, `math.inf` means no limit.
-    - `idle` ends a page that makes no call for so long.
-    - `grace` is how long `teardown` may take (10 s). With more slots than processes, a call also has this time after `Timeout`.
-    - `setup_args` are the arguments of the classmethod `setup`.
-    - `preload=True` imports the class once, and calls its classmethod `preload` with `setup_args`. Each server is then a fork of this
-      process. A list names further modules.
-    - `stop_first=True` ends a server before its successor starts, because they need the same lock, port or licence.
-    - `watch` lists files that the servers read. After a change, as after an edit of their modules, new processes get new servers.
-    - `isolated=True` shares the servers only with processes that have the same command line and environment. Test runners get this.
-    - `pool="name"` shares them with all processes that give the class this name, whatever their variables and arguments.
-    - `max_hits` and `max_memory` replace a server after so many pages, or when it has grown to this size, such as "500MiB".
-    - `kill_memory` kills a server at once if it exceeds this size, together with its child programs. Its page gets `Lost`.
-    - `sandbox=True` takes the application's files, variables and network from the servers. `zhit.Sandbox` allows some of them.
-    - `handles` lists the types of results that stay in the server, in addition to `handles` of the class.
-    - `address` uses the servers of `zhit serve` instead. It, `pool`, `certificate` and `ca` are then those of `Hit`.
-    - `pickle` chooses between pickle, with which a server can run code in its page, and JSON.
-      With `address`, the default is JSON, and pickle needs `--pickle` in `zhit.host`.
-    - `logging=True` hands the log records and warnings of each call to the page's `logging` and `warnings`.
-    - `access_log` is a file that gets a line of JSON for each call.
-    - `record_failed` is a directory that keeps each page with a crash or a timeout, for `python -m zhit.replay`.
-      `record_raised=True` also keeps pages in which a method has raised an exception.
-    - `in_process=True` runs the class in the caller, for tests and debuggers, and ignores the arguments that describe servers."""
+    Durations are seconds, a `timedelta` or text such as "1h 30m"; `math.inf` means no limit. Defaults are in parentheses.
+
+    - `processes` is the number of servers (1), and `slots` the number of concurrent Hits across all of them (one per server).
+    - `min_processes` lets idle servers stop, down to this number, which may be 0. They stop after `shrink_after` without a Hit (5 min),
+      and start again when callers are waiting.
+    - `wait` is how long to wait for a slot before raising `Busy` (10 s).
+    - `timeout` is the deadline for each call, after which it raises `Timeout` (30 s).
+    - `start_wait` is how long to wait for the pool to start or wake before raising `Busy` (600 s).
+    - `idle` ends a Hit after this long without a call (never).
+    - `grace` is the time allowed for `teardown` (10 s). With more slots than processes, a call that timed out also has this long to return.
+    - `setup_args` are passed to the classmethod `setup`.
+    - `preload=True` imports the class once in a template process, calls its classmethod `preload` with `setup_args`, and forks each
+      server from that template. Pass a list to import extra modules as well.
+    - `stop_first=True` stops a server before starting its replacement, to release a lock, port or licence.
+    - `watch` lists files that the servers read. After you edit one of these, or an imported module, new processes get new servers.
+    - `isolated=True` shares servers only between processes with identical command lines and environments (`True` under a test runner).
+    - `pool="name"` shares servers between processes that use this name for the class, even if their environments or command lines differ.
+    - `max_hits` and `max_memory` replace a server after this many Hits, or once it reaches a size such as "500MiB".
+    - `kill_memory` kills a server immediately if it and its subprocesses exceed this size. The caller gets `Lost`.
+    - `sandbox=True` denies the servers access to your application's files, environment variables and network. Pass a `zhit.Sandbox` to
+      allow some of them.
+    - `handles` lists result types that stay in the server instead of being copied, in addition to the class's own `handles`.
+    - `address` connects to a running `zhit serve` instead of starting servers. `address`, `pool`, `certificate` and `ca` then work as
+      for `zhit.Hit`.
+    - `pickle` sends values as pickles rather than JSON, which lets a server run code in its caller (`True` unless `address` is set).
+      With `address`, pickle requires `--pickle` on `zhit.host`.
+    - `logging=True` forwards each call's log records and warnings to the caller's `logging` and `warnings`.
+    - `access_log` is a file that receives one line of JSON per call.
+    - `record_failed` is a directory for recordings of Hits that crash or time out, which `python -m zhit.replay` can run again.
+      `record_raised=True` also records Hits in which a method raises an exception.
+    - `in_process=True` runs the class in the calling process, for tests and debuggers. It ignores the server settings, except that it
+      refuses `kill_memory`."""
 
     @overload
     def __init__(self, target: Callable[P, T], **arguments: Unpack[_Arguments]) -> None: ...
@@ -168,13 +176,13 @@ class Pool(Generic[P, T]):
         self._served.wants_records = logging and not in_process
         if logging:
             with _importing:
-                from zhit._caller import logs  # noqa: F401 - the first call may come after an upgrade
+                from zhit._caller import logs  # noqa: F401 - pip may have upgraded the package by the time of the first call
         if self._served.handles and not uses_pickle:
             raise ValueError("cannot use handles= without pickle: pass pickle=True, or list the types in `handles` of the class")
         _warn_of_copies(
             name, [*self._served.handles, *map(classes.name_of, getattr(target, "handles", ()) if isinstance(target, type) else ())]
         )
-        self._options = Options()  # A pool that runs by itself has its own defaults.
+        self._options = Options()  # A pool that starts its own servers passes `wait` and `timeout` to them as defaults.
         self._place: Place
         modules = origins.checked_preload(preload)
         start_seconds: float = START_SECONDS
@@ -195,7 +203,7 @@ class Pool(Generic[P, T]):
             self._place, at_a_time = Here(target, setup_arguments.checked(setup_args), modules), 1
             self._served.sender.is_in_script = lambda _: True
         elif address is not None:
-            # `processes` and the like are ignored, so that a setting alone can switch an application to production.
+            # Server settings are ignored rather than refused, so that setting `address` alone switches an application to production.
             self._place = Elsewhere(os.fspath(address), pool, certificate, ca)
             if journals:
                 warn_once(
@@ -247,7 +255,7 @@ class Pool(Generic[P, T]):
         return f"<zhit.Pool of {self._served.name}>"
 
     def open(self, /, *args: P.args, **kwargs: P.kwargs) -> Page[T]:
-        """Use this with `with` or `async with`. It reserves a slot, and creates the instance there with these arguments."""
+        """Opens a Hit when used in `with` or `async with`: reserves a slot, and creates an instance there with these arguments."""
         return Page(self._place, self._options, self._served, args, kwargs)
 
     @overload
@@ -255,7 +263,9 @@ class Pool(Generic[P, T]):
     @overload
     def call(self, method: str, /, *args: Any, **kwargs: Any) -> Any: ...
     def call(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
-        """Runs one method as a page of its own, on a new instance without arguments: `models.call(Model.predict, text)`."""
+        """Runs one method as a job and returns its result: `models.call(Model.predict, text)`.
+
+        The method runs on a new instance, which is created without arguments."""
         name = self._name_of(method)
         return connect(self._served, self._place, *observe(self._served, self._options)).run_job(name, args, kwargs)
 
@@ -264,7 +274,7 @@ class Pool(Generic[P, T]):
     @overload
     async def call_async(self, method: str, /, *args: Any, **kwargs: Any) -> Any: ...
     async def call_async(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
-        """`call` for asyncio."""
+        """Like `call`, but for asyncio."""
         name = self._name_of(method)
         try:
             caller = await connect_async(self._served, self._place, self._options)
@@ -278,14 +288,14 @@ class Pool(Generic[P, T]):
     @overload
     def submit(self, method: str, /, *args: Any, **kwargs: Any) -> Future[Any]: ...
     def submit(self, method: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
-        """Like `call`, but returns a future. The job waits in this process for as long as it takes, unless no server works."""
+        """Like `call`, but returns a `Future`. The job queues in this process with no time limit, as long as servers are working."""
         return self._jobs.submit(self._options, self._name_of(method), args, kwargs)
 
     def stop_job(self, future: Future[Any]) -> bool:
-        """Ends the job of this future. Returns false if it has ended before.
+        """Stops the job behind this future, even if it is running. Returns `False` if the job had already finished.
 
-        A waiting job is cancelled. A running job can notice `zhit.cancelled()`; otherwise zhit kills its server after 0.5 s. Its future
-        then has `zhit.Failed` with code 125, unless the job has ended first."""
+        A queued job is cancelled. A running job can check `zhit.cancelled()` and return; otherwise zhit kills its server after 0.5 s. The
+        future then raises `zhit.Failed` with code 125, unless the job finished first."""
         return self._jobs.stop(future)
 
     @overload
@@ -315,11 +325,11 @@ class Pool(Generic[P, T]):
     def map(
         self, method: Any, /, *iterables: Iterable[Any], return_exceptions: bool = False, chunksize: int = 1, buffersize: int | None = None
     ) -> Iterator[Any]:
-        """Calls the method for each item on a new instance, and yields the results in order.
+        """Calls the method once per item, each time on a new instance, and yields the results in order.
 
-        A job has `chunksize` items, and one deadline; a crash fails all its items. `buffersize` jobs are submitted ahead (8 for each slot).
-        The error of an item ends the iteration, and cancels the later jobs. With `return_exceptions`, the error is yielded instead.
-        If nobody reads the results, `close` runs the remaining items, unless the input has no length."""
+        Each job holds `chunksize` items, which share one deadline and all fail if the server crashes. Up to `buffersize` jobs are submitted
+        ahead (8 per slot by default). The first error is raised and cancels later jobs; with `return_exceptions=True`, errors are yielded
+        instead. If you don't read the results, `close` runs the remaining items, provided that the input has a length."""
         if not iterables:
             raise TypeError("cannot map without items: write pool.map(method, items)")
         name, chunksize = self._name_of(method), serve_flags.count("chunksize", chunksize)
@@ -332,7 +342,7 @@ class Pool(Generic[P, T]):
             self._options,
             name,
             zip(*iterables),
-            has_length=any(hasattr(each, "__len__") for each in iterables),  # The shortest input ends the map.
+            has_length=any(hasattr(each, "__len__") for each in iterables),  # The map stops at the shortest input, so one length is enough.
             ahead=maps.AHEAD_PER_SLOT * self._jobs.slots if buffersize is None else serve_flags.count("buffersize", buffersize),
             chunksize=chunksize,
             return_exceptions=return_exceptions,
@@ -346,21 +356,23 @@ class Pool(Generic[P, T]):
     def options(
         self, *, label: str | None = None, wait: Duration | None = None, timeout: Duration | None = None, progress: Progress | None = None
     ) -> Self:
-        """Returns the same pool with other options for its pages and jobs: `pdfs.options(label=request.path).open(data)`.
+        """Returns a view of the pool whose Hits and jobs use these options: `pdfs.options(label=request.path).open(data)`.
 
-        The `label` names the page in logs and in `zhit ping --hits`, and `zhit.label()` gives it to the class. It may be any text.
-        `progress(done, total, text)` gets what the running method reports with `zhit.progress`."""
+        `label` is any text that identifies the Hit in logs and in `zhit ping --hits`. The class can read it with `zhit.label()`.
+        `progress(done, total, text)` is called with whatever the running method reports through `zhit.progress`."""
         changes = {name: value for name, value in (("label", label), ("wait", wait), ("timeout", timeout)) if value is not None}
         other = copy.copy(self)
         other._options = Options(progress or self._options.progress, **{**self._options.named, **changes})
         return other
 
     def start(self) -> None:
-        """Starts the servers now, and waits until they work, so that the first page need not. Raises the error of the import or `setup`."""
+        """Starts the servers and waits until all are ready, so that the first Hit doesn't have to wait.
+
+        If the import or `setup` fails, this raises its error. It does nothing with `address`."""
         self._place.start()
 
     def close(self) -> None:
-        """Waits for the jobs, and gives up the servers. They end unless another process uses them. A later page starts them again."""
+        """Waits for all jobs, then stops the servers unless they are shared. The next use of the pool restarts them."""
         self._jobs.close()
         raise_pending()
 
@@ -376,9 +388,9 @@ class Pool(Generic[P, T]):
     @overload
     def ask_all(self, method: str, /, *args: Any, **kwargs: Any) -> Answers[Any]: ...
     def ask_all(self, method: Any, /, *args: Any, **kwargs: Any) -> Answers[Any]:
-        """Runs a public classmethod in each server process of each host: `pdfs.ask_all(Pdf.clear_cache)`.
+        """Runs a public classmethod in every server on every host: `pdfs.ask_all(Pdf.clear_cache)`.
 
-        It runs on a thread of its own, beside the pages. This machine must run zhit."""
+        The method runs on a separate thread, so it works even if all slots are busy. Call this from a machine that runs zhit."""
         served, name = self._served, self._name_of(method)
 
         def request(key: str) -> bytes:

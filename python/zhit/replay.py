@@ -1,4 +1,4 @@
-"""Runs a recorded page or job again, on the main thread of this process, so that each debugger works:
+"""Replays a recorded Hit or job on this process's main thread, so that any debugger works:
 
 python -m zhit.replay pdf:Pdf records/w1.1-acf881a8c543b5e6.zhit"""
 
@@ -26,7 +26,7 @@ _PACKAGE = os.path.dirname(__file__) + os.sep
 
 
 class _Narrator(naming.Namer):
-    """Prints each method before it runs, because it may crash."""
+    """Prints each method's name before it runs, in case it crashes the process."""
 
     def __init__(self, debugs: bool) -> None:
         self.request = self.errors = 0
@@ -36,7 +36,7 @@ class _Narrator(naming.Namer):
         _say(f"request {self.request}, {method}")
 
     def raised(self, error: BaseException) -> None:
-        if type(error).__module__ == "bdb":  # The user has left the debugger.
+        if type(error).__module__ == "bdb":  # The user quit the debugger.
             raise error
         self.errors += 1
         frames = error.__traceback__
@@ -50,7 +50,7 @@ class _Narrator(naming.Namer):
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Returns the exit code."""
+    """Runs the replay and returns the exit code."""
     parser = _parser()
     options = parser.parse_intermixed_args(arguments)
     try:
@@ -72,7 +72,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if options.preload:
             classes.preload(cls, lambda: setup_args)
         _replay(cls, setup_args, record, narrator, has_script=bool(options.script))
-    except Exception as error:  # noqa: BLE001 - of the import, `setup`, `close` or `teardown`
+    except Exception as error:  # noqa: BLE001 - the import, `setup`, `close` or `teardown` may raise anything
         narrator.raised(error)
     if record.is_cut:
         _say("the record lacks the rest of the Hit: a request was too large, or had not arrived")
@@ -98,15 +98,15 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--script", metavar="FILE", help="load this script, or module of python -m, as __main__ without its main block")
     parser.add_argument("--preload", action="store_true", help="call the classmethod preload before setup")
     parser.add_argument("--import", dest="modules", metavar="MODULE", action="append", default=[], help="also import this module")
-    # Needed by: commands for 0.7.0, in which this was short for --pdb.
+    # Needed by: commands written for 0.7.0, where --p was an unambiguous abbreviation of --pdb.
     parser.add_argument("--p", dest="pdb", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--pdb", action="store_true", help="start pdb at the line of each exception")
     return parser
 
 
 def _load(options: argparse.Namespace, parser: argparse.ArgumentParser) -> tuple[Target, Sequence[Any]]:
-    """Returns the class, and the arguments of its `setup`."""
-    nesting.note_server(options.target or functions.NAME)  # The module may start its pool.
+    """Returns the class and the arguments for its `setup`."""
+    nesting.note_server(options.target or functions.NAME)  # Importing the module might otherwise start its pool.
     if options.script:
         _load_script(options.script, parser)
     if not (name := options.target or options.initializer):
@@ -132,7 +132,7 @@ def _load_script(name: str, parser: argparse.ArgumentParser) -> None:
     else:
         with contextlib.suppress(ImportError):
             path, module = getattr(importlib.util.find_spec(name), "origin", None) or "", name
-    if not (os.path.isfile(path) or os.path.isfile(os.path.dirname(path))):  # It may be in a zip file.
+    if not (os.path.isfile(path) or os.path.isfile(os.path.dirname(path))):  # The script may be inside a zip file.
         parser.error(f"cannot load {name}: there is no such script or module; run this in the directory of your application")
     sys.argv[:] = [path]
     script.load(None, path, module, 0, "", False, lambda line: script.warn_of_skip(path, line))

@@ -1,4 +1,4 @@
-"""`Sandbox`: what the servers of a `Pool` or an `Executor` may use, and what their pages accept from them."""
+"""`Sandbox` defines what the servers of a `Pool` or an `Executor` may access, and what callers accept from them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from zhit._keeper.protocol import Rights
     from zhit._wire.guards import Guard
 
-REPLY_BYTES = 256 << 20  # The default of `max_reply`.
+REPLY_BYTES = 256 << 20  # The default for `max_reply`.
 
 Path = Union[str, "os.PathLike[str]"]
 
@@ -23,22 +23,22 @@ _UNITS = {"": 1, "b": 1, "kb": 10**3, "mb": 10**6, "gb": 10**9, "kib": 1 << 10, 
 
 
 class Sandbox:
-    """Takes the application's files, variables and network from the servers. Their pages unpickle nothing:
+    """Denies servers access to your application's files, environment variables and network. Callers never unpickle their replies:
 
         pdfs = zhit.Pool(Pdf, sandbox=zhit.Sandbox(read=["fonts"], types=[pdfium.PdfiumError]))
 
-    Servers can read the system's programs and libraries, Python with its installed packages, and the file of the class. They can write
-    to a private directory, which is their working directory. `sandbox=True` allows nothing else.
+    Servers can read the system's programs and libraries, Python and its installed packages, and the file that defines the class. They can
+    write to a private directory, which is also their working directory. `sandbox=True` allows only that; these arguments allow more:
 
-    - `read` and `write` list further files and folders, also for the other modules of your application.
-    - `home` lists paths below your home directory, such as "~/.fonts". The servers can read them below their own `HOME`.
-    - `env` lists the names of the variables that the servers get.
+    - `read` and `write` list extra files and directories. Put your application's other modules in `read`.
+    - `home` lists paths in your home directory, such as "~/.fonts", which the servers can then read under their own `HOME`.
+    - `env` lists the names of environment variables to pass to the servers.
     - `network=True` allows IPv4 and IPv6.
-    - `ignore_chmod=True` lets changes of modes, owners and times report success, and do nothing. `shutil.copy` and unzip need this.
-    - `types` lists the dataclasses, named tuples, enums and exceptions that pages accept, besides those of Python and zhit.
-    - `max_reply` is the size of the largest reply."""
+    - `ignore_chmod=True` makes `chmod`, `chown` and `utime` report success but do nothing. `shutil.copy` and unzip need this.
+    - `types` lists the dataclasses, named tuples, enums and exceptions that callers accept, besides Python's and zhit's own.
+    - `max_reply` is the maximum size of a reply (256 MiB by default)."""
 
-    # An instance has these only if they are given. Needed by: pickles of 0.7.0, which lack them.
+    # Instances set these attributes only if the argument was given. Needed by: pickles from 0.7.0, which lack them.
     _home: Sequence[str] = ()
     _ignore_chmod = False
 
@@ -96,7 +96,7 @@ def _items(given: Any) -> list[Any]:
 
 
 def _paths(name: str, given: object) -> list[str]:
-    """A server also runs this, in another directory. So only the program checks that the paths exist."""
+    """Servers run this too, in another directory, so checking that the paths exist is left to the `zhit` executable."""
     paths = _items(given)
     if not all(isinstance(path, (str, os.PathLike)) and path for path in paths):
         raise TypeError(f"cannot use {name}={given!r:.100}: write a list of paths")
