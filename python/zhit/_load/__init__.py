@@ -1,1 +1,1 @@
-"""Brings the caller's class into a server, and notes what it reads there."""
+"""Loads the caller's class into a server, and records what it reads there."""

@@ -1,7 +1,8 @@
-"""Gives equal values the same text in all processes. A pickle would not: each process orders a set in its own way.
+"""Computes a fingerprint that is the same for equal values in every process. A pickle would not be, since set order varies by process.
 
-Each object is visited once, however many others refer to it. Different values never get the same text. Equal values may get different
-texts if a set within a cycle has members that differ only in distant parts. Then processes merely do not share their servers."""
+Each object is visited once, however many others refer to it. Different values never share a fingerprint. Equal values may get different
+ones if a set inside a cycle has members that differ only in deeply nested parts. The only consequence is that the processes do not share
+servers."""
 
 from __future__ import annotations
 
@@ -12,8 +13,8 @@ import types
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-DEPTH = 100_000  # Parts that are nested deeper make the pool belong to one process.
-ROUNDS = 8  # So many references are followed to order the members of a set within a cycle. An attribute takes three.
+DEPTH = 100_000  # Anything nested deeper gets a random fingerprint, which makes the pool private to one process.
+ROUNDS = 8  # How many references deep to look when ordering the members of a set inside a cycle. One attribute access takes three.
 
 
 def of(value: Any) -> str:
@@ -28,12 +29,12 @@ def of(value: Any) -> str:
 
 
 class _Node:
-    """One object. If it leads to no cycle, it ends up without `parts`, and `text` stands for all its content."""
+    """One object in the graph. Unless it leads to a cycle, its `parts` end up empty and `text` summarizes all of its content."""
 
     __slots__ = ("is_done", "is_set", "kind", "parts", "text", "value")
 
     def __init__(self, value: Any) -> None:
-        self.value = value  # No other object may get its id meanwhile.
+        self.value = value  # Keeps the object alive, so that its id cannot be reused.
         self.text = self.kind = type(value).__qualname__
         self.is_set = type(value) in (set, frozenset)
         self.parts: list[_Node] = []
@@ -48,7 +49,7 @@ class _Node:
 
 
 def _explore(value: Any) -> tuple[_Node, list[_Node]]:
-    """Returns the node of the value, and all nodes that lead to a cycle."""
+    """Returns the value's node, and all nodes that lead to a cycle."""
     nodes: dict[int, _Node] = {}
     path: list[tuple[_Node, Iterator[Any]]] = []
     linked = []
@@ -79,7 +80,7 @@ def _explore(value: Any) -> tuple[_Node, list[_Node]]:
 
 
 def _outline(root: _Node) -> Iterator[str]:
-    """Lists each node that leads to a cycle once. Other nodes refer to it by its number."""
+    """Lists every node that leads to a cycle exactly once. References to such a node are written as its number."""
     queue, numbers = [root], {root: 0}
     for node in queue:
         yield f"{node.kind}/{len(node.parts)}"
@@ -91,7 +92,7 @@ def _outline(root: _Node) -> Iterator[str]:
 
 
 def _words_of(value: Any) -> list[str] | None:
-    """Returns None if the value has parts."""
+    """Returns the strings that identify a leaf value, or None if the value has parts."""
     kind = type(value)
     if value is None or kind in (bool, float, complex, str):
         return [ascii(value)]

@@ -1,4 +1,4 @@
-"""Sees through the monkey patches of gevent and eventlet, which a program may apply before or after it imports zhit."""
+"""Works around gevent's and eventlet's monkey patches, which a program may apply before or after importing zhit."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Any
 
 
 def original(module: ModuleType, name: str) -> Any:
-    """Returns Python's own function. If it waits, all greenlets stand still."""
+    """Returns the unpatched function. While it blocks, no greenlet can run."""
     if (gevent := sys.modules.get("gevent.monkey")) and gevent.is_module_patched(module.__name__):
         return gevent.get_original(module.__name__, name)
     if (eventlet := sys.modules.get("eventlet.patcher")) and eventlet.already_patched:
@@ -21,14 +21,14 @@ def original(module: ModuleType, name: str) -> Any:
 
 
 def replace_threads() -> bool:
-    """Returns whether a new `Thread` is a greenlet."""
+    """Returns whether threading is patched, so that a new `Thread` is really a greenlet."""
     return threading.get_ident.__module__.startswith(("gevent", "eventlet"))
 
 
 def popen(command: list[str], **arguments: Any) -> subprocess.Popen[bytes]:
-    """The `Popen` of gevent works only on the main thread, which the other threads share if they are greenlets."""
+    """Starts a process. gevent's `Popen` works only on the main thread, which is where all threads run if they are greenlets."""
     start = subprocess.Popen
-    if replace_threads() and os.close.__module__.startswith("gevent"):  # Python's own `Popen` would wait for ever for a delayed `close`.
+    if replace_threads() and os.close.__module__.startswith("gevent"):  # The standard `Popen` would hang, because gevent defers `close`.
         start = importlib.import_module("gevent.subprocess").Popen
     try:
         return start(command, **arguments)

@@ -1,4 +1,4 @@
-"""Loads the class in a server. origins.py has the page's side."""
+"""Loads the class in a server. See origins.py for the caller's side."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
 
 
 def load(recipe: Recipe, django: databases.Databases | None, note_source: Callable[..., None]) -> Target:
-    """Call `note_source` before reading a file that the import system does not read.
+    """Loads the class from `recipe`. `note_source` must be called before reading any file that bypasses the import system.
 
-    Its second argument is the first line of the file that the server has skipped."""
+    Its optional second argument is the first line of that file that the server skipped."""
     target = _load_target(recipe, django, note_source)
-    classes.import_all(recipe.get("preload", ()))  # Last, because these modules may need Django, or a setting of the script.
+    classes.import_all(recipe.get("preload", ()))  # Last, since these modules may need Django or a setting made by the script.
     return target
 
 

@@ -1,6 +1,6 @@
-"""Lets a server import the modules that its caller has imported, also if the caller's `sys.path` does not lead to them.
+"""Lets a server import the same modules as its caller, even if they cannot be found through the caller's `sys.path`.
 
-Celery has the working directory in `sys.path` only for a moment. uWSGI and pytest load a file by its path, under a name of their own."""
+Celery puts the working directory on `sys.path` only briefly. uWSGI and pytest load files by path, under module names that they make up."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 
-Files = dict[str, str]  # By the names of modules.
+Files = dict[str, str]  # Maps module names to file paths.
 
 
 def search_path() -> list[str]:
@@ -23,13 +23,13 @@ def search_path() -> list[str]:
 
 
 def files_of(module: str) -> Files:
-    """Returns the files of the module and its packages, as far as this process has imported them."""
+    """Returns the files of the module and its parent packages, for those that this process has imported."""
     files = {name: getattr(sys.modules.get(name), "__file__", None) for name in lineage(module) if name not in ("__main__", "__mp_main__")}
     return {name: os.path.abspath(file) for name, file in files.items() if isinstance(file, str) and not os.path.isdir(file)}
 
 
 def place_of(module: str, path: list[str]) -> str | None:
-    """Returns where the module's top package is, without importing it. Two applications may have modules of the same name."""
+    """Locates the module's top-level package without importing it. This tells apart same-named modules of different applications."""
     package = module.partition(".")[0]
     try:
         spec = importlib.util.find_spec(package) or PathFinder.find_spec(package, path)
@@ -40,7 +40,7 @@ def place_of(module: str, path: list[str]) -> str | None:
 
 
 def make_importable(files: Files, path: list[str]) -> None:
-    """The server's side. The root of a module also has its neighbours, which the module may import."""
+    """Runs in the server. Also adds each module's root directory to `sys.path`, since the module may import its siblings."""
     for entry in (*path, *roots_of(files)):
         if entry and entry not in sys.path:
             sys.path.append(entry)
@@ -58,7 +58,7 @@ def lineage(module: str) -> list[str]:
 
 
 def _root_of(module: str, file: str) -> str | None:
-    """Returns the entry of `sys.path` below which this file has this name."""
+    """Returns the `sys.path` entry that would make `file` importable as `module`, or None if there is none."""
     folder, name = os.path.split(file)
     stem = os.path.join(folder, name.partition(".")[0]).removesuffix(os.sep + "__init__")
     tail = os.sep + module.replace(".", os.sep)
@@ -66,7 +66,7 @@ def _root_of(module: str, file: str) -> str | None:
 
 
 class _Finder:
-    """Loads a module by its path if the other finders find no file for it, or another one."""
+    """Loads a module by path if the other finders find either no file or a different one."""
 
     def __init__(self, files: Files) -> None:
         self._files = files
@@ -77,12 +77,13 @@ class _Finder:
             return None
         others = sys.meta_path[sys.meta_path.index(self) + 1 :]
         spec = next(filter(None, (finder.find_spec(name, path, target) for finder in others if hasattr(finder, "find_spec"))), None)
-        if not (file := self._files.get(name)):  # pytest invents the packages above a file. Their `__file__` is a folder.
+        if not (file := self._files.get(name)):  # pytest synthesizes a file's parent packages, with a directory as `__file__`.
             return spec or ModuleSpec(name, None, is_package=True)
         if not os.path.isfile(file) or (spec and spec.origin and _is_same(spec.origin, file)):
             return spec
         by_suffix = importlib.util.spec_from_file_location(name, file)
-        return by_suffix or importlib.util.spec_from_file_location(name, file, loader=SourceFileLoader(name, file))  # Such as app.wsgi.
+        # For names like app.wsgi.
+        return by_suffix or importlib.util.spec_from_file_location(name, file, loader=SourceFileLoader(name, file))
 
 
 def _is_same(origin: str, file: str) -> bool:

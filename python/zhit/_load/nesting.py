@@ -1,4 +1,4 @@
-"""Prevents servers that start servers without end. A server starts no pool, and its child programs start only pools of other classes."""
+"""Prevents runaway nesting: a server cannot start a pool, and its subprocesses can start only pools of other classes."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ import threading
 from zhit import server
 from zhit._serve import functions
 
-_CLASSES = "ZHIT_SERVED_CLASSES"  # The classes of all servers above this process, one a line.
-_TEMPLATE = "ZHIT_TEMPLATE"  # A template has this variable instead of ZHIT_PROCESS.
+_CLASSES = "ZHIT_SERVED_CLASSES"  # The classes served by this process's ancestors, one per line.
+_TEMPLATE = "ZHIT_TEMPLATE"  # Set in a template instead of ZHIT_PROCESS.
 
-# zhit sets LISTEN_PID, unless a wrapper is in between. A fork keeps this value, and another program does not.
+# zhit sets LISTEN_PID to the server's PID, unless a wrapper sits in between. Forks inherit this flag, but newly executed programs do not.
 _is_server = ("ZHIT_PROCESS" in os.environ or _TEMPLATE in os.environ) and os.environ.get("LISTEN_PID") == str(os.getpid())
-loader: int | None = None  # The thread that loads the user's script.
+loader: int | None = None  # The ID of the thread that is loading the user's script.
 
 
 class Stop(BaseException):
-    """The script has begun its work."""
+    """Raised to interrupt a loading script once it starts doing its actual work."""
 
 
 def stop_loading() -> None:
@@ -33,7 +33,7 @@ def note_server(name: str) -> None:
 
 
 def take_template() -> int | None:
-    """Returns the socket for the worker's orders if this process is a template. Its child programs get neither socket nor variable."""
+    """In a template, returns the socket for the worker's commands. Subprocesses inherit neither the socket nor the variable."""
     global _is_server
     if _TEMPLATE not in os.environ:
         return None
@@ -48,7 +48,7 @@ def forbids(name: str) -> bool:
         return True
     if _CLASSES in os.environ:
         return name in os.environ[_CLASSES].splitlines()
-    # The server of `zhit serve` removes the last of these variables when it begins to serve.
+    # A server started by `zhit serve` removes ZHIT_SERVER_SOCKET once it starts serving.
     return "ZHIT_PROCESS" in os.environ and "ZHIT_POOL" in os.environ and (bool(server._servers) or "ZHIT_SERVER_SOCKET" in os.environ)
 
 

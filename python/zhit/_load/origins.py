@@ -1,6 +1,6 @@
-"""Where the servers of a pool find its class.
+"""Decides how a pool's servers get its class.
 
-They import its module if they can (modules.py), or run its script (script.py). Otherwise they get a copy (copies.py)."""
+If possible, they import its module (modules.py) or run its script (script.py). Otherwise they receive a copy (copies.py)."""
 
 from __future__ import annotations
 
@@ -24,31 +24,33 @@ if TYPE_CHECKING:
 
 
 class Origin:
-    """`Pool()` creates it, because Celery, Streamlit and others change `sys.path` and `__main__` afterwards."""
+    """Where a class comes from. Captured in `Pool()`, because Celery, Streamlit and others change `sys.path` and `__main__` later."""
 
     def __init__(self, target: Target | str, main: script.Script | None = None, preload: list[str] | None = None) -> None:
-        """The servers run `main` although the class is in a module. `preload` has further modules, if the pool has this argument."""
+        """`main` is a script for the servers to run even though the class is in a module.
+
+        `preload` lists additional modules to import, or is None if the pool does not preload."""
         self.preload = preload
         self.name = target if isinstance(target, str) else classes.name_of_target(target)
         self.is_executor = self.name == functions.NAME
-        self.is_copied = False  # Whether the servers get a copy of the class. Then the pool belongs to one `Pool`, and ends with it.
+        self.is_copied = False  # Whether the servers get a copy of the class. If so, they belong to one `Pool` and stop with it.
         self._module, _, self._qualname = self.name.rpartition(":")
         self._cls = None if isinstance(target, str) else target
         self._path = modules.search_path()
         self._files = modules.files_of(self._module)
         self._script = script.find(self._qualname, self._cls) if self._module == "__main__" else main
         self.sender = Sender()
-        self.load: Load | None = functools.partial(pickles.load, served=self.name)  # For the exception of a failed start.
-        self.guard: Guard | None = None  # With a sandbox, it reads that exception instead.
+        self.load: Load | None = functools.partial(pickles.load, served=self.name)  # Unpickles a startup exception.
+        self.guard: Guard | None = None  # With a sandbox, the guard reads that exception instead of `load`.
         if self._script:
             self.sender.is_in_script = functools.partial(_is_in_script, main.defines if main else script.find, weakref.WeakKeyDictionary())
         if self._needs_copy():
             copies.prepare()
 
     def recipe(self) -> Recipe:
-        """Returns the argument of `loading.load`, as JSON can carry it. A page calls this on its thread, before it joins the pool.
+        """Returns the JSON-serializable recipe for `loading.load`. The caller runs this on its own thread, before joining the pool.
 
-        Processes share servers only if `identity` is equal. With `is_script`, their command lines must be equal, too."""
+        Processes share servers only if their `identity` matches. With `is_script`, their command lines must match too."""
         recipe: Recipe = {"name": self.name, "identity": None, "is_script": False, "path": self._path, "files": self._files}
         if self.preload is not None:
             recipe["preload"] = self.preload
@@ -82,7 +84,7 @@ class Origin:
 
 
 def checked_preload(preload: object) -> list[str] | None:
-    """Returns the further modules, or None for a pool without preload."""
+    """Returns the additional modules to import, or None if the pool does not preload."""
     if preload is None or type(preload) is bool:
         return [] if preload else None
     names: list[str] = list(preload) if isinstance(preload, (list, tuple)) else [""]
@@ -100,10 +102,10 @@ def _is_in_script(find: Callable[[str, Target], object], known: weakref.WeakKeyD
 
 
 def django_settings() -> databases.Databases | None:
-    """Returns what the servers must know about Django in this process. Processes share servers only if it is equal."""
+    """Returns what the servers need to know about this process's Django setup. Processes share servers only if it matches."""
     return databases.of_tests()
 
 
 def django_databases() -> str | None:
-    """Processes share a pool with a name only if this is equal, or unknown."""
+    """Returns a hash of Django's databases. Processes share a named pool only if it matches or is unknown."""
     return databases.digest()

@@ -1,6 +1,6 @@
-"""Protects the files of a script while a server runs its first statements again. The caller has already run them.
+"""Protects a script's files while a server reruns the opening statements, which the caller has already run.
 
-Without this, `out = open("results.csv", "w")` would empty the results each time that a server starts."""
+Without this, `out = open("results.csv", "w")` would truncate the results every time a server starts."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ _SQLITE = b"SQLite format 3\0"
 
 
 class Outputs:
-    """Within `protected`, this thread cannot empty, extend, replace or delete a file that it has not created. Imports still can."""
+    """Inside `protected`, this thread cannot truncate, append to, replace or delete a file that it did not create. Imports are exempt."""
 
     def __init__(self) -> None:
-        self.is_needed = True  # Whether the class may use the files that the running statement opens.
-        self.has_spared = False  # Whether the script has tried to delete something.
+        self.is_needed = True  # Whether the class might use the files opened by the current statement.
+        self.has_spared = False  # Set once the script has tried to delete or move one of the caller's files.
         self.has_spared_database = False
         self._thread: int | None = None
         self._created: set[str] = set()
-        self._diverted: list[tuple[Any, str]] = []  # Files that write to their path again after the block.
+        self._diverted: list[tuple[Any, str]] = []  # Files to reconnect to their real path when the block ends.
 
     @contextlib.contextmanager
     def protected(self) -> Iterator[None]:
@@ -37,7 +37,8 @@ class Outputs:
         guards.update(dict.fromkeys(("remove", "unlink", "rmdir"), self._delete))
         places: list[tuple[Any, str, Callable[..., Any]]] = [(os, name, guard) for name, guard in guards.items()]
         places += [(builtins, "open", self._open), (io, "open", self._open), (os, "open", self._create), (shutil, "rmtree", self._delete)]
-        if accessor := getattr(pathlib, "_normal_accessor", None):  # Before Python 3.11, it has its own references.
+        # Before Python 3.11, pathlib keeps its own references to these functions.
+        if accessor := getattr(pathlib, "_normal_accessor", None):
             places += [(accessor, name, guard) for name, guard in guards.items() if hasattr(accessor, name)]
             places.append((accessor, "open", self._open if accessor.open is io.open else self._create))
         with contextlib.ExitStack() as stack:
@@ -51,7 +52,7 @@ class Outputs:
     def _end(self) -> None:
         self._thread = None
         for file, path in self._diverted:
-            with contextlib.suppress(OSError, ValueError):  # It is closed.
+            with contextlib.suppress(OSError, ValueError):  # The file was already closed.
                 file.flush()
                 real = os.open(path, os.O_APPEND | (os.O_RDWR if file.readable() else os.O_WRONLY))
                 os.dup2(real, file.fileno(), inheritable=False)
@@ -85,7 +86,7 @@ class Outputs:
         if not self._is_callers(file) or os.path.isdir(file) or ("x" in mode and not self.has_spared):
             self._note(file)
             return original(file, mode, *args, **kwargs)
-        # An archive writes its end when the server exits. So a binary file stays diverted unless the class needs it.
+        # An open archive writes its trailer when the server exits, so a binary file stays diverted unless the class needs it.
         is_needed = self.is_needed or "b" not in mode
         if is_needed and "+" in mode and "a" not in mode:
             return original(file, mode, *args, **{**kwargs, "opener": lambda path, flags: os.open(path, flags & ~(os.O_TRUNC | os.O_EXCL))})
@@ -124,7 +125,7 @@ class Outputs:
 
 
 class _Guarded:
-    """Replaces a function. A module may keep it for ever, also in a class: like a builtin, it does not become a method there."""
+    """Wraps a patched function. A module may keep it forever, even as a class attribute, where, like a builtin, it does not bind `self`."""
 
     def __init__(self, outputs: Outputs, original: Callable[..., Any], guard: Callable[..., Any]) -> None:
         self._outputs, self.__wrapped__, self._guard = outputs, original, guard
@@ -136,7 +137,7 @@ class _Guarded:
         return getattr(self.__wrapped__, name)
 
     def __eq__(self, other: object) -> bool:
-        """For `os.open in os.supports_dir_fd`."""
+        """Keeps `os.open in os.supports_dir_fd` working."""
         return other is self or other is self.__wrapped__
 
     def __hash__(self) -> int:
@@ -144,7 +145,7 @@ class _Guarded:
 
 
 def _restore(owner: object, name: str, guarded: _Guarded) -> None:
-    if getattr(owner, name) is guarded:  # The script may have replaced it, too.
+    if getattr(owner, name) is guarded:  # The script may have patched it too.
         setattr(owner, name, guarded.__wrapped__)
 
 

@@ -1,4 +1,4 @@
-"""Notes what a server reads: its modules, its arguments and its variables. The keeper decides by them who may share the server."""
+"""Records the modules, arguments and environment variables that a server reads. The keeper uses them to decide who may share it."""
 
 from __future__ import annotations
 
@@ -21,18 +21,20 @@ from zhit._keeper.sharing import ALL_VARIABLES, ARGUMENTS, WORD, stamp
 if TYPE_CHECKING:
     from zhit._keeper.protocol import FromServer, Settings, ToServer
 
-CACHE_SECONDS = 2  # A .pyc file has the time of its source in whole seconds, so it can hide an edit within this time.
+CACHE_SECONDS = 2  # A .pyc file stores its source's mtime in whole seconds, so it can hide an edit made within this window.
 _TIMESTAMP, _CHECKED_HASH = 0b00, 0b11  # How Python validates a .pyc file (PEP 552).
 
 
 def settings() -> Settings:
-    """Returns the arguments and variables of this process. It records no read: a server runs `Pool()`, too, if it stands beside the class."""
+    """Returns this process's arguments and environment variables.
+
+    This does not count as reading them, because a server also runs `Pool()` if that call is in the same module as the class."""
     words = getattr(sys, "argv", [""])
     return {"argv": list.copy(words) if isinstance(words, _Arguments) else list(words), "environment": os.environ.copy()}
 
 
 class Recorder:
-    """Reports each thing to the keeper once. The keeper takes no paths from a sandbox."""
+    """Reports each file and setting to the keeper once. The keeper does not accept paths from a sandbox."""
 
     def __init__(self, keeper: Peer[ToServer, FromServer], is_sandboxed: bool = False) -> None:
         self._is_sandboxed = is_sandboxed
@@ -43,7 +45,7 @@ class Recorder:
         self._standard = sysconfig.get_path("stdlib") + os.sep
 
     def move_to(self, keeper: Peer[ToServer, FromServer]) -> None:
-        """A copy has its own connection, and reports only what its template has not."""
+        """Switches a forked copy to its own connection. The copy reports only what its template has not already reported."""
         self._keeper, self._lock, self._pid = keeper, threading.RLock(), os.getpid()
 
     def report(self, line: FromServer) -> None:
@@ -53,7 +55,7 @@ class Recorder:
                 self._flush()
 
     def end_loading(self) -> None:
-        """From now on, no later report is certain to follow, so each one is sent at once."""
+        """Stops batching reports, because after loading there may be no later report to send them with."""
         if self._pid == os.getpid():
             with self._lock:
                 self._is_loading = False
@@ -65,14 +67,16 @@ class Recorder:
             self._keeper.send_all(lines)
 
     def add(self, path: str, skipped: int | None = None) -> None:
-        """Call this before you read the file. Then an edit in between counts as a change. Call it again if a line was `skipped`."""
+        """Reports a file. Call this before reading it, so that an edit in between counts as a change, and again if a line was `skipped`."""
         if not self._is_sandboxed:
             self.report(_loaded(path, skipped))
         elif skipped:
             self.report({"skips": skipped})
 
     def _add_module(self, path: str, is_in_package: bool) -> None:
-        """While the class loads, a module waits for the next report if it cannot change alone: an upgrade also rewrites its package."""
+        """Reports a module. While the class loads, standard library modules and installed submodules are batched with the next report.
+
+        That is safe because they never change alone: an upgrade also rewrites their package."""
         if self._is_sandboxed or self._pid != os.getpid():
             return
         may_wait = is_in_package if "-packages" in path else path.startswith(self._standard)
@@ -87,7 +91,7 @@ class Recorder:
             self.report({"read": name})
 
     def follow_imports(self) -> None:
-        """Adds all modules of this process, also those that a method imports much later."""
+        """Reports every module in this process, including those that a method imports much later."""
         get_code, create_module = SourceFileLoader.get_code, ExtensionFileLoader.create_module
 
         def get_current_code(loader: SourceFileLoader, fullname: str) -> CodeType | None:
@@ -100,7 +104,7 @@ class Recorder:
             self._add_module(loader.path, "." in spec.name)
             return create_module(loader, spec)
 
-        # A finder in sys.meta_path would miss the modules of other finders, such as those of editable installs.
+        # A finder in sys.meta_path would miss modules handled by other finders, such as those of editable installs.
         SourceFileLoader.get_code = get_current_code  # type: ignore[method-assign, assignment]
         ExtensionFileLoader.create_module = create_recorded_module  # type: ignore[method-assign, assignment]
         if not self._is_sandboxed:
@@ -111,7 +115,7 @@ class Recorder:
                 self._flush()
 
     def follow_settings(self) -> None:
-        """Adds the variables and arguments that Python code reads from now on."""
+        """Reports the environment variables and arguments that Python code reads from now on."""
         environ: Any = type(os.environ)
         get_item, iterate = environ.__getitem__, environ.__iter__
 
@@ -129,7 +133,9 @@ class Recorder:
         sys.argv = _Arguments(sys.argv, self.add_read)
 
     def _is_standard(self, frame: FrameType | None) -> bool:
-        """subprocess, urllib and others look at all variables, and depend on few. `settings` depends on none."""
+        """Returns whether the standard library or `settings` is the one iterating over the environment.
+
+        subprocess, urllib and others scan every variable but depend on only a few, and `settings` depends on none."""
         while frame and frame.f_globals.get("__name__") in _OF_ENVIRON:
             frame = frame.f_back
         if frame and frame.f_code is settings.__code__:
@@ -138,7 +144,7 @@ class Recorder:
         return path.startswith(("<frozen", self._standard)) and "-packages" not in path
 
     def _may_use_cache(self, path: str) -> bool:
-        """Returns false if the .pyc file may hide an edit, and Python cannot write a new one that later servers would trust."""
+        """Returns False if the .pyc file may be hiding an edit and Python cannot replace it with one that later servers would trust."""
         try:
             cache = cache_from_source(path)
             source, written = os.stat(path), os.stat(cache).st_mtime
@@ -163,11 +169,11 @@ def _loaded(path: str, skipped: int | None = None) -> FromServer:
     return {"source": os.path.abspath(path), "stamp": stamp(path), "skipped": skipped}
 
 
-_OF_ENVIRON = ("os", "collections.abc", "_collections_abc")  # The modules with the methods of `os.environ`.
+_OF_ENVIRON = ("os", "collections.abc", "_collections_abc")  # The modules that implement the methods of `os.environ`.
 
 
 def _is_in_copy(frame: FrameType) -> bool:
-    """Returns whether `items` or `copy` reads this variable. Their iteration has been judged already."""
+    """Returns whether the read comes from `items` or `copy`, whose iteration has already been accounted for."""
     return frame.f_globals.get("__name__") in _OF_ENVIRON and frame.f_code.co_name in ("__iter__", "copy")
 
 
@@ -178,7 +184,7 @@ def archive_of(entry: str) -> str | None:
 
 
 class _Arguments(list[str]):
-    """`sys.argv`. The name of the program is no argument, and `"test" in sys.argv` depends only on this word."""
+    """A `sys.argv` that reports reads. The program name does not count, and `"test" in sys.argv` depends only on that one word."""
 
     def __init__(self, words: list[str], note: Callable[[str], None]) -> None:
         super().__init__(words)

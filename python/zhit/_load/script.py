@@ -1,8 +1,8 @@
-"""Gives a server the classes of the caller's `__main__`, without running the caller's work again.
+"""Loads the classes of the caller's `__main__` into a server without repeating the caller's work.
 
-The server runs the script as `__main__`, so its classes have the same names on both sides. A main guard is false there. A script without a
-guard runs up to the statement that uses a pool. From there on, only its definitions count. Names keep the values that they have in the
-caller's line, and outputs.py protects the script's files."""
+The server runs the script as `__main__`, so its classes have the same names on both sides, but a main guard evaluates to false. A script
+without a guard runs up to the first statement that uses a pool, and after that only its definitions run. Globals keep the values they had
+at the line that the caller was executing, and outputs.py protects the script's files."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ from zhit._wire.factories import Target
 if TYPE_CHECKING:
     from zhit._keeper.protocol import ScriptLine
 
-TREE_FRAMES = 7000  # Python runs a sum of 3,000 terms. To walk or compile its tree takes up to two frames for each.
+TREE_FRAMES = 7000  # Python can run a sum of 3,000 terms, and walking or compiling its AST takes up to two frames per term.
 
 _MISSING = object()
-_UNREADABLE = (SyntaxError, ValueError, RecursionError, MemoryError)  # The errors of `ast.parse`.
+_UNREADABLE = (SyntaxError, ValueError, RecursionError, MemoryError)  # What `ast.parse` can raise.
 
-_warned: dict[str, object] = {}  # By the paths of scripts.
+_warned: dict[str, object] = {}  # Keyed by script path.
 
 
 class Script:
-    """The page's side."""
+    """The main script, as seen from the caller."""
 
     def __init__(self, main: ModuleType, file: str) -> None:
         self._main, self._file, self.path = main, file, os.path.abspath(file)
@@ -45,7 +45,7 @@ class Script:
         self.source = _read(self.path)
 
     def check_guard(self) -> None:
-        with contextlib.suppress(*_UNREADABLE):  # The servers report it.
+        with contextlib.suppress(*_UNREADABLE):  # The servers will report the error.
             if not _analyse(self.source).has_guard:
                 _warn_once(
                     "no-main-guard",
@@ -54,7 +54,7 @@ class Script:
                 )
 
     def warn_of_settings(self) -> None:
-        """For an executor whose servers do not run the script. The user cannot change the script of an installed tool."""
+        """Warns if an executor's jobs may miss the script's top-level effects. Skips installed tools, which the user cannot change."""
         if "-packages" in self.path or self.path.startswith(sysconfig.get_path("stdlib")):
             return
         with contextlib.suppress(*_UNREADABLE):
@@ -70,7 +70,7 @@ class Script:
             return False
         try:
             bindings, guarded, *_ = _analyse(self.source)
-        except _UNREADABLE:  # An edit is unfinished. The servers report it.
+        except _UNREADABLE:  # The file is probably being edited. The servers will report the error.
             return True
         name = qualname.partition(".")[0]
         lines = {line for bound, line in bindings if bound == name}
@@ -78,7 +78,7 @@ class Script:
             return not (lines and lines <= guarded)
         codes = [member.__code__ for member in (cls, *getattr(cls, "__dict__", {}).values()) if isinstance(member, FunctionType)]
         own = {code.co_firstlineno for code in codes if code.co_filename == self._file}
-        if not lines:  # `exec` or a function may have bound it.
+        if not lines:  # The name may have been bound by `exec` or inside a function.
             return vars(self._main).get(name) is cls and _runs(self._file) and not own & guarded
         return not (lines <= guarded or (lines & guarded and own & guarded))
 
@@ -101,7 +101,7 @@ class Script:
 
 
 def warn_unless_imported(main: Script | None) -> None:
-    """For `import_script=True`. A profiler runs the user's script with other globals than those of `__main__`."""
+    """Warns if `import_script=True` cannot work. A profiler, for example, runs the script with globals other than those of `__main__`."""
     frame: FrameType | None = sys._getframe()
     while frame and not (frame.f_globals.get("__name__") == "__main__" and "__file__" in frame.f_globals):
         frame = frame.f_back
@@ -127,7 +127,7 @@ def _warn_once(name: str, path: str, text: str) -> None:
 
 
 def find(qualname: str, cls: Target | None) -> Script | None:
-    """Returns the script of this process, if a server that runs it gets this class."""
+    """Returns this process's script, provided that running it in a server defines this class."""
     return script if (script := current()) and script.defines(qualname, cls) else None
 
 
@@ -144,7 +144,7 @@ def current() -> Script | None:
 
 
 def _runs(file: str) -> bool:
-    """Returns whether the top level of this file has called us. The `__file__` of a REPL names another file than that of its input."""
+    """Returns whether this file's top level is on the call stack. In a REPL, `__file__` is not the file that the input comes from."""
     frame: FrameType | None = sys._getframe()
     while frame and not (frame.f_code.co_name == "<module>" and frame.f_globals.get("__file__") == file):
         frame = frame.f_back
@@ -177,13 +177,14 @@ def _lines_of(source: bytes) -> list[str]:
 
 
 def load(name: str | None, path: str, module: str | None, line: int, text: str, is_hosted: bool, note_skip: Callable[[int], None]) -> None:
-    """Replaces `__main__` by the script. `module` is its name after `python -m`. The caller was in this `line`, which had this `text`.
+    """Runs the script as the new `__main__`. `module` is its name if it was started with `python -m`.
 
-    `note_skip` gets the line of the first statement that does not run to its end."""
+    `line` is the line that the caller was executing, and `text` is that line's source. `note_skip` receives the line number of the first
+    statement that did not run to completion."""
     main = ModuleType("__main__")
     main.__file__ = path
     sys.modules["__zhit_boot__"], sys.modules["__main__"] = sys.modules["__main__"], main
-    if GUARD_NAME in sys.modules:  # The import of multiprocessing has remembered the old `__main__`.
+    if GUARD_NAME in sys.modules:  # multiprocessing saved a reference to the old `__main__` when it was imported.
         sys.modules[GUARD_NAME] = main
     if module and module != "__main__":
         main.__spec__, main.__package__ = importlib.util.find_spec(module), module.rpartition(".")[0]
@@ -223,24 +224,26 @@ class _Run:
     """One run of a script in a server."""
 
     def __init__(self, tree: ast.Module, names: dict[str, Any], path: str) -> None:
-        from zhit._load.outputs import Outputs  # Only the start of a server with a script needs it.
+        from zhit._load.outputs import Outputs  # Needed only when a server starts from a script.
 
         self._body, self._names, self._path = tree.body, names, path
         self._futures: list[ast.stmt] = [node for node in tree.body if isinstance(node, ast.ImportFrom) and node.module == "__future__"]
         self._needed = statements.needed_names(tree)
         self._outputs = Outputs()
-        self._is_working = False  # Whether the script has begun its work.
-        self._kept: dict[str, object] = {}  # The values that names had when a page may have used them.
+        self._is_working = False  # Set once the script reaches its actual work, which the server skips.
+        self._kept: dict[str, object] = {}  # The values that globals had when a call may have used them. Restored at the end.
         self.skipped: list[ast.stmt] = []
 
     def until(self, line: int, is_hosted: bool) -> None:
-        """`line` is 0 if it is unknown. Then the first use of a pool stands for it."""
+        """Runs the script up to `line`, and then only its definitions.
+
+        If `line` is 0 (unknown), the first use of a pool takes its place."""
         with self._outputs.protected():
             for statement in self._body:
                 is_later = bool(line) and line <= (statement.end_lineno or 0)
                 is_current = is_later and statement.lineno <= line
                 if is_current and not is_hosted and not statements.is_guard(statement):
-                    self._is_working = True  # This may be `app.run()`, which uses the pool only on other threads.
+                    self._is_working = True  # This may be `app.run()`, which uses the pool only from other threads.
                 may_compute = (is_current or not statements.is_definition(statement)) and not statements.only_starts(statement)
                 if not self._step(statement, is_earlier=bool(line) and not is_later):
                     self.skipped.append(statement)
@@ -254,12 +257,12 @@ class _Run:
                 self._names[name] = value
 
     def _keep(self) -> None:
-        """A later `sum = 0` must not hide the builtin either."""
+        """Saves the current globals. Builtin names count as unset, so that a later `sum = 0` cannot shadow the builtin."""
         builtin = dict.fromkeys((name for name in vars(builtins) if not name.startswith("_")), _MISSING)
         self._kept = {**builtin, **self._names, **self._kept}
 
     def _step(self, statement: ast.stmt, is_earlier: bool) -> bool:
-        """Returns whether the statement has run to its end."""
+        """Returns whether the statement ran to completion."""
         if not self._kept.keys().isdisjoint(statements.changed_names(statement)):
             return False
         bound = statements.bound_names(statement)
@@ -273,23 +276,23 @@ class _Run:
             except Exception:
                 if not self._outputs.has_spared or statements.is_definition(statement) or bound & self._needed:
                     raise
-                self._is_working = True  # It creates again what it could not delete.
+                self._is_working = True  # The script is recreating something that it was not allowed to delete.
                 return False
-            self._is_working = self._outputs.has_spared_database  # The script would add its rows a second time.
+            self._is_working = self._outputs.has_spared_database  # Otherwise the script would insert its rows a second time.
             return True
         is_setting = is_earlier and isinstance(statement, (ast.Assign, ast.AnnAssign, ast.AugAssign)) and bool(bound & self._needed)
         if not is_setting and not statements.is_definition(statement):
             return False
         try:
             self._execute(statement)
-        except (NameError, nesting.Stop):  # It needs a result of the work.
+        except (NameError, nesting.Stop):  # The statement depends on work that was skipped.
             for name in bound if is_setting else ():
                 self._names.pop(name, None)  # Its old value would be wrong.
             return False
         return True
 
     def _execute(self, statement: ast.stmt) -> None:
-        """A string that begins a piece of code becomes `__doc__`. Only the first statement of the script may do that."""
+        """Runs one statement. A lone string would become `__doc__`, so it is skipped unless it is the script's first statement."""
         body = [*self._futures, statement]
         if statements.is_text(statement):
             body = [statement] if statement is self._body[0] else []

@@ -1,4 +1,4 @@
-"""Copies the arguments of `setup` for the servers."""
+"""Serializes the arguments of `setup` for the servers."""
 
 from __future__ import annotations
 

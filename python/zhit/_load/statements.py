@@ -1,4 +1,4 @@
-"""The effects of the top-level statements of a script, as far as their syntax shows them."""
+"""Infers the effects of a script's top-level statements from their syntax."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import ast
 import re
 from collections.abc import Callable, Iterator
 
-GUARD_NAME = "__mp_main__"  # The value of `__name__` in the condition of a main guard. multiprocessing uses the same.
+GUARD_NAME = "__mp_main__"  # What `__name__` evaluates to in a main guard's condition. multiprocessing uses the same name.
 
 _HARMLESS = re.compile(r"(sys\.(path|argv|exit)|os|environ|print)\b").match
 _CONTAINER = re.compile(r"(collections\.)?(dict|list|set|defaultdict|OrderedDict|Counter|deque)").fullmatch
@@ -58,7 +58,7 @@ def is_definition(statement: ast.stmt) -> bool:
 
 
 def only_starts(statement: ast.stmt) -> bool:
-    """Returns whether this is `pool.start()`, which computes nothing."""
+    """Returns whether the statement looks like `pool.start()`, which computes nothing."""
     if isinstance(statement, ast.If) and is_guard(statement):
         return all(map(only_starts, statement.body))
     call = statement.value if isinstance(statement, ast.Expr) else None
@@ -77,7 +77,7 @@ def is_idle(statement: ast.stmt) -> bool:
 
 
 def _outside_of_scopes(node: ast.AST) -> Iterator[ast.AST]:
-    waiting = [node]  # A long sum is nested too deep for a recursion.
+    waiting = [node]  # A long sum nests too deeply for recursion.
     while waiting:
         yield (node := waiting.pop())
         if not isinstance(node, _SCOPES):
@@ -94,7 +94,7 @@ def bindings(statement: ast.AST) -> Iterator[tuple[str, int]]:
 
 
 def effects(tree: ast.Module) -> set[int]:
-    """Returns the lines of the calls and assignments whose effect jobs may miss. They get the environment, and copies of the globals."""
+    """Returns the lines of calls and assignments whose effects jobs may miss. Jobs do get the environment and copies of the globals."""
     nodes, lines = list(_outside_of_scopes(tree)), set()
     containers = _names_with(nodes, lambda value: isinstance(value, _DISPLAYS) or _CONTAINER(_first_names(value)))
     defined = {node.name for node in nodes if isinstance(node, _NAMED)}
@@ -102,7 +102,7 @@ def effects(tree: ast.Module) -> set[int]:
     own = containers | defined | _names_with(nodes, lambda value: isinstance(value, ast.Call) and _first_names(value) in classes)
     for node in nodes:
         if isinstance(node, ast.Expr) and not isinstance(node.value, ast.Constant):
-            copied = containers  # A method of another object may do anything.
+            copied = containers  # A method on any other object could do anything.
         elif isinstance(node, (ast.Attribute, ast.Subscript)) and not isinstance(node.ctx, ast.Load):
             copied = own
         else:
@@ -113,7 +113,7 @@ def effects(tree: ast.Module) -> set[int]:
 
 
 def _names_with(nodes: list[ast.AST], is_wanted: Callable[[ast.expr], object]) -> set[str]:
-    """Returns the names that get only such values."""
+    """Returns the names that are only ever assigned values that satisfy `is_wanted`."""
     assignments = [node for node in nodes if isinstance(node, (ast.Assign, ast.AnnAssign)) and node.value and is_wanted(node.value)]
     targets = {target for node in assignments for target in (node.targets if isinstance(node, ast.Assign) else [node.target])}
     stores = [node for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)]
@@ -121,7 +121,7 @@ def _names_with(nodes: list[ast.AST], is_wanted: Callable[[ast.expr], object]) -
 
 
 def _first_names(node: ast.AST) -> str:
-    """Returns "a.b" for `a.b(c)[d]`. `ast.unparse` fails for long expressions, and for some f-strings."""
+    """Returns "a.b" for `a.b(c)[d]`. Avoids `ast.unparse`, which fails on long expressions and some f-strings."""
     names = []
     while isinstance(node, (ast.Expr, ast.Call, ast.Subscript, ast.Attribute)):
         if isinstance(node, ast.Attribute):
@@ -135,7 +135,7 @@ def bound_names(statement: ast.stmt) -> set[str]:
 
 
 def changed_names(statement: ast.stmt) -> set[str]:
-    """Returns the names whose objects this assignment changes, as in `RATES["food"] = 7` or `RATES += [7]`."""
+    """Returns the names whose objects this assignment mutates, as in `RATES["food"] = 7` or `RATES += [7]`."""
     if isinstance(statement, ast.AugAssign):
         targets: list[ast.AST] = [statement.target]
     elif isinstance(statement, (ast.Assign, ast.AnnAssign, ast.Delete)):
@@ -156,7 +156,7 @@ def used_names(node: ast.AST) -> set[str]:
 
 
 def _free_names(node: ast.AST) -> set[str]:
-    """Like `used_names`, without the local variables of functions."""
+    """Like `used_names`, but excludes the local variables of functions."""
     if isinstance(node, ast.Name):
         return {node.id}
     names = {name for child in ast.iter_child_nodes(node) for name in _free_names(child)}
@@ -169,7 +169,7 @@ def _free_names(node: ast.AST) -> set[str]:
 
 
 def needed_names(tree: ast.Module) -> set[str]:
-    """Returns the global names that the classes of the script use, also through its functions and assignments."""
+    """Returns the global names that the script's classes use, directly or through its functions and assignments."""
     statements = [(bound_names(statement), _free_names(statement)) for statement in tree.body if not is_guard(statement)]
     needed = {node.name for node in _outside_of_scopes(tree) if isinstance(node, ast.ClassDef)}
     while more := {name for bound, used in statements if bound & needed for name in used} - needed:

@@ -1,1 +1,1 @@
-"""Runs the requests of one page on an instance: in a server, or with `in_process` in the page."""
+"""Runs one Hit's requests on an instance, either in a server or, with `in_process`, in the caller."""

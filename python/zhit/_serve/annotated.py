@@ -1,4 +1,6 @@
-"""Describes a class by its annotations: the key `types` in the reply to `list` (docs/calls.md). Defaults may be secret, so it omits them."""
+"""Describes a class from its annotations, for the `types` key in the reply to `list` (docs/calls.md).
+
+Default values are left out because they may be secret."""
 
 from __future__ import annotations
 
@@ -39,12 +41,12 @@ _WRAPPERS = [getattr(typing, name) for name in ("Annotated", "Final", "Required"
 
 
 class _Place(NamedTuple):
-    """Where an annotation stands."""
+    """The context in which an annotation is evaluated."""
 
     names: dict[str, Any]
     owner: type
     is_generator: bool = False
-    aliases: tuple[object, ...] = ()  # The aliases that are being expanded. An alias may contain itself.
+    aliases: tuple[object, ...] = ()  # The aliases being expanded, tracked because an alias can be recursive.
 
 
 def describe(cls: type) -> Fields:
@@ -79,7 +81,7 @@ def _annotations_of(cls: type) -> dict[str, Any]:
 
 
 class _Types:
-    """Spells annotations as types of C servers, and collects the records and enums in them."""
+    """Translates annotations into the type names that C servers use, and collects the records and enums they mention."""
 
     def __init__(self, handles: list[type]) -> None:
         self.records: list[Fields] = []
@@ -93,7 +95,7 @@ class _Types:
         signature = classes.signature_of(cls, name)
         if signature is None:
             return {"name": name, "parameters": [], "more": True}
-        import inspect  # `signature_of` has imported it.
+        import inspect  # Already imported by `signature_of`.
 
         function, owner = inspect.unwrap(getattr(cls, name)), _definer(cls, name)
         place = _Place(getattr(function, "__globals__", None) or _globals_of(owner.__module__), owner)
@@ -127,7 +129,7 @@ class _Types:
         return UNKNOWN if text == "void" else text
 
     def _spell(self, hint: Any, place: _Place) -> str:
-        with contextlib.suppress(Exception):  # An annotation is any expression, and may need names that only type checkers import.
+        with contextlib.suppress(Exception):  # An annotation can be any expression, and may use names imported only for type checking.
             if isinstance(hint, typing.ForwardRef):
                 hint = hint.__forward_arg__
             if not isinstance(hint, str) and type(hint).__name__ != "TypeAliasType":
@@ -172,7 +174,7 @@ class _Types:
         if issubclass(cls, enum.Enum):
             return self._enum(cls)
         if values.is_dataclass(cls):
-            import dataclasses  # The class has imported it.
+            import dataclasses  # Already imported to define the class.
 
             return self._record(cls, "dataclass", [field.name for field in dataclasses.fields(typing.cast("Any", cls))])
         if values.is_named_tuple(cls):

@@ -13,7 +13,7 @@ _ADVICE = (
 
 
 def explained(error: BaseException) -> BaseException:
-    """Replaces the exception with which pdb quits when its input is empty. Returns any other exception unchanged."""
+    """Turns the exception that pdb raises when it finds stdin empty into a helpful error. Returns any other exception unchanged."""
     if not _is_from_quitting(error) or os.isatty(0):
         return error
     return RuntimeError(_ADVICE).with_traceback(error.__traceback__)
@@ -28,5 +28,5 @@ def _is_from_quitting(error: BaseException) -> bool:
         is_debugger = origin.f_globals.get("__name__") == "pdb"
     else:
         is_debugger = (type(error).__module__, type(error).__name__) == ("bdb", "BdbQuit")
-    # A remote debugger has its own input, so its user has chosen to quit.
+    # A remote debugger has its own input stream, so there the user quit on purpose.
     return is_debugger and getattr(origin.f_locals.get("self"), "stdin", None) is sys.stdin

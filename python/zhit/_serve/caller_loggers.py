@@ -1,4 +1,6 @@
-"""Decides which filters and handlers run in the server while a page takes the log records. Both may have imported the same ones."""
+"""Decides which filters and handlers run in the server while log records are being forwarded to the caller.
+
+Both processes often import the same logging configuration, so they may have the same filters and handlers."""
 
 from __future__ import annotations
 
@@ -15,16 +17,17 @@ from typing import Any
 from zhit._warning import warn_once
 from zhit._wire.records import kind_of
 
-OF_CALL = "_zhit_of_call"  # This attribute marks a handler that a call has added.
-REMEMBERED_CALLERS = 8  # So many different values of `attached` stay parsed.
+OF_CALL = "_zhit_of_call"  # The attribute that marks a handler as added during a call.
+REMEMBERED_CALLERS = 8  # How many distinct `attached` values are cached in parsed form.
 
-# The handlers of these packages print or send records, and so do their subclasses. Those in `_BASES` may do anything.
+# Handlers from these packages, and their subclasses, print or send records. Inheriting from one of the generic classes in `_BASES` says
+# nothing about what a handler does.
 _REPORTERS = {"absl", "django", "google", "logfire", "logging", "opentelemetry", "rich", "sentry_sdk", "systemd", "watchtower"}
 _BASES = {"Filterer", "Handler", "NullHandler", "StreamHandler", "BufferingHandler", "MemoryHandler"}
 
 
 class CallerLoggers:
-    """`attached` is JSON. For each kind of filter and handler, it names the loggers of the page that have one."""
+    """The caller's logging setup. `attached` is JSON that maps each kind of filter and handler to the caller's loggers that have one."""
 
     def __init__(self, attached: Any) -> None:
         try:
@@ -33,11 +36,11 @@ class CallerLoggers:
             raise ValueError("cannot read the request: attached must be a string of JSON, with an array of names for each key") from None
 
     def filters(self, logger: logging.Logger) -> tuple[list[Any], list[Any]]:
-        """Returns the filters that only the server has, and the page's filters."""
+        """Returns the logger's filters as two lists: those that only the server has, and those that the caller has too."""
         return self._split(logger, logger.filters)
 
     def collectors(self, logger: logging.Logger | None) -> Iterator[logging.Handler]:
-        """Yields the handlers with which the class collects this logger's records. The others would report them a second time."""
+        """Yields the handlers that the class uses to collect this logger's records. Any other handler would report them a second time."""
         while logger:
             if logger.handlers:
                 own = self._split(logger, logger.handlers)[0]
@@ -45,7 +48,7 @@ class CallerLoggers:
             logger = logger.parent if logger.propagate else None
 
     def _split(self, logger: logging.Logger, items: list[Any]) -> tuple[list[Any], list[Any]]:
-        """Of several items of one kind, the first ones stem from the imports that the page has, too."""
+        """Splits `items` into server-only and shared ones. Within a kind, the earliest are assumed to come from shared imports."""
         kinds, own, shared = list(self._kinds.get(logger.name, ())), [], []
         for item in items:
             if (kind := kind_of(item)) in kinds:
@@ -66,7 +69,7 @@ def _kinds_by_logger(attached: str) -> dict[str, list[str]]:
 
 
 def filtered(record: logging.LogRecord, filters: list[Any], *ignored: type[Exception]) -> logging.LogRecord | None:
-    """Applies them as a logger does."""
+    """Applies the filters the way a logger does. Returns None if one of them drops the record."""
     for each in filters:
         with contextlib.suppress(*ignored):
             if not (passed := getattr(each, "filter", each)(record)):
@@ -77,12 +80,16 @@ def filtered(record: logging.LogRecord, filters: list[Any], *ignored: type[Excep
 
 
 def filtered_copy(record: logging.LogRecord, filters: list[Any]) -> logging.LogRecord | None:
-    """The page's filters may remove secrets for the server's handlers. They lack the page's context here, so they may fail."""
+    """Runs the caller's filters on a copy of the record, since they may redact secrets that the server's handlers must not see.
+
+    Their exceptions are ignored, because they run here without the caller's context."""
     return filtered(_copy_of(record) if filters else record, filters, Exception)
 
 
 def edited_copy(record: logging.LogRecord, filters: list[Any]) -> logging.LogRecord:
-    """The same for a class that collects records. Without the page's context, a filter could drop records that it should pass."""
+    """Like `filtered_copy`, but for a class that collects records, and it never drops the record.
+
+    Without the caller's context, a filter could reject records that it should let through."""
     record = _copy_of(record) if filters else record
     for each in filters:
         if not (passed := filtered(record, [each], Exception)):
@@ -97,7 +104,7 @@ def edited_copy(record: logging.LogRecord, filters: list[Any]) -> logging.LogRec
 
 def _copy_of(record: logging.LogRecord) -> logging.LogRecord:
     record = copy.copy(record)
-    with contextlib.suppress(RuntimeError):  # A value is nested too deep, or another thread changes it.
+    with contextlib.suppress(RuntimeError):  # A value is nested too deeply, or another thread is modifying it.
         record.__dict__ = _copied(vars(record), {})
     return record
 
@@ -117,7 +124,7 @@ def _is_in_memory(handler: logging.Handler) -> bool:
 
 
 def _may_collect(handler: logging.Handler) -> bool:
-    """Handlers for files, sockets and services are the server's log, unless a call has added them."""
+    """Handlers that write to files, sockets or services count as the server's own log, unless they were added during a call."""
     if getattr(handler, "stream", False) in (sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__):
         return False
     if hasattr(handler, OF_CALL) or type(handler) is logging.Handler:

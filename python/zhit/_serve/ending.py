@@ -1,4 +1,4 @@
-"""The end of a server that belongs to a keeper: its signals, and its reports about `teardown`."""
+"""Shutdown of a server that belongs to a keeper: signal handling, and telling the keeper when `teardown` begins and ends."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ A = TypeVar("A")
 B = TypeVar("B")
 R = TypeVar("R")
 
-INTERRUPTED = 130  # The code of a call that Ctrl-C has ended, as in a shell.
+INTERRUPTED = 130  # The status code of a call interrupted by Ctrl-C, following the shell convention.
 
 
 class _Sigterm(server._Sigterm):
-    """A service manager and `zhit serve` both send SIGTERM, and the second signal must not cut `teardown` short."""
+    """Ignores a repeated SIGTERM. A service manager and `zhit serve` both send one, and the second must not interrupt `teardown`."""
 
     def __call__(self, *arguments: object) -> None:
         if self._first_at is None:
@@ -24,7 +24,7 @@ class _Sigterm(server._Sigterm):
 
 
 class Sigint:
-    """Tells Ctrl-C from a `KeyboardInterrupt` that a job raises by itself."""
+    """Distinguishes Ctrl-C from a `KeyboardInterrupt` that a job raises itself."""
 
     has_come = False
 
@@ -39,13 +39,13 @@ class Sigint:
 
 
 class Ending:
-    """The keeper sends SIGINT if Ctrl-C has ended the last user. That interrupts only a call, so `close` and `teardown` still run."""
+    """The keeper sends SIGINT when Ctrl-C stops its last user. Only a running call is interrupted, so `close` and `teardown` still run."""
 
     def __init__(self, report: Callable[[Literal["begins", "ends"]], None]) -> None:
         self._report = report
 
     def handle_signals(self) -> None:
-        """Leaves alone the handlers that the class has installed."""
+        """Installs the SIGTERM and SIGINT handlers, unless the class has installed its own."""
         _Sigterm.install()
         if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
             signal.signal(signal.SIGINT, self._on_sigint)

@@ -1,4 +1,4 @@
-"""Tells the page what a call has done to the `BytesIO` and `StringIO` among its arguments. _caller/files.py is the other side."""
+"""Reports to the caller what a call did to its `BytesIO` and `StringIO` arguments. See _caller/files.py for the receiving side."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from zhit._wire.keys import FileReport, Request
 from zhit._wire.messages import Packed, pack, read
 from zhit._wire.values import Encoder
 
-REMEMBERED_METHODS = 1000  # For so many methods, a process remembers whether they keep a file.
-WATCHED_FILES = 100  # For so many kept files with content, a page's warning waits until the server changes them.
+REMEMBERED_METHODS = 1000  # The maximum number of methods for which a process caches whether they hold on to a file.
+WATCHED_FILES = 100  # The maximum number of non-empty kept files per Hit whose warning is deferred until the server modifies them.
 
 _keeps: dict[Hashable, bool] = {}
 
 
 class Watched(NamedTuple):
-    """A `BytesIO` that came with content, and that the server keeps unchanged. Most are uploads, which need no warning."""
+    """A non-empty `BytesIO` that the server holds on to but has not modified. Most are uploads, which need no warning."""
 
     file: io.BytesIO
     content: bytes
@@ -28,16 +28,16 @@ class Watched(NamedTuple):
 
 
 class Files:
-    """The files of one request, and the `watched` files of the page's earlier requests."""
+    """Tracks the files of one request, along with the `watched` files from the Hit's earlier requests."""
 
     def __init__(self, request: Request, target: object, watched: list[Watched]) -> None:
         self._request, self._watched = request, watched
         self._method = id(target), request.get("do"), request.get("method"), request.get("name"), "object" in request
         self._files: list[Any] = request.pop("files", []) or []
-        self._before = list(map(_content, self._files))  # A BytesIO shares these bytes until it changes.
+        self._before = list(map(_content, self._files))  # Cheap for a BytesIO, whose bytes are copy-on-write.
 
     def added_to(self, reply: Packed) -> Packed:
-        """Call this when only the served objects can still refer to the files. It empties the request."""
+        """Adds the file reports to `reply` and clears the request. By now, only the served objects may still refer to the files."""
         reports = list(map(_report, self._files, self._before))
         references = [
             (report, weakref.ref(file))
@@ -54,14 +54,14 @@ class Files:
         return _with_reports(reply, reports, late) if reports or late else reply
 
     def _watch(self, file: Any, content: bytes | str | None) -> bool:
-        """Returns whether the file is now watched. To look at a `StringIO` after each call would copy its text."""
+        """Returns whether the file is now watched. A `StringIO` never is, since checking it after every call would copy its text."""
         if not content or not isinstance(content, bytes) or len(self._watched) >= WATCHED_FILES:
             return False
         self._watched.append(Watched(file, content, self._request.get("method") or self._request.get("name") or "open"))
         return True
 
     def _sweep(self) -> list[str]:
-        """Returns the methods whose watched files have changed. It forgets these files, and those that nothing else refers to."""
+        """Returns the methods whose watched files changed. Stops watching those files, and any that nothing else refers to."""
         late = [each.method for each in self._watched if _content(each.file) not in (each.content, None)]
         rest = [(weakref.ref(file), content, method) for file, content, method in self._watched if _content(file) == content]
         self._watched.clear()
@@ -69,7 +69,7 @@ class Files:
         return late
 
     def _keeps_any(self, files: list[weakref.ref[Any]]) -> bool:
-        """Garbage with a cycle may be all that refers to a file. A collection is slow, so it runs only once for each method."""
+        """A file may be kept alive only by cyclic garbage. Collecting that is slow, so the verdict is cached per method."""
         if (verdict := _keeps.get(self._method)) is None:
             gc.collect()
             if len(_keeps) >= REMEMBERED_METHODS:
@@ -79,7 +79,7 @@ class Files:
 
 
 def _base_of(file: object) -> Any:
-    """The methods of a subclass may do anything, so zhit uses the base class's methods."""
+    """Returns the base class whose methods zhit calls on the file, since a subclass's overrides could do anything."""
     return io.BytesIO if isinstance(file, io.BytesIO) else io.StringIO if isinstance(file, io.StringIO) else None
 
 
@@ -95,7 +95,7 @@ def _report(file: Any, before: bytes | str | None) -> FileReport:
 
 
 def _with_reports(reply: Packed, reports: list[FileReport], late: list[str]) -> Packed:
-    """The reply must be packed first, because its value may refer to a file, and `close` of a job may still write."""
+    """Adds the reports to a packed reply. Packing comes first, since the result may refer to a file and a job's `close` may still write."""
     encoder = Encoder()
     if isinstance(reply, bytes):
         message, small = read(reply)

@@ -1,7 +1,7 @@
-"""Sends the log records and warnings of a call to its page, instead of the server's handlers.
+"""Forwards a call's log records and warnings to the caller instead of passing them to the server's handlers.
 
-The server has often imported the page's configuration of `logging`, Sentry included. So one more handler would report each record twice,
-and its levels would apply to all threads. That is why this replaces methods of `Logger`, when the first page asks for records."""
+The server has often imported the caller's `logging` configuration, including Sentry. Adding another handler would therefore report each
+record twice, and its levels would apply to all threads. Instead, this module patches `Logger` the first time a caller asks for records."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _is_installed = False
 
 
 class Forwarder:
-    """The block of one call. `levels` has the name and the level of each logger for which the page has set one."""
+    """Forwards records for the duration of one call. `levels` holds a (name, level) pair for each logger whose level the caller set."""
 
     def __init__(self, connection: _Connection, levels: Any, attached: Any, takes_shapes: bool | None) -> None:
         self.caller, self._takes_shapes = CallerLoggers(attached), takes_shapes
@@ -55,9 +55,9 @@ class Forwarder:
         _thread.forwarder = None
 
     def level_of(self, logger: logging.Logger) -> int:
-        """The nearest logger with a level decides. So a class can still silence a library about which the page says nothing."""
+        """The nearest logger with a level wins, so the class can still silence a library that the caller has not configured."""
         name = logger.name if logger is not logging.root else ""
-        while name:  # The page may have loggers that the server lacks.
+        while name:  # The caller may have loggers that do not exist in the server.
             own = logger if name == logger.name else logger.manager.loggerDict.get(name)
             if level := self._levels.get(name) or getattr(own, "level", 0):
                 return level
@@ -66,14 +66,14 @@ class Forwarder:
 
     def handle(self, logger: logging.Logger, original: logging.LogRecord, own_level: int) -> None:
         own, of_caller = self.caller.filters(logger)
-        if not (record := filtered(original, own if of_caller else [logger])):  # A subclass may have its own method `filter`.
+        if not (record := filtered(original, own if of_caller else [logger])):  # A subclass may override `filter`.
             return
         collectors = list(self.caller.collectors(logger)) if record.levelno >= own_level else []
         try:
             is_sent = (collectors and record.levelno < self.level_of(logger)) or self._send_record(record)
-        except Exception:  # noqa: BLE001 - as in a handler, a wrong format must not fail the call
+        except Exception:  # noqa: BLE001 - as in a handler, a bad format string must not fail the call
             is_sent = True
-            if shown := filtered_copy(record, of_caller):  # The report has the arguments.
+            if shown := filtered_copy(record, of_caller):  # Filter first, because the error report prints the arguments.
                 logging.Handler().handleError(shown)
         if is_sent and collectors:
             record = edited_copy(record, of_caller)
@@ -84,11 +84,11 @@ class Forwarder:
             logger.callHandlers(record)
 
     def _send_record(self, record: logging.LogRecord) -> bool:
-        """Returns false if the server must handle the record."""
+        """Returns False if the record was not forwarded, so the server must handle it."""
         return self._is_open and self._send(notes.pack(note := records.describe(record, self._takes_shapes)), "shaped" in note)
 
     def send_warning(self, warning: Warning, filename: str, lineno: int) -> bool:
-        """A loop may repeat a warning very often, so the page gets it once for each call."""
+        """Forwards each distinct warning only once per call, since a loop may repeat it many times."""
         if (key := (type(warning), str(warning), filename, lineno)) in self._warned:
             return True
         if len(self._warned) <= notes.NOTES:
@@ -96,7 +96,7 @@ class Forwarder:
         return self._is_open and self._send(notes.pack(records.describe_warning(warning, filename, lineno)))
 
     def _send(self, line: bytes, is_shaped: bool = False) -> bool:
-        if self._pid != os.getpid() or self._connection.is_cancelled():  # After a deadline, no page reads it.
+        if self._pid != os.getpid() or self._connection.is_cancelled():  # Once the deadline has passed, the caller is no longer reading.
             return False
         self._count, self._room[is_shaped] = self._count + 1, self._room[is_shaped] - len(line)
         if self._count > notes.NOTES or self._room[is_shaped] < 0:
@@ -146,7 +146,7 @@ def _replace_methods() -> None:
 
 
 class _DuringCalls:
-    """Stands for the pattern of a filter of `warnings`."""
+    """Stands in for the message regex of a `warnings` filter, and matches only while a call is forwarding."""
 
     pattern = ""
 
@@ -155,7 +155,7 @@ class _DuringCalls:
 
 
 class _ShowInCaller:
-    """Stands for `warnings.showwarning`."""
+    """Replaces `warnings.showwarning`, and forwards the warnings raised during a call."""
 
     def __init__(self, show: Any) -> None:
         self._show = show
@@ -170,10 +170,12 @@ _PASS_ALL = ("always", _DuringCalls(), Warning, None, 0)
 
 
 def _prepare_warnings() -> None:
-    """The filters of the class come first. The page's filters then replace Python's defaults. A library may undo this at any time."""
+    """Hooks into `warnings` so that the class's filters apply first, followed by the caller's instead of Python's defaults.
+
+    This runs before every call, because a library may undo it at any time."""
     module: Any = warnings
     if _PASS_ALL not in (filters := module.filters):
         filters.insert(filters.index(_FIRST_DEFAULT_FILTER) if _FIRST_DEFAULT_FILTER in filters else len(filters), _PASS_ALL)
     if not isinstance(module.showwarning, _ShowInCaller):
         module.showwarning = _ShowInCaller(module.showwarning)
-    module._filters_mutated()  # Otherwise Python skips a warning that it has shown outside of a call.
+    module._filters_mutated()  # Otherwise Python suppresses a warning that it already showed outside a call.

@@ -1,4 +1,4 @@
-"""The code that the servers of an `Executor` run."""
+"""The server side of an `Executor`."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from zhit._wire import failures, senders
 
 
 class Executor:
-    """Prepares a server, and has no instances. Pages of other releases name this class."""
+    """Sets up a server and is never instantiated. Callers from other releases refer to this class by name."""
 
     @classmethod
     def setup(cls, _owner: str | None, initializer: Callable[..., object] | None, initargs: tuple[Any, ...]) -> None:
-        """Only executors with equal arguments share servers, so `_owner` keeps the others apart."""
+        """Executors share servers only if their arguments are equal, so `_owner` exists just to keep unrelated ones apart."""
         if initializer is None:
             return
         try:
@@ -30,14 +30,14 @@ NAME = f"{__name__}:Executor"
 
 
 def name_process() -> None:
-    """Programs compare this name with "MainProcess"."""
+    """Renames this process, because programs compare the name with "MainProcess" to tell whether they run in a worker."""
     import multiprocessing
 
     multiprocessing.current_process().name = f"ZhitProcess-{os.getpid()}"
 
 
 def name_of(function: object) -> str:
-    """Returns the name of a job in reports and metrics."""
+    """Returns the name under which a job appears in reports and metrics."""
     while isinstance(function, functools.partial):
         function = function.func
     return str(getattr(function, "__qualname__", type(function).__name__))

@@ -1,4 +1,4 @@
-"""The objects that stay in the server while a page refers to them: its handles and generators."""
+"""Handles and generators: objects that stay in the server while a caller refers to them."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from zhit._wire.keys import Reply
 from zhit._wire.messages import INSTANCE
 from zhit._wire.values import LimitError, Marker
 
-HANDLES = 10_000  # So many handles and generators can a page hold at a time.
+HANDLES = 10_000  # The maximum number of handles and generators that a Hit can hold at once.
 
 _SALT = os.urandom(16)
 
 
 class Handles:
-    """The handles of one page, by their numbers."""
+    """One Hit's handles, indexed by number."""
 
     __slots__ = ("_cls", "_descriptions", "_is_kept", "_objects", "instance", "is_trusted", "last", "names")
 
@@ -27,26 +27,28 @@ class Handles:
         self._objects: dict[int, Any] = {}
         self._is_kept: dict[type, bool] = {}
         self._descriptions: dict[type, tuple[list[str], list[str]]] = {}  # The special methods of each class.
-        self.last = INSTANCE  # The highest number so far.
-        self.instance: Any = None  # A second reference in the session would make the search for cycles at each end slow.
-        self.is_trusted = False  # Whether the page uses pickle.
-        self.names: Sequence[str] = ()  # The classes that the page has added to `handles`.
+        self.last = INSTANCE  # The highest number assigned so far.
+        self.instance: Any = None  # Stored only here: a second reference in the session would slow the cycle search after every Hit.
+        self.is_trusted = False  # Whether the caller uses pickle.
+        self.names: Sequence[str] = ()  # Extra class names that the caller added to `handles`.
 
     def adopt(self, cls: type) -> None:
-        """Uses `handles` of the class of a factory's result. In another library, this name may mean anything."""
+        """Adopts the `handles` of the class that a factory returned, if it lists classes. Another library may use that name differently."""
         listed = getattr(cls, "handles", None)
         if isinstance(listed, (tuple, list, set, frozenset)) and all(isinstance(kind, type) for kind in listed):
             self._cls = cls
 
     def keeps(self, value: object) -> bool:
-        """Returns whether the page gets a handle instead of a copy. Otherwise `a.add().add()` would run in the page."""
+        """Returns whether the caller gets a handle to `value` rather than a copy.
+
+        That includes the instance itself, or else the second call in `a.add().add()` would run in the caller."""
         kind = type(value)
         if (is_kept := self._is_kept.get(kind)) is None:
             is_kept = self._is_kept[kind] = kind is GeneratorType or self._is_listed(value)
         return is_kept or (value is self.instance and self.is_trusted and not (values.is_dataclass(kind) or values.is_named_tuple(kind)))
 
     def _is_listed(self, value: object) -> bool:
-        """An extension may give its class a module that does not exist, so the name also counts."""
+        """Also matches classes by name, because an extension class may claim a module that does not exist."""
         named = filter(None, map(classes.find_class, self.names))
         if isinstance(value, (*getattr(self._cls, "handles", ()), *named)):
             return True
@@ -64,14 +66,14 @@ class Handles:
         return {"$": "handle", "class": classes.name_of(type(value)), "v": self.last, **self.describe(value)}
 
     def refer_in(self, reply: Reply, result: object, value: object) -> Marker | None:
-        """`refer` for the parts of a result. An instance that is a dataclass travels as a copy, so only the server sees what refers to it."""
+        """Like `refer`, for the parts of a result. A dataclass instance is sent as a copy, so only the server can see what refers to it."""
         marker = self.refer(value)
         if marker is None and value is self.instance and value is not result and self.is_trusted:
             reply["strays"] = strays.find(result, {id(value)}, self.keeps)
         return marker
 
     def refuse(self, value: object) -> None:
-        """For exceptions, and for the result of a page's last call."""
+        """Rejects a value that would need a handle. Used for exceptions, and for the result of a Hit's last call."""
         if self.keeps(value):
             name = values.full_name(type(value))
             raise TypeError(
@@ -79,13 +81,13 @@ class Handles:
             )
 
     def describe(self, value: object) -> Marker:
-        """Returns what the page must know about an object. Without pickle, it can only ask whether the object is true.
+        """Returns what the caller needs to know about an object. Without pickle, the caller can only test the object's truth value.
 
-        Pages of 0.4.0 forward each method in `special`. Later ones forward or refuse each method in `defines`."""
+        Callers from 0.4.0 forward each method in `special`. Later ones either forward or reject each method in `defines`."""
         if (known := self._descriptions.get(kind := type(value))) is None:
             defined = operations.defined_by(kind)
             known = classes.special_methods(kind) if defined else [], defined
-            if value is not self.instance:  # Each object here slows down the search for cycles at the end of the page.
+            if value is not self.instance:  # Every cached object slows down the cycle search at the end of the Hit.
                 self._descriptions[kind] = known
         special, defined = known
         if self.is_trusted:
@@ -93,7 +95,7 @@ class Handles:
         description: Marker = {"special": ["__bool__"]} if "__bool__" in special or "__len__" in special else {}
         if defined:
             description["defines"] = defined
-        if self.keeps(value):  # Such a page must not learn an address.
+        if self.keeps(value):  # An untrusted caller must not learn a memory address.
             description["id"] = hash(_SALT + id(value).to_bytes(8, "little")) & values.EXACT_INTEGER
         return description
 
@@ -123,7 +125,7 @@ def refuse_async(value: Any) -> None:
 
 
 def change_attribute(target: object, hooks: tuple[str, ...], name: str, *value: object) -> None:
-    """Without a value, this deletes the attribute. Pages remember which names are methods, so these cannot change."""
+    """Sets the attribute, or deletes it if no value is given. Methods cannot be changed, because callers cache which names are methods."""
     classes.check_public(type(target), name, hooks)
     if classes.is_method(type(target), name):
         raise AttributeError(f"cannot replace {type(target).__name__}.{name:.100}: it is a method; override it in a subclass")

@@ -1,4 +1,4 @@
-"""The life of a server of a class: its import, `setup`, pages and broadcasts."""
+"""The lifecycle of a server: importing the class, running `setup`, and then serving Hits and broadcasts."""
 
 from __future__ import annotations
 
@@ -29,15 +29,16 @@ def serve_class(
     before_input: Callable[[], None] | None = None,
     preloads: bool = False,
 ) -> NoReturn:
-    """`Session` gets `key`. `report` gets the exception of a failed start. Only the servers of a keeper have an `ending`.
+    """Serves the class. `key` is passed to `Session`, and `report` receives the exception if startup fails.
 
-    With `shares_hits`, a page may send several jobs on one Hit. `before_input` runs before each page and broadcast."""
+    Only a keeper's servers have an `ending`. With `shares_hits`, a caller may send several jobs on one Hit. `before_input` runs before each
+    Hit and each broadcast."""
     _warning.Process.is_server = True
     with _reporting(report):
         _warning.check_variable()
         cls = load()
         classes.check(cls)
-        databases.redirect_settings()  # The module of the class may have configured Django.
+        databases.redirect_settings()  # Importing the class may have configured Django.
         if preloads:
             classes.preload(cls, setup_args)
         databases.renew_connections()

@@ -1,6 +1,7 @@
-"""Names the method of each request and its exception to the worker, for reports, logs and metrics.
+"""Tells the worker which method each request calls and which exception it raises, for reports, logs and metrics.
 
-src/worker/server/hit/calls.rs has the layout of the shared memory. A server that was started by hand sends frames instead."""
+The names go into shared memory, whose layout is defined in src/worker/server/hit/calls.rs. A manually started server sends frames
+instead."""
 
 from __future__ import annotations
 
@@ -13,7 +14,7 @@ import struct
 from zhit import server
 from zhit.server import thread
 
-METHOD_BYTES, ERROR_BYTES = 127, 63  # Longer names are cut.
+METHOD_BYTES, ERROR_BYTES = 127, 63  # Longer names are truncated.
 
 _WORD, _CALL, _RAISED = struct.Struct("=Q"), struct.Struct(f"=Q{METHOD_BYTES}s2x"), struct.Struct(f"{ERROR_BYTES}sx")
 _OFFSET_AT, _TOTALS_BYTES = 24, 8 * (1 + 1024 * 19)
@@ -22,15 +23,15 @@ _SLOT_BYTES = 16 + _CALLS_KEPT * _CALL_BYTES
 
 
 class Namer:
-    """This base class names nothing."""
+    """Reports method and exception names to the worker. This base class does nothing."""
 
     __slots__ = ()
 
     def begin(self, method: str) -> None:
-        """The current request calls this method. The reply ends the call."""
+        """Records that the current request is calling `method`. The call lasts until the reply is sent."""
 
     def raised(self, error: BaseException) -> None:
-        """Does nothing unless the request has a method."""
+        """Records the exception's class name, but only if `begin` was called for this request."""
 
 
 class _InMemory(Namer):
@@ -47,7 +48,7 @@ class _InMemory(Namer):
             _WORD.pack_into(self._memory, self._running_at, stamp)
 
     def raised(self, error: BaseException) -> None:
-        stamp = _WORD.unpack_from(self._memory, self._running_at)[0]  # After a hang, the slot may have another Hit already.
+        stamp = _WORD.unpack_from(self._memory, self._running_at)[0]  # After a hang, the slot may already be serving another Hit.
         if thread.connection and stamp == self._first + thread.connection.request:
             _RAISED.pack_into(self._memory, self._calls_at + stamp % _CALLS_KEPT * _CALL_BYTES + _RAISED_AT, type(error).__name__.encode())
 
@@ -59,10 +60,10 @@ class _InFrames(Namer):
         self._request = 0
 
     def begin(self, method: str) -> None:
-        if (connection := thread.connection) and connection.request != self._request:  # A chunk is one call.
+        if (connection := thread.connection) and connection.request != self._request:  # A whole chunk counts as one call.
             self._request = connection.request
             connection.write(server.frame(b"M", method.encode("utf-8", "replace")[:METHOD_BYTES]))
-            connection.flush()  # The method may crash.
+            connection.flush()  # Send the name now, in case the method crashes.
 
     def raised(self, error: BaseException) -> None:
         if thread.connection and thread.connection.request == self._request:
@@ -73,7 +74,7 @@ def of_this_hit() -> Namer:
     if not (connection := thread.connection):
         return Namer()
     if server._memory is None:
-        with contextlib.suppress(OSError):  # Otherwise the reply would wait until TCP has confirmed the name.
+        with contextlib.suppress(OSError):  # Otherwise the reply would be delayed until TCP acknowledges the frame with the name.
             connection.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return _InFrames()
     (memory, offset), number = _mapped(server._memory), connection.slot.rpartition("/")[2]
@@ -83,6 +84,6 @@ def of_this_hit() -> Namer:
 
 @functools.cache
 def _mapped(file: int) -> tuple[mmap.mmap, int]:
-    """Returns the memory, and the offset of its calls. That is 0 with a worker of release 0.4.0."""
+    """Returns the shared memory and the offset of its call records. The offset is 0 if the worker is from release 0.4.0."""
     memory = mmap.mmap(file, 0)
     return memory, _WORD.unpack_from(memory, _OFFSET_AT)[0]

@@ -1,4 +1,4 @@
-"""Explains the errors that a sandbox may have caused. Each gets a note that names the remedy, mostly an argument of `zhit.Sandbox`."""
+"""Explains errors that the sandbox may have caused by adding a note with the fix, usually a `zhit.Sandbox` argument."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import Any
 
 from zhit._wire.failures import notes_of
 
-CAUSES = 20  # So many causes of an exception are searched.
+CAUSES = 20  # How far to follow an exception's chain of causes.
 
 _START = "zhit: this server runs in a sandbox"
 _RESOLVER = "/etc/resolv.conf"
@@ -32,14 +32,14 @@ _TEMPLATE = (
 class Process:
     is_sandboxed = False
     allowed: Mapping[str, Any] = {"read": [], "write": [], "network": False, "ignore_chmod": False, "user_home": ""}
-    files: dict[str, tuple[int, int] | None] = {}  # noqa: RUF012  # By each allowed path, the file that got the kernel's rule.
+    files: dict[str, tuple[int, int] | None] = {}  # noqa: RUF012  # The file that the kernel's rule is bound to, per allowed path.
     home = ""
     template_home: str | None = None  # Set in a copy of a template.
     started = 0.0
 
 
 def remember(allowed: Mapping[str, Any] | None) -> None:
-    """Call this at the start of a server in a sandbox. The keeper of 0.7.0 does not tell what it allows."""
+    """Call this when a sandboxed server starts. `allowed` is None if the keeper is from 0.7.0, which does not send it."""
     Process.allowed, Process.home, Process.started = allowed or Process.allowed, os.getcwd(), time.time()
     Process.files = {path: _identity(path) for path in (*Process.allowed["read"], *Process.allowed["write"])}
 
@@ -51,11 +51,11 @@ def on_copy() -> None:
 
 
 def explain(error: BaseException, loaded: str | None = None) -> None:
-    """`loaded` names the script or module if its top level has raised the error."""
+    """Adds advice to `error` as notes. If the top level of a script or module raised the error, `loaded` is its name."""
     if not Process.is_sandboxed or any(str(note).startswith(_START) for note in notes_of(error)):
         return
     advice, cause = None, error
-    for _ in range(CAUSES):  # Libraries wrap such errors.
+    for _ in range(CAUSES):  # Libraries often wrap the original error.
         with contextlib.suppress(OSError, ValueError):  # The path may be invalid.
             advice = _advice(cause) or advice
         if (deeper := cause.__cause__ or cause.__context__) is None:
@@ -84,9 +84,9 @@ def _advice(error: BaseException) -> str | None:
     if type(error) is subprocess.SubprocessError and frames and frames[-1].f_locals.get("preexec_fn"):
         return _GROUPS
     if isinstance(error, FileNotFoundError) and path:
-        # subprocess has searched PATH for a name without a slash.
+        # subprocess looks up a name without a slash in PATH, not in the working directory.
         return None if module == "subprocess" and os.sep not in path else _for_missing(path)
-    if type(error) is OSError and error.errno is None:  # Pillow reports a font that it cannot open in this way.
+    if type(error) is OSError and error.errno is None:  # This is how Pillow reports a font that it cannot open.
         return "If the library needs a file of yours, such as a font, add it to zhit.Sandbox(read=[...])"
     if isinstance(error, ImportError):
         return "If the module or a library that it needs is outside Python's installed packages, add it to zhit.Sandbox(read=[...])"
@@ -110,7 +110,7 @@ def _for_socket(family: object) -> str | None:
 
 
 def _for_refusal(error: PermissionError, path: str | None, module: str) -> str | None:
-    """Landlock refuses with EACCES, and the filter of system calls with EPERM."""
+    """Landlock denies access with EACCES, whereas the system call filter uses EPERM."""
     if error.errno == errno.EPERM:
         if module == "subprocess":
             return _GROUPS
@@ -141,7 +141,8 @@ def _for_refusal(error: PermissionError, path: str | None, module: str) -> str |
 def _for_unreadable(path: str) -> str:
     if not os.access(path, os.R_OK):  # Landlock does not affect this call.
         return "The owner and the mode of this file forbid it. In a sandbox, they apply even to root"
-    if path.startswith("/etc/") and os.stat(path).st_ctime >= Process.started:  # Only the program knows the system's allowed files.
+    # Only the zhit program knows which system files are allowed.
+    if path.startswith("/etc/") and os.stat(path).st_ctime >= Process.started:
         return "This file has changed since the server started. Restart the pool; if the error persists, add the file to read="
     return f"To allow this path, pass zhit.Sandbox(read=[{path!r}]). To change a file, it needs write= instead"
 
@@ -183,7 +184,7 @@ def _identity(path: str) -> tuple[int, int] | None:
 
 
 def _can_read(path: str) -> bool:
-    """Opening a pipe or a device can have effects, so these count as unreadable."""
+    """Pipes and devices count as unreadable, because opening them can have side effects."""
     if not (os.path.isfile(path) or os.path.isdir(path)):
         return False
     try:

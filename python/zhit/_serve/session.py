@@ -1,4 +1,4 @@
-"""Runs the requests of one page on an instance of the class. Servers and `in_process` share this."""
+"""Runs one Hit's requests on an instance of the class. Used both by servers and by `in_process`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import contextlib
 import functools
 import gc
 import time
-from _operator import _compare_digest  # It is `hmac.compare_digest`, and does not load OpenSSL.
+from _operator import _compare_digest  # Same as `hmac.compare_digest`, but without loading OpenSSL.
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from operator import length_hint
 from types import GeneratorType, MemberDescriptorType
@@ -29,24 +29,24 @@ from zhit._wire.values import SCALARS, Encoder, LimitError, Refer, are_plain
 from zhit.client import Lost
 from zhit.server import _exit_if_child, _free, thread
 
-CHECK_SECONDS = 0.01  # Between its items, a chunk checks this often whether its deadline has passed or its page has disconnected.
+CHECK_SECONDS = 0.01  # How often a chunk checks, between items, for an expired deadline or a disconnected caller.
 
 _REQUEST = {"do": str, "method": str, "name": str, "object": int, "args": list, "kwargs": dict, "key": str, "handles": list, "accept": list}
 _NOTHING = contextlib.nullcontext()
 _NEEDS_PICKLE = "pass pickle=True to the Pool, and --pickle to zhit.host"
-# The forms of results. Each is the advice for a value that it lacks.
+# The result encodings. Each constant doubles as the advice shown for a value that the encoding cannot represent.
 _PICKLE, _JSON = "", f". To send such values, {_NEEDS_PICKLE}"
 _MARKERS = ". From a sandbox, return plain data, numpy arrays, or the dataclasses, named tuples and enums of zhit.Sandbox(types=[...])"
 _METHOD_HAS_RUN, _JOB_HAS_RUN = ". The method has run", ". The job has run"
 
-# Where a result comes from. Only "call" and "lookup" may leave handles. "scalars" is a scalar from `_run_job`, or a whole chunk.
+# Where a result came from. Only "call" and "lookup" may create handles. "scalars" means a scalar from `_run_job`, or a whole chunk.
 Source = Literal["call", "lookup", "job", "scalars"]
-Parts = Iterator[Union[bytes, memoryview]]  # A reply whose method runs while the parts are sent.
-Steps = Generator[Packed, None, None]  # The same as whole pieces, and then the message. Notes may stand between them.
+Parts = Iterator[Union[bytes, memoryview]]  # A streamed reply: the method runs while the parts are being sent.
+Steps = Generator[Packed, None, None]  # A streamed reply as whole pieces, then the final message. Notes may be sent in between.
 
 
 class Session:
-    """The instance of one page. `key` is what a page must send to use pickle, or None if no page may."""
+    """Holds one Hit's instance. `key` is what a caller must send to use pickle, or None if pickle is disabled."""
 
     __slots__ = (
         "_bare_method",
@@ -76,25 +76,25 @@ class Session:
         next_job: Callable[[], bool] | None = None,
         namer: naming.Namer | None = None,
     ) -> None:
-        """`next_job` runs between two jobs of one Hit, and returns whether the server takes the second one."""
+        """`next_job` runs between two jobs on the same Hit, and returns whether the server accepts the next one."""
         self._next_job = next_job
         self._namer = naming.of_this_hit() if is_server else namer or naming.Namer()
         self._factory, self._key, self._is_server = target, key, is_server
-        self._cls = target if isinstance(target, type) else object  # The class of a function's result is unknown until it has run.
+        self._cls = target if isinstance(target, type) else object  # A factory function's result type is unknown until it has run.
         self._hooks = classes.hooks_of(target)
         self._is_closed = False
-        self._bare_method: str | None = None  # A job has passed the checks of this method, and its class needs no closing.
-        self._has_exit = False  # Whether `__exit__` is still to run.
-        self._has_proxy = False  # Whether a page with pickle has a proxy of the instance.
-        self._pickles = False  # Whether the page has sent the key.
-        self._plain_head = b""  # How the further jobs of an executor start, once it has sent the key.
-        self._has_plain_results = True  # Until one is not, because a failed attempt costs time.
-        self._form = _JSON  # Of results.
+        self._bare_method: str | None = None  # A method that already passed an earlier job's checks, on a class with nothing to close.
+        self._has_exit = False  # Whether `__exit__` still has to run.
+        self._has_proxy = False  # Whether a caller that uses pickle holds a proxy for the instance.
+        self._pickles = False  # Whether the caller has sent the key.
+        self._plain_head = b""  # The prefix of an executor's later jobs. Set once the executor has sent the key.
+        self._has_plain_results = True  # Cleared by the first non-plain result, because failed attempts at the fast path cost time.
+        self._form = _JSON  # How results are encoded.
         self._handles = Handles(self._cls)
-        self._watched: list[Watched] | None = None  # A list would slow down the search for cycles at the end of each page.
+        self._watched: list[Watched] | None = None  # Created lazily, since a list would slow the cycle search after every Hit.
 
     def answer(self, source: bytes | Reader, stream: Stream | None = None) -> Packed | Parts:
-        """Returns the reply, which may be an exception."""
+        """Returns the reply to a request. If the request fails, the reply carries the exception."""
         wants_more = False
         request: Any = None
         try:
@@ -108,7 +108,7 @@ class Session:
                 reply = (self._answer_observed if is_observed else self._answer)(request, buffers, stream)
         except KeyboardInterrupt:
             raise
-        except BaseException as error:  # noqa: BLE001 - the page gets it
+        except BaseException as error:  # noqa: BLE001 - sent to the caller
             reply = self._error_reply(error, request)
         if not isinstance(reply, (bytes, list)):
             return _parts(reply)
@@ -125,13 +125,13 @@ class Session:
         return reply
 
     def _drop_instance(self) -> None:
-        """Frees the closed instance as the end of a Hit would. The next call creates a new one."""
+        """Frees the closed instance, just as the end of a Hit would. The next call creates a new one."""
         held, kind = [self._handles.instance], self._cls
         self._handles.instance, self._is_closed = None, False
         if kind is not self._factory:
             self._cls, self._handles = object, Handles(object)
             self._handles.is_trusted = self._pickles
-        if self._is_server and sum(map(gc.is_tracked, gc.get_referents(held[0]))) > gc.is_tracked(kind):  # It may have a cycle.
+        if self._is_server and sum(map(gc.is_tracked, gc.get_referents(held[0]))) > gc.is_tracked(kind):  # It may be part of a cycle.
             _free(held)
 
     def _answer(self, request: Request, buffers: Buffers, stream: Stream | None) -> Packed | Steps:
@@ -151,19 +151,19 @@ class Session:
         return self._run_with_files(request, stream) if has_files and self._pickles else self._run(request, stream)
 
     def _run_with_files(self, request: Request, stream: Stream | None) -> Packed | Steps:
-        """The page also gets what a method has written before an exception."""
+        """Runs a request that involves files. The caller receives what the method wrote even if it then raised an exception."""
         self._watched = self._watched or []
         files = Files(request, self._factory, self._watched)
         try:
             reply = self._run(request, stream, files)
         except KeyboardInterrupt:
             raise
-        except BaseException as error:  # noqa: BLE001 - the page gets it
+        except BaseException as error:  # noqa: BLE001 - sent to the caller
             reply = self._error_reply(error, request)
         return files.added_to(reply) if isinstance(reply, (bytes, list)) else reply
 
     def _answer_observed(self, request: Request, buffers: Buffers, stream: Stream | None) -> Packed | Steps:
-        """Answers a page that has a trace, or asks for log records."""
+        """Answers a request that carries a trace context or asks for log records."""
         connection, parent = thread.connection if self._is_server else None, (request.get("traceparent"), request.get("tracestate"))
         caller = request.pop("attached", "{}"), request.pop("shapes", False)
         records = forwarding.Forwarder(connection, request.pop("levels"), *caller) if connection and "levels" in request else _NOTHING
@@ -173,7 +173,7 @@ class Session:
 
     def answer_pieces(self, pieces: Iterator[bytes]) -> Packed | Parts:
         first = next(pieces, b"")
-        is_whole = not length_hint(pieces, 1)  # To ask for a second piece would delay the method of a stream.
+        is_whole = not length_hint(pieces, 1)  # Waiting for a second piece would delay a method that takes a stream.
         if is_whole and not may_have_stream(first, 0, first.find(b"\n")):
             return self.answer(first)
         request = RequestReader(first, pieces)
@@ -190,23 +190,23 @@ class Session:
         return marked(reply, b"ordinary") if is_ordinary and request and "traceparent" in request else reply
 
     def _is_ordinary(self, error: BaseException, request: Request) -> bool:
-        """Returns whether Python uses this exception as an answer: a loop has ended, or an attribute is missing."""
+        """Returns whether the exception is normal control flow rather than an error: the end of an iteration, or a missing attribute."""
         if request.get("do") == "get" and isinstance(error, AttributeError) and self._handles.instance is not None:
             with contextlib.suppress(Exception):  # The request may be invalid.
                 member = getattr(type(self._target(request)), request["name"], None)
-                return member is None or type(member) is MemberDescriptorType  # A property may have a bug.
+                return member is None or type(member) is MemberDescriptorType  # If a property raised the error, it may be a bug.
         if "probe" in request:
             return isinstance(error, (IndexError, StopIteration))
         return request.get("method") == "__next__" and isinstance(error, StopIteration)
 
     def close(self) -> None:
-        """Call this when the caller disconnected."""
-        self._next_job = None  # The search for cycles need not follow it.
+        """Call this once the caller has disconnected."""
+        self._next_job = None  # Saves the cycle search from following this reference.
         if not self._is_closed:
             self._close(Lost("the caller disconnected before the end of its block") if classes.is_context_manager(self._cls) else None)
 
     def _close(self, failure: BaseException | None) -> None:
-        """Closes the generators, the newest first, and then the instance. Each runs even if another one fails."""
+        """Closes the generators, newest first, and then the instance. Every step runs even if an earlier one fails."""
         if self._handles.instance is None:
             return
         self._is_closed = True
@@ -226,7 +226,7 @@ class Session:
             try:
                 self._handles.instance.__exit__(*((None, None, None) if failure is None else (type(failure), failure, None)))
             except BaseException as error:
-                if error is not failure:  # The page has the original.
+                if error is not failure:  # The caller already has the original exception.
                     raise
 
     def _run(self, request: Request, stream: Stream | None, files: Files | None = None) -> Packed | Steps:
@@ -256,7 +256,7 @@ class Session:
         raise ValueError(f"cannot do {action!r:.50}: write open, call, get, next, list or close")
 
     def _list(self, request: Request) -> Packed:
-        if self._cls is object:  # Only the result of a factory has methods.
+        if self._cls is object:  # With a factory, the methods are unknown until it has created an instance.
             self._target({})
         reply: Reply = {}
         if "types" in request.get("accept", ()) and request.get("annotations", True):
@@ -264,7 +264,9 @@ class Session:
         return self._encode(classes.signatures(self._cls), "lookup", reply)
 
     def _run_large(self, request: Request, stream: Stream | None, files: Files | None) -> Steps:
-        """Answers a call or job that has a stream, or accepts pieces. Unlike `_run_job`, it can pause. A cut stream gets no reply."""
+        """Answers a call or job that has a stream or accepts pieces. Unlike `_run_job`, it can be suspended.
+
+        If the stream is cut off, no reply is sent."""
         is_job, failure = request.get("last"), None
         try:
             try:
@@ -287,7 +289,7 @@ class Session:
             if isinstance(error, GeneratorExit) or (isinstance(error, KeyboardInterrupt) and (not is_job or self._may_be_ctrl_c())):
                 raise
             reply = self._error_reply(error)
-        value = failure = None  # They may refer to one of the files, which would then count as kept.
+        value = failure = None  # These may refer to one of the files, which would then be reported as kept.
         if stream:
             stream.raise_if_cut()
         if files:
@@ -308,7 +310,7 @@ class Session:
         return outcome if len(outcome) > 1 else joined(outcome)
 
     def _run_job(self, request: Request, args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
-        """Runs a job or an item of a chunk. Returns a scalar result, or else a list with the parts of a reply."""
+        """Runs a job or one item of a chunk. Returns a scalar result as is, and anything else as a list of reply parts."""
         try:
             return self._call_and_close(request, args, kwargs)
         except BaseException as error:
@@ -319,9 +321,9 @@ class Session:
     def _call_and_close(self, request: Request, args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
         is_function = self._cls is functions.Executor and self._pickles
         is_repeated = request["method"] == self._bare_method and self._handles.instance is None and "object" not in request
-        is_bare = is_function or is_repeated  # Then the job needs no checks, and leaves nothing to close.
+        is_bare = is_function or is_repeated  # A bare job needs no checks and leaves nothing to close.
         try:
-            if is_function:  # The job has a function, its arguments, and maybe its keywords.
+            if is_function:  # `args` holds the function, its positional arguments and, optionally, its keyword arguments.
                 kwargs = args[2] if len(args) > 2 else {}
                 method, args = args[0], args[1]
             elif is_repeated:
@@ -333,7 +335,7 @@ class Session:
             _exit_if_child()
             if not is_bare:
                 self._remember_if_bare(request)
-            if type(value) not in SCALARS:  # Later items of a chunk and `close` could change it.
+            if type(value) not in SCALARS:  # Encode it now, before `close` or a later item of the chunk can mutate it.
                 outcome = _as_list(self._encode(value, "job"))
         except BaseException as error:
             _exit_if_child(error)
@@ -354,14 +356,14 @@ class Session:
             self._close(failure)
 
     def _run_chunk(self, request: Request) -> Packed:
-        """Without the mark `ran`, the page sends each item again by itself."""
+        """Runs a chunk and marks the reply with `ran`. If that mark is missing, the caller resends each item separately."""
         items = next(iter(request.get("args", ())), None)
         if self._handles.instance is not None or type(items) is not list:
             raise ValueError("cannot run a chunk: it needs a list of items, and a Hit without an instance")
         self._name_job(request, items[0] if items else ())
         connection, check_at = thread.connection if self._is_server else None, time.monotonic() + CHECK_SECONDS
         values: list[Any] = []
-        replies = []  # The positions of the values that are the bytes of a whole reply.
+        replies = []  # The indexes of the values that hold a complete encoded reply.
         try:
             for args in items:
                 if type(outcome := self._run_job(request, args, {})) is list:
@@ -375,13 +377,13 @@ class Session:
                     if connection.is_cancelled():
                         raise Lost("cannot finish the chunk: its caller has stopped waiting")
             reply = self._encode([values, replies], "scalars")
-        except Exception as error:  # noqa: BLE001 - the page gets it
+        except Exception as error:  # noqa: BLE001 - sent to the caller
             reply = self._error_reply(error)
         self._is_closed = True
         return marked(reply, b"ran")
 
     def _name_job(self, request: Request, args: Sequence[Any]) -> None:
-        """The constructor of a job is a part of its call. Wrong names must not fill the metrics."""
+        """Names the job early, so that the constructor counts as part of its call. Unknown method names are kept out of the metrics."""
         name = _required(request, "method")
         if self._cls is functions.Executor and args:
             self._namer.begin(functions.name_of(args[0]))
@@ -412,7 +414,7 @@ class Session:
         return pack(reply)
 
     def _plain_methods(self, instance: object) -> list[str]:
-        """`_get` would call each of these a method, so the page need not ask."""
+        """Returns the names that `_get` would report as methods, which saves the caller from asking."""
         names = classes.plain_methods(instance)
         return [name for name in names if name not in self._hooks and not self._handles.keeps(getattr(instance, name))]
 
@@ -432,7 +434,7 @@ class Session:
         self._handles.instance = instance
 
     def _failure(self, raised: Any) -> Exception:
-        """Returns the exception of the page's block. A page without the key can name only Python's own classes."""
+        """Rebuilds the exception raised in the caller's `with` block. Without the key, a caller can name only built-in classes."""
         return rebuild(raised, pickles.load) if self._pickles else rebuild(only_builtin(raised))
 
     def _target(self, request: Request) -> Any:
@@ -448,7 +450,7 @@ class Session:
         return _invoke(self._named_method(request), request.get("args", ()), request.get("kwargs", {}))
 
     def _named_method(self, request: Request) -> Any:
-        is_named = self._handles.instance is None and hasattr(self._cls, request["method"])  # By `_name_job`.
+        is_named = self._handles.instance is None and hasattr(self._cls, request["method"])  # Already named by `_name_job`.
         method = self._method(request)
         if not is_named:
             self._namer.begin(self._name_in(self._target(request), request["method"]) if "object" in request else request["method"])
@@ -460,7 +462,7 @@ class Session:
     def _method(self, request: Request) -> Any:
         name = _required(request, "method")
         if self._handles.instance is None and not self._pickles and self._cls is self._factory:
-            classes.check_method(self._cls, name, self._hooks)  # A wrong request creates no instance.
+            classes.check_method(self._cls, name, self._hooks)  # Reject a bad request before creating an instance.
         target = self._target(request)
         if type(target) is GeneratorType and name != "close":
             raise AttributeError(f"cannot call {name:.100} of a generator: use next or close")
@@ -473,12 +475,12 @@ class Session:
         return getattr(target, name)
 
     def _get(self, target: object, name: str, wants_truth: bool) -> Packed:
-        """A callable attribute stays here. The page may remember that it is a method of the class."""
+        """Reads an attribute. A callable stays in the server, and the caller may cache the fact that it is a method of the class."""
         classes.check_public(type(target), name, self._hooks if target is self._handles.instance else ())
         is_method = classes.is_method(type(target), name)
         if not self._pickles and not is_method:
             raise AttributeError(f"cannot read the attribute {name:.100}: add a method that returns it; or {_NEEDS_PICKLE}")
-        if not is_method and hasattr(type(target), name):  # A property runs code.
+        if not is_method and hasattr(type(target), name):  # A property runs user code, so it counts as a call.
             self._namer.begin(self._name_in(target, name))
         if not self._pickles or (callable(value := getattr(target, name)) and not self._handles.keeps(value)):
             return pack(
@@ -497,7 +499,7 @@ class Session:
         return self._encode(item, "call")
 
     def _encode(self, value: object, source: Source, reply: Reply | None = None) -> Packed:
-        """Turns each result into a reply, which may already have other keys."""
+        """Encodes any result as a reply. `reply` may already contain other keys."""
         reply = reply or {}
         if source == "scalars":
             return _pack_result(reply, value, refuse_async, self._form, _JOB_HAS_RUN)
@@ -508,7 +510,7 @@ class Session:
             return _pack_result(reply, value, None, self._form, _JOB_HAS_RUN)
         if source == "job":
             packed = _pack_result(reply, value, self._handles.refuse, self._form, _METHOD_HAS_RUN)
-            if isinstance(packed, list) and self._has_end():  # The result may lie in memory that `close` frees.
+            if isinstance(packed, list) and self._has_end():  # The result may point into memory that `close` frees.
                 return [bytes(part) for part in packed]
             return packed
         before = self._handles.last
@@ -516,12 +518,12 @@ class Session:
         try:
             return _pack_result(reply, value, refer, self._form, _METHOD_HAS_RUN if source == "call" else "")
         except BaseException:
-            self._handles.release(list(range(before + 1, self._handles.last + 1)))  # The page never learns of these handles.
+            self._handles.release(list(range(before + 1, self._handles.last + 1)))  # The caller will never see these handles.
             raise
 
 
 def _invoke(method: Callable[..., Any], args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
-    """Each call, job and broadcast reaches the user's code here."""
+    """The single place where calls, jobs and broadcasts enter the user's code."""
     value = method(*args, **kwargs)
     if _warning.pending:
         _warning.raise_pending()
@@ -529,7 +531,7 @@ def _invoke(method: Callable[..., Any], args: Sequence[Any], kwargs: dict[str, A
 
 
 def _asks_for_exit(request: Mapping[str, object] | None) -> bool:
-    """Only such a call gets the key `exit`, because scripts and replays compare replies. An unreadable request is None."""
+    """The `exit` key is sent only on request, because scripts and replays compare replies. `request` is None if it was unreadable."""
     return request is not None and request.get("ask_exit") is True and request.get("do", "call") == "call"
 
 
@@ -538,7 +540,7 @@ def _as_list(reply: Packed) -> list[Any]:
 
 
 def _observed(steps: Steps, records: contextlib.AbstractContextManager[None], parent: tuple[object, object]) -> Steps:
-    """No note may land inside of a piece, so only the method runs with `records`."""
+    """Keeps `records` active only while the method is running, so that no note is written in the middle of a piece."""
     with traces.child_of(*parent) if parent[0] else _NOTHING, contextlib.closing(steps):
         while True:
             with records:
@@ -567,7 +569,7 @@ def _pack_result(reply: Reply, value: object, refer: Refer | None, form: str, no
 
 
 def call_classmethod(cls: Target, source: bytes, key: str | None = None) -> bytes:
-    """Answers a broadcast. The request and the reply are in Base64."""
+    """Answers a broadcast. Both the request and the reply are Base64-encoded."""
     form = _JSON
     try:
         request, buffers = read(_from_base64(source))
@@ -580,14 +582,14 @@ def call_classmethod(cls: Target, source: bytes, key: str | None = None) -> byte
         return to_base64(_pack_result({}, value, refuse_async, form, _METHOD_HAS_RUN))
     except KeyboardInterrupt:
         raise
-    except BaseException as error:  # noqa: BLE001 - the page gets it
+    except BaseException as error:  # noqa: BLE001 - sent to the caller
         _exit_if_child(error)
         refusals.explain(error)
         return to_base64(pack_error(breakpoints.explained(error), may_pickle=form == _PICKLE))
 
 
 def _takes_plain_arrays(request: Request) -> bool:
-    """Without numpy, the arrays of a page that accepts `ndarray` become `array.array`. Other pages expect an exact copy, or an error."""
+    """Without numpy, arrays become `array.array` if the caller accepts `ndarray`. Other callers expect an exact copy or an error."""
     accept = request.get("accept")
     return type(accept) is list and "ndarray" in accept and not arrays.has_numpy()
 
@@ -607,7 +609,7 @@ def _from_base64(request: bytes) -> bytes:
 
 
 def _checked(request: Request) -> Request:
-    if "error" in request:  # Invalid markers in such a message have become None.
+    if "error" in request:  # In a message with this key, invalid markers were silently decoded as None.
         raise ValueError("cannot read the request: only a reply may have the key error")
     for key, value in request.items():
         if key in _REQUEST and type(value) is not _REQUEST[key]:

@@ -1,4 +1,4 @@
-"""Keeps a server from deleting the blocks of `SharedMemory` that it has used."""
+"""Prevents a server from deleting the `SharedMemory` blocks that it has used."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ from collections.abc import Sized
 
 
 def leave_to_owners() -> None:
-    """Children of multiprocessing share the resource tracker of their parent. A server would get its own, which unlinks all blocks when
-    the server ends."""
+    """Stops tracking shared memory in this process.
+
+    multiprocessing's children share their parent's resource tracker. A server would start its own, which would unlink every block when the
+    server exits."""
     from multiprocessing import resource_tracker
 
     register, unregister = resource_tracker.register, resource_tracker.unregister
@@ -20,7 +22,7 @@ def leave_to_owners() -> None:
     def unregister_others(name: Sized, rtype: str) -> None:
         if rtype != "shared_memory":
             unregister(name, rtype)
-        elif had_tracker:  # It may know this block from the import, and complains about names that it does not know.
+        elif had_tracker:  # The tracker may have seen this block during import. Register first, as it complains about unknown names.
             register(name, rtype)
             unregister(name, rtype)
 

@@ -1,4 +1,4 @@
-"""The large objects of a call: the stream of a request, and the pieces of a reply (docs/calls.md)."""
+"""Large data in a call: the request's stream and the reply's pieces (docs/calls.md)."""
 
 from __future__ import annotations
 
@@ -20,11 +20,13 @@ _ENDED = (
 
 
 class Stream(io.RawIOBase):
-    """The rest of a request. It reports its end only after the frame E. A thread of the method may read it, and may outlive the call."""
+    """The rest of a request as a file, which reports EOF only after the E frame.
+
+    The method may read it from another thread, and that thread may outlive the call."""
 
     def __init__(self, pieces: Iterator[bytes]) -> None:
-        self.unread = memoryview(b"")  # The rest of the last piece.
-        self._pieces: Iterator[bytes] | None = pieces  # None after the call.
+        self.unread = memoryview(b"")  # The unread part of the latest piece.
+        self._pieces: Iterator[bytes] | None = pieces  # None once the call has ended.
         self._is_whole = False
         self._cut: Disconnected | None = None
 
@@ -42,29 +44,29 @@ class Stream(io.RawIOBase):
         self.raise_if_cut()
         try:
             piece = next(pieces, None) if (pieces := self._pieces) else None
-        except BaseException as error:  # After any exception, the iterator would seem to be at its end.
-            if self._pieces is None and isinstance(error, Disconnected):  # A page that has its reply may cut the request.
+        except BaseException as error:  # After any exception, the iterator would look exhausted, as if the stream were complete.
+            if self._pieces is None and isinstance(error, Disconnected):  # A caller that already has its reply may abort the request.
                 raise ValueError(_ENDED) from None
             self._cut = error if isinstance(error, Disconnected) else Disconnected(f"cannot read the stream: {error!r}")
             raise
-        if self._pieces is None:  # A page that has its reply ends the request early.
+        if self._pieces is None:  # A caller that already has its reply ends the request early.
             raise ValueError(_ENDED)
         self.unread, self._is_whole = memoryview(piece or b""), piece is None
 
     def raise_if_cut(self) -> None:
-        """A method may have caught the first exception."""
+        """Raises the stream's error again, since the method may have swallowed it the first time."""
         if self._cut:
             raise self._cut
 
     def end_call(self) -> None:
-        """From now on, the connection belongs to later requests."""
+        """Detaches the stream from the connection, which now belongs to later requests."""
         self._pieces = None
         if not self._is_whole:
             self.unread = memoryview(b"")
 
 
 class RequestReader(Reader):
-    """Reads a request up to its end, or up to the start of its stream. The marker of the stream becomes a file."""
+    """Reads a request to its end, or to the start of its stream. The stream's marker is replaced with a file object."""
 
     def __init__(self, first: bytes, pieces: Iterator[bytes]) -> None:
         super().__init__()
@@ -93,11 +95,11 @@ class RequestReader(Reader):
 
 
 def _arguments(request: Fields) -> Iterator[tuple[Any, int | str]]:
-    """Yields the list or dict that holds each argument of a call, and its key there."""
+    """For each argument of a call, yields the list or dict that holds it, along with its index or key."""
     if request.get("do", "call") != "call":
         return
     args, kwargs = request.get("args"), request.get("kwargs")
-    if type(pickled := request.get("pickled")) is dict:  # The stream is one of the parts that stay outside of the pickle.
+    if type(pickled := request.get("pickled")) is dict:  # The stream is one of the parts that are sent outside the pickle.
         args = pickled.get("v")
     if type(args) is list:
         yield from ((args, index) for index in range(len(args)))
@@ -122,7 +124,7 @@ def as_pieces(generator: Generator[Any, None, Any]) -> Generator[Packed, None, A
 
 
 def _bytes(item: object) -> bytes:
-    """Copies other buffers, because the generator may resize them for its next item."""
+    """Copies any buffer other than `bytes`, because the generator may resize it for the next item."""
     if isinstance(item, bytes):
         return item
     if (view := bytes_of(item)) is None:

@@ -1,4 +1,4 @@
-"""With `--preload`, a process that has loaded the class becomes a template. Only its copies serve."""
+"""With `--preload`, the process that loaded the class becomes a template. Only its forked copies serve requests."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import contextlib
 import ctypes
 import importlib
 from collections.abc import Callable
-from posix import environ  # The data behind `os.environ`. Using it neither changes the real environment nor counts as reading a setting.
+from posix import environ  # Backs `os.environ`. Using it neither changes the real environment nor counts as reading a setting.
 from typing import Any, NoReturn
 
 from zhit import _warning, server
@@ -16,11 +16,11 @@ _VARIABLE_BYTES = 8192  # Room for a name and the longest path that Linux accept
 
 
 class SqliteDirectory:
-    """Leads SQLite to the private directory of each sandboxed copy, unless the program has chosen another one.
+    """Points SQLite at each sandboxed copy's private directory, unless the program has chosen a different one.
 
-    The worker sets `SQLITE_TMPDIR` only if the sandbox may write nowhere else. Otherwise SQLite keeps the pointer that `getenv("TMPDIR")`
-    returned in the template, so this class moves that variable into a buffer that each copy overwrites. A program that sets its own `TMPDIR`
-    gives SQLite a different pointer."""
+    The worker sets `SQLITE_TMPDIR` only if the sandbox cannot write anywhere else. Otherwise SQLite keeps the pointer that
+    `getenv("TMPDIR")` returned in the template, so this class moves that variable into a buffer that each copy overwrites. A program that
+    sets its own `TMPDIR` gives SQLite a different pointer."""
 
     def __init__(self) -> None:
         """Call this in the template, before it loads the program."""
@@ -38,13 +38,13 @@ class SqliteDirectory:
 
 
 def serve(control: int, in_template: Callable[[], None], in_copy: Callable[[], None], *functions: Any, **named: Any) -> NoReturn:
-    """Calls `in_template` before the first fork, and `in_copy` in each copy. The last arguments are the same as in `zhit.serve`."""
+    """Calls `in_template` before the first fork, and `in_copy` in each copy. The remaining arguments are passed to `zhit.serve`."""
     for module in _LATE_MODULES:
         with contextlib.suppress(ImportError):
             importlib.import_module(module)
     in_template()
     errors = dict(_warning.pending)
     with server.forked(control):
-        _warning.pending.update(errors)  # A fork forgets them.
+        _warning.pending.update(errors)  # Forking clears the pending errors.
         in_copy()
         server.serve(*functions, **named)

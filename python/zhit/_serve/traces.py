@@ -1,4 +1,4 @@
-"""Makes the spans of a class children of their call, if the server has imported OpenTelemetry."""
+"""Makes the class's spans children of the call's span, if the server has imported OpenTelemetry."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ def _propagator() -> Any:
 
 
 def _contexts() -> Any:
-    """Returns the module `opentelemetry.context`, or None."""
+    """Returns the `opentelemetry.context` module, or None if OpenTelemetry is not loaded."""
     return sys.modules["opentelemetry.context"] if hasattr(sys.modules.get("opentelemetry.trace"), "get_tracer") else None
 
 
 @contextlib.contextmanager
 def child_of(parent: object, state: object) -> Iterator[None]:
-    """The arguments are the headers `traceparent` and `tracestate` of W3C Trace Context. Invalid ones are ignored."""
+    """Continues the trace given by the W3C Trace Context headers `traceparent` and `tracestate`. Invalid values are ignored."""
     if not (contexts := _contexts()):
         yield
         return
@@ -35,7 +35,7 @@ def child_of(parent: object, state: object) -> Iterator[None]:
 
 
 def forget() -> None:
-    """Call this between pages. A class may have left a span as the current one."""
+    """Clears the current span, in case the class left one active. Call this between Hits."""
     if contexts := _contexts():
         trace = sys.modules["opentelemetry.trace"]
         if trace.get_current_span() is not trace.INVALID_SPAN:
