@@ -1,1 +1,1 @@
-"""Makes the calls of the application."""
+"""The calling side: sends the application's calls to the servers."""

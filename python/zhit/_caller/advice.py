@@ -1,4 +1,4 @@
-"""zhit's reasons name its flags. The user of a `Pool` needs its arguments instead."""
+"""Rewords the reason of a `Busy` error to name the arguments of `Pool` instead of zhit's command-line flags."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def name_arguments(busy: Busy) -> None:
 
 
 def name_submit(busy: Busy) -> None:
-    """`asyncio.gather` begins all its calls at once, so most of them wait."""
+    """Suggests `submit` when the pool is full. `asyncio.gather` starts all its calls at once, so most of them wait for a slot."""
     if busy._cause in ("full", None) and _SUBMIT not in busy.reason:
         _reword(busy, busy.reason + _SUBMIT)
 

@@ -1,6 +1,6 @@
-"""Shows the jobs of `Executor.map` to a `submit` that the program has assigned, as tqdm does to move its bar.
+"""Shows the jobs of `Executor.map` to a `submit` that the application has patched in, as tqdm does to advance its progress bar.
 
-That function can watch a job, but not change it. Needed by: programs of 0.6.0, whose `map` has never called it."""
+The patched function can observe a job but not change it. Needed by: programs written for 0.6.0, whose `map` never called it."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from zhit._warning import warn_once
 
 
 class Submitted:
-    """Stands for the function of a job that `map` has submitted. It cannot be pickled, so the job never runs twice."""
+    """A placeholder for the function of a job that `map` already submitted. It cannot be pickled, so the job never runs twice."""
 
     def __init__(self, future: Future[Any]) -> None:
         self.future = future
-        self.is_replaced = False  # Whether the assigned `submit` has passed on another function, such as a wrapper.
+        self.is_replaced = False  # Set if the assigned `submit` passed on a different function, such as a wrapper.
 
     def __call__(self) -> Any:
         return self.future.result()
 
 
 class Showing(threading.local):
-    """The job of one executor that this thread shows to the assigned `submit`, until that function has passed it on."""
+    """Per executor, the job that this thread is showing to the assigned `submit`. Cleared once that function passes the job on."""
 
     job: Submitted | None = None
 
@@ -34,7 +34,7 @@ class Showing(threading.local):
             self.job = None  # A callback of the future may now run on this thread, and submit a real job.
             return function.future
         if self.job is None or _can_pickle((function, args, kwargs)):
-            return None  # This job does not contain the placeholder, so it is the program's own.
+            return None  # The job doesn't contain the placeholder, so the application submitted it itself.
         self.job.is_replaced = True
         return self.job.future
 
@@ -46,13 +46,13 @@ def _can_pickle(job: object) -> bool:
         from pickle import dumps
     try:
         dumps(job)
-    except Exception:  # noqa: BLE001 - objects refuse with any exception
+    except Exception:  # noqa: BLE001 - pickling can raise any exception
         return False
     return True
 
 
 class Watcher:
-    """One `map`. It stops calling a `submit` that does more than watch."""
+    """Shows the jobs of one `map` to the assigned `submit`, and stops if that function does more than observe them."""
 
     def __init__(self, submit: Callable[[Submitted], object], showing: Showing) -> None:
         self._submit, self._showing = submit, showing
@@ -75,14 +75,14 @@ class Watcher:
         self._showing.job = job
         try:
             return self._submit(job) is job.future and not job.is_replaced
-        except Exception:  # noqa: BLE001 - it may have other parameters
+        except Exception:  # noqa: BLE001 - it may have a different signature
             return False
         finally:
             self._showing.job = None
 
 
 def _future_of_list(chunk: Future[Any]) -> Future[Any]:
-    """As in `ProcessPoolExecutor`, the future of a chunk has a list or the first exception."""
+    """Wraps a chunk's future to match `ProcessPoolExecutor`: it resolves to a list of results, or to the first exception."""
     future: Future[Any] = Future()
 
     def follow(done: Future[Any]) -> None:

@@ -1,4 +1,4 @@
-"""The generators of a C server, which a page reads in batches."""
+"""Generators in a C server, which the caller reads in batches."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Any
 from zhit._caller.proxies import AsyncRemoteGenerator, RemoteGenerator
 from zhit._wire.keys import Reply, Request
 
-FIRST_BATCH_ITEMS = 16  # A loop that ends early wastes little.
+FIRST_BATCH_ITEMS = 16  # Kept small, so that little work is wasted if the loop exits early.
 MAX_BATCH_ITEMS = 512
-QUICK_BATCH_SECONDS = 0.05  # A quicker batch doubles the next one, and a slower one halves it.
+QUICK_BATCH_SECONDS = 0.05  # The batch size doubles after a batch that was faster than this, and halves otherwise.
 
 
 class _Ahead:
-    """The items that have arrived, and that the page has not got yet. Dropping an item releases its handles."""
+    """Items that have arrived but have not been consumed yet. Dropping an item releases its handles."""
 
     def __init__(self) -> None:
         self.items: collections.deque[Any] = collections.deque()

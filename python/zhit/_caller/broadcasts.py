@@ -1,4 +1,4 @@
-"""Asks each server process of a pool, on all hosts, through `zhit broadcast`."""
+"""Sends a request to every server process of a pool, on all hosts, using `zhit broadcast`."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from zhit.client import Busy, Error, Lost
 from zhit.everywhere import Answers
 from zhit.server import program
 
-REQUEST_BYTES = 1 << 20  # The longest request of a broadcast. The replies of one worker have the same limit together.
-ASK_SECONDS = 600  # A silent server counts as hung after five seconds. This limits servers that go on reporting progress.
-REPORT_SECONDS = 30  # After ASK_SECONDS, the worker of a sandbox sends the answers that it has. The page waits so much longer.
+REQUEST_BYTES = 1 << 20  # The maximum size of a broadcast request, and also of one worker's replies combined.
+ASK_SECONDS = 600  # Limits servers that keep reporting progress. A silent server already counts as hung after five seconds.
+REPORT_SECONDS = 30  # Extra time to wait for a sandbox's worker, which sends the answers it has once ASK_SECONDS expires.
 
 T = TypeVar("T")
 
-# Release 0.4.0 names the processes that have failed only in the text of its evidence.
+# Release 0.4.0 reports failed processes only in the evidence text, so we parse that.
 _OLD_SERVER = re.compile(r"(?:^|; |: )(?=the server \(pid \d+\))")
 _OLD_IS_LATE = re.compile(r"the server \(pid \d+\) (is held by a debugger|(has not|has taken no) [^;]* for [\w ]+)$")
-_SILENT = ("hung", "held", "outstanding")  # Verdicts about a worker that may still answer.
+_SILENT = ("hung", "held", "outstanding")  # Verdicts that mean the worker may still answer.
 
 
 class _FailedServer(TypedDict):
@@ -49,7 +49,7 @@ def ask_all(
     may_lie: bool = False,
     variables: dict[str, str] | None = None,
 ) -> Answers[T]:
-    """Sends the request to all servers. Each replies with a line: its process ID, a space, and the argument of `decode`."""
+    """Sends the request to all servers. Each replies with one line: its process ID, a space, and the data to pass to `decode`."""
     if len(request) > REQUEST_BYTES:
         raise ValueError(
             f"cannot ask all servers: the request has {len(request)} bytes, and the limit is {REQUEST_BYTES} (REQUEST_BYTES); "
@@ -74,7 +74,7 @@ def ask_all(
     for worker in workers:
         _add_replies(answers, worker, decode)
         _add_problems(answers, worker)
-        if asleep := worker.get("asleep"):  # For other pools, `vars(answers)` lacks this key.
+        if asleep := worker.get("asleep"):  # Set only when nonzero, so that `vars(answers)` has no such key for other pools.
             answers.asleep += asleep
         if may_lie:
             _refuse_doubles(answers, worker)
@@ -82,9 +82,10 @@ def ask_all(
 
 
 def _refuse_doubles(answers: Answers[T], worker: _Worker) -> None:
-    """Each server writes its own process ID. The real owner of a forged one has answered too, or has failed.
+    """Rejects answers with a duplicate process ID. Servers report their own IDs, so one could be forged, but then its real owner also
+    appears among the replies or failures.
 
-    Needed by: the program of 0.7.0, whose worker does not check the names."""
+    Needed by: the zhit 0.7.0 binary, whose worker does not check the names."""
     pids = [line.partition(" ")[0] for line in worker["reply"].splitlines()]
     for pid, count in collections.Counter([*pids, *(str(server["pid"]) for server in worker.get("failed_servers", ()))]).items():
         if count > 1:
@@ -102,7 +103,7 @@ def _add_replies(answers: Answers[T], worker: _Worker, decode: Callable[[bytes],
         name = f"{worker['member']}/{parts[1]}"
         try:
             answers.results[name] = decode(parts[2].encode())
-        except Exception as error:  # noqa: BLE001 - the other answers still count
+        except Exception as error:  # noqa: BLE001 - one failure must not discard the other answers
             answers.failed[name] = error
 
 

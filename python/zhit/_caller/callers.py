@@ -1,4 +1,4 @@
-"""Writes the requests of one page, and reads their replies."""
+"""Encodes the requests of one Hit and decodes their replies."""
 
 from __future__ import annotations
 
@@ -31,31 +31,32 @@ from zhit.server import CANCELLED
 if TYPE_CHECKING:
     from zhit._wire.guards import Guard
 
-NO_KEYWORDS: dict[str, Any] = {}  # It never changes.
+NO_KEYWORDS: dict[str, Any] = {}  # Shared, so never modify it.
 
 _UNOBSERVED = contextlib.nullcontext()
 
 
 class Served:
-    """The facts about the class of a pool, for its pages."""
+    """What the caller knows about a pool's class, shared by all Hits of the pool."""
 
     def __init__(self, name: str, uses_pickle: bool, handles: list[str], is_classless: bool = False, is_elsewhere: bool = False) -> None:
         self.name, self.uses_pickle = name, uses_pickle
-        self.handles = handles  # The names of the classes in the argument `handles`.
-        self.is_classless = is_classless  # As for a C server. Then calls accept `NATIVE_FORMS`, and get arrays as `array.array`.
+        self.handles = handles  # The class names from the `handles` argument.
+        # True for a C server, for example. Calls then accept `NATIVE_FORMS` and receive arrays as `array.array`.
+        self.is_classless = is_classless
         self.is_elsewhere = is_elsewhere  # Whether the servers are behind an address.
-        self.wants_records = False  # The argument `logging`.
-        self.guard: Guard | None = None  # With a sandbox, it reads all replies.
+        self.wants_records = False  # The pool's `logging` argument.
+        self.guard: Guard | None = None  # Validates every reply if the servers are sandboxed.
         self.sender = Sender()
-        self.methods: set[tuple[str, str]] = set()  # Classes and names of which a server has said that they are methods.
-        self.listed: dict[str, frozenset[str]] = {}  # The methods in the first reply to `open`, by the class.
+        self.methods: set[tuple[str, str]] = set()  # (class, name) pairs that a server has confirmed to be methods.
+        self.listed: dict[str, frozenset[str]] = {}  # The methods listed in the first reply to `open`, by class name.
 
     @functools.cached_property
     def load(self) -> Load | None:
         return functools.partial(pickles.load, served=self.name) if self.uses_pickle and not self.guard else None
 
     def checked(self, reply: Reply) -> Reply:
-        """Raises the exception of a reply."""
+        """Returns the reply, or raises the exception that it contains."""
         if "error" in reply:
             raise self.guard.exception(reply["error"]) if self.guard else failures.rebuild(reply["error"], self.load)
         if "value" not in reply:
@@ -67,26 +68,26 @@ class Chunk(NamedTuple):
     """The outcome of several calls."""
 
     values: list[Any]
-    errors: dict[int, BaseException]  # By the position of the call.
+    errors: dict[int, BaseException]  # Keyed by the call's position in the chunk.
 
 
 class _Caller:
-    """The common part of blocking and asynchronous pages."""
+    """The logic that blocking and asynchronous callers share."""
 
     is_async: bool
 
     def __init__(self, served: Served, link: object, progress: Progress | None, observer: Observer | None) -> None:
-        if served.guard:  # One server's claims about methods must not mislead other pages.
+        if served.guard:  # What one sandboxed server claims about its methods must not mislead other Hits.
             served = copy.copy(served)
             served.methods, served.listed = set(), {}
         self.served, self.progress, self.observer, self._guard = served, progress, observer, served.guard
-        self.released: list[int] = []  # Handles that the page has dropped. The next request tells the server.
-        self.is_stuck = False  # Whether the last request has no reply. Then the end of the page must not wait for the server.
+        self.released: list[int] = []  # Handles that were dropped. The next request tells the server to release them.
+        self.is_stuck = False  # Set if the last request was never answered. Closing the Hit must not wait for the server then.
         self._owner = link.owner if isinstance(link, Hit) else os.getpid()
-        self.hides_method = False  # Whether an attribute of the instance has the name of a method. Then the page asks about each name.
+        self.hides_method = False  # Set if an instance attribute shadows a method. Every name must then be looked up in the server.
         self._opened: Reply = {}  # The reply to `open`.
-        self.takes_more = False  # Whether the last reply says that the Hit takes another job.
-        self._may_have_run = False  # Whether the last request was sent, and no reply without the key `ran` has come.
+        self.takes_more = False  # Whether the last reply said that the Hit accepts another job.
+        self._may_have_run = False  # Set when a request is sent, and cleared by a reply without the `ran` key.
 
     def _opening(self, key: str) -> Request:
         if not self.served.uses_pickle:
@@ -123,7 +124,7 @@ class _Caller:
         encoder: Encoder | None = None,
         files: list[Any] | None = None,
     ) -> Packed:
-        """`files` gets each `BytesIO` and `StringIO` of the arguments."""
+        """Encodes a request, and appends every `BytesIO` and `StringIO` in the arguments to `files`."""
         if self.served.is_classless:
             message["accept"] = (*NATIVE_FORMS, *message["accept"]) if "accept" in message else NATIVE_FORMS
         if count := len(self.released):
@@ -148,9 +149,9 @@ class _Caller:
         reply: Reply = message
         if request:
             self.takes_more, self._may_have_run = reply.pop("more", False), "ran" in reply
-            if guard:  # A lie must neither repeat a job, nor get another one despite `max_hits`.
+            if guard:  # A lying server must not be able to trigger a retry, or to get another job despite `max_hits`.
                 self.takes_more, self._may_have_run = self.takes_more and "more" in request, True
-        if buffers is None and len(reply) == 1 and "value" in reply and not files:  # As for most calls.
+        if buffers is None and len(reply) == 1 and "value" in reply and not files:  # Fast path for most calls.
             self.hides_method = False
             return reply
         received: list[object] = []
@@ -167,19 +168,19 @@ class _Caller:
             copy_back(files, reply, f"{request.get('method') or request.get('name') or 'open'}() in the pool of {self.served.name}")
         if "late" in reply:
             announce_late(reply["late"], self.served.name)
-        if "strays" in reply or (received and reply.get("value") is not received[0]):  # A handle alone has no copy around it.
+        if "strays" in reply or (received and reply.get("value") is not received[0]):  # A bare handle is not inside a copy.
             strays.announce(reply, received)
         if notes:
             notes.is_ordinary = "ordinary" in reply
         return self.served.checked(reply)
 
     def _closing(self, failure: BaseException | None) -> tuple[Request, Encoder | None] | None:
-        """Returns the last request, if the page must wait for one. A forked child must not close the instance of its parent."""
+        """Returns the closing request, or None if none should be sent. A forked child must not close its parent's instance."""
         if not self._opened.get("close") or self.is_stuck or self._owner != os.getpid():
             return None
         if failure is None or not self._opened.get("exit"):
             return {"do": "close"}, None
-        if self._guard:  # The text and the attributes of the page's exception may have secrets.
+        if self._guard:  # The message and attributes of the caller's exception may contain secrets.
             return {"do": "close", "raised": {"classes": failures.outline(failure)["classes"], "message": "", "traceback": ""}}, None
         encoder = Encoder()
         raised = failures.describe(failure, encoder, may_pickle=True) if self.served.uses_pickle else failures.outline(failure)
@@ -191,7 +192,7 @@ class _Caller:
         return contextlib.nullcontext(self._guard.new_notes()) if self._guard else _UNOBSERVED
 
     def _note_failure(self, error: BaseException) -> None:
-        """A request has got no reply."""
+        """Handles a request that failed without a reply."""
         self.is_stuck = not (isinstance(error, Failed) and error.code == CANCELLED)
         if isinstance(error, Busy):
             advice.name_arguments(error)
@@ -205,7 +206,7 @@ class _Caller:
             if type(value) is Upload:
                 return {"$": "stream", "v": 0}
             if issubclass(type(value), Argument):
-                value.__reduce__()  # It refuses.
+                value.__reduce__()  # Always raises TypeError.
             if files is not None and issubclass(type(value), FILES):
                 files.append(value)
             return None
@@ -233,12 +234,14 @@ class Caller(_Caller):
     def __init__(self, served: Served, link: Link, progress: Progress | None = None, observer: Observer | None = None) -> None:
         super().__init__(served, link, progress, observer)
         self.link: Link | None = link
-        self._waiting: list[int] = []  # The threads that wait for a reply. They may run callbacks meanwhile.
-        self.has_not_run = False  # Whether the Hit has ended, and zhit has proved that the last request did not run.
-        self._is_plain = served.name == functions.NAME and not self._guard  # Until one job of this Hit is not.
+        self._waiting: list[int] = []  # Threads that are waiting for a reply. They may run callbacks in the meantime.
+        self.has_not_run = False  # Set if the Hit was lost and zhit proved that the last request did not run.
+        self._is_plain = served.name == functions.NAME and not self._guard  # Cleared by this Hit's first job that isn't plain.
 
     def can_ask(self) -> bool:
-        """No thread may wait for a call with `progress`: the callback may need a lock of this thread, such as that of a log handler."""
+        """Returns whether this thread can safely send a request now.
+
+        It must never queue behind a call with `progress`, whose callback may need a lock that this thread holds, like a log handler's."""
         is_busy = bool(self._waiting) if self.progress else threading.get_ident() in self._waiting
         return bool(self.link) and not self.is_stuck and self._owner == os.getpid() and not is_busy
 
@@ -246,7 +249,7 @@ class Caller(_Caller):
         return self._instance(self.ask(self._opening((self.link or _ended()).pool_key), args, kwargs))
 
     def run_job(self, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-        """Creates the instance, calls it and closes it, with one request."""
+        """Creates the instance, calls the method and closes the instance, all in one request."""
         try:
             return self.ask_job(False, method, args, kwargs)
         except BaseException as error:
@@ -256,7 +259,7 @@ class Caller(_Caller):
             self.hang_up()
 
     def ask_job(self, wants_more: bool, method: str, args: tuple[Any, ...], kwargs: dict[str, Any] | None) -> Any:
-        """Without `kwargs`, the job is a chunk, and `args` has the arguments of each item."""
+        """Runs one job. If `kwargs` is None, the job is a chunk, and `args` contains the arguments of each item."""
         link = self.link or _ended()
         self.takes_more = self._may_have_run = False
         if self._is_plain and kwargs is not None and not self.observer:
@@ -266,7 +269,7 @@ class Caller(_Caller):
                     link.expect_end()
                 return self._plain_result(self._exchange(link, request))
             self._is_plain = False
-        if kwargs is not None and streams(args, kwargs):  # A stream cannot be repeated, so the job must have its slot first.
+        if kwargs is not None and streams(args, kwargs):  # A stream cannot be replayed, so get a slot before sending it.
             self.open((), NO_KEYWORDS)
         message = self._job(link.pool_key, method)
         if wants_more:
@@ -285,7 +288,7 @@ class Caller(_Caller):
         return value
 
     def _ask_chunk(self, message: Request, items: list[tuple[Any, ...]]) -> Chunk | None:
-        """Returns None if the request could not be written or read. Then no item has run."""
+        """Returns None if the request could not be encoded here or decoded by the server, in which case no item ran."""
         message["do"] = "each"
         try:
             value = self.ask(message, (items,))["value"]
@@ -298,12 +301,12 @@ class Caller(_Caller):
         for number in replies:
             try:
                 values[number] = self._reply(values[number])["value"]
-            except Exception as error:  # noqa: BLE001 - the item gets it
+            except Exception as error:  # noqa: BLE001 - stored as the item's error
                 values[number], chunk.errors[number] = None, error
         return chunk
 
     def hang_up(self) -> None:
-        """Ends the Hit after a job, whose instance the server has closed."""
+        """Ends the Hit after a job. The server has already closed the instance."""
         link, self.link = self.link, None
         self.end_spans(None)
         if link:
@@ -320,7 +323,7 @@ class Caller(_Caller):
         files: list[Any] = []
         link, request = self.link or _ended(), self._request(message, args, kwargs, None, files)
         source = self._exchange(link, request, transfer, notes)
-        del request  # It may have a copy of a long text.
+        del request  # The request may hold a copy of a large string.
         reply = self._reply(source, files, message, notes)
         if transfer:
             transfer.check_result(reply["value"])
@@ -350,7 +353,7 @@ class Caller(_Caller):
         return self.ask(remote._message({"method": method}), args, kwargs)["value"]
 
     def close(self, failure: BaseException | None = None) -> None:
-        """If the block has raised a `failure`, the loss of the server does not replace it."""
+        """Closes the instance and ends the Hit. If the block raised `failure`, a `Lost` error while closing does not mask it."""
         if link := self.link:
             try:
                 if closing := self._closing(failure):
@@ -413,7 +416,7 @@ class AsyncCaller(_Caller):
             self._note_failure(error)
             raise
         self.is_stuck = False
-        del request  # It may have a copy of a long text.
+        del request  # The request may hold a copy of a large string.
         reply = self._reply(source, files, message, notes)
         if transfer:
             transfer.check_result(reply["value"])
@@ -432,7 +435,7 @@ class AsyncCaller(_Caller):
                     with self._observed(message, link) as notes:
                         self._reply(await link.exchange(self._request(message, (), NO_KEYWORDS, encoder), None, notes))
             except Lost:
-                if failure is None and not self.is_stuck:  # The call of another task may have been cancelled meanwhile.
+                if failure is None and not self.is_stuck:  # Another task's call may have been cancelled in the meantime.
                     raise
             finally:
                 self.link = None
@@ -441,7 +444,7 @@ class AsyncCaller(_Caller):
 
 
 def connect(served: Served, place: Place, observer: Observer | None, options: Options) -> Caller:
-    """Begins a page. The last arguments come from `observe`."""
+    """Starts a Hit. `observer` and `options` come from `observe`."""
     try:
         return Caller(served, place.connect(options), options.progress, observer)
     except BaseException as error:
@@ -461,7 +464,7 @@ async def connect_async(served: Served, place: Place, options: Options) -> Async
 
 
 def observe(served: Served, options: Options, since: int | None = None) -> tuple[Observer | None, Options]:
-    """A job has waited in the caller `since` this time, in nanoseconds."""
+    """Returns a Hit's observer, if any, and its options. For a job, `since` is the time it was queued, in nanoseconds."""
     if (tracer := spans.tracer()) is None:
         return Observer(True, None) if served.wants_records else None, options
     hit_spans = spans.Spans(tracer, served.name, options.named.get("label"), since)

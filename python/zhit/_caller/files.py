@@ -1,4 +1,4 @@
-"""Copies back the `BytesIO` and `StringIO` that a call has changed. _serve/files.py is the other side."""
+"""Copies a call's changes back into its `BytesIO` and `StringIO` arguments. The server side is in _serve/files.py."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ _ADVICE = "add a method that writes to a file of its own, and returns the conten
 
 
 def copy_back(files: list[Any], reply: Reply, method: str) -> None:
-    """`files` are the request's files, in its order. A method that has only read a file does not move its position."""
-    if "files" not in reply:  # The server has version 0.4.0, or could not read the request.
+    """`files` lists the request's files in order. If the method only read a file, the caller's position in it stays unchanged."""
+    if "files" not in reply:  # The server runs 0.4.0, or could not decode the request.
         if "error" not in reply and (empty := next(filter(_is_empty, files), None)) is not None:
             warn_once(
                 "file-copy-unsupported",
@@ -49,9 +49,9 @@ def announce_late(methods: list[str], served: str) -> None:
 
 def _fill(file: Any, content: Any, position: int) -> None:
     if isinstance(file, io.BytesIO):
-        io.BytesIO.__init__(file, content)  # This makes no copy.
+        io.BytesIO.__init__(file, content)  # Avoids copying the content.
         io.BytesIO.seek(file, position)
-    else:  # `write` would translate the line ends a second time.
+    else:  # `write` would translate the newlines a second time.
         text: Any = io.StringIO
         text.__setstate__(file, (content, text.__getstate__(file)[1], position, None))
 

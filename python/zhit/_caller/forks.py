@@ -1,4 +1,4 @@
-"""The state of a `Pool` that a forked child must not take over."""
+"""`Pool` state that a forked child must not inherit."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ from collections.abc import Callable
 
 
 class PerProcess:
-    """A forked child calls `_reset` at once. A fork in C, as by uWSGI, may run no hook, so call `_notice_fork` before each use, too.
+    """State that `_reset` recreates right after a fork. Also call `_notice_fork` before each use, because a fork from C code, as in uWSGI,
+    may skip Python's hooks.
 
-    A worker of gunicorn applies the patch of gevent after its fork. An older lock would let all greenlets in, so this replaces it."""
+    A gunicorn worker applies gevent's monkey patch after forking. A lock created before that would not exclude other greenlets, so
+    `_notice_fork` replaces it."""
 
     def __init__(self) -> None:
         self._pid = os.getpid()
@@ -36,11 +38,13 @@ class PerProcess:
 
 
 _all: weakref.WeakSet[PerProcess] = weakref.WeakSet()
-_never: list[threading.Event] = []  # The garbage collector would end a greenlet whose event has no reference.
+_never: list[threading.Event] = []  # Keeps the events alive, or the garbage collector would kill the greenlets waiting on them.
 
 
 def daemon(name: str, work: Callable[..., object], *arguments: object) -> threading.Thread:
-    """Returns a new thread. As a greenlet, it survives a fork. It must not end in the child, because `threading` would print an error."""
+    """Returns an unstarted daemon thread.
+
+    Under gevent, it is a greenlet and survives a fork. In the child it blocks forever, as exiting makes `threading` print an error."""
     pid = os.getpid()
 
     def run() -> None:

@@ -1,4 +1,4 @@
-"""A job runs on a new instance. This finds out whether the caller's own instance has the same attributes."""
+"""Checks whether the caller's own instance has the same attributes as the fresh instance that a job runs on."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ from typing import Any
 
 _ATOMS = (str, bytes, bytearray, int, float)
 _CONTAINERS: tuple[type, ...] = (dict, list, set, frozenset, tuple, *_ATOMS)
-_LOCKS = (type(threading.Lock()), type(threading.RLock()))  # They hold no data, and never equal each other.
-_PICKLE_PROTOCOL = 4  # With a later one, arrays reduce to buffers, which cannot be compared.
+_LOCKS = (type(threading.Lock()), type(threading.RLock()))  # Locks hold no data and never compare equal.
+_PICKLE_PROTOCOL = 4  # With later protocols, arrays reduce to buffers, which cannot be compared.
 
 Factory = Callable[[], object]
-_Pairs = dict[tuple[int, int], object]  # The pairs whose comparison has begun. The values keep their ids in use.
+_Pairs = dict[tuple[int, int], object]  # Pairs already visited. The values keep the objects alive, so that their ids aren't reused.
 
-_new: dict[tuple[int, Factory], object] = {}  # By the id of the caller's instance. Its further jobs run no constructor in the caller.
+# Fresh instances, keyed by the id of the caller's instance, so that later jobs don't run the constructor here again.
+_new: dict[tuple[int, Factory], object] = {}
 
 
 def has_state(instance: object) -> bool:
@@ -25,7 +26,7 @@ def has_state(instance: object) -> bool:
 
 
 def is_like_new(instance: object, create: Factory) -> bool:
-    """Raises the exceptions of `create`."""
+    """Compares `instance` with a fresh one from `create`. Exceptions from `create` propagate."""
     key = (id(instance), create)
     new = _new[key] if key in _new else create()
     try:
@@ -36,11 +37,11 @@ def is_like_new(instance: object, create: Factory) -> bool:
 
 
 def _keep_or_close(key: tuple[int, Factory], instance: object, new: Any) -> None:
-    """`close` may end what the caller's instance still needs, so it waits for the end of that one."""
+    """Closes `new` only once `instance` is collected, because `close` may release something that the two share."""
     _new[key] = new
     try:
         weakref.finalize(instance, _close, key)
-    except TypeError:  # The class allows no weak references.
+    except TypeError:  # The class doesn't support weak references.
         _close(key)
 
 
@@ -50,7 +51,7 @@ def _close(key: tuple[int, Factory]) -> None:
 
 
 def _state(instance: Any) -> tuple[dict[str, object], object]:
-    """Returns the attributes, and the content if the class extends a built-in one."""
+    """Returns the instance's attributes, plus its contents if the class extends a built-in type."""
     slots = (name for base in type(instance).__mro__ for name, member in vars(base).items() if isinstance(member, MemberDescriptorType))
     attributes = {name: getattr(instance, name) for name in slots if name != "__dict__" and hasattr(instance, name)}
     attributes.update(getattr(instance, "__dict__", {}))
@@ -58,13 +59,13 @@ def _state(instance: Any) -> tuple[dict[str, object], object]:
 
 
 def _are_equal(one: Any, other: Any, begun: _Pairs) -> bool:
-    """Compares the parts that a copy would have, because `==` may ignore some, return an array, or compare only identities."""
+    """Compares the state that a copy would contain, because `==` may ignore some of it, return an array, or compare by identity."""
     if one is other or (id(one), id(other)) in begun:
         return True
     if (kind := type(one)) is not type(other):
         return False
     if kind in _ATOMS or kind in (set, frozenset):
-        return repr(one) == repr(other) if kind is float else bool(one == other)  # NaN differs from itself.
+        return repr(one) == repr(other) if kind is float else bool(one == other)  # NaN is not equal to itself.
     begun[id(one), id(other)] = (one, other)
     try:
         ours, theirs = _parts(one), _parts(other)

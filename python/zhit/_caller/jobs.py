@@ -1,4 +1,5 @@
-"""The engine of `Pool` and `Executor`. Jobs wait here, and only as many go to the pool as it has slots. So a page waits behind few of them.
+"""The engine of `Pool` and `Executor`. Jobs queue here, and at most one per slot is sent to the pool, so an `open` block never waits
+behind a long backlog.
 
     the caller's thread          a thread for each slot                                  a server
 
@@ -8,7 +9,7 @@
        ^                           |                                                   once for each item
        +--------- Future <---------+
 
-Each job is one request. So it has its own deadline, and a crash fails no other job."""
+Each job is a separate request, so it has its own deadline, and a crash doesn't fail other jobs."""
 
 from __future__ import annotations
 
@@ -34,19 +35,19 @@ from zhit._serve import functions
 from zhit.client import Busy, Failed, Lost
 from zhit.server import CANCELLED
 
-JOBS_AT_ADDRESS = 8  # So many jobs run at a time behind an address, unless `slots` or `processes` names another number.
-RETRY_SECONDS = 0.1  # A job asks for a slot at most this often.
-SHARE_SECONDS = 0.02  # A Hit that is older gets no further job, so pages and other processes get their turn.
-PRIVATE_SECONDS = 1  # The same if no other caller waits for the servers. An open Hit still delays their reload.
-OVERDUE_JOBS = 2  # A Hit that has had no reply for this many job lengths may be waiting for a slot.
-IDLE_SECONDS = 0.05  # A thread waits so long for another job.
-FORK_SECONDS = 1  # A fork waits at most so long for the end of idle threads.
-LOST_HITS = 3  # So many Hits may end before the same job has begun.
-CHILD_EXIT_PRIORITY = 20  # multiprocessing ends its queues and managers later, and zhit its pools.
+JOBS_AT_ADDRESS = 8  # The number of concurrent jobs for a pool with an address, unless `slots` or `processes` is set.
+RETRY_SECONDS = 0.1  # The minimum interval between a job's attempts to get a slot.
+SHARE_SECONDS = 0.02  # A Hit older than this takes no more jobs, so that `open` blocks and other processes get their turn.
+PRIVATE_SECONDS = 1  # Replaces SHARE_SECONDS if no other caller waits for the servers. An open Hit still delays a reload.
+OVERDUE_JOBS = 2  # A Hit that goes unanswered for this many job durations is probably waiting for a slot.
+IDLE_SECONDS = 0.05  # How long an idle thread waits for another job before it exits.
+FORK_SECONDS = 1  # The longest that a fork waits for idle threads to exit.
+LOST_HITS = 3  # The maximum number of retries for a job whose Hit is lost before the job starts.
+CHILD_EXIT_PRIORITY = 20  # Finish jobs before multiprocessing shuts down its queues and managers, and zhit closes its pools.
 
 _THREAD = "zhit job"
-_MAY_REPEAT = (6, 124)  # Codes of `Lost`: the server has ended, or the Hit was idle.
-# A listener of 0.4.0 sends no frame B, and has the cause only in its text.
+_MAY_REPEAT = (6, 124)  # The `Lost` codes that allow a retry: the server exited, or the Hit timed out while idle.
+# A 0.4.0 listener sends no B frame, so the cause has to be parsed from its message.
 _OLD_CAUSES = {
     "full": re.compile(r"\b[1-9]\d* of \d+.* are leased|no slot became free|queue is full|limit of Hits|--limit"),
     "starting": re.compile("cannot serve yet"),
@@ -60,13 +61,14 @@ class _Job:
         self.future: Future[Any] = Future()
         self.options, self.method, self.args, self.kwargs = options, method, args, kwargs
         self.submitted_at, self.is_claimed, self.is_stopped = time.monotonic(), False, False
-        # While it has a request. `stop` and the runner each set one of `is_stopped` and `caller`, and then read the other one.
+        # Set while a request is in flight. `stop` sets `is_stopped` and then reads `caller`, and the runner does the reverse, so at least
+        # one of them notices the other.
         self.caller: Caller | None = None
         self.context = contextvars.copy_context() if is_observed else None  # Filters and spans need the caller's context variables.
         self.since = time.time_ns() if is_observed else None
 
     def claim(self) -> bool:
-        """Returns false if the future is cancelled. Afterwards, it cannot be cancelled anymore."""
+        """Marks the future as running, so that it can no longer be cancelled. Returns False if it was already cancelled."""
         if not self.is_claimed:
             self.is_claimed = True
             return self.future.set_running_or_notify_cancel()
@@ -74,32 +76,33 @@ class _Job:
 
 
 def may_share_hits(max_hits: int | None, is_recorded: bool, max_memory: int | str | None, kill_memory: int | str | None) -> bool:
-    """Whether several jobs may use one Hit. zhit checks `max_memory` only between Hits, so with both limits, a job in a shared Hit could be
-    killed for what the previous ones leaked."""
+    """Returns whether several jobs may share one Hit.
+
+    zhit checks `max_memory` only between Hits, so with both memory limits, a job could be killed for an earlier job's leaks."""
     has_both_limits = max_memory is not None and kill_memory is not None
     return max_hits is None and not is_recorded and not has_both_limits
 
 
 class Jobs(PerProcess):
-    """The jobs of one pool. Each running job has a thread, which then takes the next one."""
+    """The jobs of one pool. Each running job has its own thread, which picks up the next job when it is done."""
 
     def __init__(self, served: Served, place: Place, slots: int, start_seconds: float, may_share: bool) -> None:
-        """A job waits `start_seconds` for the successor of a server. With `may_share`, several jobs may use one Hit."""
+        """A job waits up to `start_seconds` for a replacement server to start. With `may_share`, several jobs may use one Hit."""
         self.served, self.place, self.slots, self.start_seconds, self.may_share = served, place, slots, start_seconds, may_share
-        self.is_private = False  # Whether only these jobs wait for the end of a Hit.
+        self.is_private = False  # Set if nothing but these jobs ever waits for a Hit to end.
         self.has_logging = False
         self.aborted: BaseException | None = None
         self._refusal: Callable[[], BaseException] | None = None
-        self.outages = 0  # How often a job has found no working server.
+        self.outages = 0  # The number of times that a job found no working server.
         super().__init__()
 
     def _reset(self) -> None:
         self.waiting: deque[_Job] = deque()
-        self._threads: dict[threading.Thread, _Job | None] = {}  # With the job of each thread.
-        self._dropping = 0  # So many threads have taken waiting jobs in order to end them.
-        self._idle = self._finishers = 0  # So many threads wait for a job, and so many for the end of all jobs.
-        self.unserved: dict[Runner, float] = {}  # When each Hit began that has had no reply yet.
-        self._unread: dict[Callable[[], None], None] = {}  # A function for each map that must still submit its items.
+        self._threads: dict[threading.Thread, _Job | None] = {}  # Maps each thread to its current job.
+        self._dropping = 0  # The number of threads that have dequeued jobs to cancel or fail them.
+        self._idle = self._finishers = 0  # Counts of threads waiting for a new job, and for all jobs to finish.
+        self.unserved: dict[Runner, float] = {}  # The start time of each Hit that is still waiting for its first reply.
+        self._unread: dict[Callable[[], None], None] = {}  # One callback per map that still has items to submit.
 
     def _renew_lock(self) -> None:
         if not self._threads:
@@ -107,12 +110,12 @@ class Jobs(PerProcess):
             self._changed, self._arrived = threading.Condition(self._lock), threading.Condition(self._lock)
 
     def _own(self) -> threading.Condition:
-        """The jobs of a parent do not run in its forked child."""
+        """Returns the condition after checking for a fork, because a child must not run its parent's jobs."""
         self._notice_fork()
         return self._changed
 
     def submit(self, options: Options, method: str, args: tuple[Any, ...], kwargs: dict[str, Any] | None = None) -> Future[Any]:
-        """Without `kwargs`, `args` has the arguments of several calls, and the result is a `Chunk`."""
+        """Queues a job. If `kwargs` is None, `args` contains the arguments of several calls, and the result is a `Chunk`."""
         job, is_alone = _Job(options, method, args, kwargs, self.has_logging or spans.tracer() is not None), False
         self._notice_fork()
         with self._lock:
@@ -125,7 +128,7 @@ class Jobs(PerProcess):
                 try:
                     thread.start()
                     self._threads[thread] = None
-                except RuntimeError:  # Python exits, or has no thread left.
+                except RuntimeError:  # Python is shutting down, or cannot start more threads.
                     if is_alone := not self._threads:
                         self._threads[threading.current_thread()] = None
                 _busy.add(self)
@@ -142,7 +145,7 @@ class Jobs(PerProcess):
         may_wait = True
         while True:
             with self._lock:
-                if pid != self._pid:  # Unlike a thread, a greenlet goes on in a forked child.
+                if pid != self._pid:  # Unlike a thread, a greenlet keeps running in a forked child.
                     return
                 job = self.waiting.popleft() if self.waiting else None
                 self._threads[thread] = job
@@ -167,7 +170,7 @@ class Jobs(PerProcess):
         self._changed.notify_all()
 
     def fail_waiting(self, error: BaseException, before: float) -> None:
-        """No server has worked during a whole attempt. The jobs that have waited meanwhile need not each find that out again."""
+        """Fails the jobs that were queued throughout an attempt that found no working server, so that each need not repeat the attempt."""
         while True:
             with self._changed:
                 if not self.waiting or self.waiting[0].submitted_at > before:
@@ -188,7 +191,7 @@ class Jobs(PerProcess):
                 self._dropping -= 1
 
     def stop(self, future: Future[Any]) -> bool:
-        """Ends one job. Returns false if it has ended before."""
+        """Cancels a queued job or stops a running one. Returns False if the job had already finished."""
         if not isinstance(future, Future):
             raise TypeError(f"cannot stop {future!r:.100}: pass the future that submit has returned")
         with self._own():
@@ -205,7 +208,7 @@ class Jobs(PerProcess):
         if not thread:
             with self._dropped():
                 future.cancel()
-                job.claim()  # Only then does `as_completed` notice it.
+                job.claim()  # Without this, `as_completed` would not notice the cancellation.
         elif not future.cancel():
             job.is_stopped = True
             if (caller := job.caller) and (link := caller.link):
@@ -213,7 +216,7 @@ class Jobs(PerProcess):
         return True
 
     def add_unread(self, finish: Callable[[], None]) -> None:
-        """`wait` calls this function first."""
+        """Registers an unread map. `wait` calls `finish` before it waits for the jobs."""
         with self._own():
             self._unread[finish] = None
             _busy.add(self)
@@ -224,7 +227,7 @@ class Jobs(PerProcess):
             self._note_idle()
 
     def cancel(self) -> None:
-        """Cancels the jobs that have not begun."""
+        """Cancels the jobs that have not started."""
         with self._own():
             jobs, self.waiting = self.waiting, deque()
             taken = list(filter(None, self._threads.values()))
@@ -236,20 +239,20 @@ class Jobs(PerProcess):
                 job.future.cancel()
             for job in jobs:
                 job.future.cancel()
-                job.claim()  # Only then does `as_completed` notice it.
+                job.claim()  # Without this, `as_completed` would not notice the cancellation.
 
     def refuse(self, error: Callable[[], BaseException]) -> None:
-        """From now on, `submit` raises such an error."""
+        """Makes every later `submit` raise the exception that `error` returns."""
         with self._own():
             self._refusal = error
 
     def abort(self) -> None:
-        """Like `cancel`, and no job is sent from now on. If it cannot be cancelled, it gets `Lost`."""
+        """Like `cancel`, but also stops sending jobs for good. An unsent job that can no longer be cancelled fails with `Lost`."""
         self.aborted = Lost("cannot run the job: its servers were terminated")
         self.cancel()
 
     def wait(self) -> None:
-        """Waits for all jobs, also for the jobs of unread maps. If that is interrupted, it cancels the jobs that have not begun."""
+        """Waits for all jobs, including those of unread maps. If interrupted, cancels the jobs that have not started."""
         try:
             if self.is_in_callback():
                 return
@@ -267,7 +270,7 @@ class Jobs(PerProcess):
             raise
 
     def end_idle_threads(self) -> None:
-        """Does nothing while a job or its callback runs."""
+        """Makes the idle threads exit before a fork. Does nothing while a job or its callback is running."""
         with self._own():
             threads, end = self._threads.copy(), time.monotonic() + FORK_SECONDS
             if self.waiting or not all(not job or (job.future.done() and _is_quick_to_finish(job.future)) for job in threads.values()):
@@ -277,7 +280,7 @@ class Jobs(PerProcess):
         try:
             for thread in threads.keys() - {threading.current_thread()}:
                 thread.join(end - time.monotonic())
-                # Python 3.12 counts the threads of the kernel, but its `join` does not wait for them.
+                # Python 3.12's fork warning counts kernel threads, but its `join` returns before they exit.
                 while sys.version_info[:2] == (3, 12) and os.path.exists(f"/proc/self/task/{thread.native_id}") and time.monotonic() < end:
                     os.sched_yield()
         finally:
@@ -285,12 +288,12 @@ class Jobs(PerProcess):
                 self._finishers -= 1
 
     def is_in_callback(self) -> bool:
-        """The callback of a future may close the pool, but cannot wait for itself."""
+        """Returns whether this is a job's thread. A future's callback may close the pool, but must not wait for itself."""
         with self._own():
             return threading.current_thread() in self._threads
 
     def close(self) -> None:
-        """Waits for the jobs, except after Ctrl-C, and gives up the servers."""
+        """Waits for the jobs, or cancels the queued ones after Ctrl-C, and then releases the servers."""
         try:
             if is_interrupt(sys.exc_info()[1]):
                 self.cancel()
@@ -307,18 +310,18 @@ class Jobs(PerProcess):
 
 
 class Runner:
-    """Runs the jobs of one thread, and keeps its Hit between them."""
+    """Runs one thread's jobs, reusing its Hit from one job to the next."""
 
     def __init__(self, jobs: Jobs) -> None:
-        self._jobs, self._pid = jobs, jobs._pid  # In a forked child, the job of a greenlet still belongs to the parent.
+        self._jobs, self._pid = jobs, jobs._pid  # After a fork, a greenlet's job still belongs to the parent.
         self.caller: Caller | None = None
-        self._options = ""  # Of the Hit. A job with another label, deadline or trace needs another one.
+        self._options = ""  # The current Hit's options. A job with a different label, deadline or trace needs a new Hit.
         self._hit_at = self._sent_at = 0.0
-        self._made_room_until = 0.0  # Older Hits were ahead of this one in the queue, so they have a slot by now.
+        self._made_room_until = 0.0  # Hits started before this time were ahead of ours in the queue, so they have a slot by now.
         self._outage: tuple[BaseException, float] | None = None  # The arguments of `fail_waiting`.
 
     def may_keep_hit(self, future: Future[Any] | None = None) -> bool:
-        """No Hit stays idle: if its server died then, zhit could not prove that the next job has not run."""
+        """Never keeps an idle Hit: if its server died in the meantime, zhit could not prove that the next job did not run."""
         jobs, now = self._jobs, time.monotonic()
         if jobs.unserved and now - self._hit_at >= SHARE_SECONDS:
             overdue_at = now - OVERDUE_JOBS * (now - self._sent_at)
@@ -353,11 +356,11 @@ class Runner:
     def _outcome(self, job: _Job) -> tuple[Any, BaseException | None]:
         try:
             return self._send_chunk(job) if job.kwargs is None else self.send(job, job.args, job.kwargs), None
-        except BaseException as error:  # noqa: BLE001 - the future gets it
+        except BaseException as error:  # noqa: BLE001 - stored in the future
             return None, error
 
     def _send_chunk(self, job: _Job) -> Chunk:
-        """Each item gets its own request if the server knows no chunks, or if one of the arguments cannot travel."""
+        """Falls back to one request per item if the server doesn't support chunks, or if an argument cannot be sent."""
         guard = self._jobs.served.guard
         with guard.one_budget() if guard else contextlib.nullcontext():
             chunk: Chunk | None = self.send(job, job.args, None)
@@ -366,7 +369,7 @@ class Runner:
             for number in range(count):
                 try:
                     chunk.values[number] = self.send(job, job.args[number], NO_KEYWORDS)
-                except Exception as error:  # noqa: BLE001 - the item gets it
+                except Exception as error:  # noqa: BLE001 - stored as the item's error
                     chunk.errors.update(dict.fromkeys(range(number, count if self._outage else number + 1), error))
                     if self._outage:
                         break
@@ -377,7 +380,7 @@ class Runner:
         return chunk
 
     def send(self, job: _Job, args: tuple[Any, ...], kwargs: dict[str, Any] | None) -> Any:
-        """Sends one request. It repeats that only if zhit proves that the request has not run."""
+        """Sends one request, and retries only if zhit can prove that it did not run."""
         jobs, losses = self._jobs, 0
         hopeful_at = began_at = self._sent_at = time.monotonic()
         while True:
@@ -394,7 +397,7 @@ class Runner:
             except BaseException as error:
                 if caller:
                     caller.end_spans(error)
-                cause = _cause_of(error) if isinstance(error, Busy) else None  # With a cause, nothing has run.
+                cause = _cause_of(error) if isinstance(error, Busy) else None  # If there is a cause, nothing ran.
                 if job.is_stopped and (cause or (isinstance(error, Lost) and caller and caller.has_not_run)):
                     raise _stopped() from None
                 if isinstance(error, Lost):
@@ -411,7 +414,7 @@ class Runner:
             finally:
                 jobs.unserved.pop(self, None)
                 job.caller = None
-                if caller and (job.is_stopped or not caller.takes_more):  # A stop holds for the rest of the Hit.
+                if caller and (job.is_stopped or not caller.takes_more):  # A stop applies to the rest of the Hit.
                     self.end_hit()
                 elif caller and caller.observer:
                     caller.end_spans(None)
@@ -440,20 +443,20 @@ def _stopped() -> Failed:
 
 
 def _is_quick_to_finish(future: Any) -> bool:
-    """The callbacks of a future run on the job's thread. One may take long, or need the slot. asyncio's callbacks only wake its loop."""
+    """A future's callbacks run on the job's thread, and may be slow or need the slot. asyncio's are safe: they only wake the loop."""
     callbacks = getattr(future, "_done_callbacks", (None,))
     return not callbacks or all(getattr(callback, "__module__", None) == "asyncio.futures" for callback in callbacks)
 
 
 def free_frames(error: BaseException) -> None:
-    """The variables in a traceback would keep the arguments of a job for as long as its error exists."""
+    """Clears the locals in an error's tracebacks, which would otherwise keep the job's arguments alive as long as the error."""
     errors, seen = [error], set()
     while errors:
         if id(each := errors.pop()) not in seen:
             seen.add(id(each))
             traceback.clear_frames(each.__traceback__)
             frame = each.__traceback__ and each.__traceback__.tb_frame
-            with contextlib.suppress(RuntimeError):  # This caller still runs.
+            with contextlib.suppress(RuntimeError):  # Raised at the first frame that is still executing.
                 while frame := frame and frame.f_back:
                     frame.clear()
             errors += [other for other in (each.__cause__, each.__context__) if other is not None]
@@ -464,7 +467,7 @@ def _cause_of(busy: Busy) -> str:
 
 
 def is_interrupt(error: BaseException | None) -> bool:
-    """Returns whether Ctrl-C may have raised this. `asyncio.run` turns it into a cancellation."""
+    """Returns whether Ctrl-C may have caused this error. `asyncio.run` turns Ctrl-C into a cancellation."""
     asyncio = sys.modules.get("asyncio")
     return isinstance(error, KeyboardInterrupt) or (asyncio is not None and isinstance(error, asyncio.CancelledError))
 
@@ -473,7 +476,7 @@ _busy: set[Jobs] = set()
 
 
 def _before_fork() -> None:
-    """Python warns of a fork beside threads, so idle ones end first. That is useless for greenlets, and beside other threads."""
+    """Stops idle threads, since Python warns about forking with threads. Skipped if they are greenlets, or if other threads exist."""
     if _busy and threading.get_ident.__module__ == "_thread" and sum(each.name != _THREAD for each in threading.enumerate()) == 1:
         for jobs in list(_busy):
             jobs.end_idle_threads()
@@ -489,13 +492,17 @@ class Exit:
 
     @classmethod
     def is_by_ctrl_c(cls) -> bool:
-        """At a prompt, the last exception has not ended the program. A child of multiprocessing exits while it handles its exception."""
+        """Returns whether the process is exiting because of Ctrl-C.
+
+        In the REPL, `sys.last_value` is not what ended the program. A multiprocessing child exits while handling its exception."""
         current = sys.exc_info()[1]
         return cls.is_interrupted or isinstance(current if hasattr(sys, "ps1") else getattr(sys, "last_value", current), KeyboardInterrupt)
 
 
 def at_exit_of_child(function: Callable[[], None], priority: int) -> None:
-    """A forked child of multiprocessing runs no handlers of `atexit`. While it has other threads, its pools stay open."""
+    """Runs `function` when a multiprocessing child exits, since a forked one skips `atexit` handlers.
+
+    If other non-daemon threads are still running, the function is skipped and the child's pools stay open."""
 
     def run_if_alone() -> None:
         if all(thread.daemon or thread is threading.current_thread() for thread in threading.enumerate()):
@@ -507,7 +514,7 @@ def at_exit_of_child(function: Callable[[], None], priority: int) -> None:
 
 @atexit.register
 def finish(which: Iterable[Jobs] = _busy) -> None:
-    """As with concurrent.futures, the program waits for its jobs. After Ctrl-C it does not."""
+    """Waits for outstanding jobs at exit, like concurrent.futures. After Ctrl-C, cancels the queued jobs instead."""
     Exit.has_begun = True
     for jobs in list(which):
         if Exit.is_by_ctrl_c():
@@ -516,4 +523,4 @@ def finish(which: Iterable[Jobs] = _busy) -> None:
             try:
                 jobs.wait()
             except KeyboardInterrupt:
-                Exit.is_interrupted = True  # As if it had come before the exit. The pools end accordingly.
+                Exit.is_interrupted = True  # Treat it like a Ctrl-C before the exit, so that the pools shut down the same way.

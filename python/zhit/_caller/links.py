@@ -1,4 +1,4 @@
-"""Carries the messages of one page: over a Hit, or to an instance in this process."""
+"""Links carry a caller's messages, either over a Hit's connection or to an instance in this process."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ AnyParts = Union[Iterator[bytes], AsyncIterator[bytes]]
 
 
 class Link(Protocol):
-    pool_key: str  # The page sends this to use pickle.
+    pool_key: str  # The key that the caller sends to enable pickle.
 
     def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader: ...
     def transfer(self, parts: Iterator[bytes], progress: Progress | None) -> Generator[bytes, None, None]:
-        """Yields the reply while it sends the request. If the parts fail, or the caller stops early, the stream is cut."""
+        """Yields the reply while sending the request. The stream is aborted if `parts` raises or the caller stops reading early."""
 
     def expect_end(self) -> None: ...
     def stop(self) -> bool:
-        """Stops the current request and all later ones, from any thread. Returns whether they are sure to end; if not, call it again."""
+        """Stops the current request and all later ones, from any thread. Returns True once they are certain to end; otherwise retry."""
 
     def cancel(self) -> None: ...
     def close(self) -> None: ...
@@ -44,10 +44,10 @@ class AsyncLink(Protocol):
 
 class HitLink(Hit):
     pool_key = ANY_KEY
-    _confirmed_stop = 0  # The request whose frame S the slot has confirmed.
+    _confirmed_stop = 0  # The number of the request whose S (stop) frame the slot has confirmed.
 
     def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
-        """Empties a list of parts, so that no traceback keeps the page from resizing its buffers."""
+        """Clears `request` if it is a list, so that a traceback cannot pin the caller's buffers and prevent resizing them."""
         if notes:
             return notes.reply(self._call(request, lambda: notes, progress, at_once=True))
         return self._call(request, Reader, progress)
@@ -61,14 +61,14 @@ class HitLink(Hit):
                     self._abandon()
 
     def expect_end(self) -> None:
-        """The next request is the last one. A listener is not told, because over TCP that would end the Hit at once."""
+        """Does nothing, because telling a listener that the next request is the last would end the Hit immediately over TCP."""
 
     def stop(self) -> bool:
-        """Each call sends the frame again, because a C server that has borrowed the connection may read it instead of the worker."""
+        """Resends the frame on every call, because a C server that has borrowed the connection may read it instead of the worker."""
         with self._lock:
             if self._confirmed_stop == self.asked > 0:
                 return True
-            self._cancelled = self._cancelled or -1  # From now on, each request takes the lock for its writes.
+            self._cancelled = self._cancelled or -1  # Makes every later request take the lock when it writes.
             is_between_frames = self._is_last or (self._frames is not Hit._frames and self._has_sent)
             if self._is_asking and self._is_open and is_between_frames:
                 if not self._unsent:
@@ -86,7 +86,7 @@ class AsyncHitLink(AsyncHit):
     pool_key = ANY_KEY
 
     async def exchange(self, request: Packed, progress: Progress | None = None, notes: Notes | None = None) -> bytes | Reader:
-        """Empties a list of parts, so that the page can resize its buffers while the call waits."""
+        """Clears `request` if it is a list, so that the caller can resize its buffers while the call is pending."""
         if notes:
             return notes.reply(await self._call(request, lambda: notes, progress, at_once=True))
         return await self._call(request, Reader, progress)
@@ -98,7 +98,7 @@ class AsyncHitLink(AsyncHit):
 
 
 class LocalLink:
-    """For `in_process`. The values pass through the same messages, so they are copied and refused as with a server."""
+    """The link for `in_process`. It uses the same messages as a real server, so values are copied or rejected in the same way."""
 
     pool_key = ANY_KEY
     _is_stopped = False
@@ -163,7 +163,7 @@ class LocalLink:
 
 
 def _or_cut(parts: Iterator[bytes]) -> Iterator[bytes]:
-    """The method gets the same error as in a server."""
+    """Converts a failure of the source into the error that the method would see in a real server."""
     try:
         yield from parts
     except Exception as error:
@@ -183,7 +183,7 @@ class AsyncLocalLink:
         with _importing:
             import tempfile
         with contextlib.ExitStack() as stack:
-            if isinstance(parts, AsyncIterator):  # The method blocks the event loop, so it cannot wait for them.
+            if isinstance(parts, AsyncIterator):  # The method will block the event loop, so spool the parts to a file first.
                 file = stack.enter_context(tempfile.TemporaryFile())
                 async for part in parts:
                     file.write(part)

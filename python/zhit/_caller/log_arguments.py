@@ -1,7 +1,7 @@
-"""Lets the page's filters hide a secret in the finished text of a record, or in the containers among its arguments.
+"""Lets the caller's log filters redact a secret in a record's formatted text, or in the containers among its arguments.
 
-Such a record has its finished text in `msg`, and no arguments. Only while a filter runs, the attribute `args` has them, and the text
-follows their changes. Needed by: filters and handlers for 0.6.0, which find the whole text in `msg`."""
+Such a record has its formatted text in `msg`, and no arguments. `args` exposes them only while a filter is running, and changing them
+updates the text. Needed by: filters and handlers written for 0.6.0, which expect the whole text in `msg`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _REMEDY = "if it hides secrets, add it only in setup, where it gets the server's
 
 
 class _Finished(str):
-    """The finished text, for a filter that computes `record.msg % record.args` or `str(record.msg) % record.args`."""
+    """The formatted text, which still works in a filter that computes `record.msg % record.args` or `str(record.msg) % record.args`."""
 
     template: str
 
@@ -32,7 +32,7 @@ class _Finished(str):
         return self
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """A filter may store it in the record, which a `SocketHandler` sends to a program without zhit."""
+        """Pickles as a plain `str`: a filter may store it in a record that a `SocketHandler` sends to a program without zhit."""
         return str, (str.__str__(self),)
 
     def __mod__(self, args: object) -> str:
@@ -41,16 +41,16 @@ class _Finished(str):
 
 
 class _Arguments:
-    """They stay outside of the record, because they may have secrets that its text does not show."""
+    """A record's arguments. They are kept outside the record, because they may contain secrets that its text doesn't show."""
 
     template: str
-    values: Any  # None: a filter has edited the text, so it cannot follow them.
+    values: Any  # None once a filter has edited the text, which can then no longer be rebuilt from the values.
     text: str
     has_new_msg = False
-    takes_template = False  # A filter has set the values, and has not read the text since. So a new `msg` is a template.
+    takes_template = False  # Set if a filter assigned the values and hasn't read the text since, so a new `msg` is a template.
 
     def follow(self, fields: Fields) -> None:
-        """Takes over a new `msg`, and then a change of the values."""
+        """Applies a filter's changes to the text: first a new `msg`, then any changed values."""
         if (new := fields["msg"]) is not self.text:
             self.has_new_msg = True
             if isinstance(new, str) and self.text and self.text in new:
@@ -77,12 +77,12 @@ def _filled(template: str, values: Any) -> str | None:
 
 
 class _Handover:
-    """One record on its way through the page's filters and handlers."""
+    """Tracks one record as it passes through the caller's filters and handlers."""
 
     def __init__(self, owners: list[logging.Filterer]) -> None:
         self.filters = {getattr(type(each).filter, "__code__", None) for each in (logging.Filterer(), *owners)}
-        self.records: dict[int, Any] = {}  # The record and its copies, by their `id`.
-        self.arguments: dict[int, _Arguments] = {}  # Until a filter removes them.
+        self.records: dict[int, Any] = {}  # The record and its copies, keyed by `id`.
+        self.arguments: dict[int, _Arguments] = {}  # An entry is dropped when a filter removes the arguments.
 
     def add(self, record: Any, arguments: _Arguments) -> None:
         base: Any = type(record)
@@ -108,7 +108,7 @@ def _followed(record: object) -> _Arguments | None:
 
 
 def _for_filter(record: object) -> _Arguments | None:
-    """`logging` has no hook between a handler's filters and its `emit`, so only the stack shows which of them reads the record."""
+    """Returns the arguments only to a filter. This inspects the stack, as `logging` has no hook between a handler's filters and `emit`."""
     arguments, handover = _followed(record), _current.get()
     frame: FrameType | None = sys._getframe()
     while arguments and handover and frame and frame.f_code is not handle.__code__:
@@ -121,7 +121,7 @@ def _for_filter(record: object) -> _Arguments | None:
 @functools.cache
 def _class_for(base: Any) -> Any:
     class Filtered(base):  # type: ignore[misc]
-        """Never use `super()` here. The record may get its old class back while the thread of a `QueueListener` is in a method."""
+        """Never use `super()` here: the record's original class may be restored while a `QueueListener` thread is inside a method."""
 
         @property
         def __dict__(self) -> Fields:  # type: ignore[override]
@@ -162,7 +162,7 @@ def _class_for(base: Any) -> Any:
                 if values:
                     arguments.values, arguments.takes_template = values, True
                     return
-                if not arguments.has_new_msg:  # The filter wants to hide them all.
+                if not arguments.has_new_msg:  # The filter is hiding all the arguments.
                     _FIELDS.__get__(self)["msg"] = arguments.template
             if arguments and (handover := _current.get()):
                 del handover.arguments[id(self)]
@@ -196,7 +196,7 @@ def _record(cls: Any, fields: Fields) -> Any:
 
 
 def handle(logger: logging.Logger, note: RecordNote) -> None:
-    """Hands over a record with shapes. A filter that fails for them must not fail the call, so it then gets only the text."""
+    """Logs a record whose arguments arrived as shapes. If a filter raises on them, it is rerun with just the text, so the call succeeds."""
     values: Any = tuple(shapes.rebuild(each, shapes.Argument) for each in note.pop("shaped"))
     if len(values) == 1 and isinstance(values[0], Mapping) and values[0]:
         values = values[0]
@@ -204,7 +204,7 @@ def handle(logger: logging.Logger, note: RecordNote) -> None:
     arguments.template, arguments.values = note["msg"], values
     note["msg"] = arguments.text = _filled(note["msg"], values) or ""
     record, handlers = records.rebuild(note), _handlers_of(logger)
-    if record.msg != arguments.text or record.args or not any(map(_has_filters, (logger, *handlers))):  # The factory may edit it.
+    if record.msg != arguments.text or record.args or not any(map(_has_filters, (logger, *handlers))):  # A record factory may edit it.
         logger.handle(record)
         return
     record.msg = arguments.text
@@ -230,10 +230,10 @@ def handle(logger: logging.Logger, note: RecordNote) -> None:
 
 
 def _resume(logger: logging.Logger, handlers: list[logging.Handler], record: logging.LogRecord, frames: list[FrameType]) -> None:
-    """Goes on at the logger or handler whose filter has failed in these frames. The handlers before it have the record already."""
+    """Resumes at the logger or handler whose filter raised in `frames`. Earlier handlers have already received the record."""
     for names in (frame.f_locals for frame in frames):
         if isinstance(failed := names.get("self"), logging.Handler) and failed in handlers:
-            record = names.get("record", record)  # A filter of the logger may have returned another one.
+            record = names.get("record", record)  # A logger's filter may have returned a different record.
             for handler in handlers[handlers.index(failed) :]:
                 if record.levelno >= handler.level:
                     handler.handle(record)
@@ -246,5 +246,5 @@ def _handlers_of(logger: logging.Logger) -> list[logging.Handler]:
 
 
 def _has_filters(owner: logging.Filterer) -> bool:
-    """A subclass may have its own method `filter`."""
+    """Also counts a subclass that overrides `filter`."""
     return bool(owner.filters) or type(owner).filter is not logging.Filterer.filter

@@ -1,4 +1,4 @@
-"""Tells a server the page's levels, and hands its log records and warnings to `logging` and `warnings`."""
+"""Sends the caller's log levels to a server, and passes the server's records and warnings to `logging` and `warnings`."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from zhit._wire.notes import Notes
 if TYPE_CHECKING:
     from zhit._wire.guards import Guard
 
-REMEMBERED_WARNINGS = 10_000  # For each module. Beyond this, a warning that Python shows only once may appear again.
+REMEMBERED_WARNINGS = 10_000  # Per module. Beyond this limit, a warning that Python shows only once may appear again.
 
-_LEVELS = object()  # A key in the cache of the root logger, which `logging` clears when any level changes.
-_attached: tuple[list[Any], str] = ([], "{}")  # The result of the last call, and its text.
-_registries: dict[str, dict[Any, Any]] = {}  # By module. They stand for its `__warningregistry__`. Sandboxes share one.
+_LEVELS = object()  # Our key in the root logger's cache, which `logging` clears whenever a level changes.
+_attached: tuple[list[Any], str] = ([], "{}")  # What the last call of `attached` found, and its JSON.
+_registries: dict[str, dict[Any, Any]] = {}  # Stand-ins for each module's `__warningregistry__`. All sandboxes share one.
 
 
 def levels() -> list[tuple[str, int]]:
-    """Returns the loggers that have a level. The name of the root is empty."""
+    """Returns the name and level of each logger that has a level set. The root logger's name is empty."""
     root = logging.root
     box: list[list[tuple[str, int]]] = getattr(root, "_cache", {}).setdefault(_LEVELS, [])
     if not box:
@@ -34,7 +34,7 @@ def levels() -> list[tuple[str, int]]:
 
 
 def attached() -> str:
-    """Returns JSON with the loggers of each kind of filter and handler. `logging` announces no changes of these, so each call looks."""
+    """Returns JSON that maps each kind of filter and handler to its loggers. `logging` doesn't signal changes, so every call rescans."""
     global _attached
     loggers: tuple[Any, ...] = (logging.root, *logging.root.manager.loggerDict.copy().values())
     cls = logging.Logger
@@ -52,7 +52,7 @@ def attached() -> str:
 
 
 def hand_over(notes: Notes, guard: Guard | None, has_failed: bool) -> None:
-    """A filter may turn warnings into exceptions. The first one is raised at the end, unless the call has failed anyway."""
+    """Emits a call's records and warnings. If filters turn warnings into errors, raises the first at the end, unless the call failed."""
     raised: list[Warning] = []
     for note in guarded_notes.parsed(notes, guard) if guard else notes.parsed():
         if note["note"] == "record":
@@ -76,7 +76,7 @@ def hand_over(notes: Notes, guard: Guard | None, has_failed: bool) -> None:
 
 
 def _place_of(warning: WarningNote) -> tuple[str, int, str]:
-    """With `stacklevel=2`, a method blames its caller. In the server, that is zhit, so this finds the line of the page."""
+    """Returns the line that a warning points to. With `stacklevel=2`, that is zhit's code in the server, so use the calling line here."""
     place = warning["filename"], warning["lineno"], warning["module"]
     frame: Any = sys._getframe()
     while frame and place[2].partition(".")[0] == "zhit":

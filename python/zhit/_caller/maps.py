@@ -18,7 +18,7 @@ from zhit._caller.jobs import Jobs
 from zhit._caller.places import Options
 from zhit._warning import warn
 
-AHEAD_PER_SLOT = 8  # `map` submits so many jobs ahead for each slot. The other slots go on with them beside a slow job.
+AHEAD_PER_SLOT = 8  # The number of jobs per slot that `map` submits ahead, so that one slow job doesn't leave the other slots idle.
 
 
 def is_replaced(submit: object, original: object) -> bool:
@@ -26,14 +26,14 @@ def is_replaced(submit: object, original: object) -> bool:
 
 
 class _Feed:
-    """The input of a map, and the futures of its jobs with their numbers of items."""
+    """A map's input, and the future and item count of each job submitted so far."""
 
     def __init__(self, submit: Callable[[list[Any]], Future[Any]], items: Iterator[tuple[Any, ...]], chunksize: int) -> None:
         self.futures: deque[tuple[Future[Any], int]] = deque()
-        self.problem: Exception | None = None  # Of the input, or of `submit`. The results before it come first.
+        self.problem: Exception | None = None  # An error from the input or `submit`, raised after the results that precede it.
         self.items: Iterator[tuple[Any, ...]] | None = items
         self._submit, self._chunksize = submit, chunksize
-        self._lock = threading.RLock()  # One thread may begin to read while another one closes the pool.
+        self._lock = threading.RLock()  # One thread may start reading while another closes the pool.
 
     def submit_next(self) -> Future[Any] | None:
         with self._lock:
@@ -50,7 +50,7 @@ class _Feed:
                 return None
             try:
                 self.futures.append((future := self._submit(items), len(items)))
-            except RuntimeError as error:  # An executor has shut down.
+            except RuntimeError as error:  # The executor was shut down.
                 self.problem, self.items = error, None
                 return None
             return future
@@ -66,7 +66,7 @@ class _Feed:
 
 
 class Results(Iterator[Any]):
-    """Submits the first jobs at once. If nobody reads or closes it, `Jobs.wait` submits the others."""
+    """The iterator that `map` returns. It submits the first jobs at once; if it is never read or closed, `Jobs.wait` submits the rest."""
 
     def __init__(
         self,
@@ -82,7 +82,8 @@ class Results(Iterator[Any]):
         return_exceptions: bool = False,
         on_job: Callable[[Future[Any], int], None] | None = None,
     ) -> None:
-        """`ahead` counts jobs, and None submits all. `timeout` limits the wait for all results. `on_job` also gets the number of items."""
+        """`ahead` is the number of jobs to submit in advance, or None for all. `timeout` limits the total wait for results. `on_job`
+        receives each job's future and item count."""
 
         def submit(items: list[Any]) -> Future[Any]:
             future = jobs.submit(options, name, items[0], NO_KEYWORDS) if len(items) == 1 else jobs.submit(options, name, tuple(items))
@@ -121,7 +122,7 @@ class Results(Iterator[Any]):
             self._jobs.remove_unread(finish)
 
     def close(self) -> None:
-        """Cancels the jobs that have not begun."""
+        """Cancels the jobs that have not started."""
         self._begin()
         self._results.close()
         self._feed.cancel()
@@ -137,7 +138,7 @@ def _results(feed: _Feed, ahead: int | None, ends_at: float | None, return_excep
             else:
                 values, errors = [None] * count, dict.fromkeys(range(count), error)
             del future
-            if not errors or return_exceptions:  # An error that ends the map must not begin another job.
+            if not errors or return_exceptions:  # Don't start another job if this error ends the map.
                 feed.futures.popleft()
                 if feed.items is not None:
                     feed.fill(ahead)
@@ -147,7 +148,7 @@ def _results(feed: _Feed, ahead: int | None, ends_at: float | None, return_excep
                     yield from values[:number]
                     raise failure
                 values[number] = failure
-            values = values[::-1]  # `on_job` may have kept the list.
+            values = values[::-1]  # Reverse a copy, because `on_job` may have kept the list.
             while values:
                 yield values.pop()
         if feed.problem:
@@ -157,7 +158,7 @@ def _results(feed: _Feed, ahead: int | None, ends_at: float | None, return_excep
 
 
 def _finish(jobs: Jobs, name: str, feed: _Feed, reader: weakref.ref[Results]) -> None:
-    """Submits the rest of an unread map, with no more jobs at a time than before. It keeps the results only if they can still be read."""
+    """Submits the rest of an unread map, with the same number of jobs in flight. Results are kept only while they can be read."""
     running, outages = deque(future for future, _ in feed.futures.copy()), jobs.outages
     while running and feed.items is not None:
         concurrent.futures.wait([running.popleft()])

@@ -1,4 +1,4 @@
-"""The objects that a page gets for the methods of a proxy, and for attributes that it has not read."""
+"""The objects that a proxy returns for methods, and for attributes whose values it has not fetched."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from zhit._wire.operations import OPERATIONS
 
 
 class Method(functools.partial):  # type: ignore[type-arg]
-    """Its arguments are the proxy and the name. Frameworks look into a partial to see whether they must await its result."""
+    """A proxy's method; `args` is (proxy, name). It is a partial because frameworks unwrap those to decide whether to await the result."""
 
     __slots__ = ()
     _ADVICE = "a caller can only call it; to use other members, add its type to `handles`"
@@ -43,12 +43,12 @@ class Method(functools.partial):  # type: ignore[type-arg]
     if sys.version_info >= (3, 13):
 
         def __get__(self, instance: object, owner: type | None = None) -> Method:
-            """As the attribute of a class, a partial would get the instance as a further argument."""
+            """Prevents binding: as a class attribute, a partial would receive the instance as an extra argument."""
             return self
 
 
 class Unknown(Method):
-    """A method or another attribute. The page has not asked which, so each answer about its value could be wrong."""
+    """A member that may be a method or an attribute. The caller hasn't asked which, so using it as a value could give a wrong answer."""
 
     __slots__ = ()
     _ADVICE = "without pickle, you can only call methods; add a method that returns it, or pass pickle=True"
@@ -69,7 +69,7 @@ class Unknown(Method):
         return format(str(self), spec)
 
     def _is_method(self) -> bool:
-        """A page that has not imported the class asks the server, unless that would block its event loop."""
+        """Checks the class if the caller has imported it. Otherwise asks the server, unless that would block the event loop."""
         proxy, name = self.args
         served = proxy._caller.served
         if (not served.guard or proxy._class_name == served.name) and (cls := find_class(proxy._class_name)):
@@ -87,7 +87,7 @@ for _name in OPERATIONS.keys() - {"__bool__", "__str__", "__format__", "__call__
 
 
 class CallableAttribute(Unknown):
-    """An attribute that stays in the server because it can be called."""
+    """An attribute that stays in the server because it is callable."""
 
     __slots__ = ()
     _ADVICE = "it can be called, so it stays in the server; call it, or add its type to `handles`"

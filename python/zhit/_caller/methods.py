@@ -1,4 +1,4 @@
-"""Only the name of a method travels. This finds the name, and refuses a method for which the name would give another result."""
+"""Only a method's name is sent to the server. This module finds the name, and rejects a method if calling it by name would differ."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from zhit.client import _importing
 
 
 def method_name(method: object, cls: type | None = None) -> str:
-    """Returns the name under which the class has this function. A decorator may have given the function another one."""
+    """Returns the function's attribute name in the class. A decorator may have changed its `__name__`."""
     if isinstance(method, str):
         return method
     name = getattr(method, "__name__", "")
@@ -25,7 +25,9 @@ def method_name(method: object, cls: type | None = None) -> str:
 
 
 def job_method_name(method: Any, cls: type | None, target: object) -> str:
-    """For a method that runs on a new instance of `cls`. The class is None if only the servers know it. `target` is the argument of `Pool`."""
+    """Like `method_name`, for a job, which runs on a new instance of `cls`.
+
+    `cls` is None if only the servers know the class. `target` is the argument that was passed to `Pool`."""
     if cls and type(method) is FunctionType and getattr(cls, own := method.__name__, None) is method:
         return own
     name = method_name(method, cls)
@@ -72,5 +74,5 @@ def _defines(cls: type, name: str, method: object) -> bool:
 
 
 def _is_same(one: object, other: object) -> bool:
-    """A notebook or a reloader defines a class again under its old name."""
+    """Also matches by name, because a notebook or reloader redefines a class under the same name."""
     return one is other or all(getattr(one, key, 0) == getattr(other, key, 1) for key in ("__module__", "__qualname__"))

@@ -1,4 +1,4 @@
-"""Surrounds the calls of a page that has `logging=True` or a trace. Other pages have no observer."""
+"""Wraps the calls of a Hit that has `logging=True` or is traced. Other Hits have no observer."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class Observer:
 
 
 class Observed:
-    """The block of one call. It adds keys to the message, so pack that inside of the block."""
+    """The context manager around one call. It adds keys to the message, so pack the message inside the block."""
 
     __slots__ = ("_guard", "_link", "_notes", "_sent_at", "_span", "_spans", "_takes_records")
 
@@ -34,7 +34,7 @@ class Observed:
         self._notes, self._spans, self._link, self._guard = notes, observer.spans, link, guard
         self._takes_records = observer.wants_records or not guard
         if observer.wants_records:
-            from zhit._caller import logs  # The `Pool` has imported it.
+            from zhit._caller import logs  # Already imported by `Pool`.
 
             message["levels"], message["attached"], message["shapes"] = logs.levels(), logs.attached(), None if guard else True
         if self._spans:

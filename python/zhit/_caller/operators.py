@@ -1,4 +1,4 @@
-"""Builds the special methods of proxies. Each one gives the result of the object in the server, or raises an error with advice."""
+"""Builds the special methods of proxies. Each either returns the remote object's result or raises an error that suggests a fix."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def for_blocking(defined: Collection[str]) -> Members:
 
 
 def for_old_server(special: Collection[str]) -> Members:
-    """A server of 0.4.0 has only the methods that it lists as `special`."""
+    """A 0.4.0 server supports only the methods that it lists under `special`."""
     members: Members = {name: _forwarded(name) for name in special if name in OPERATIONS}
     if "__eq__" in members:
         members.update(__eq__=_equality("__eq__"), __ne__=_opposite)
@@ -45,7 +45,7 @@ def for_asyncio(defined: Collection[str], uses_pickle: bool) -> Members:
     members.update({name: _refused(name, f"{WITH_ASYNCIO}, or test `is not None`") for name in ("__bool__", "__len__") if name in members})
     if "__getitem__" in members:
         members["__getitem__"] = _forwarded("__getitem__") if uses_pickle else _refused("__getitem__", WITHOUT_PICKLE)
-        members["__iter__"] = _refused("__iter__", WITH_ASYNCIO)  # Python would call `__getitem__` without an end.
+        members["__iter__"] = _refused("__iter__", WITH_ASYNCIO)  # Otherwise, iterating would call `__getitem__` forever.
     return members
 
 
@@ -59,7 +59,7 @@ def for_json(defined: Collection[str]) -> Members:
 
 
 def _reachable(defined: Collection[str]) -> set[str]:
-    """Adds the methods through which Python can reach the defined ones: `a > b` may run `b.__lt__`, and `a + b` may run `b.__radd__`."""
+    """Returns the defined methods plus their counterparts, since `a > b` may run `b.__lt__` and `a + b` may run `b.__radd__`."""
     names = {name for name in defined if name in OPERATIONS and name not in TEXT}
     for family in (EQUALITY, ORDER, *REFLECTED.items()):
         if not names.isdisjoint(family):
@@ -68,10 +68,10 @@ def _reachable(defined: Collection[str]) -> set[str]:
 
 
 def _refusals(defined: Collection[str], reason: str) -> Members:
-    """Leaves out `__call__`, because templates call each object that has it."""
+    """Returns special methods that raise. `__call__` is omitted, because template engines call any object that has it."""
     members: Members = {name: _refused(name, reason) for name in _reachable(defined) - {"__call__"}}
     members.update({name: _identity(name, reason) for name in EQUALITY if name in members})
-    if "__iter__" in members or "__index__" in members:  # `bytes` would replace their advice by its own error.
+    if "__iter__" in members or "__index__" in members:  # Otherwise, `bytes()` would replace their message with its own.
         members["__bytes__"] = _refused("__bytes__", reason)
     if "__format__" in defined:
         members["__format__"] = lambda self, spec: refuse(self, "use __format__", reason) if spec else str(self)
@@ -91,7 +91,7 @@ def _forwarded(name: str) -> Method:
 
 
 def _item_of_sequence(self: Remote, index: object) -> Any:
-    """Without `__iter__`, a loop counts from 0 until it gets `IndexError`. Adding that method would make the proxy an `Iterable`."""
+    """Without `__iter__`, a loop indexes from 0 until `IndexError`. We can't add `__iter__`, as that would make the proxy an `Iterable`."""
     read = getattr(self, "_items_read", 0)
     if type(index) is not int or not 0 <= index <= read:
         return self._caller.call(self, "__getitem__", index)
@@ -105,13 +105,13 @@ def _in_place(name: str) -> Method:
 
 
 def _implied(name: str) -> Method:
-    """A reflected method that the class lacks. It must not replace the list of `items += proxy` by a new one."""
+    """Builds a reflected method that the class doesn't define. It defers to in-place operators, so `items += proxy` keeps the same list."""
     in_place, forward = name.replace("__r", "__i"), _forwarded(name)
     return lambda self, other, *modulus: NotImplemented if hasattr(type(other), in_place) else forward(self, other, *modulus)
 
 
 def _identity(name: str, reason: str) -> Method:
-    """Without the server, an object equals only itself. An error would break `in` and `remove` of a list."""
+    """Compares by identity when the server can't be asked. Raising instead would break `in` and `list.remove`."""
 
     def compare(self: Remote, other: object) -> Any:
         if Remote.__eq__(self, other) is True:
@@ -127,7 +127,7 @@ def _identity(name: str, reason: str) -> Method:
 
 
 def _are_two_hits(proxy: Remote, other: object) -> bool:
-    """The instances of two pages differ, with a warning. An error would break `open_documents.remove(document)`, and only under load."""
+    """Instances of different Hits compare unequal, with a warning. Raising would break `docs.remove(doc)`, but only under load."""
     if not isinstance(other, Remote) or other._caller is proxy._caller or proxy._number is not None or other._number is not None:
         return False
     warn_once(
@@ -154,11 +154,11 @@ def _equality(name: str) -> Method:
 
 
 def _is_foreign(proxy: Remote, value: object) -> bool:
-    """Returns whether the value has another class, and cannot reach the server, as a lock cannot. Then the object cannot know it."""
+    """Returns whether `value` is of an unrelated class and cannot be sent, like a lock. If so, the remote object cannot equal it."""
     if isinstance(value, Remote) or any(name_of(base) == proxy._class_name for base in type(value).__mro__):
         return False
     try:
-        proxy._caller.ask({"do": "list"}, (value,))  # Servers of all releases unpack the argument, and run nothing.
+        proxy._caller.ask({"do": "list"}, (value,))  # Every server release decodes the argument without running anything.
     except TypeError:
         return True
     return False
@@ -177,14 +177,14 @@ def _format(self: Remote, spec: str) -> Any:
 
 
 def _announced_placeholder(self: Remote) -> str:
-    """An error would fail each page that logs its proxy."""
+    """Returns the placeholder with a warning, because raising would fail every Hit that logs its proxy."""
     if self._caller.link:
         warn_once("str-placeholder", f"str gives the placeholder {self!r} {WITHOUT_PICKLE}")
     return repr(self)
 
 
 def _text(proxy: Remote, name: str) -> Any:
-    """Logs and error pages print objects at any time, so they get the placeholder if the server cannot be asked."""
+    """Logs and error reports may print an object at any time, so fall back to the placeholder if the server cannot be asked."""
     try:
         return proxy._caller.call(proxy, name) if proxy._caller.can_ask() else repr(proxy)
     except Lost:

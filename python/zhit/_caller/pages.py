@@ -1,4 +1,4 @@
-"""The block of one page."""
+"""The context manager that opens and closes one Hit."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 class Page(Generic[T]):
-    """The result of `Pool.open`. Its block has the instance."""
+    """The context manager that `Pool.open` returns. Enter it with `with` or `async with` to get an instance in a server."""
 
     __slots__ = ("_args", "_caller", "_kwargs", "_options", "_place", "_served")
 
@@ -29,7 +29,7 @@ class Page(Generic[T]):
         except BaseException as error:
             caller.close(error)
             raise
-        self._args, self._kwargs = (), {}  # They may be large.
+        self._args, self._kwargs = (), {}  # Drop the arguments, which may be large.
         return instance
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
@@ -54,8 +54,9 @@ class Page(Generic[T]):
             _warning.raise_pending()
 
     def cancel(self) -> None:
-        """Asks the server to stop the running call, from any thread or task. If the method notices `zhit.cancelled()`, the call raises
-        `Failed` with the code 125, and the page goes on."""
+        """Asks the server to stop the running call. Safe to call from any thread or task.
+
+        If the method notices the request through `zhit.cancelled()`, the call raises `Failed` with code 125, and the Hit remains usable."""
         if link := self._caller and self._caller.link:
             link.cancel()
 

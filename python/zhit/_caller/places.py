@@ -1,4 +1,4 @@
-"""The places where the class of a `Pool` can run: behind an address, or in the caller. _launch and _children have the others."""
+"""Two places where a `Pool`'s class can run: behind an address, or in the caller. The others are in _launch and _children."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from zhit.client import Busy, Progress, _addresses, _importing, _options, _raise
 if TYPE_CHECKING:
     from zhit.everywhere import Answers
 
-NO_LISTENER = 4  # The code of `Busy` if no address answers. A listener that finds no broker has the same one.
+NO_LISTENER = 4  # The `Busy` code when no address answers. A listener that cannot find a broker uses the same code.
 
-Request = Callable[[str], bytes]  # Returns a broadcast with this key.
+Request = Callable[[str], bytes]  # Builds a broadcast request for the given key.
 Decode = Callable[[bytes], Any]
 
 
 class Options:
-    """The options of a pool's pages, as `Hit` takes them."""
+    """The options for a pool's Hits, in the form that `Hit` accepts."""
 
     def __init__(self, progress: Progress | None = None, **named: Any) -> None:
         self.progress = progress
@@ -35,7 +35,7 @@ class Options:
         self.text = _options("", self.named).decode()
 
     def label(self) -> str:
-        """Returns the label as a server gets it."""
+        """Returns the label as the server receives it."""
         return next((line.partition("=")[2] for line in reversed(self.text.split("\n")) if line.startswith("label=")), "")
 
     def traced(self, trace_id: str | None) -> Options:
@@ -53,7 +53,7 @@ class Place(Protocol):
 
 
 class Elsewhere:
-    """Others start and stop these servers."""
+    """Servers behind an address, which someone else starts and stops."""
 
     def __init__(
         self, address: str, pool: str | None, certificate: str | os.PathLike[str] | None, ca: str | os.PathLike[str] | None
@@ -62,7 +62,7 @@ class Elsewhere:
             raise ValueError("cannot use an empty address: write the socket of zhit serve, or None for a pool that runs by itself")
         _addresses(address)
         for path in filter(None, (certificate, ca)):
-            os.stat(path)  # Later, a missing file would look like a listener that does not answer.
+            os.stat(path)  # Fail now: later, a missing file would look like an unreachable listener.
         self._address, self._pool, self._files = address, pool, (certificate, ca)
 
     def start(self) -> None:
@@ -78,7 +78,7 @@ class Elsewhere:
         return await _connect_async(self._address, options.text, *self._files)
 
     def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
-        from zhit._caller import broadcasts  # pool.py has imported it.
+        from zhit._caller import broadcasts  # Already imported by pool.py.
 
         if not self._pool:
             raise ValueError(
@@ -88,14 +88,14 @@ class Elsewhere:
 
 
 class Here:
-    """As in a server, `setup` runs once on each thread that serves pages, and `preload` once before."""
+    """Runs the class in this process. As in a server, `preload` runs once, and then `setup` runs once on each thread that serves Hits."""
 
     def __init__(self, target: Target | str, setup_args: tuple[Any, ...], preload: list[str] | None = None) -> None:
         with _importing:
             from zhit._serve import session
         self._new_session, self._call_classmethod = session.Session, session.call_classmethod
         self._target, self._setup_args, self._thread = target, setup_args, threading.local()
-        self._used: Target | None = None  # Since the last `close`.
+        self._used: Target | None = None  # The class, if it was used since the last `close`.
         self._preload, self._has_preloaded, self._preloading = preload, False, threading.RLock()
 
     def start(self) -> None:
@@ -118,7 +118,7 @@ class Here:
         reply, name = self._call_classmethod(self._class(), request(ANY_KEY), ANY_KEY), f"in_process/{os.getpid()}"
         try:
             return Answers(results={name: decode(reply)}, failed={}, hung=[])
-        except Exception as error:  # noqa: BLE001 - the caller finds it in `failed`
+        except Exception as error:  # noqa: BLE001 - reported in `failed`
             return Answers(results={}, failed={name: error}, hung=[])
 
     def _class(self) -> Target:
@@ -152,7 +152,7 @@ async def _connect_async(address: str, options: str, *files: Any) -> AsyncLink:
 
 
 def busy(error: OSError) -> Busy:
-    """A page must be able to tell this from an `OSError` of its class."""
+    """Converts a connection error to `Busy`, so that the caller can tell it from an `OSError` raised by the served class."""
     if isinstance(error, ConnectionError):
         _raise_if_from_handler(error)
     else:

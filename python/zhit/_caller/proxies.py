@@ -1,4 +1,4 @@
-"""The objects through which a page calls its instance, its handles and its generators."""
+"""The proxies through which a caller uses its instance, handles and generators."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
 
     P = ParamSpec("P")
 
-PROXY_CLASSES = 1024  # So many combinations of special methods keep their classes.
+PROXY_CLASSES = 1024  # The maximum number of cached proxy classes, one per combination of special methods.
 
 T = TypeVar("T")
 R = TypeVar("R")
 
 
 class Proxy(Remote):
-    """Its methods run in the server. With pickle, its other attributes are read and assigned there."""
+    """A proxy whose methods run in the server. With pickle, you can also read and assign the object's attributes there."""
 
     __slots__ = ()
     _why_read_only: str | None = operators.WITHOUT_PICKLE
@@ -66,7 +66,7 @@ def _change(proxy: Proxy, verb: str, method: str, name: str, *value: object) -> 
 
 
 def make(caller: Any, number: int | None, name: str, description: Mapping[str, Any]) -> Proxy:
-    """Returns a proxy that has the special methods of the object. For the others, Python's defaults apply."""
+    """Returns a proxy with the special methods that the remote object defines. The rest keep Python's default behavior."""
     if number is not None and caller.served.is_classless and name.startswith(NATIVE):
         return NativeHandle(caller, number, name)
     defined = (*description.get("special", ()), *description.get("defines", ()))
@@ -90,9 +90,10 @@ def _proxy_class(is_async: bool, uses_pickle: bool, is_old_server: bool, defined
 
 
 class AsyncProxy(Proxy, Generic[T]):
-    """The object of `async with pool.open()`. Write `await doc.render(page=3)`, or, with types, `await doc(Pdf.render, page=3)`.
+    """The proxy that `async with pool.open()` gives you.
 
-    A handle has the type of its class, so the typed form of its calls is `await doc(handle.method, ...)`."""
+    Call a method with `await doc.render(page=3)`, or with `await doc(Pdf.render, page=3)` to have the call type-checked. Type checkers see
+    a handle as an instance of its class, so write `await doc(handle.method, ...)` for a type-checked call on a handle."""
 
     __slots__ = ()
 
@@ -109,9 +110,9 @@ class AsyncProxy(Proxy, Generic[T]):
 
 
 class NativeHandle(Proxy):
-    """A handle of a C server. After its `with` block or its last reference, the next request releases it.
+    """A handle to an object in a C server. Once its `with` block exits or its last reference is dropped, the next request releases it.
 
-    The handles of a class have no block, because it would not run their own `__enter__` and `__exit__`."""
+    Handles to Python objects don't support `with`, because the block would not run the object's own `__enter__` and `__exit__`."""
 
     __slots__ = ()
     _why_read_only = "in a C server: it has only methods; call one of them"
@@ -131,11 +132,11 @@ class NativeHandle(Proxy):
     def _message(self, message: Request) -> Request:
         if self._release is None:
             raise ValueError(f"cannot use {self!r}: its with block has released it")
-        return Remote._message(self, message)  # `super()` takes longer than this method.
+        return Remote._message(self, message)  # Calling `super()` would cost more than the rest of this method.
 
 
 class RemoteGenerator(Remote):
-    """The generator in the server runs only while the page waits for an item, so the page can make other calls between two items."""
+    """A generator in the server. It runs only while the caller waits for an item, so you can make other calls between items."""
 
     __slots__ = ()
 

@@ -1,4 +1,4 @@
-"""A page's reference to an object in the server."""
+"""A caller's reference to an object in the server."""
 
 from __future__ import annotations
 
@@ -7,25 +7,25 @@ from typing import Any, NoReturn
 
 from zhit._wire.keys import Request
 
-set_slot = object.__setattr__  # Ordinary assignments to a proxy go to the server.
+set_slot = object.__setattr__  # Bypasses the proxy's `__setattr__`, which assigns in the server.
 
 
 class _Release(functools.partial):  # type: ignore[type-arg]
-    """Makes its call when it is dropped. No code in Python runs then, so Ctrl-C can neither get lost nor print a traceback."""
+    """A partial that calls itself when collected. No Python code runs, so Ctrl-C can't be swallowed there or print a traceback."""
 
     __slots__ = ()
     __del__ = functools.partial.__call__
 
 
 class Remote:
-    """An object in the server. The instance of the page has no number."""
+    """An object in the server. `_number` is None for the Hit's own instance."""
 
     __slots__ = ("_caller", "_class_name", "_number", "_object_id", "_release")
 
     _caller: Any
     _class_name: str
     _number: int | None
-    _object_id: int  # Two handles of one object have the same.
+    _object_id: int  # The same for all handles to one object.
     _release: _Release | None
 
     def __init__(self, caller: Any, number: int | None, name: str, identity: int | None = None) -> None:
@@ -42,7 +42,7 @@ class Remote:
         raise TypeError(f"cannot copy or pickle {self!r}: it works only in its own Hit")
 
     def __eq__(self, other: object) -> bool:
-        """Another object may define the comparison, so Python must ask it."""
+        """Returns NotImplemented instead of False, so that Python tries the other object's `__eq__`."""
         is_same = isinstance(other, Remote) and other._caller is self._caller and other._object_id == self._object_id
         return True if is_same else NotImplemented
 

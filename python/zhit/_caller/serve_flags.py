@@ -1,4 +1,4 @@
-"""Checks the arguments of a pool that runs by itself, and converts them to the flags of `zhit serve`."""
+"""Validates the arguments of a pool that starts its own servers, and converts them to `zhit serve` flags."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from typing import Any
 from zhit._warning import warn_once
 from zhit.client import Duration, _milliseconds
 
-NO_LIMIT = "365days"  # For math.inf. This is the longest time that zhit takes.
+NO_LIMIT = "365days"  # Stands in for math.inf. This is the longest duration that zhit accepts.
 
-# As in the program. tests/python/test_arguments.py compares both.
+# Must match the zhit binary's units; tests/python/test_arguments.py compares the two.
 _SIZES = {
     "ns nsec nanos": 1e-9,
     "us µs usec": 1e-6,
@@ -27,12 +27,12 @@ _SIZES = {
     "y yr yrs year years": 31_557_600,
 }
 _UNITS = {unit: size for units, size in _SIZES.items() for unit in units.split()}
-# Needed by: programs of 0.6.0 with a unit such as "msecs" or "mn", which counted by its first letters.
+# Needed by: programs written for 0.6.0, which matched units by prefix and so accepted "msecs" or "mn".
 _STARTS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "mil": 1e-3, "mic": 0, "mo": 0, **{unit: _UNITS[unit] for unit in "smhdw"}}
 
 
 def limit(duration: Duration | None) -> Duration | None:
-    """Returns a `wait` or `timeout` as `Hit` takes it."""
+    """Converts a `wait` or `timeout` to a value that `Hit` accepts."""
     return NO_LIMIT if duration == math.inf else duration
 
 
@@ -52,7 +52,7 @@ def seconds(name: str, duration: Duration) -> float:
 
 
 def _size_of(unit: str) -> float:
-    """Returns 0 for an invalid unit. M could mean minutes or months."""
+    """Returns the unit's length in seconds, or 0 if it is invalid. "M" is rejected because it could mean minutes or months."""
     by_start = next((size for start, size in _STARTS.items() if unit.startswith(start)), 0)
     return 0 if unit == "M" else _UNITS.get(unit.lower(), by_start)
 
@@ -106,7 +106,7 @@ def size_flags(name: str, size: int | str | None) -> list[str]:
 
 
 def journals(access_log: object, record_failed: object, record_raised: object) -> dict[str, str]:
-    """Returns the flags for these arguments, by their names."""
+    """Returns the flags for these arguments, keyed by argument name."""
     found = {}
     for name, path in ("access_log", access_log), ("record_failed", record_failed):
         if path is None:
@@ -125,7 +125,7 @@ def journals(access_log: object, record_failed: object, record_raised: object) -
 
 
 def pool_name(pool: object) -> str | None:
-    """Accepts the same names as `zhit serve --pool`, so that `address` alone can switch an application to production."""
+    """Accepts the same names as `zhit serve --pool`, so that moving an application to production only takes adding `address`."""
     problem = f"cannot use pool={pool!r:.100}: write up to 64 letters, digits, '.', '_' and '-', and do not begin with '.' or '-'"
     if pool is not None and not isinstance(pool, str):
         raise TypeError(problem)

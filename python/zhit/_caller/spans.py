@@ -1,4 +1,4 @@
-"""The spans of one page, if the application has imported OpenTelemetry. This module never imports it."""
+"""Creates a Hit's spans if the application has imported OpenTelemetry. This module never imports it."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from zhit._wire import failures
 from zhit._wire.keys import Request
 from zhit.client import Busy
 
-_tracer: tuple[Any, Any] = (None, None)  # The application's provider, and zhit's tracer from it.
+_tracer: tuple[Any, Any] = (None, None)  # The application's provider, and the tracer that zhit obtained from it.
 
 
 def tracer() -> Any:
-    """Returns None unless the application has set a provider."""
+    """Returns zhit's tracer, or None if the application has not set a provider."""
     global _tracer
     api: Any = sys.modules.get("opentelemetry.trace")
     if api is None or not hasattr(api, "use_span"):  # Another thread may still be importing it.
@@ -27,15 +27,15 @@ def tracer() -> Any:
 
 
 class Spans:
-    """The page's span never becomes the current one, because a framework may enter and leave the block in different contexts."""
+    """One Hit's spans. The Hit's span is never made current, because a framework may enter and exit the block in different contexts."""
 
     def __init__(self, tracer: Any, name: str, label: str | None, since: int | None) -> None:
-        """A job has waited in the caller `since` this time."""
+        """For a job, `since` is the time it was queued, in nanoseconds."""
         self._api: Any = sys.modules["opentelemetry.trace"]
         self._tracer, self._outer, since = tracer, self._api.get_current_span(), since or time.time_ns()
         attributes = {"zhit.class": name, "zhit.label": str(label)} if label else {"zhit.class": name}
         self._hit_span = tracer.start_span("zhit.page", attributes=attributes, start_time=since)
-        self.function: str | None = None  # Of an executor's job.
+        self.function: str | None = None  # The function name, for an executor's job.
         self._inside = self._api.set_span_in_context(self._hit_span)
         self._wait = tracer.start_span("zhit.wait", self._inside, start_time=since)
 
@@ -44,7 +44,7 @@ class Spans:
         return f"{context.trace_id:032x}" if context.is_valid else None
 
     def begin_call(self, message: Request) -> Any:
-        """Adds the call's span to its request. Its parent is the page, unless the block has begun a span of its own."""
+        """Starts a call's span and adds it to the request. The parent is the Hit's span, unless the block started a span of its own."""
         current = self._api.get_current_span()
         parent = None if current is not self._outer and current.get_span_context().is_valid else self._inside
         name = message.get("method") or f"{message['do']} {message.get('name', '')}".rstrip()
@@ -59,7 +59,7 @@ class Spans:
         return span
 
     def end_call(self, span: Any, sent_at: int, waited: float | None, error: BaseException | None) -> None:
-        """The first call includes the wait for a slot. The listener reports how many seconds the page has `waited`."""
+        """Ends a call's span. The first call includes the wait for a slot, which the listener reports as `waited` seconds."""
         self._end_wait(None if isinstance(error, Busy) else min(sent_at + int((waited or 0) * 1e9), time.time_ns()), error)
         if isinstance(error, Exception):
             span.record_exception(error)

@@ -1,4 +1,4 @@
-"""Stops a job that has its request under way. Each kind of link has its own way, and not each one is sure to work."""
+"""Stops a job whose request is in flight. Each kind of link does this differently, and not all can guarantee it."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from zhit._caller.links import Link, LocalLink
 from zhit._caller.places import Options
 
 REPEAT_SECONDS = 0.05  # The pause between two attempts.
-NOTICE_SECONDS = 2  # With `in_process`, a job has this time to notice its stop.
-CONFIRM_SECONDS = 2  # A slot confirms a stop within this time after the job has got this slot.
-USUAL_WAIT_SECONDS = 10  # For the wait of a listener, unless the pool names it.
+NOTICE_SECONDS = 2  # With `in_process`, how long a job has to notice that it was stopped.
+CONFIRM_SECONDS = 2  # How long a slot may take to confirm a stop, counted from when the job gets the slot.
+USUAL_WAIT_SECONDS = 10  # The listener's assumed `wait`, if the pool doesn't set one.
 LONGEST_WAIT_SECONDS = 60
 
 
 def stop(link: Link, future: Future[Any], options: Options, is_native: bool, may_wait: bool) -> None:
-    """Returns when the job is sure to end, or has ended. The job's own thread must not wait for that."""
+    """Blocks until the job has finished or is certain to stop. `may_wait` must be false on the job's own thread."""
     if isinstance(link, LocalLink):
         seconds: float = NOTICE_SECONDS
         problem = f"it did not finish within {seconds} s, and in_process has no server to kill; let it check zhit.cancelled()"
@@ -32,7 +32,7 @@ def stop(link: Link, future: Future[Any], options: Options, is_native: bool, may
         )
     end = time.monotonic() + seconds
     while not link.stop():
-        if is_native:  # A C server that looks for a cancellation reads all frames before the worker does.
+        if is_native:  # A C server that polls for cancellation consumes all frames before the worker sees them.
             link.cancel()
         if not may_wait or concurrent.futures.wait([future], REPEAT_SECONDS).done:
             return

@@ -1,4 +1,4 @@
-"""Warns once of each class whose copies point into the server."""
+"""Warns once per class about copied results that refer to an object in the server."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _announced: set[str] = set()
 
 
 def announce(reply: Reply, received: list[object]) -> None:
-    """`received` has the handles and generators of the reply. The server lists the copies that refer to a copy of the instance."""
+    """`received` lists the reply's handles and generators. The server itself reports results that refer to a copy of the instance."""
     names = list(reply.get("strays", ()))
     if handles := {id(each) for each in received if isinstance(each, Proxy)}:
         names += strays.find(reply.get("value"), handles, lambda item: issubclass(type(item), (Remote, Method)), _announced)

@@ -1,4 +1,4 @@
-"""The calls that send a stream or take pieces (docs/calls.md). _serve/streams.py is the other side."""
+"""Calls that upload a stream or receive their output in pieces (docs/calls.md). The server side is in _serve/streams.py."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
     from zhit._caller.links import AsyncLink, Link
 
-PART_BYTES = 1 << 20  # A longer piece of a source is cut, so that no queue holds much.
-BUFFERED_BYTES = 8 << 20  # If asyncio's writer holds more, zhit warns.
+PART_BYTES = 1 << 20  # Larger pieces from a source are split, to keep the queues small.
+BUFFERED_BYTES = 8 << 20  # zhit warns when an asyncio `StreamWriter` buffers more than this.
 
 _NEEDS_ASYNCIO = "cannot stream with an asynchronous file in a blocking call: use async with, or call_async"
 _piece_line = re.compile(rb'\{ *"piece" *: *(\d{1,18}) *[,}]').match
@@ -37,7 +37,7 @@ class Argument:
         raise TypeError(f"cannot send this zhit.{type(self).__name__}: pass at most one to a method of a Pool, as an argument of its own")
 
     def _take(self) -> Any:
-        """A repeated call must not take the rest of a file for the whole."""
+        """Hands out the file only once, so that a retried call cannot mistake the rest of the file for all of it."""
         file, self._file = self._file, None
         if file is None:
             raise ValueError(f"cannot use this zhit.{type(self).__name__} again: it serves one call; create another one")
@@ -46,9 +46,9 @@ class Argument:
 
 @final
 class Stream(Argument):
-    """An argument of any size, which the method reads while it arrives: `server.store(zhit.Stream(file))`.
+    """Streams an argument of any size, which the method reads as it arrives: `server.store(zhit.Stream(file))`.
 
-    `source` is a binary file or an iterable of bytes. With asyncio, it may be asynchronous. It stays open."""
+    `source` is a binary file or an iterable of bytes, and may be asynchronous if you use asyncio. It is left open."""
 
     def __init__(self, source: SupportsRead[Any] | Buffer | Iterable[Buffer] | AsyncIterable[Buffer]) -> None:
         is_file = hasattr(source, "read")
@@ -60,10 +60,13 @@ class Stream(Argument):
 
 @final
 class Into(Argument):
-    """Takes the pieces that a method sends or yields: `server.export("csv", zhit.Into(file))`. The method does not get this argument.
+    """Writes whatever a method sends or yields to a file: `server.export("csv", zhit.Into(file))`. It isn't passed to the method.
 
-    `file` needs only `write`, which may be asynchronous with asyncio. It stays open. If the call fails, its content is invalid.
-    `drain=True` awaits `file.drain()` after each piece, as asyncio's `StreamWriter` needs it. `False` silences the warning about it."""
+    `file` only needs a `write` method, which may be asynchronous if you use asyncio. The file is left open. If the call fails, discard the
+    output.
+
+    Pass `drain=True` to await `file.drain()` after each piece, as asyncio's `StreamWriter` requires. `drain=False` silences the warning
+    about a `StreamWriter` that buffers too much."""
 
     def __init__(self, file: SupportsWrite[bytes], *, drain: bool | None = None) -> None:
         if isinstance(file, io.TextIOBase) or not hasattr(file, "write"):
@@ -76,7 +79,7 @@ class Into(Argument):
 
 @functools.cache
 def _inspect() -> Any:
-    """Returns the module. Each `Stream` and `Into` calls this at once, because a `__del__` at the exit cannot import."""
+    """Imports `inspect`. `Stream` and `Into` call this on creation, because a `__del__` that runs at exit can no longer import."""
     with _importing:
         import inspect
     return inspect
@@ -91,7 +94,7 @@ def streams(args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
 
 
 class Transfer:
-    """One such call. `args` and `kwargs` lack the `Into`, and have an `Upload` in the place of the `Stream`."""
+    """One streaming call. In `args` and `kwargs`, the `Into` is removed and the `Stream` is replaced by an `Upload`."""
 
     def __init__(self, message: Request, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         inspect = _inspect()
@@ -102,9 +105,9 @@ class Transfer:
         self.kwargs = {name: sent for name, value in kwargs.items() for sent in self._sent_for(value)}
         read = getattr(self._source, "read", None)
         self._is_async = inspect.iscoroutinefunction(read) if read else isinstance(self._source, AsyncIterable)
-        self._line = bytearray()  # The start of a line of the reply.
+        self._line = bytearray()  # The reply line received so far.
         self._method, self._has_pieces = message.get("method"), False
-        self._missing = 0  # Bytes of the current piece.
+        self._missing = 0  # Bytes of the current piece that have yet to arrive.
         self._takes_pieces = self._sink is not None
         if self._takes_pieces:
             message["accept"] = ("pieces",)
@@ -162,7 +165,7 @@ class Transfer:
                 yield from _cut(piece)
 
     def _pieces(self, data: bytes, rest: Notes) -> Iterator[bytes]:
-        """Yields the bytes that belong to pieces, and passes the others on. Notes may stand between pieces."""
+        """Yields the contents of the pieces, and feeds everything else to `rest`. Notes may appear between pieces."""
         at, line = 0, self._line
         while at < len(data) and self._takes_pieces:
             if self._missing:
@@ -184,15 +187,15 @@ class Transfer:
             rest.feed(data[at:])
 
     def _rest(self, piece: bytes, written: Any) -> bytes:
-        """Only the count of a raw file means that bytes are missing. Another one may be the compressed size."""
+        """Returns the bytes left to write. Only a raw file's count signals a partial write; other files may return a compressed size."""
         if written == len(piece):
             return b""
         if self._drain is None:
-            with contextlib.suppress(Exception):  # Not each transport tells its size.
+            with contextlib.suppress(Exception):  # Not every transport reports its buffer size.
                 _warn_of_buffer(self._sink)
         inspect = _inspect()
         write = self._sink.write
-        file = getattr(write if written is None else inspect.unwrap(write), "__self__", None)  # A decorator may drop the count.
+        file = getattr(write if written is None else inspect.unwrap(write), "__self__", None)  # A decorator may discard the count.
         if isinstance(file, imported("tempfile", "SpooledTemporaryFile") or ()):
             file = cast(Any, file)._file
         if not isinstance(file, io.RawIOBase) and not isinstance(self._sink, io.RawIOBase):
@@ -212,7 +215,7 @@ def _warn_of_buffer(sink: Any) -> None:
 
 
 def _taken(request: Packed) -> list[bytes]:
-    """Empties a list of parts, so that the page can change its buffers while the call runs."""
+    """Copies the request's parts and clears the list, so that the caller can modify its buffers during the call."""
     if isinstance(request, bytes):
         return [request]
     parts = list(map(bytes, request))
@@ -229,7 +232,7 @@ async def _async_parts(request: list[bytes], pieces: AsyncIterable[object]) -> A
 
 
 def _cut(piece: object) -> Iterator[bytes]:
-    """Copies other buffers than bytes, because the source may reuse them for its next piece."""
+    """Splits a piece into parts. Buffers other than `bytes` are copied, because the source may reuse them for its next piece."""
     if (view := _bytes_of(piece)) is None:
         raise TypeError(f"cannot send {type(piece).__name__} as a piece of a stream: use bytes")
     for start in range(0, len(view), PART_BYTES):
