@@ -1,1 +1,1 @@
-"""A pool without the program zhit: its servers are children of the page's process."""
+"""Runs a pool without the zhit program, with the servers as children of the caller's process."""

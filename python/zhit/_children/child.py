@@ -18,17 +18,17 @@ from zhit._children.processes import Process
 from zhit.client import _NUMBERS, _PART, _TIMED_OUT, LONG_PIECE, Failed, Lost, Timeout, _frame, _Parser, _without_sigpipe
 from zhit.server import CANCELLED
 
-TICK_SECONDS = 0.05  # During a call, the thread looks this often for a deadline, a cancellation and the server's exit.
-EXIT_SECONDS = 5  # A server that has closed its socket gets this time to exit. One without a page also gets it to answer.
-KILL_SECONDS = 0.5  # A call may go on for so long after its deadline or a stop, as with `zhit serve`.
-INTERRUPT_SECONDS = 2  # The same after Ctrl-C.
-ASK_SECONDS = 5  # After this time, `ask_all` counts a server as hung.
+TICK_SECONDS = 0.05  # How often to check for a deadline, a cancellation or the server's exit during a call.
+EXIT_SECONDS = 5  # How long a server gets to exit after closing its socket, and an idle server gets to answer.
+KILL_SECONDS = 0.5  # How long a call may keep running after its deadline or a stop request, as with `zhit serve`.
+INTERRUPT_SECONDS = 2  # How long a call may keep running after Ctrl-C.
+ASK_SECONDS = 5  # How long `ask_all` waits before it considers a server hung.
 
 _BODY = (_PART, b"D", b"E")
 
 
 class Gone(Exception):
-    """The server cannot be used anymore. The text continues the words "the server"."""
+    """The server is no longer usable. The message completes a sentence that starts with "the server"."""
 
 
 class _Channel:
@@ -37,7 +37,7 @@ class _Channel:
         own.settimeout(TICK_SECONDS)
 
     def exchange(self, data: bytes, flow: Flow | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Sends the data, and then yields frames. In each pause, it yields an empty type."""
+        """Sends the data, then yields frames. While waiting, yields an empty frame type on every tick."""
         unsent, events = memoryview(data), self._parser.events
         while True:
             while events:
@@ -54,7 +54,7 @@ class _Channel:
                 else:
                     break
             except socket.timeout:
-                if has_exited:  # Another process has a copy of the server's socket.
+                if has_exited:  # No EOF will come, because another process holds a copy of the server's socket.
                     break
                 self._process.popen.poll()
                 yield b"", b""
@@ -63,7 +63,7 @@ class _Channel:
         raise Gone(self._process.describe_end(EXIT_SECONDS))
 
     def ask(self, data: bytes, is_late: Callable[[], bool]) -> tuple[bytes, bytes]:
-        """Returns the type of the last frame of the answer, and the body."""
+        """Returns the type of the answer's last frame, and the answer's body."""
         body = bytearray()
         for kind, payload in self.exchange(data):
             body += payload if kind in _BODY else b""
@@ -74,7 +74,7 @@ class _Channel:
         raise Gone("does not answer")
 
     def send_all(self, frames: Iterator[bytes]) -> None:
-        """Runs beside `exchange`, which reports the errors."""
+        """Runs concurrently with `exchange`, which reports any errors."""
         with contextlib.suppress(OSError):
             for frame in frames:
                 unsent = memoryview(frame)
@@ -88,14 +88,14 @@ class _Channel:
 
 
 class Child:
-    """Only the thread of this server calls the methods, except for `broadcast`, `interrupt` and the two questions."""
+    """Only this server's thread may call these methods, except for `broadcast`, `interrupt`, `has_open_hit` and `is_ending_hit`."""
 
     def __init__(self, process: Process, grace: float) -> None:
         self.process, self.pid, self._grace = process, process.popen.pid, grace
         self._hits, self._broadcasts = (_Channel(process, each) for each in process.sockets)
         self._broadcasting = threading.Lock()
         self.requests = 0
-        self.method = ""  # Of the running call.
+        self.method = ""  # The method name of the running call.
         self.lease: Lease | None = None
         self.is_ready = self._must_interrupt = False
 
@@ -104,7 +104,7 @@ class Child:
         return self._hits.ask(_frame(b"E", plan), is_needless)[1]
 
     def accepts(self, lease: Lease) -> bool:
-        """A server that has died or retired since its last page must not cost the next one."""
+        """Checks that the server has not died or retired since its last Hit, which would otherwise fail the next one."""
         try:
             return self._stays(_frame(BEGIN, lease.label.encode()), max(self._grace, EXIT_SECONDS))
         except Gone:
@@ -116,7 +116,7 @@ class Child:
         return self._hits.ask(frame, lambda: time.monotonic() > end)[0] == READY
 
     def serve(self, lease: Lease, idle: float) -> bool:
-        """Runs the calls of a page. Returns whether the server takes another page."""
+        """Runs one Hit's calls. Returns whether the server can take another Hit."""
         call = None
         lease.is_granted = True
         lease.wake()
@@ -126,7 +126,7 @@ class Child:
                     self._run_flow(lease, call, call.flow)
                 else:
                     self._run(lease, call)
-                call = None  # It may have a large reply.
+                call = None  # Release the call, which may hold a large reply.
             return self._stays(_frame(END, b""), lease.timeout + self._grace)
         except Gone as gone:
             lease.end(f"the server (pid {self.pid}) {gone}{self._during()}")
@@ -144,7 +144,7 @@ class Child:
             with contextlib.suppress(queue.Empty):
                 call = lease.calls.get(timeout=min(left, WAKE_SECONDS))
                 if call:
-                    lease.begun += 1  # Before the check, so that a page that ends now counts this call.
+                    lease.begun += 1  # Increment before the check, so that a Hit that ends right now counts this call.
                 return None if lease.end_reason else call
             if self.process.popen.poll() is not None:
                 raise Gone(self.process.describe_end(0))
@@ -201,7 +201,8 @@ class Child:
                     call.flow.end()
             if now > min(ended_at + self._grace, deadline + KILL_SECONDS):
                 raise Gone("was killed, because it hung")
-            if call.is_cancelled and has_arrived and not has_cancelled and not is_sending():  # It must not land inside of the request.
+            # The cancel frame must not land in the middle of the request.
+            if call.is_cancelled and has_arrived and not has_cancelled and not is_sending():
                 has_cancelled = True
                 self._hits.cancel(self.requests)
 
@@ -212,11 +213,11 @@ class Child:
         return bool((lease := self.lease) and lease.end_reason) and self.is_ready and not self.method
 
     def interrupt(self) -> None:
-        """The server ignores a signal before its call, and this process may not know yet that the call has begun. So `_run` sends it."""
+        """Leaves the signal to `_run`: the server ignores one that precedes its call, and we may not know yet that the call began."""
         self._must_interrupt = True
 
     def broadcast(self, request: bytes) -> bytes | None:
-        """Returns None if the server still works on an earlier broadcast."""
+        """Returns None if the server is still busy with an earlier broadcast."""
         if not self._broadcasting.acquire(timeout=ASK_SECONDS):
             return None
         try:
@@ -227,7 +228,7 @@ class Child:
             self._broadcasting.release()
 
     def quit(self) -> None:
-        """Waits for `teardown` and the exit, at most for the time of `grace`."""
+        """Asks the server to quit, and waits up to `grace` for it to run `teardown` and exit."""
         with contextlib.suppress(OSError):
             _without_sigpipe(self.process.sockets[0].sendall, _frame(QUIT, b""))
         with contextlib.suppress(subprocess.TimeoutExpired):

@@ -1,4 +1,4 @@
-"""Carries a stream and its reply between a page and the thread of its server. Only the page touches its files."""
+"""Carries a stream and its reply between a caller and its server's thread. Only the caller touches its own files."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterator
 from zhit._children.frames import CUT
 from zhit.client import _frame
 
-WAITING_PARTS = 8  # In each direction. Then the faster side waits.
+WAITING_PARTS = 8  # The number of parts buffered in each direction before the faster side has to wait.
 
 
 class Flow:
     def __init__(self) -> None:
-        self.wake: Callable[[], None] = lambda: None  # Wakes the page.
+        self.wake: Callable[[], None] = lambda: None  # Wakes the caller.
         self.arrived: deque[bytes] = deque()
         self._unsent: deque[bytes | None] = deque()  # None ends the request.
         self._is_whole = self._is_over = False
@@ -40,8 +40,8 @@ class Flow:
             self._changed.notify_all()
 
     def frames(self) -> Iterator[bytes]:
-        """Yields the frames of the request, and waits for the page between them."""
-        yield _frame(b"D", b"")  # The server must count the request, even if it is cut at once.
+        """Yields the request's frames, waiting for the caller to supply each part."""
+        yield _frame(b"D", b"")  # The server must count the request even if it is cut off immediately.
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._unsent or self._is_over)

@@ -1,5 +1,5 @@
-"""One socket carries all pages of a server. So these frames add to the frames of docs/sockets.md."""
+"""Frame types in addition to those in docs/sockets.md, needed because a single socket carries all of a server's Hits."""
 
-BEGIN, END, QUIT = b"n", b"z", b"q"  # To the server. BEGIN has the label of the page.
-CUT = b"x"  # To the server, in place of the frame E of a stream that is not whole.
-READY, RETIRED = b"y", b"r"  # The answers to the plan, to BEGIN and to END. After a failed start, the plan gets a reply with the exception.
+BEGIN, END, QUIT = b"n", b"z", b"q"  # Sent to the server. BEGIN carries the Hit's label.
+CUT = b"x"  # Sent to the server instead of the E frame when a stream is incomplete.
+READY, RETIRED = b"y", b"r"  # Answers to the plan, BEGIN and END. If the start fails, the plan's reply carries the exception instead.

@@ -1,4 +1,4 @@
-"""The servers of one pool, from their start to their end. Each has a thread, which takes the waiting pages in order, and replaces it."""
+"""Manages a pool's servers from start to exit. Each server has a thread that feeds it waiting Hits in order and replaces it when needed."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from zhit._wire.markers import Load
 from zhit._wire.messages import unpack
 from zhit.client import Busy
 
-ENDING_SECONDS = 0.25  # A page waits so much longer than `wait` for a server whose last page has ended.
-RETRY_SECONDS = 2  # The pause after a failed start, if the pool has worked before.
+ENDING_SECONDS = 0.25  # Extra time beyond `wait` that a Hit waits for a server that is cleaning up after its previous Hit.
+RETRY_SECONDS = 2  # The retry delay after a failed start, if the pool has served before.
 
-Failure = Callable[[], BaseException]  # Each page gets its own exception.
+Failure = Callable[[], BaseException]  # A factory, so that each Hit gets its own exception.
 
 
 class Limits(NamedTuple):
@@ -45,10 +45,10 @@ class Group:
         self._spawn = partial(Process, name, os.getcwd(), dict(os.environ))
         self._changed = threading.Condition()
         self._waiting: deque[Lease] = deque()
-        self._idle = 0  # So many threads wait for a page.
+        self._idle = 0  # The number of threads waiting for a Hit.
         self._served_at: float | None = None
-        self._last_failure: Failure | None = None  # Until a server starts.
-        self.failure: Failure | None = None  # Why no page gets a server anymore.
+        self._last_failure: Failure | None = None  # Cleared when a server starts successfully.
+        self.failure: Failure | None = None  # If set, why no more Hits can get a server.
         self.is_closing = False
         self.pid = os.getpid()
         self.threads: dict[threading.Thread, Child | None] = {}
@@ -60,7 +60,7 @@ class Group:
                 with self._changed:
                     thread.start()
                     self.threads[thread] = None
-            except RuntimeError as error:  # Python exits, or has no thread left.
+            except RuntimeError as error:  # Python is shutting down, or cannot start another thread.
                 self.fail(partial(Busy, f"cannot start the pool of {self._name}: {error}"))
 
     def children(self) -> list[Child]:
@@ -90,7 +90,7 @@ class Group:
             raise
 
     def _lacks_server(self, lease: Lease, overdue: float) -> bool:
-        """The first waiting pages get the idle servers, and the servers that are just ending a page."""
+        """Returns whether the lease is too far back in the queue to get an idle server, or one that is just finishing a Hit."""
         ending = sum(child.is_ending_hit() for child in self.children()) if overdue < ENDING_SECONDS else 0
         return lease in itertools.islice(self._waiting, self._idle + ending, None)
 
@@ -127,7 +127,7 @@ class Group:
             self._changed.notify_all()
 
     def close(self) -> None:
-        """Waits for the end of the servers. A server with an open page ends later."""
+        """Waits for the servers to exit, except those with an open Hit, which exit later."""
         with self._changed:
             self.is_closing = True
             self._changed.notify_all()
@@ -144,7 +144,7 @@ class Group:
                 failure = self._run_server()
             except Gone as gone:
                 failure = partial(RuntimeError, f"cannot start the pool of {self._name}: the server {gone}")
-            except Exception as error:  # noqa: BLE001 - the pages get it
+            except Exception as error:  # noqa: BLE001 - passed on to the callers
                 failure = partial(Busy, f"cannot run a server of {self._name}: {failures.summary(error)}")
             if failure and self._served_at is None:
                 self.fail(failure)
@@ -160,7 +160,7 @@ class Group:
             self._changed.wait_for(self._is_over, RETRY_SECONDS)
 
     def _run_server(self) -> Failure | None:
-        """Returns the exception of a failed start."""
+        """Runs one server until it exits. Returns the failure if it could not start."""
         child = Child(self._spawn(), self._limits.grace)
         try:
             with self._changed:
@@ -170,7 +170,7 @@ class Group:
             self._last_failure = None
             self._serve_hits(child)
             child.is_ready = False
-            if not child.requests and child.process.popen.poll() is not None:  # Its successors may die at once, too.
+            if not child.requests and child.process.popen.poll() is not None:  # Its replacements may die immediately too.
                 self._pause()
             child.quit()
             return None

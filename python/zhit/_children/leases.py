@@ -1,4 +1,4 @@
-"""A page hands its calls to the thread of its server, and waits. So Ctrl-C or a cancelled task never leaves half a frame in a socket."""
+"""A caller hands its calls to the server's thread and waits, so Ctrl-C or a cancelled task never leaves half a frame in a socket."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from zhit._wire.messages import ANY_KEY, Packed, Reader
 from zhit._wire.notes import Notes
 from zhit.client import Error, Lost, Progress, _take_frames
 
-WAKE_SECONDS = 0.25  # The longest single wait. On Windows, Ctrl-C does not interrupt the wait for a lock.
-REPORTS = 10_000  # So many reports of progress wait for a page. Then it misses the oldest ones.
+WAKE_SECONDS = 0.25  # The longest single wait, because on Windows Ctrl-C does not interrupt waiting for a lock.
+REPORTS = 10_000  # The maximum number of progress reports queued for a caller. Beyond that, the oldest are dropped.
 
 T = TypeVar("T")
 Wake = Callable[[], None]
-Steps = Generator[float, None, T]  # Yields the seconds to wait, unless its `Wake` is called earlier.
+Steps = Generator[float, None, T]  # Yields how many seconds to wait. Calling its `Wake` ends the wait early.
 
 
 def run(begin: Callable[[Wake], Steps[T]]) -> T:
@@ -43,7 +43,7 @@ async def run_async(begin: Callable[[Wake], Steps[T]]) -> T:
     loop, woken = asyncio.get_running_loop(), asyncio.Event()
 
     def wake() -> None:
-        with contextlib.suppress(RuntimeError):  # The event loop has ended.
+        with contextlib.suppress(RuntimeError):  # The event loop is closed.
             loop.call_soon_threadsafe(woken.set)
 
     with contextlib.closing(begin(wake)) as steps:
@@ -60,7 +60,7 @@ async def run_async(begin: Callable[[Wake], Steps[T]]) -> T:
 
 class Call:
     def __init__(self, request: Packed, notes: Notes | None, wake: Wake, flow: Flow | None = None) -> None:
-        """Copies the request, and empties a list of parts, so that the page can resize its buffers."""
+        """Copies the request and, if it is a list of parts, empties the list so that the caller can resize its buffers."""
         self.frames = b"" if flow else b"".join(_take_frames([request] if isinstance(request, bytes) else request))
         self.reply, self.wake, self.flow = notes or Notes(), wake, flow
         self.reports: deque[tuple[int, int, str]] = deque(maxlen=REPORTS)
@@ -74,7 +74,7 @@ class Call:
 
 
 class Lease:
-    """The state that a page shares with the thread of its server."""
+    """The state that a Hit's caller shares with the server's thread."""
 
     def __init__(self, label: str, timeout: float, wake: Wake) -> None:
         self.label, self.timeout, self.wake = label, timeout, wake
@@ -110,7 +110,7 @@ class _Link:
         return call.reply.reply(call.reply)
 
     def _await_flow(self, call: Call, flow: Flow, progress: Progress | None, wake: Wake) -> Steps[bool]:
-        """Waits until the flow has a piece or wants a part. Returns false at the end of the call."""
+        """Waits until the flow has a piece to read or room for another part. Returns False once the call is over."""
         flow.wake = wake
         while not self._is_done(call, progress):
             if flow.arrived or flow.wants_part():
@@ -180,7 +180,7 @@ class AsyncChildLink(_Link):
         flow = Flow()
         with self._running(Call(b"", None, lambda: flow.wake(), flow)) as call:
             while await run_async(partial(self._await_flow, call, flow, progress)):
-                await asyncio.sleep(0)  # A quick server must not starve other tasks.
+                await asyncio.sleep(0)  # A fast server must not starve other tasks.
                 if flow.arrived:
                     yield flow.take()
                     continue

@@ -30,15 +30,15 @@ _groups: set[Group] = set()
 
 
 class Children(PerProcess):
-    """`ignored` names the arguments of the `Pool` that need the program."""
+    """`ignored` lists the `Pool` arguments that have no effect without the zhit program."""
 
     def __init__(self, origin: origins.Origin, setup_args: tuple[Any, ...], limits: Limits, ignored: list[str], is_fallback: bool) -> None:
         self.origin, self._limits, self._ignored = origin, limits, ignored
         self._setup_args = setup_arguments.pack(setup_args, self.origin.sender)
         self._is_fallback = is_fallback
         self._django: object = None
-        self.lends_stdout = False  # Whether the servers write to the stdout of this process, and not to its stderr.
-        self.refusal: Failure | None = None  # Why the pool never starts again.
+        self.lends_stdout = False  # Whether the servers print to this process's stdout rather than its stderr.
+        self.refusal: Failure | None = None  # If set, why the pool must not be restarted.
         super().__init__()
 
     def _reset(self) -> None:
@@ -50,7 +50,7 @@ class Children(PerProcess):
         self._notice_fork()
 
     def _running(self) -> Group:
-        """Call this with the lock."""
+        """Call this while holding the lock."""
         if self.refusal:
             raise self.refusal()
         django = origins.django_settings()
@@ -102,7 +102,7 @@ class Children(PerProcess):
         return AsyncChildLink(await run_async(partial(self._lease, options)))
 
     def start(self) -> None:
-        if not nesting.forbids(self.origin.name):  # A server imports the module that starts the pool.
+        if not nesting.forbids(self.origin.name):  # A server imports the very module that starts the pool.
             self._started()
 
     def _started(self) -> Group:
@@ -146,7 +146,7 @@ class Children(PerProcess):
             group.close()
 
     def terminate(self) -> None:
-        """Kills the servers, and starts no others."""
+        """Kills the servers and prevents new ones from starting."""
         self.refusal = partial(Lost, f"cannot run the job: the servers of {self.origin.name} were terminated")
         if group := self._closing():
             group.fail(self.refusal)
@@ -157,7 +157,7 @@ class Children(PerProcess):
 
 
 def _abandon(reference: weakref.ref[Group]) -> None:
-    """The garbage collector calls this, so it takes no lock."""
+    """Must not take a lock, because the garbage collector calls it."""
     if group := reference():
         group.is_closing = True
 

@@ -1,4 +1,4 @@
-"""Starts a server, connects to it, and makes sure that it ends with this process. The systems differ in all three."""
+"""Starts a server, connects to it, and ensures that it dies with this process. All three steps are platform-specific."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from zhit._load import greenlets
 _ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 _SERVER = FIND_ZHIT.format("sys.argv[1]") + "; from zhit._children import serving; serving.main()"
 
-# A call that holds the GIL would stop a thread in the server, so the guard is a process. The page's exit or exec closes its stdin, unless
-# a fork has a copy.
+# The guard is a separate process, because a call that holds the GIL would block a thread in the server. Its stdin closes when the caller
+# exits or execs, unless a fork holds a copy.
 _GUARD = """import os, select, sys
 while os.getppid() == int(sys.argv[1]) and not select.select([0], [], [], 0.5)[0]: pass
 os.killpg(int(sys.argv[2]), 9)"""
@@ -28,7 +28,7 @@ _processes: weakref.WeakSet[Process] = weakref.WeakSet()
 
 
 def _disconnect_greenlets() -> None:
-    """Unlike threads, they go on in a forked child, and would take the replies of its parent."""
+    """Unlike threads, greenlets keep running in a forked child, where they would steal the parent's replies."""
     if greenlets.replace_threads():
         for process in list(_processes):
             for each in process.sockets:
@@ -36,7 +36,7 @@ def _disconnect_greenlets() -> None:
                     each.close()
 
 
-# A fork during a start would inherit the pipe for whose end `Popen` waits.
+# A fork during a start would inherit the pipe that `Popen` waits on for EOF.
 _starting = threading.RLock()
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_starting.acquire, after_in_parent=_starting.release, after_in_child=_starting.release)
@@ -44,7 +44,7 @@ if hasattr(os, "register_at_fork"):
 
 
 class Process:
-    """`sockets` has one socket for pages, and one for `ask_all`. Nothing listens, so no other process can connect."""
+    """`sockets` holds one socket for Hits and one for `ask_all`. Nothing listens, so no other process can connect."""
 
     def __init__(self, name: str, directory: str, environment: dict[str, str]) -> None:
         options: list[str] = getattr(subprocess, "_args_from_interpreter_flags", list)()
@@ -62,7 +62,7 @@ class Process:
             _processes.add(self)
 
     def kill(self) -> None:
-        """Also kills the programs that the server has started."""
+        """Kills the server and any programs that it started."""
         if self._parent == os.getpid():
             self._cleanup.close()
 
@@ -70,7 +70,7 @@ class Process:
         self.popen.send_signal(signal.SIGTERM if sys.platform == "win32" else signal.SIGINT)
 
     def describe_end(self, seconds: float) -> str:
-        """Waits so long for the exit."""
+        """Waits up to `seconds` for the server to exit, and describes how it ended."""
         try:
             code = self.popen.wait(seconds)
         except subprocess.TimeoutExpired:
@@ -94,7 +94,7 @@ if sys.platform == "win32":
     _LIMITS = struct.pack("16xI", _KILL_ON_CLOSE | _NO_CRASH_DIALOG).ljust(144 if sys.maxsize > 1 << 32 else 112, b"\0")
 
     def _prepare(one: socket.socket, other: socket.socket) -> None:
-        """Python makes the pair with TCP. Before 3.12.5, it does not check who has connected."""
+        """Python builds the pair over TCP, and before 3.12.5 does not check who connected."""
         for near, far in (one, other), (other, one):
             if near.getpeername() != far.getsockname():
                 raise ConnectionError("another program connected to the socket that was meant for the server")
@@ -108,12 +108,12 @@ if sys.platform == "win32":
     def _start(
         command: list[str], directory: str, environment: dict[str, str], sockets: list[socket.socket], cleanup: contextlib.ExitStack
     ) -> subprocess.Popen[bytes]:
-        if (real := getattr(sys, "_base_executable", command[0])) != command[0]:  # The python.exe of a venv only starts this one.
+        if (real := getattr(sys, "_base_executable", command[0])) != command[0]:  # A venv's python.exe only launches the real one.
             command, environment = [real, *command[1:]], {**environment, "__PYVENV_LAUNCHER__": command[0]}
         job = ctypes.c_void_p(_checked(_kernel.CreateJobObjectW(None, None)))
         cleanup.callback(_kernel.CloseHandle, job)
         _checked(_kernel.SetInformationJobObject(job, _EXTENDED_LIMITS, _LIMITS, len(_LIMITS)))
-        flags = subprocess.CREATE_NEW_PROCESS_GROUP  # Ctrl-C reaches only the page.
+        flags = subprocess.CREATE_NEW_PROCESS_GROUP  # Ctrl-C should reach only the caller.
         popen = subprocess.Popen(command, bufsize=0, stdin=subprocess.PIPE, cwd=directory, env=environment, creationflags=flags)
         cleanup.callback(_reap, popen)
         _checked(_kernel.AssignProcessToJobObject(job, ctypes.c_void_p(int(vars(popen)["_handle"]))))
@@ -126,14 +126,14 @@ if sys.platform == "win32":
 else:
 
     def _prepare(one: socket.socket, other: socket.socket) -> None:
-        """The buffers of macOS have only 8 KiB."""
+        """Enlarges the socket buffers, which default to only 8 KiB on macOS."""
         for each in one, other:
             for option in socket.SO_SNDBUF, socket.SO_RCVBUF:
                 with contextlib.suppress(OSError):
                     each.setsockopt(socket.SOL_SOCKET, option, 1 << 18)
 
     def _kill_group(pid: int) -> None:
-        with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS raises the second one for a zombie.
+        with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS raises PermissionError for a zombie.
             os.killpg(pid, signal.SIGKILL)
 
     def _start(

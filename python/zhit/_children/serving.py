@@ -1,4 +1,4 @@
-"""The program of a server that is a child of its page's process."""
+"""The entry point of a server that runs as a child of the caller's process."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class _Connection(server._Connection):
         return super().is_cancelled() or self._has_ended
 
     def _recv(self, flags: int = 0) -> bytes:
-        return super()._recv()  # Not each socket of Windows supports MSG_WAITALL.
+        return super()._recv()  # Not all Windows sockets support MSG_WAITALL.
 
     def send(self, kind: bytes, payload: bytes = b"") -> None:
         self.write(server.frame(kind, payload))
@@ -79,7 +79,7 @@ def main() -> None:
 
 
 def _prepare_output(lends_stdout: bool) -> None:
-    with contextlib.suppress(OSError, ValueError, RuntimeError):  # A program with windows has no stderr.
+    with contextlib.suppress(OSError, ValueError, RuntimeError):  # A GUI program may have no stderr.
         if not lends_stdout:
             os.dup2(2, 1)
             sys.stdout = sys.stderr
@@ -89,7 +89,7 @@ def _prepare_output(lends_stdout: bool) -> None:
 
 
 def _serve(hits: _Connection, frames: Frames, broadcasts: _Connection, *functions: Any, **named: Any) -> NoReturn:
-    """The last arguments are the same as in `zhit.serve`."""
+    """`functions` and `named` are the same as the arguments of `zhit.serve`."""
     library = server._Library(*functions, **named)
 
     def interrupt_call(*_: object) -> None:
@@ -123,7 +123,7 @@ def _answer(connection: _Connection, hit: server._Hit, kind: bytes, payload: byt
     except server.Disconnected:
         connection.send(b"F", server.CANCELLED.to_bytes(4, "big") + b"the stream was cut")
     with contextlib.suppress(server.Disconnected):
-        for _ in connection.in_turn(request):  # The rest of an invalid request, or of a stream.
+        for _ in connection.in_turn(request):  # Discard the rest of an invalid request or a stream.
             pass
 
 
@@ -136,7 +136,8 @@ def _serve_hits(connection: _Connection, frames: Frames, hit: server._Hit) -> No
             if kind in (BEGIN, END):
                 hit.end()
                 connection.label = payload.decode()
-                connection.send(RETIRED if connection.request and hosting.has_retired() else READY)  # `setup` may retire each server.
+                # Retire only after a request, because `setup` may retire every server.
+                connection.send(RETIRED if connection.request and hosting.has_retired() else READY)
             elif kind in b"DE":
                 connection.begin_request()
                 _answer(connection, hit, kind, payload, frames)

@@ -1,6 +1,7 @@
-"""Tells `zhit ping` about pools that cannot start (src/inspect/query/failed_starts.rs). Such a pool has no worker or keeper.
+"""Tells `zhit ping` about pools that failed to start and so have no worker or keeper (src/inspect/query/failed_starts.rs).
 
-Each of its users writes a file, which counts while that process locks it. The first keeper of the family that serves removes them all."""
+Each user of such a pool writes a file, which is valid while that process holds its lock. Once a pool of the same family is serving, its
+keeper removes them all."""
 
 from __future__ import annotations
 
@@ -9,23 +10,23 @@ import fcntl
 import os
 from typing import NamedTuple
 
-FOLDER = "failed-starts"  # In the runtime directory of the host.
-NOTES = 16  # So many pools can one process report.
+FOLDER = "failed-starts"  # Inside the host's runtime directory.
+NOTES = 16  # The maximum number of pools that one process reports.
 REASON_CHARS = 500
 
 
 class _Note(NamedTuple):
-    name: str  # Of the class.
+    name: str  # The class's name.
     path: str
     file: int
 
 
-_notes: dict[str, _Note] = {}  # By families.
+_notes: dict[str, _Note] = {}  # Keyed by family.
 
 
 def note(home: str, family: str, name: str, pool: str, reason: str) -> None:
     folder = os.path.join(home, FOLDER)
-    with contextlib.suppress(OSError):  # The page gets the exception anyway.
+    with contextlib.suppress(OSError):  # Best effort: the caller gets the exception either way.
         os.makedirs(folder, 0o700, exist_ok=True)
         sweep(home)
         path = os.path.join(folder, f"{family}.{os.urandom(8).hex()}")
@@ -34,7 +35,7 @@ def note(home: str, family: str, name: str, pool: str, reason: str) -> None:
             fcntl.flock(new.file, fcntl.LOCK_EX)
             os.write(new.file, f"{pool}\n{reason[:REASON_CHARS]}".encode(errors="replace"))
         finally:
-            while _notes.setdefault(family, new) is not new:  # Other threads may do the same.
+            while _notes.setdefault(family, new) is not new:  # Another thread may be adding a note for this family too.
                 withdraw(family)
     for oldest in list(_notes)[:-NOTES]:
         withdraw(oldest)
@@ -48,14 +49,14 @@ def withdraw(family: str) -> None:
 
 
 def withdraw_class(name: str) -> None:
-    """A pool with corrected `setup_args` has another family."""
+    """Withdraws notes by class name, because fixing `setup_args` puts the pool in a different family."""
     for family, old in _notes.copy().items():
         if old.name == name:
             withdraw(family)
 
 
 def sweep(home: str, family: str | None = None) -> None:
-    """Removes the files of this family and of dead processes. An empty file is about to get its lock."""
+    """Removes this family's files and those left by dead processes. Skips empty files, whose writers are about to lock them."""
     with contextlib.suppress(OSError):
         for name in os.listdir(folder := os.path.join(home, FOLDER)):
             with contextlib.suppress(OSError), open(path := os.path.join(folder, name), "rb") as file:

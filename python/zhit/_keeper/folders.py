@@ -1,7 +1,7 @@
-"""The folders of the pools that run by themselves. A folder has only sockets, so a cleaner of old files breaks nothing.
+"""Manages the folders of keeper-run pools. A folder contains only sockets, so tools that clean up old files cannot break it.
 
-Its name begins with the *family* of its pool: a hash of the interpreter, the directory, the class and the arguments of
-`setup`. Its keeper holds a lock on it."""
+A folder's name starts with the pool's *family*: a hash of the interpreter, the directory, the class and the `setup` arguments. The keeper
+holds a lock on its folder."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ import time
 from zhit import _warning
 from zhit._keeper.peers import USER_SOCKET
 
-BASE_BYTES = 48  # With a longer base, the path of a socket could exceed its 107 bytes.
-_IN_RUNTIME_DIR = ".python"  # The name of the base in a runtime directory.
+BASE_BYTES = 48  # A longer base could push a socket path past the 107-byte limit.
+_IN_RUNTIME_DIR = ".python"  # The base folder's name inside a runtime directory.
 _GOOD_PLACE = "a short path that you own, whose parents no other user can change"
 
 
 def of_family(base: str, family: str) -> list[str]:
-    """Returns the folders of this family, the oldest first."""
+    """Returns this family's folders, oldest first."""
     return sorted(os.path.join(base, name) for name in os.listdir(base) if name.startswith(family + "-"))
 
 
 def has_socket(folder: str) -> bool:
-    """A pool without one is outdated, or is ending."""
+    """A pool without a user socket is outdated or shutting down."""
     return os.path.exists(os.path.join(folder, USER_SOCKET))
 
 
@@ -39,7 +39,7 @@ def is_kept(folder: str) -> bool:
 
 
 def try_lock(folder: str, kind: int) -> int | None:
-    """Returns a descriptor with the lock, or None if another process has it. A lock also keeps systemd-tmpfiles away."""
+    """Returns a descriptor holding the lock, or None if another process holds it. systemd-tmpfiles also skips locked folders."""
     file = os.open(folder, os.O_RDONLY | os.O_NOFOLLOW | os.O_DIRECTORY)
     try:
         fcntl.flock(file, kind | fcntl.LOCK_NB)
@@ -50,7 +50,7 @@ def try_lock(folder: str, kind: int) -> int | None:
 
 
 def create(base: str, family: str) -> str:
-    """Returns a new folder with its lock, and removes the folders of killed keepers. The caller must have the lock of `base`."""
+    """Creates and locks a new folder, and removes those left by killed keepers. Call this while holding the lock on `base`."""
     for name in os.listdir(base):
         if name.count("-") == 2 and not is_kept(other := os.path.join(base, name)):
             remove(other)
@@ -62,7 +62,7 @@ def create(base: str, family: str) -> str:
 
 
 def remove(folder: str) -> None:
-    """Removes as much as it can."""
+    """Removes as much of the folder as possible, ignoring errors."""
     with contextlib.suppress(OSError):
         for name in os.listdir(folder):
             with contextlib.suppress(OSError):
@@ -71,11 +71,11 @@ def remove(folder: str) -> None:
 
 
 def private_base() -> str:
-    """Returns the folder for all pools of this user. Like the runtime directory of zhit, it does not depend on $TMPDIR or on a login."""
+    """Returns the folder for all of this user's pools. Like zhit's runtime directory, it does not depend on $TMPDIR or a login session."""
     user = os.geteuid()
     if runtime := os.environ.get("ZHIT_RUNTIME_DIR"):
         runtime = os.path.realpath(os.path.expanduser(runtime))
-        with contextlib.suppress(OSError):  # The warning below reports this.
+        with contextlib.suppress(OSError):  # A failure is reported by the warning below.
             os.makedirs(runtime, 0o700, exist_ok=True)
         if problem := _why_replaceable(runtime, user):
             raise PermissionError(f"cannot keep a pool in {runtime}: {problem}; unset ZHIT_RUNTIME_DIR, or set it to {_GOOD_PLACE}")
@@ -95,24 +95,26 @@ def private_base() -> str:
 
 
 def variables_for(path: str) -> dict[str, str]:
-    """Returns the variables that the program needs for the pool with this folder or socket. If the pool avoids /tmp, so must the program."""
+    """Returns the environment variables that zhit needs for the pool with this folder or socket. If the pool avoids /tmp, zhit must too."""
     runtime = _spare_runtime_dir()
     return {"ZHIT_RUNTIME_DIR": runtime} if path.startswith(os.path.join(runtime, _IN_RUNTIME_DIR, "")) else {}
 
 
 def variables_for_sandbox(path: str) -> dict[str, str]:
-    """Without TMPDIR, the program keeps the private directories in /var/tmp, or else in /tmp. A pool that avoids /tmp needs another place."""
+    """Without TMPDIR, zhit puts a sandbox's private directories in /var/tmp, falling back to /tmp.
+
+    A pool that avoids /tmp needs another location if /var/tmp is unusable too."""
     is_safe = os.access("/var/tmp", os.W_OK) and not _why_replaceable(os.path.join(os.path.realpath("/var/tmp"), "any"), os.geteuid())
     return {"TMPDIR": os.path.dirname(_spare_runtime_dir())} if variables_for(path) and not is_safe else {}
 
 
 def _spare_runtime_dir() -> str:
-    """A pod with a read-only root has no /tmp that it can write to and trust, but it has /dev/shm."""
+    """A pod with a read-only root has no writable, trustworthy /tmp, but it does have /dev/shm."""
     return os.path.join(os.path.realpath("/dev/shm"), f"zhit-{os.geteuid()}")
 
 
 def _why_no_place(folder: str, user: int) -> str | None:
-    """Creates the folder if it is safe there."""
+    """Creates the folder if its location is safe. Returns why it cannot be used, or None."""
     if problem := _why_replaceable(folder, user):
         return problem
     try:
@@ -121,7 +123,7 @@ def _why_no_place(folder: str, user: int) -> str | None:
         return f"{folder} is read-only" if os.path.isdir(folder) and os.statvfs(folder).f_flag & os.ST_RDONLY else None
     except OSError as error:
         if error.errno not in (errno.EROFS, errno.EACCES, errno.EPERM, errno.ENOENT):
-            raise  # After a passing error, the processes of a user would choose different places.
+            raise  # Falling back on a transient error would leave one user's processes in different folders.
         return f"{folder} cannot be created ({error.strerror})"
     return None
 
@@ -139,7 +141,7 @@ def _why_unusable(runtime: str, user: int) -> str | None:
 
 
 def _why_replaceable(folder: str, user: int) -> str | None:
-    """In a user namespace, the folders of root have another owner."""
+    """The owner of / is trusted too, because in a user namespace root's folders appear to belong to another user."""
     trusted, parent = (0, user, os.stat("/").st_uid), folder
     while parent != (parent := os.path.dirname(parent)):
         with contextlib.suppress(FileNotFoundError):
@@ -153,7 +155,7 @@ def _why_replaceable(folder: str, user: int) -> str | None:
 
 
 def _claim(folder: str, user: int) -> str:
-    """Creates the folder, or checks that no other user has prepared it."""
+    """Creates the folder. If it already exists, checks that another user did not plant it."""
     with contextlib.suppress(FileExistsError):
         os.mkdir(folder, 0o700)
     status = os.lstat(folder)

@@ -1,6 +1,6 @@
-"""The life of a pool that runs by itself. It reads no clock and starts no process: the keeper reports events, and performs the actions.
+"""The state machine of a keeper-run pool. It reads no clock and starts no process: the keeper feeds it events and performs its actions.
 
-An empty cell changes nothing. A pool that has served never starts again; its users start another one.
+An empty cell means the event is ignored. A pool that has served is never restarted; its users start a new one instead.
 
 | state    | WANTED          | SERVES  | ALL_SERVE | RAISED       | EXITED             | UNWANTED     | DUE             |
 |----------|-----------------|---------|-----------|--------------|--------------------|--------------|-----------------|
@@ -13,32 +13,32 @@ An empty cell changes nothing. A pool that has served never starts again; its us
 | ENDING   |                 |         |           |              | ENDED              | (sets time)  | cut: CUT        |
 | CUT      |                 |         |           |              | ENDED              |              | kill            |
 
-TERMINATED is like UNWANTED, but open pages have no time limit while the pool has users. ABANDONED becomes UNWANTED after ABANDONED_SECONDS,
-unless the pool is WANTED before. BLOCKED is an exception or exit that a predecessor may have caused. While the pool is ENDING, TEARS_DOWN
-extends its time, INTERRUPTED shortens it for good, and ABORTED kills at once."""
+TERMINATED is like UNWANTED, but open Hits have no time limit while the pool has users. ABANDONED becomes UNWANTED after ABANDONED_SECONDS,
+unless WANTED arrives first. BLOCKED is an exception or exit that an older pool may have caused. While the pool is ENDING, TEARS_DOWN
+extends the deadline, INTERRUPTED shortens it permanently, and ABORTED kills the pool immediately."""
 
 from __future__ import annotations
 
 from enum import Enum, auto
 
-FIRST_USER_SECONDS = 10  # The process that has started the keeper connects within this time.
-ABANDONED_SECONDS = 15  # So long does a start go on without a user. Meanwhile a web server can replace its process.
-START_SECONDS = 600  # A start that takes longer has failed, unless its first user waits longer. Also the default of `start_wait`.
-PAUSE_SECONDS = 1  # Between a failed start and the next one.
-ATTEMPTS = 3  # So many times may a server die without an exception before the start has failed.
-END_SECONDS = 10  # After the last user, open pages have this time to finish.
-GRACE_SECONDS = 10  # The default of `grace`: the time for `teardown`.
-INTERRUPT_SECONDS = 2  # After Ctrl-C, calls and `teardown` together have this time.
-CUT_SECONDS = 2  # Then `zhit serve` has this time to kill them.
+FIRST_USER_SECONDS = 10  # How long the keeper waits for the process that started it to connect.
+ABANDONED_SECONDS = 15  # How long a start continues without a user, so that a web server has time to replace its process.
+START_SECONDS = 600  # The startup timeout, unless the first user is willing to wait longer. Also the default for `start_wait`.
+PAUSE_SECONDS = 1  # The pause between a failed start and the next attempt.
+ATTEMPTS = 3  # The start fails once a server has died this many times without raising an exception.
+END_SECONDS = 10  # How long open Hits may take to finish after the last user leaves.
+GRACE_SECONDS = 10  # The default for `grace`, the time allowed for `teardown`.
+INTERRUPT_SECONDS = 2  # The total time allowed for calls and `teardown` after Ctrl-C.
+CUT_SECONDS = 2  # How long `zhit serve` gets to kill the servers once their time is up.
 
 
 class State(Enum):
     NEW = auto()
     STARTING = auto()
-    RESTING = auto()  # Before the next attempt. The users go on waiting.
-    SERVING = auto()  # At least one server works.
-    READY = auto()  # All servers have worked.
-    FAILED = auto()  # New users wait for the end of the pause, and then start another pool.
+    RESTING = auto()  # Pausing before the next attempt, while the users keep waiting.
+    SERVING = auto()  # At least one server is up.
+    READY = auto()  # Every server has come up.
+    FAILED = auto()  # New users wait out the pause, then start another pool.
     ENDING = auto()
     CUT = auto()
     ENDED = auto()
@@ -46,15 +46,15 @@ class State(Enum):
 
 class Event(Enum):
     WANTED = auto()  # A user has joined.
-    ABANDONED = auto()  # No user is left, but one may come back.
-    UNWANTED = auto()  # No user is left.
-    TERMINATED = auto()  # The keeper has got SIGTERM.
-    INTERRUPTED = auto()  # Ctrl-C has ended the last user.
-    ABORTED = auto()  # The last user wants the servers to end at once.
+    ABANDONED = auto()  # No users remain, but one may come back.
+    UNWANTED = auto()  # No users remain.
+    TERMINATED = auto()  # The keeper received SIGTERM.
+    INTERRUPTED = auto()  # The last user was interrupted by Ctrl-C.
+    ABORTED = auto()  # The last user asked to kill the servers immediately.
     TEARS_DOWN = auto()  # A server has begun its `teardown`.
     SERVES = auto()
     ALL_SERVE = auto()
-    RAISED = auto()  # The import or `setup` has raised an exception.
+    RAISED = auto()  # The import or `setup` raised an exception.
     BLOCKED = auto()
     EXITED = auto()  # `zhit serve` has exited.
     DUE = auto()
@@ -62,13 +62,13 @@ class Event(Enum):
 
 class Action(Enum):
     START = auto()  # Start `zhit serve`.
-    ANNOUNCE = auto()  # Tell the users the new state.
-    TELL = auto()  # Tell the users the failure.
+    ANNOUNCE = auto()  # Send the new state to the users.
+    TELL = auto()  # Report the failure to the users.
     DISMISS = auto()  # Disconnect the users.
-    CLOSE = auto()  # Take no more users.
-    STOP = auto()  # Ask `zhit serve` to finish.
+    CLOSE = auto()  # Stop accepting users.
+    STOP = auto()  # Ask `zhit serve` to shut down cleanly.
     INTERRUPT = auto()  # Send SIGINT to the servers.
-    CUT = auto()  # Make it end at once.
+    CUT = auto()  # Make `zhit serve` stop immediately.
     KILL = auto()
     KILL_SERVERS = auto()
 
@@ -77,14 +77,14 @@ _RUNNING = (State.STARTING, State.SERVING, State.READY)
 
 
 class Life:
-    """The state of one pool, and its times."""
+    """One pool's state and deadlines."""
 
     def __init__(self, now: float) -> None:
         self.state = State.NEW
         self._due_at: float | None = now + FIRST_USER_SECONDS
         self._unwanted_at: float | None = None
         self._teardown_until = now
-        self._runs = False  # Whether `zhit serve` runs.
+        self._runs = False  # Whether `zhit serve` is running.
         self._deaths = 0
         self.start_seconds: float = START_SECONDS
         self.grace_seconds: float = GRACE_SECONDS
@@ -94,7 +94,7 @@ class Life:
         return min((at for at in (self._due_at, self._unwanted_at) if at is not None), default=None)
 
     def on_tick(self, now: float) -> list[Action]:
-        """Does what is due. An early or repeated call changes nothing."""
+        """Handles an expired deadline, if any. Calling this early or repeatedly is harmless."""
         if self._unwanted_at is not None and now >= self._unwanted_at:
             return self.on(now, Event.UNWANTED)
         return self.on(now, Event.DUE) if self._due_at is not None and now >= self._due_at else []
@@ -105,7 +105,7 @@ class Life:
             self._runs = False
         if event in (Event.WANTED, Event.UNWANTED):
             self._unwanted_at = None
-        if event is Event.TEARS_DOWN:  # `zhit serve` enforces the grace, so it gets some more time.
+        if event is Event.TEARS_DOWN:  # `zhit serve` enforces the grace period itself, so allow it some extra time.
             self._teardown_until = now + self.grace_seconds + CUT_SECONDS
         if event is Event.ABANDONED and self._unwanted_at is None:
             self._unwanted_at = now + ABANDONED_SECONDS
@@ -136,7 +136,8 @@ class Life:
 
     def _while_ending(self, now: float, event: Event) -> list[Action]:
         if event is Event.ABORTED:
-            return self._go(State.CUT, now + CUT_SECONDS, Action.KILL, Action.KILL_SERVERS)  # In this order, zhit reports no crash.
+            # Kill `zhit serve` first, or it would report the servers as crashed.
+            return self._go(State.CUT, now + CUT_SECONDS, Action.KILL, Action.KILL_SERVERS)
         if self.is_interrupted:
             return []
         if event is Event.INTERRUPTED:

@@ -1,7 +1,7 @@
-"""The process that runs `zhit serve` for as long as a pool has users. life.py decides when, and sharing.py for whom.
+"""The keeper process, which runs `zhit serve` for as long as a pool has users. life.py decides when, and sharing.py for whom.
 
-A user connects to the door in the pool's folder, sends its plan, and learns the state of the pool. Each server connects, too. It gets the
-plan, and reports what it reads. protocol.py has the messages. One thread makes all decisions."""
+A user connects to the user socket in the pool's folder, sends its plan, and is told the pool's state. Each server connects to the server
+socket, receives the plan, and reports the settings it reads. protocol.py defines the messages. A single thread makes all decisions."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ from zhit._warning import Rules
 if TYPE_CHECKING:
     from zhit._keeper.protocol import FailedStart, FromServer, FromUser, Join, Plan, Serves, ToUser
 
-CHECK_SECONDS = 0.5  # How often the keeper looks whether `zhit serve` has exited, if no event tells it.
-SECRET_BYTES = 16  # Of the key that a page needs for pickle.
+CHECK_SECONDS = 0.5  # How often to check whether `zhit serve` has exited when no event arrives.
+SECRET_BYTES = 16  # The length of the key that a caller needs to use pickle.
 
 
 class User(Peer["FromUser", "ToUser"]):
@@ -40,41 +40,41 @@ class User(Peer["FromUser", "ToUser"]):
         super().__init__(connection)
         self.plan: Plan | None = None
         self.rules = Rules.parse("")
-        self._errors: set[str] = set()  # It has got the warnings with these names.
-        self.is_spare = False  # Whether it has deleted its Pool, and made another one for the same class.
+        self._errors: set[str] = set()  # The names of the warnings already sent to this user.
+        self.is_spare = False  # Whether the user deleted its Pool and created another for the same class.
         self.has_joined = self.has_forked = False
         self.pid = pid_of(connection)
-        self.process = _descriptor_of(self.pid)  # A child can keep the connection open.
+        self.process = _descriptor_of(self.pid)  # Detects the user's exit even if a child keeps the connection open.
 
     def tell(self, line: ToUser) -> None:
         with contextlib.suppress(OSError):
             self.send(line)
 
     def tell_if_error(self, name: str, text: str) -> None:
-        """The user may read this only at its end, so the lines must not fill the socket."""
+        """Sends each warning only once: the user may not read until it exits, so the lines must not fill the socket buffer."""
         if self.rules.is_error(name) and name not in self._errors:
             self._errors.add(name)
             self.tell({"warned": name, "text": text})
 
 
 class Keeper:
-    """One pool, and its users."""
+    """Manages one pool and its users."""
 
     def __init__(self, folder: str, family: str, user_socket: socket.socket) -> None:
         self._folder, self._family = folder, family
         self._life, self._events, self._output = Life(time.monotonic()), selectors.DefaultSelector(), Output()
-        self._users: list[User] = []  # The oldest one gets the output.
-        self._last_users: list[User] = []  # They wait for the end of this process.
+        self._users: list[User] = []  # The oldest user receives the output.
+        self._last_users: list[User] = []  # Users that have left and are waiting for the keeper to exit.
         self._servers: list[Server] = []
-        self._basis: Basis | None = None  # From the first user on.
+        self._basis: Basis | None = None  # Set when the first user sends its plan.
         self._service: Service | None = None
-        self._home: str | None = None  # The runtime directory of the host.
-        self._had_predecessor = False  # At the last start.
+        self._home: str | None = None  # The host's runtime directory.
+        self._had_predecessor = False  # Whether an older pool was still running at the last start.
         self._key = os.urandom(SECRET_BYTES).hex()
-        self._serves: Serves | None = None  # From the first server that works on.
+        self._serves: Serves | None = None  # Set once the first server is up.
         self._failure: FailedStart | None = None
-        self._skipped: int | None = None  # A line of the script.
-        self._stdout: int | None = None  # The servers write here, instead of into the output.
+        self._skipped: int | None = None  # The first line of the script that a server skipped.
+        self._stdout: int | None = None  # If set, the servers' stdout goes here instead of to `_output`.
         self._user_socket = user_socket
         self._accept_at(user_socket, self._on_user)
         self._server_socket = _listen(os.path.join(folder, SERVER_SOCKET))
@@ -95,7 +95,7 @@ class Keeper:
             self._check_exit()
             self._perform(self._life.on_tick(time.monotonic()))
             self._tell_warnings()
-        for server in list(self._servers):  # They die with `zhit serve`.
+        for server in list(self._servers):  # The servers die with `zhit serve`.
             self._forget_server(server)
         self._output.flush()
         self._tell_warnings()
@@ -118,7 +118,7 @@ class Keeper:
 
         self._watch(listener, accept)
 
-    # The life of the pool
+    # The pool's lifecycle
 
     def _on(self, event: Event) -> None:
         self._perform(self._life.on(time.monotonic(), event))
@@ -205,7 +205,7 @@ class Keeper:
             self._on(Event.EXITED)
 
     def _has_predecessor(self) -> bool:
-        """Returns whether an outdated or ending pool of this class lives. It may hold a lock that the new servers need."""
+        """Returns whether an outdated or stopping pool of this class is still running. It may hold a lock that the new servers need."""
         others = [folder for folder in folders.of_family(os.path.dirname(self._folder), self._family) if folder != self._folder]
         return any(not folders.has_socket(folder) and folders.is_kept(folder) for folder in others)
 
@@ -227,9 +227,9 @@ class Keeper:
         self._watch(connection, self._read_servers)
 
     def _read_servers(self) -> None:
-        """Reads all reports, so that the next decision knows them."""
+        """Reads all pending reports, so that the next decision takes them into account."""
         for server in list(self._servers):
-            with contextlib.suppress(BlockingIOError, ValueError):  # A child of the server may have written within a line.
+            with contextlib.suppress(BlockingIOError, ValueError):  # A child of the server may have written mid-line.
                 while server in self._servers:
                     if (lines := server.receive()) is None:
                         self._forget_server(server)
@@ -342,7 +342,7 @@ class Keeper:
         return self._serves if self._life.state in (State.SERVING, State.READY) else None
 
     def _answer(self, user: User, failure: FailedStart | None = None) -> None:
-        """Tells a user the state of the pool. Only the start shows what the servers read, so the answer may be `other` each time."""
+        """Tells a user the pool's state. Which settings the servers read only emerges as they start, so any answer may be `other`."""
         if not user.plan or not self._basis:
             return
         if not user.has_joined and (text := self._basis.difference(user.plan)):
@@ -375,14 +375,16 @@ class Keeper:
             self._count_users(may_return=not has_closed and not user.has_joined)
         if self._life.state in (State.ENDING, State.ENDED) and not self._users:
             self._last_users.append(user)
-            os.dup(user.socket.fileno())  # This copy ends only with this process, so `close` can wait for that.
+            os.dup(user.socket.fileno())  # Stays open until this process exits, which is what the user's `close` waits for.
             self._watch(user.socket, lambda: self._read_last_user(user))
         else:
             self._direct_output()
             user.close()
 
     def _count_users(self, may_return: bool) -> None:
-        """Reports if no user needs the pool. `may_return`: the last one has not had its answer, and another process may take its place."""
+        """Notifies `Life` if no user needs the pool any more.
+
+        `may_return` means that the last user left before it joined the pool, so another process may take its place."""
         users = [user for user in self._users if user.plan]
         if all(user.is_spare for user in users):
             self._on(Event.ABANDONED if (may_return or users) and self._user_socket.fileno() >= 0 else Event.UNWANTED)
@@ -406,7 +408,7 @@ class Keeper:
 
 
 def _listen(path: str) -> socket.socket:
-    """The socket gets its name last. A process that is refused at a door takes the keeper for dead, and starts another pool."""
+    """Renames the socket into place once it listens. A process that is refused would assume the keeper died and start a new pool."""
     listener = socket.socket(socket.AF_UNIX)
     listener.bind(unfinished := path + "~")
     listener.listen(socket.SOMAXCONN)
@@ -422,8 +424,9 @@ def _descriptor_of(pid: int) -> int | None:
 
 
 def main() -> None:
-    """The arguments are the base, the family, and the folders that the caller has tried. The first process exits when there is a door at
-    which the caller has not knocked, or when another keeper is about to open one."""
+    """The keeper's entry point. The arguments are the base folder, the family, and the folders that the caller has already tried.
+
+    The initial process exits once there is a user socket that the caller has not tried, or another keeper is about to open one."""
     base, family, *tried = sys.argv[2:]
     for number in (signal.SIGCHLD, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):  # The caller may have ignored or blocked them.
         signal.signal(number, signal.SIG_DFL)
@@ -435,7 +438,7 @@ def main() -> None:
     folder = folders.create(base, family)
     user_socket = _listen(os.path.join(folder, USER_SOCKET))
     os.close(lock)
-    if os.fork():  # The caller neither has to reap the keeper, nor finds it among its children.
+    if os.fork():  # Detach, so that the keeper is not the caller's child and the caller need not reap it.
         os._exit(0)
     with open(os.devnull, "r+b") as null:
         for file in range(3):
@@ -444,4 +447,4 @@ def main() -> None:
         Keeper(folder, family, user_socket).run()
     finally:
         folders.remove(folder)
-    os._exit(0)  # The last user waits for this exit, and Python has nothing to clean up.
+    os._exit(0)  # Exit quickly: the last user is waiting, and Python has nothing to clean up.

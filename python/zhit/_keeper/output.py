@@ -1,4 +1,4 @@
-"""The output of a pool, on its way to the stderr of one user."""
+"""Forwards a pool's output to the stderr of one of its users."""
 
 from __future__ import annotations
 
@@ -11,28 +11,28 @@ from collections.abc import Iterator
 
 from zhit import _warning
 
-WAITING_BYTES = 32 << 20  # So much output waits for a slow reader: 50,000 lines of 600 bytes. Further lines are dropped, with a note.
-LINE_BYTES = 256 << 10  # Longer lines pass in pieces.
+WAITING_BYTES = 32 << 20  # The buffer for a slow reader: 50,000 lines of 600 bytes. Further lines are dropped with a warning.
+LINE_BYTES = 256 << 10  # Longer lines are forwarded in pieces.
 READ_BYTES = 64 << 10
-FLUSH_SECONDS = 10  # At the end, a slow reader has this time for the last output.
+FLUSH_SECONDS = 10  # How long to wait at shutdown for a slow reader to take the remaining output.
 
 
 class Output:
-    """No method blocks, except for `flush`. A thread writes, because the user may not read its stderr."""
+    """Writes on a background thread, because the user's stderr may not be drained. Only `flush` blocks."""
 
     def __init__(self) -> None:
         self._null = os.open(os.devnull, os.O_WRONLY)
         self._target = os.dup(self._null)
         self._changes = threading.Condition()
-        self._waiting: deque[bytes] = deque()  # The first one is being written.
+        self._waiting: deque[bytes] = deque()  # The first item is the one being written.
         self._bytes = self._dropped_lines = 0
         self._is_within_line = False
         self._ignored: frozenset[str] = frozenset()
-        self.warned: dict[str, str] = {}  # The first text of each name, until the keeper takes it.
+        self.warned: dict[str, str] = {}  # The first text of each warning, by name, until the keeper collects it.
         threading.Thread(target=self._write_all, daemon=True).start()
 
     def send_to(self, file: int | None, ignored: frozenset[str] = frozenset()) -> None:
-        """`ignored` has the names of the warnings that this reader has silenced."""
+        """`ignored` names the warnings that this reader has silenced."""
         self._ignored = ignored
         os.dup2(self._null if file is None else file, self._target, inheritable=False)
 
@@ -74,7 +74,7 @@ class Output:
                 _write_lines(self._target, text)
             with self._changes:
                 self._bytes -= len(self._waiting.popleft())
-                if self._dropped_lines and self._bytes <= WAITING_BYTES // 2:  # Otherwise, a flood would give a note for every few lines.
+                if self._dropped_lines and self._bytes <= WAITING_BYTES // 2:  # Otherwise a flood would warn every few lines.
                     self.warn(
                         "output-dropped",
                         f"{self._dropped_lines} lines of server output are missing, because the reader of stderr was too slow",
@@ -84,7 +84,7 @@ class Output:
 
 
 def read_lines(file: int) -> Iterator[bytes]:
-    """Yields whole lines, often several at once. A line with a carriage return is a progress bar, and does not wait for its end."""
+    """Yields whole lines, often several at once. A line with a carriage return is a progress bar, and is yielded even if unfinished."""
     rest, is_redrawn = b"", False
     while new := os.read(file, READ_BYTES):
         lines, end, rest = (rest + new).rpartition(b"\n")
@@ -98,7 +98,7 @@ def read_lines(file: int) -> Iterator[bytes]:
 
 
 def _write_lines(file: int, text: bytes) -> None:
-    """The application writes to the same file, and a pipe keeps only small writes in one piece. So each write ends with a line."""
+    """Ends each write at a line break, because the application writes to the same file and only small pipe writes are atomic."""
     start = 0
     while start < len(text):
         end = text.rfind(b"\n", start, start + select.PIPE_BUF) + 1 or text.find(b"\n", start) + 1 or len(text)

@@ -1,4 +1,4 @@
-"""A connection to the door of a keeper. Users and servers send lines of JSON over it, and the keeper answers in the same way."""
+"""A connection to one of the keeper's sockets. Users, servers and the keeper all exchange lines of JSON."""
 
 from __future__ import annotations
 
@@ -9,24 +9,24 @@ import socket
 import struct
 from typing import Generic, TypeVar
 
-LINE_BYTES = 1 << 28  # A plan may have a copy of a class.
+LINE_BYTES = 1 << 28  # The maximum line length. It is large because a plan may contain a pickled class.
 PIECE_BYTES = 1 << 16
-SEND_SECONDS = 5  # A peer reads a line of the keeper within this time.
-USER_SOCKET, SERVER_SOCKET = "door", "servers"  # The names of the sockets in the folder of a pool.
-REPORT_BYTES = 4 << 20  # So much may a server in a sandbox send to the keeper in its whole life.
-INHERITED = "inherited"  # Such a server gets this word instead of the path of the door.
+SEND_SECONDS = 5  # How long the keeper waits for a peer to read a line.
+USER_SOCKET, SERVER_SOCKET = "door", "servers"  # The socket names in a pool's folder.
+REPORT_BYTES = 4 << 20  # The most that a sandboxed server may send to the keeper over its lifetime.
+INHERITED = "inherited"  # Passed to a sandboxed server in place of the server socket's path.
 
 In = TypeVar("In")
 Out = TypeVar("Out")
 
 
 class Peer(Generic[In, Out]):
-    """One end of such a connection. protocol.py has the messages that it receives and sends."""
+    """One end of a connection. See protocol.py for the messages it sends and receives."""
 
     def __init__(self, connection: socket.socket) -> None:
         self.socket = connection
-        self.files: list[int] = []  # The descriptors that have arrived.
-        self.received = 0  # Bytes.
+        self.files: list[int] = []  # File descriptors received from the other end.
+        self.received = 0  # The total, in bytes.
         self._input = bytearray()
 
     def send(self, line: Out, file: int | None = None) -> None:
@@ -40,7 +40,7 @@ class Peer(Generic[In, Out]):
         self.socket.sendall("".join(json.dumps(line) + "\n" for line in lines).encode(), socket.MSG_NOSIGNAL)
 
     def receive(self, takes_file: bool = False) -> list[In] | None:
-        """Reads once. Returns the lines that are complete, or None at the end of the connection."""
+        """Reads from the socket once. Returns the complete lines, or None if the connection is closed."""
         try:
             data, files = socket.recv_fds(self.socket, PIECE_BYTES, 1)[:2] if takes_file else (self.socket.recv(PIECE_BYTES), [])
         except ConnectionError:
@@ -62,12 +62,12 @@ class Peer(Generic[In, Out]):
 
 
 def pid_of(connection: socket.socket) -> int:
-    """Returns the process that has connected, or 0 if it is outside of this PID namespace."""
+    """Returns the pid of the connecting process, or 0 if it is outside this PID namespace."""
     return int(struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i")))[0])
 
 
 def is_listening(address: str) -> bool:
-    """A connection without a request needs no slot."""
+    """Probes by connecting. The probe sends no request, so it does not take a slot."""
     with socket.socket(socket.AF_UNIX) as probe:
         probe.setblocking(False)
         try:

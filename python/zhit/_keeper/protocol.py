@@ -1,37 +1,37 @@
-"""The messages between a keeper, its users and its servers. Each is a line of JSON, and its first key tells its kind.
+"""The messages between a keeper, its users and its servers. Each is one line of JSON, whose first key identifies its kind.
 
-A keeper or a user may outlive an upgrade of the package. So never rename or remove a key, and let the reader do without a new one.
-Only type checkers import this module."""
+A keeper or user may keep running across a package upgrade, so never rename or remove a key, and make readers tolerate the absence of a new
+one. Only type checkers import this module."""
 
 from __future__ import annotations
 
 from typing import Literal, Optional, TypedDict, Union, final
 
-Stamp = Optional[list[int]]  # It changes with each edit of a file. None: the file is missing.
+Stamp = Optional[list[int]]  # Changes whenever the file is edited. None if the file is missing.
 
 
-# A user describes the servers that it needs.
+# How a user describes the servers it needs
 
 
 class ScriptLine(TypedDict):
-    """The line of a script that has started the pool."""
+    """The line of a script that started the pool."""
 
     path: str
-    module: str | None  # The name after `python -m`.
+    module: str | None  # The module name given to `python -m`.
     line: int
     text: str
     is_hosted: bool
 
 
 class _Source(TypedDict, total=False):
-    """A server that gets neither of these imports the class."""
+    """If neither key is present, the server imports the class."""
 
     copy: str  # A pickle of the class, in base64.
     script: ScriptLine
 
 
 class _Preloads(TypedDict, total=False):
-    preload: list[str]  # Further modules, if the pool has this argument. The family depends on it, so no older keeper gets this key.
+    preload: list[str]  # Extra modules to import, if the pool uses `preload`. Part of the family, so older keepers never see this key.
 
 
 class Recipe(_Source, _Preloads):
@@ -41,7 +41,7 @@ class Recipe(_Source, _Preloads):
     identity: str | None
     is_script: bool
     path: list[str]
-    files: dict[str, str]  # By the names of modules.
+    files: dict[str, str]  # Keyed by module name.
 
 
 class Settings(TypedDict):
@@ -50,12 +50,12 @@ class Settings(TypedDict):
 
 
 class _Named(TypedDict, total=False):
-    shared_as: str | None  # The argument `pool`, unless the process is isolated.
-    databases: str | None  # With that name: a digest of Django's databases, if they are known.
+    shared_as: str | None  # The `pool` argument, unless the process is isolated.
+    databases: str | None  # For a named pool, a digest of Django's databases, if known.
 
 
 class _RareRights(TypedDict, total=False):
-    """These are missing unless they are used, so that other pools have the same family as in 0.7.0."""
+    """These keys are omitted unless used, so that other pools keep the family they had in 0.7.0."""
 
     home: list[str]
     ignore_chmod: bool
@@ -68,11 +68,11 @@ class Rights(_RareRights):
     write: list[str]
     env: list[str]
     network: bool
-    accepted: list[str]  # Its types and its limit.
+    accepted: list[str]  # The accepted types, followed by the reply size limit.
 
 
 class Allowed(TypedDict):
-    """A server in a sandbox gets these rights, so that its advice is true. The paths are absolute."""
+    """The rights as reported to a sandboxed server, so that its error hints are accurate. Paths are absolute."""
 
     read: list[str]
     write: list[str]
@@ -82,37 +82,37 @@ class Allowed(TypedDict):
 
 
 class _Advises(TypedDict, total=False):
-    allowed: Allowed | None  # 0.7.0 lacks it.
+    allowed: Allowed | None  # Not sent by 0.7.0.
 
 
 class SandboxPlan(_Advises):
-    flags: list[str]  # Further flags for the interpreter and the class. They may differ between the users of one pool.
+    flags: list[str]  # Extra flags for the interpreter's and the class's files. These may differ between users of one pool.
     env: list[str]
-    code: list[str]  # The files and folders from which the servers can import.
+    code: list[str]  # The files and folders that the servers can import from.
 
 
 class _Later(TypedDict, total=False):
-    sandbox: SandboxPlan  # The family depends on the sandbox, so no older keeper gets this key.
+    sandbox: SandboxPlan  # The sandbox is part of the family, so older keepers never see this key.
     grace_seconds: float
-    replay: str  # The command that takes the path of a record.
-    warnings: str  # The user's ZHIT_WARNINGS. A user without this key does not know `Warned`.
+    replay: str  # The replay command, to which a recording's path is appended.
+    warnings: str  # The user's ZHIT_WARNINGS. A user that omits this key does not understand `Warned`.
 
 
 class Plan(_Later, Settings, _Named):
     recipe: Recipe
-    origin: str | None  # The identity of the recipe.
-    django: dict[str, dict[str, str]] | None  # In Django's tests: the databases, by their aliases.
+    origin: str | None  # The recipe's identity.
+    django: dict[str, dict[str, str]] | None  # During Django tests, the databases by alias.
     setup_args: str  # A message in base64.
-    flags: list[str]  # Of `zhit serve`.
+    flags: list[str]  # Flags for `zhit serve`.
     watch: list[str]
     is_isolated: bool
-    at_first: Settings  # As they were in `Pool()`.
+    at_first: Settings  # The settings at the time of the `Pool()` call.
     directory: str
     directory_id: list[int] | None
     path: list[str]  # `sys.path`.
-    socket: str  # The name of the socket for pages.
-    program: str  # The path of zhit.
-    server: list[str]  # The command of a server.
+    socket: str  # The name of the socket that callers open Hits on.
+    program: str  # The path to the zhit executable.
+    server: list[str]  # The command that starts a server.
     start_seconds: float
 
 
@@ -121,7 +121,7 @@ class Plan(_Later, Settings, _Named):
 
 @final
 class Join(TypedDict):
-    """The user's stderr comes with it."""
+    """Sent along with the user's stderr descriptor."""
 
     plan: Plan
     why: str | None  # Why the user cannot share another pool of this class.
@@ -134,42 +134,42 @@ class Close(TypedDict):
 
 @final
 class Interrupted(TypedDict):
-    """Follows `Close` if Ctrl-C ends the user, or its wait for the end of the pool."""
+    """Follows `Close` if Ctrl-C terminated the user, or interrupted its wait for the pool to stop."""
 
     interrupted: Literal[True]
 
 
 @final
 class InterruptCalls(TypedDict):
-    """Follows `Close` if the user has caught a Ctrl-C that has ended its page. The pool keeps its usual time for `teardown`."""
+    """Follows `Close` if the user caught a Ctrl-C that ended its Hit. The pool still gets the usual time for `teardown`."""
 
     interrupt_calls: Literal[True]
 
 
 @final
 class Forks(TypedDict):
-    """A child of the user may have the connections of its pages."""
+    """The user has forked, so a child may hold the connections of its Hits."""
 
     forks: Literal[True]
 
 
 @final
 class Spare(TypedDict):
-    """The user has deleted its Pool, and made another one for the same class."""
+    """The user deleted its Pool and created another for the same class."""
 
     spare: Literal[True]
 
 
 @final
 class Terminate(TypedDict):
-    """Follows `Close` if the servers must end at once."""
+    """Follows `Close` to kill the servers immediately."""
 
     terminate: Literal[True]
 
 
 @final
 class Stdout(TypedDict):
-    """May precede `Join`. The user's stdout comes with it, and the servers write there if this user starts the pool."""
+    """May precede `Join`. Carries the user's stdout descriptor, which the servers write to if this user starts the pool."""
 
     stdout: Literal[True]
 
@@ -177,15 +177,15 @@ class Stdout(TypedDict):
 FromUser = Union[Join, Stdout, Terminate, Close, Interrupted, InterruptCalls, Forks, Spare]
 
 
-# From the keeper to a user. If the keeper closes the connection instead, the user tries again.
+# From the keeper to a user. If the keeper closes the connection without answering, the user retries.
 
 
 class Serves(TypedDict):
-    """The facts about a pool that a page needs."""
+    """What a caller needs to know to use a pool."""
 
     address: str
-    key: str  # It allows pickle.
-    pid: int  # Of `zhit serve`.
+    key: str  # Authorizes the use of pickle.
+    pid: int  # The pid of `zhit serve`.
     cluster: str
     pool: str
     wait: float  # In seconds, as is `timeout`.
@@ -193,48 +193,48 @@ class Serves(TypedDict):
 
 
 class _Skipped(TypedDict, total=False):
-    skipped: int | None  # The first line of the script that a server has not run.
+    skipped: int | None  # The first line of the script that a server skipped.
 
 
 class _Warned(_Skipped, total=False):
-    warning: str | None  # The user prints it.
+    warning: str | None  # A warning for the user to print.
 
 
 @final
 class Serving(_Warned):
     serves: Serves
-    ready: bool  # Whether all servers work.
+    ready: bool  # Whether all servers are up.
 
 
 @final
 class Warned(TypedDict):
-    """The keeper has a warning that is an error for this user. It comes once for each name, also after the last `Serving`."""
+    """A keeper warning that this user treats as an error. Sent once per name, and may arrive even after the last `Serving`."""
 
-    warned: str  # The name.
+    warned: str  # The warning's name.
     text: str
 
 
 class _Outdated(TypedDict, total=False):
-    is_outdated: bool  # Whether this pool takes no more users.
+    is_outdated: bool  # Whether this pool has stopped accepting users.
 
 
 @final
 class Mismatch(_Outdated):
-    """The user needs other servers."""
+    """The user cannot share this pool's servers."""
 
-    other: str | None  # Why.
+    other: str | None  # The reason.
 
 
 @final
 class Blocked(TypedDict):
-    """An attempt has raised this while a predecessor lives. The start goes on."""
+    """A start attempt raised this exception while an older pool was still running. The keeper will retry."""
 
     blocked: str
 
 
 class _Noted(_Skipped, total=False):
-    home: str | None  # The runtime directory of the host. The program of 0.5.0 does not name it.
-    reason: str  # For `zhit ping`.
+    home: str | None  # The host's runtime directory. zhit 0.5.0 does not report it.
+    reason: str  # Shown by `zhit ping`.
 
 
 @final
@@ -248,7 +248,7 @@ class _Late(_Noted, total=False):
 
 @final
 class StartEnded(_Late):
-    """The start has failed without an exception."""
+    """The start failed without an exception."""
 
     output: str
 
@@ -262,11 +262,11 @@ ToUser = Union[Serving, Mismatch, Blocked, StartRaised, StartEnded, Warned]
 
 
 class _Follows(TypedDict, total=False):
-    follows_teardown: Literal[True]  # Whether the keeper knows `Teardown`.
+    follows_teardown: Literal[True]  # Present if the keeper understands `Teardown`.
 
 
 class ToServer(_Follows, _Advises):
-    """The only message that a server gets. Outside of a sandbox, it has the whole `Plan`, and the descriptor of `Stdout` comes with it."""
+    """The only message sent to a server. Outside a sandbox, it contains the whole `Plan` and carries the descriptor from `Stdout`."""
 
     recipe: Recipe
     django: dict[str, dict[str, str]] | None
@@ -284,35 +284,35 @@ class Loaded(_Skipped):
 
 @final
 class Skips(TypedDict):
-    """A server in a sandbox sends this instead of `Loaded`."""
+    """Sent by a sandboxed server instead of `Loaded`."""
 
-    skips: int  # A line of the script.
+    skips: int  # The first line of the script that the server skipped.
 
 
 @final
 class Works(TypedDict):
-    """A server in a sandbox sends this before it reads its first request."""
+    """Sent by a sandboxed server before it reads its first request."""
 
     works: Literal[True]
 
 
 @final
 class Read(TypedDict):
-    read: str  # A variable, or a name from sharing.py for other settings.
+    read: str  # An environment variable, or one of sharing.py's names for other settings.
 
 
 @final
 class Unable(TypedDict):
-    """The import or `setup` has raised an exception."""
+    """The import or `setup` raised an exception."""
 
     failure: str  # As in `StartRaised`.
     text: str
-    is_bug: bool  # Whether a predecessor cannot be the cause.
+    is_bug: bool  # True if an older pool cannot have caused the failure.
 
 
 @final
 class Teardown(TypedDict):
-    teardown: Literal["begins", "ends"]  # On one thread.
+    teardown: Literal["begins", "ends"]  # Sent for each thread separately.
 
 
 FromServer = Union[Teardown, Loaded, Skips, Works, Read, Unable]

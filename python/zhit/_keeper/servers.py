@@ -1,4 +1,4 @@
-"""The keeper's connections to its servers. A server in a sandbox learns little, and the keeper believes little of what it says."""
+"""The keeper's connections to its servers. A sandboxed server is told as little as possible, and its reports are untrusted."""
 
 from __future__ import annotations
 
@@ -23,29 +23,31 @@ class Server(Peer["FromServer", "ToServer"]):
     def __init__(self, connection: socket.socket) -> None:
         super().__init__(connection)
         self.pid = pid_of(connection)
-        self.teardowns = 0  # On so many threads it runs now.
+        self.teardowns = 0  # The number of threads currently running `teardown`.
 
     def greet(self, plan: Plan, key: str, stdout: int | None) -> None:
         self.send(cast("ToServer", {**plan, "key": key, "follows_teardown": True}), stdout)
 
     def send_signal(self, number: int) -> None:
-        """As a terminal does, this also reaches its child programs."""
+        """Signals the server and, as a terminal would, its subprocesses."""
         if self.pid:
             with contextlib.suppress(OSError):
                 (os.killpg if os.getpgid(self.pid) == self.pid else os.kill)(self.pid, number)
 
 
 class SandboxedServer(Server):
-    """zhit has connected for it. The server begins with one byte, so the kernel names its pid; the door needs SO_PASSCRED for that."""
+    """A server whose connection zhit opened on its behalf.
+
+    The server first sends a single byte, so that the kernel reports its pid. This requires SO_PASSCRED on the server socket."""
 
     def __init__(self, connection: socket.socket) -> None:
         super().__init__(connection)
         self.pid = 0
-        self._greeting: ToServer | None = None  # Until the first byte.
-        self._is_starting = True  # Until its failure or its first request. No upload can have taken it over before.
+        self._greeting: ToServer | None = None  # Held back until the first byte arrives.
+        self._is_starting = True  # True until it fails or reads its first request. Untrusted input cannot compromise it before then.
 
     def greet(self, plan: Plan, key: str, stdout: int | None) -> None:
-        """The server gets no variables, arguments, databases or descriptors. In Django's tests, it refuses all databases."""
+        """Withholds the environment, arguments, databases and descriptors. During Django tests, the server refuses all database access."""
         self._greeting = {
             "recipe": plan["recipe"],
             "django": None if plan["django"] is None else {},
@@ -58,7 +60,7 @@ class SandboxedServer(Server):
         }
 
     def receive(self, takes_file: bool = False) -> list[FromServer] | None:
-        """An invalid line, or too many bytes, end the connection."""
+        """Drops the connection if the server sends an invalid line or too much data."""
         try:
             if self._greeting:
                 return self._answer_first_byte(self._greeting)

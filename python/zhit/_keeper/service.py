@@ -1,4 +1,4 @@
-"""The keeper's runs of `zhit serve`."""
+"""Runs `zhit serve` for the keeper."""
 
 from __future__ import annotations
 
@@ -22,19 +22,19 @@ from zhit._keeper.sharing import OF_SYSTEMD
 if TYPE_CHECKING:
     from zhit._keeper.protocol import Plan
 
-OUTPUT_SECONDS = 5  # After the exit of `zhit serve`, the keeper has read the rest of its output within this time.
-COMMAND_SECONDS = 10  # For `zhit ping` and `zhit client --close`.
-LAST_LINES = 20  # So many lines of output explain a failed start.
+OUTPUT_SECONDS = 5  # How long to wait for the remaining output after `zhit serve` exits.
+COMMAND_SECONDS = 10  # The timeout for short commands, such as `zhit ping` and `zhit client --close`.
+LAST_LINES = 20  # The number of output lines to include when reporting a failed start.
 
 KILLED_BY_SIGSYS = (
     "was killed by SIGSYS: the usual cause is a filter of system calls, such as systemd's SystemCallFilter=; "
     "allow the call that the kernel's log names, or add SystemCallErrorNumber=EPERM"
 )
 
-# A child program of a server has inherited these. They do not describe its own pool.
+# A server's subprocess inherits these variables. They describe the outer pool, not one that the subprocess starts.
 _OF_OUTER_SERVER = re.compile(r"ZHIT_(POOL|PROCESS|SLOTS|MEMORY_LIMIT|LEND|SERVER_SOCKET)")
 
-# An older program lacks these. Each has the name of its argument.
+# Flags that older versions of zhit lack, each mapped to the name of its Python argument.
 _LATER_FLAGS = {
     "--preload": "preload",
     "--min-processes": "min_processes",
@@ -46,7 +46,7 @@ _LATER_FLAGS = {
 
 
 class Service:
-    """One run. It finishes when its stdin ends, and so also if the keeper is killed."""
+    """One run of `zhit serve`. It shuts down when its stdin closes, which also happens if the keeper is killed."""
 
     def __init__(self, plan: Plan, folder: str, output: Output) -> None:
         self._program = plan["program"]
@@ -83,7 +83,7 @@ class Service:
 
     def _check_flags(self, flags: list[str]) -> None:
         for flag in flags:
-            with contextlib.suppress(subprocess.TimeoutExpired):  # Then the start shows whether the program knows this flag.
+            with contextlib.suppress(subprocess.TimeoutExpired):  # On a timeout, let the start reveal whether zhit knows the flag.
                 if (name := flag.partition("=")[0]) in _LATER_FLAGS and name.encode() not in self._run("serve", "--help"):
                     raise OSError(f"cannot use {_LATER_FLAGS[name]}: {self._program} is too old to enforce it; upgrade it")
 
@@ -92,7 +92,7 @@ class Service:
         if others == plan["flags"]:
             return others
         replay = f"--replay-with={plan['replay']}"
-        with contextlib.suppress(subprocess.TimeoutExpired):  # Then the start shows whether the program knows this flag.
+        with contextlib.suppress(subprocess.TimeoutExpired):  # On a timeout, let the start reveal whether zhit knows the flag.
             if not self._run("serve", replay, "--help"):
                 output.warn(
                     "record-failed-unsupported",
@@ -102,7 +102,7 @@ class Service:
         return [*plan["flags"], replay]
 
     def remove_sockets(self, home: str) -> None:
-        """Call this after the exit. A killed listener leaves its sockets; the broker removes the worker's sockets."""
+        """Removes the sockets that a killed listener leaves behind; the broker removes the worker's. Call this after the process exits."""
         for suffix in "", ".back":
             path = os.path.join(home, "members", f"c.{self.process.pid}{suffix}")
             with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:
@@ -110,7 +110,7 @@ class Service:
                     os.unlink(path)
 
     def _copy(self, pipe: IO[bytes], output: Output) -> None:
-        old_greeting = b" INFO ready on " + os.fsencode(self.address)  # Only the program of 0.4.0 logs this for a keeper.
+        old_greeting = b" INFO ready on " + os.fsencode(self.address)  # Only zhit 0.4.0 logs this under a keeper.
         with pipe:
             for text in read_lines(pipe.fileno()):
                 if lines := [line for line in text.splitlines(keepends=True) if old_greeting not in line]:
@@ -122,12 +122,12 @@ class Service:
             self.process.stdin.close()
 
     def cut(self) -> None:
-        """For zhit, this is the second signal. It would take SIGTERM for a part of the request to finish."""
+        """Forces the shutdown with what zhit counts as a second signal. SIGTERM would just be taken as part of the request to finish."""
         self.process.send_signal(signal.SIGCONT)
         self.process.send_signal(signal.SIGINT)
 
     def last_output(self) -> str:
-        """Call this after the exit."""
+        """Call this after the process exits."""
         self._copier.join(OUTPUT_SECONDS)
         text = b"".join(self._last_lines).decode(errors="replace").strip()
         if self.process.returncode == -signal.SIGSYS:
@@ -135,7 +135,7 @@ class Service:
         return text or f"zhit serve exited with {self.process.returncode}"
 
     def end_hits_of(self, pid: int, cluster: str, pool: str) -> None:
-        """A child of this dead process may still have the connections of its pages. This blocks, so give it a thread."""
+        """Closes a dead process's Hits, whose connections a child may still hold. This blocks, so run it on its own thread."""
         with contextlib.suppress(OSError, ValueError, subprocess.TimeoutExpired):
             for line in self._run("ping", "--hits", "--format=json", f"--cluster={cluster}", f"--pool={pool}").splitlines():
                 if (slot := json.loads(line)).get("client_pid") == pid:

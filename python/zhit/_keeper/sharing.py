@@ -1,7 +1,7 @@
-"""Decides whether a process may use the servers that another process has started. Each process describes itself with a `Plan`.
+"""Decides whether a process may use servers that another process started. Each process describes itself with a `Plan`.
 
-Equal processes share. A process that differs in a setting that the servers have read gets others. A process that differs only in other
-variables shares, and is warned. If a pool has a name, no variable and no argument counts."""
+Identical processes share servers. A process that differs in a setting the servers have read gets its own. One that differs only in other
+environment variables shares them, with a warning. For a named pool, variables and arguments are ignored."""
 
 from __future__ import annotations
 
@@ -15,23 +15,23 @@ from zhit import _warning
 if TYPE_CHECKING:
     from zhit._keeper.protocol import Plan, Settings, Stamp
 
-WATCHED_FILES = 10_000  # So many files of a directory in `watch` count.
-NAMES_SHOWN = 20  # A message names so many variables.
+WATCHED_FILES = 10_000  # Roughly the maximum number of files checked per directory in `watch`.
+NAMES_SHOWN = 20  # The maximum number of variables listed in a message.
 
-INSTALLED, MODULES = ("site-packages", "dist-packages"), (".py", ".so")  # Names of folders, and endings of files.
+INSTALLED, MODULES = ("site-packages", "dist-packages"), (".py", ".so")  # Folder names and file suffixes, respectively.
 
-ALL_VARIABLES, ARGUMENTS, WORD = "=*", "=argv", "=word "  # What a server can read besides a variable, whose name has no "=".
+ALL_VARIABLES, ARGUMENTS, WORD = "=*", "=argv", "=word "  # Names for other things a server can read. Variable names never contain "=".
 
-# These patterns take long to compile, and most processes never use them.
-# Native code reads these, and zhit cannot see that.
+# These patterns stay uncompiled, because compiling them is slow and most processes never use them.
+# Native code reads these variables without zhit noticing.
 _NATIVE = (
     r"(LD|CUDA|NVIDIA|NCCL|HIP|ROCR|HSA|OMP|KMP|GOMP|MKL|OPENBLAS|BLIS|NUMEXPR|RAYON|POLARS|TF|XLA|ORT|GDAL|PROJ|TESSDATA|MAGICK|FONTCONFIG"
     r"|MESA|LIBGL|EGL|VK|QT|MALLOC|GLIBC|OPENSSL|SSL_CERT|ODBC|TNS|NLS)_.*|TZ|TZDIR|DISPLAY|JAVA_HOME|JAVA_TOOL_OPTIONS|CLASSPATH|R_HOME"
     r"|PG(HOST|PORT|DATABASE|USER|PASSWORD|SERVICE)|PYTHON(HASHSEED|HOME|MALLOC|PATH|UTF8)"
 )
-# systemd means the caller with these, and not its pool.
+# systemd sets these for the caller, not for its pool.
 OF_SYSTEMD = r"NOTIFY_SOCKET|LISTEN_(FDS|PID|PIDFDID|FDNAMES)|WATCHDOG_(USEC|PID)|JOURNAL_STREAM"
-# These never count. List whole names, unless no application would choose the prefix: SSH_HOST and TERMINAL_ID are settings.
+# Always ignored. List full names unless no application would use the prefix: SSH_HOST and TERMINAL_ID are real settings.
 _IGNORED = (
     # Shells and logins
     r"_|PWD|OLDPWD|SHLVL|SHELL|PS[1-4]|PROMPT_COMMAND|MAIL|LOGNAME|HIST(FILE|SIZE|FILESIZE|CONTROL|IGNORE|TIMEFORMAT)|PAGER|EDITOR"
@@ -49,31 +49,31 @@ _IGNORED = (
     r"|SERVER_SOFTWARE|RUN_MAIN|GUNICORN_(CMD_ARGS|FD|PID)|UWSGI_(ORIGINAL_PROC_NAME|RELOADS|EMPEROR_FD(_CONFIG)?)"
     r"|WERKZEUG_(RUN_MAIN|SERVER_FD)|FLASK_RUN_FROM_CLI|CELERY_LOG_(FILE|LEVEL|REDIRECT|REDIRECT_LEVEL)|_MP_FORK_.*"
     r"|FORKED_BY_MULTIPROCESSING|RQ_(JOB|WORKER)_ID|JPY_(PARENT_PID|SESSION_NAME)|PYTEST_CURRENT_TEST"
-    # Each user applies its own rules, and the servers apply their starter's rules
+    # Each user applies its own warning rules, and the servers apply those of the user that started them
     f"|{_warning.VARIABLE}"
-    # The import of scikit-learn
+    # Set by importing scikit-learn
     r"|KMP_(DUPLICATE_LIB_OK|INIT_AT_FORK)"
 )
-_OF_OPENCV = ("LD_LIBRARY_PATH", "QT_QPA_PLATFORM_PLUGIN_PATH", "QT_QPA_FONTDIR")  # Its import adds its own folders to these.
+_OF_OPENCV = ("LD_LIBRARY_PATH", "QT_QPA_PLATFORM_PLUGIN_PATH", "QT_QPA_FONTDIR")  # Importing OpenCV adds its folders to these.
 
-_IN_SANDBOX = {"PATH", "LANG", "LC_ALL", "LC_CTYPE"}  # A sandbox passes these on by itself.
+_IN_SANDBOX = {"PATH", "LANG", "LC_ALL", "LC_CTYPE"}  # A sandbox passes these through by default.
 
 _TO_SHARE = 'to share one pool, give it a name with pool="NAME"'
 _TO_CHOOSE = 'pass isolated=True for separate servers, or pool="NAME" to share them without this warning'
 
 
 class Basis:
-    """The servers of one pool depend on the plan of their starter, and on the settings that they have read since."""
+    """What a pool's servers depend on: the plan that started them, and the settings they have read since."""
 
     def __init__(self, plan: Plan) -> None:
         self.plan = plan
         self._reads = set(plan["sandbox"]["env"] if "sandbox" in plan else ())
-        self._sources: set[tuple[str, str]] = set()  # Paths, each with the text of a stamp.
+        self._sources: set[tuple[str, str]] = set()  # Pairs of a path and its stamp as a string.
         self._watched = {path: _stamp_of_tree(path) for path in plan["watch"]}
         self._code = {path: _stamp_of_code(path) for path in (plan["sandbox"]["code"] if "sandbox" in plan else ())}
 
     def add_read(self, name: str) -> bool:
-        """Returns whether no server has read this before."""
+        """Records the read, and returns whether it is the first for this name."""
         is_new = name not in self._reads
         self._reads.add(name)
         return is_new
@@ -82,7 +82,7 @@ class Basis:
         self._sources.add((path, str(its_stamp)))
 
     def change(self) -> str | None:
-        """Returns why the servers are outdated. A deleted module does not count: a library may have generated it."""
+        """Returns why the servers are outdated, or None. Deleted modules are ignored, because a library may have generated them."""
         if identity_of(self.plan["directory"]) != self.plan["directory_id"]:
             return "its directory was recreated"
         edited = [path for path, old in self._sources if (new := stamp(path)) and str(new) != old]
@@ -91,7 +91,7 @@ class Basis:
         return f"{min(edited)} has changed" if edited else None
 
     def difference(self, other: Plan) -> str | None:
-        """Returns why the process with this plan needs other servers. The text has no values and no arguments: they may be secret."""
+        """Returns why a process with this plan needs separate servers. The text omits values and arguments, which may be secret."""
         ours = self.plan
         if text := next((text for key, text in _ALWAYS.items() if ours[key] != other[key]), None):
             return text
@@ -108,7 +108,7 @@ class Basis:
         return text if not text or ours["is_isolated"] else f"{text}; {_TO_SHARE}"
 
     def warning(self, other: Plan) -> str | None:
-        """Returns the warning for a process that shares the servers. They may still read its variables, or start a program that does."""
+        """Returns the warning for a process that shares the servers but differs in variables they or a subprocess may yet read."""
         passed = _IN_SANDBOX if "sandbox" in self.plan else {ALL_VARIABLES}
         if self.plan.get("shared_as") or self.plan["is_isolated"] or not (names := _other_variables(self.plan, other, passed)):
             return None
@@ -116,7 +116,7 @@ class Basis:
         return f"this process shares the servers of {name}, whose environment differs in {names}; {_TO_CHOOSE}"
 
     def late_warning(self, other: Plan, read: str) -> str | None:
-        """Returns the warning if the servers have read this only after the other process has joined them."""
+        """Returns the warning for a differing setting that the servers first read after the other process joined."""
         if self.plan.get("shared_as") or not (text := _difference(self.plan, other, {read})):
             return None
         return f"processes share the servers of {self.plan['recipe']['name']}, which only now found that {text}; {_TO_CHOOSE}"
@@ -132,7 +132,7 @@ _ALWAYS: dict[Literal["flags", "watch", "is_isolated", "origin", "django"], str]
 
 
 def _has_other_databases(ours: Plan, other: Plan) -> bool:
-    """If a process has not loaded Django's settings yet, the name of their module stands for the databases."""
+    """If either process has not loaded Django's settings yet, compares the names of the settings modules instead."""
     first, second = ours.get("databases"), other.get("databases")
     if not (first and second):
         first, second = (plan["environment"].get("DJANGO_SETTINGS_MODULE") for plan in (ours, other))
@@ -178,9 +178,9 @@ def identity_of(directory: str) -> list[int] | None:
 
 
 def _stamp_of_code(path: str) -> object:
-    """The keeper cannot believe a sandbox which modules it has read. So all that it could read count, and no data files."""
+    """A sandbox cannot be trusted to report the modules it loaded, so this covers every module it could load, but no data files."""
     if os.path.basename(path) in INSTALLED:
-        with contextlib.suppress(OSError):  # Servers import this module, so `glob` would hide an application's glob.py.
+        with contextlib.suppress(OSError):  # Servers import this module, so using `glob` would shadow an application's glob.py.
             return {name: stamp(os.path.join(path, name)) for name in os.listdir(path) if name.endswith("-info")}
         return {}
     stamps = _stamp_of_tree(path)

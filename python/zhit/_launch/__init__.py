@@ -1,1 +1,1 @@
-"""Starts or joins a pool that runs by itself. This runs in the process of the pages."""
+"""Starts or joins a keeper-run pool. This package runs in the caller's process."""

@@ -1,4 +1,4 @@
-"""The moment at which a program closes its pools, and whether Ctrl-C is the reason."""
+"""Closes a program's pools at exit, and detects whether Ctrl-C caused the exit."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from collections.abc import Callable
 from zhit import _warning
 from zhit._caller import jobs
 
-_AFTER_QUEUES = -200  # The priority of a child's last step. multiprocessing has then flushed its queues, and removed its files.
+_AFTER_QUEUES = -200  # Runs last in a multiprocessing child, after its queues are flushed and its files removed.
 
 _closers: set[Callable[[bool], None]] = set()  # One for each kind of pool.
 
 
 class _Exit:
     pid = 0  # The process for which `prepare` has run.
-    thread: int | None = None  # The thread that has closed the pools.
+    thread: int | None = None  # The thread that closed the pools.
 
 
 def prepare(close_all: Callable[[bool], None]) -> None:
-    """Call this before you join a pool. `close_all` gets whether Ctrl-C ends the program."""
+    """Call this before joining a pool. `close_all` is told whether the program is exiting because of Ctrl-C."""
     if _Exit.thread not in (None, threading.get_ident()):
-        threading.Event().wait()  # This daemon thread ends with the program, and must not start the pool again.
+        threading.Event().wait()  # The program is exiting. Block this daemon thread so that it cannot restart the pool.
     _closers.add(close_all)
     if _Exit.pid != os.getpid():
         _Exit.pid = os.getpid()
@@ -46,7 +46,9 @@ def _fail_for_warnings() -> None:
 
 
 class _Last:
-    """Other handlers of `atexit` may use a pool. CPython deletes the handlers after it has run them all, and so this object."""
+    """Closes the pools after all other `atexit` handlers, which may still use them.
+
+    CPython releases the handlers only after running them all, which triggers `__del__`."""
 
     _is_due = False
 
@@ -60,17 +62,17 @@ class _Last:
         if self._is_due:
             try:
                 _close()
-            except KeyboardInterrupt:  # The program ends anyway.
+            except KeyboardInterrupt:  # The program is exiting anyway.
                 return
             _fail_for_warnings()
 
 
 def is_interrupted() -> bool:
-    """Returns whether this thread handles an exception that Ctrl-C has caused."""
+    """Returns whether this thread is handling an exception caused by Ctrl-C."""
     error = sys.exc_info()[1]
     if isinstance(error, KeyboardInterrupt) or (isinstance(error, SystemExit) and isinstance(error.__context__, KeyboardInterrupt)):
         return True
-    # `asyncio.run` cancels its task instead, and counts the signals.
+    # `asyncio.run` cancels its task instead of raising KeyboardInterrupt, and counts the signals.
     runner = getattr(getattr(signal.getsignal(signal.SIGINT), "func", None), "__self__", None)
     return error is not None and bool(getattr(runner, "_interrupt_count", 0))
 

@@ -1,4 +1,4 @@
-"""The caller's side of a pool that runs by itself: its pages wait here for the start. If the pool has died, the next page starts it again."""
+"""The caller's side of a keeper-run pool. Hits wait here for the pool to start, and if it has died, the next Hit restarts it."""
 
 from __future__ import annotations
 
@@ -30,26 +30,26 @@ if TYPE_CHECKING:
     from zhit._keeper.protocol import Serves
     from zhit.everywhere import Answers
 
-ATTEMPTS = 3  # So many pools may end between the answer of their keeper and the connection of a page.
+ATTEMPTS = 3  # Connection attempts per Hit. A pool may stop between the keeper's answer and the connection.
 
 _GONE = (FileNotFoundError, ConnectionRefusedError)
-_THREAD_SECONDS = 0.1  # The thread of a seat ends within this time after its last answer.
+_THREAD_SECONDS = 0.1  # How long to wait for a membership's thread to exit after its last answer.
 
 
 class Launcher(PerProcess):
-    """Makes this process a user of the pool, from the first page until `close()` or its exit."""
+    """Makes this process a user of the pool, from the first Hit until `close()` or process exit."""
 
     def __init__(self, planner: Planner, start_seconds: float) -> None:
         self._planner, self._start_seconds = planner, start_seconds
         self._name = planner.origin.name
         self._membership: Membership | None = None
-        self._serves: Serves | None = None  # From the seat, for pages that need not wait.
+        self._serves: Serves | None = None  # Cached from the membership, so that later Hits need not wait.
         self._finalizer: weakref.finalize[..., Launcher] | None = None
         self._hits: OpenHits = {}
-        self._closing: Membership | None = None  # The seat for whose end `close` waits.
-        self.lends_stdout = False  # Whether the servers write to the stdout of this process.
-        self.refusal: Failure | None = None  # Why the pool never starts again.
-        self._has_root_pool = False  # Whether a parent process used the pool as root when it forked.
+        self._closing: Membership | None = None  # The membership that `close` is currently waiting on.
+        self.lends_stdout = False  # Whether the servers write to this process's stdout.
+        self.refusal: Failure | None = None  # If set, why the pool must not be restarted.
+        self._has_root_pool = False  # Whether the parent process was using the pool as root when it forked.
         super().__init__()
         _launchers.add(self)
 
@@ -82,14 +82,14 @@ class Launcher(PerProcess):
         self.on_unreachable(serves)
 
     def ask_all(self, request: Request, decode: Decode) -> Answers[Any]:
-        from zhit._caller import broadcasts  # pool.py has imported it. An `Executor` does not need it.
+        from zhit._caller import broadcasts  # Already loaded by pool.py. An `Executor` does not need it.
 
         serves = self._start() or self._wait()
         may_lie, variables = bool(self._planner.origin.guard), folders.variables_for(serves["address"])
         return broadcasts.ask_all(serves["pool"], request(serves["key"]), decode, serves["cluster"], may_lie, variables)
 
     def running(self) -> Serves | None:
-        """Returns what a page must know about the pool, or None if it must wait for that."""
+        """Returns what a caller needs to connect to the pool, or None if it has to wait."""
         if self._pid != os.getpid():
             return None
         if (membership := self._membership) and membership.django != origins.django_settings():  # A test runner has switched the databases.
@@ -99,13 +99,13 @@ class Launcher(PerProcess):
         return self._serves
 
     def _wait(self, for_all: bool = False) -> Serves:
-        """Joins or starts the pool. Waits until one server works, or all, or raises the reason."""
+        """Joins or starts the pool, and waits for the first server or, with `for_all`, for all of them. Raises if the start fails."""
         membership = self._join_pool()
         future = membership.ready if for_all else membership.served
         concurrent.futures.wait([future], None if self._start_seconds == math.inf else self._start_seconds)
         if future is membership.ready and future.done():
-            with contextlib.suppress(RuntimeError):  # It has run without a thread.
-                membership.thread.join(_THREAD_SECONDS)  # Python warns of a fork beside other threads.
+            with contextlib.suppress(RuntimeError):  # The membership ran without a thread.
+                membership.thread.join(_THREAD_SECONDS)  # Python warns about forking while other threads are running.
         return self._result(membership, future)
 
     async def _wait_async(self) -> Serves:
@@ -115,7 +115,7 @@ class Launcher(PerProcess):
         done = asyncio.Event()
 
         def wake(_: object) -> None:
-            with contextlib.suppress(RuntimeError):  # The event loop has ended.
+            with contextlib.suppress(RuntimeError):  # The event loop is closed.
                 loop.call_soon_threadsafe(done.set)
 
         membership.served.add_done_callback(wake)
@@ -169,7 +169,7 @@ class Launcher(PerProcess):
                 try:
                     self._membership = membership
                     membership.thread.start()
-                except RuntimeError:  # Python exits, or has no thread left.
+                except RuntimeError:  # Python is shutting down, or cannot start another thread.
                     membership.run()
             assert self._membership
             return self._membership
@@ -186,7 +186,7 @@ class Launcher(PerProcess):
         self._start()
 
     def _start(self) -> Serves | None:
-        """Waits for all servers. Does nothing in a server, which imports the module that starts the pool."""
+        """Waits for all servers. Does nothing inside a server, which imports the very module that starts the pool."""
         if nesting.forbids(self._name):
             return None
         if (serves := self.running()) and not is_listening(serves["address"]):
@@ -194,13 +194,13 @@ class Launcher(PerProcess):
         return self._wait(for_all=True)
 
     def on_unreachable(self, serves: Serves) -> None:
-        """The next page starts the pool again. Other pages may have done so already."""
+        """Makes the next Hit restart the pool, unless another Hit already has."""
         with self._lock:
             if self._serves is serves:
                 self._leave()
 
     def close(self) -> None:
-        """Gives up the pool. If it has no other user, this waits until it has ended. Within a page, the exit of the program waits."""
+        """Leaves the pool and, if it has no other user, waits for it to stop. Inside a Hit, the wait is deferred until exit."""
         is_in_hit = any(thread == threading.get_ident() for thread, _ in self._hits.copy().values())
         self._notice_fork()
         with self._lock:
@@ -217,7 +217,7 @@ class Launcher(PerProcess):
                         self._closing = None
 
     def terminate(self) -> None:
-        """Gives up the pool for good. If it has no other user, this kills its servers, and waits until they have ended."""
+        """Leaves the pool permanently. If it has no other user, kills its servers and waits for them to exit."""
         self.refusal = lambda: Lost(f"cannot run the job: the servers of {self._name} were terminated")
         self._notice_fork()
         if (closing := self._closing) and closing.pid == self._pid:
@@ -239,18 +239,18 @@ class Launcher(PerProcess):
         return membership
 
     def _reset(self) -> None:
-        """Makes a child forget the seat of its parent. It becomes a user when it needs the pool."""
+        """Makes a forked child forget its parent's membership. The child joins on its own when it needs the pool."""
         if (membership := self._forget()) and not membership.is_over:
             self._has_root_pool = membership.user == 0
 
 
 _launchers: weakref.WeakSet[Launcher] = weakref.WeakSet()
-_abandoned: dict[str, Membership] = {}  # By their folders, the seats of Pools that were deleted without `close`.
-_leaving: set[Membership] = set()  # This process has given up their pools, which may still run `teardown`.
+_abandoned: dict[str, Membership] = {}  # Memberships of Pools that were deleted without `close`, keyed by folder.
+_leaving: set[Membership] = set()  # Memberships of pools that this process has left, but that may still be running `teardown`.
 
 
 def _abandon(membership: Membership, pid: int, is_copied: bool) -> None:
-    """A view may create a `Pool` for each page. One of their seats keeps the pool, and the others must not pile up."""
+    """A view may create a `Pool` per web request. Keep one membership so that the pool stays up, and don't let the others pile up."""
     if pid != os.getpid():
         return
     if membership.is_over:
@@ -276,7 +276,7 @@ def _wait_at_exit(membership: Membership) -> None:
 
 
 def _close_all(is_interrupted: bool) -> None:
-    """Runs at the exit. Except after Ctrl-C, a pool that has not served goes on starting, because a web server may replace this process."""
+    """Runs at exit. Except after Ctrl-C, a pool that is still starting is left to finish, since a web server may replace this process."""
     launchers = [launcher for launcher in _all_launchers() if launcher._pid == os.getpid()]
     for launcher in launchers:
         for _, reference in launcher._hits.copy().values():
@@ -295,14 +295,14 @@ def _close_all(is_interrupted: bool) -> None:
 
 
 def _spare_others(membership: Membership) -> None:
-    """A notebook creates its `Pool` again with other arguments. Then the old servers end, unless a page needs them soon."""
+    """Lets the old servers stop when a notebook recreates its `Pool` with different arguments, unless a Hit needs them soon."""
     for other in list(_abandoned.values()):
         if other.name == membership.name and other.folder != membership.folder:
             other.tell({"spare": True})
 
 
 def _leave_outdated(folder: str) -> None:
-    """After an edit, all Pools of this process move to the new servers."""
+    """Moves all of this process's Pools to the new servers after an edit."""
     if membership := _abandoned.pop(folder, None):
         membership.close()
     for launcher in _all_launchers():
@@ -311,7 +311,7 @@ def _leave_outdated(folder: str) -> None:
 
 
 def _all_launchers() -> list[Launcher]:
-    """Other threads may create Pools meanwhile."""
+    """Takes a snapshot, because other threads may be creating Pools."""
     return [launcher for reference in _launchers.data.copy() if (launcher := reference())]  # type: ignore[attr-defined]
 
 

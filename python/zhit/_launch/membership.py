@@ -1,6 +1,6 @@
-"""The connection of one `Pool` to its keeper, from the first page to `close`. _keeper/loop.py has the other side.
+"""One `Pool`'s connection to its keeper, from the first Hit until `close`. See _keeper/loop.py for the keeper's side.
 
-A thread of its own finds or starts the keeper, and reads its answers. So a page that is interrupted does not interrupt the start."""
+A dedicated thread finds or starts the keeper and reads its answers, so interrupting a caller does not interrupt the start."""
 
 from __future__ import annotations
 
@@ -37,21 +37,22 @@ if TYPE_CHECKING:
     from zhit._keeper.protocol import Answer, FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
 
 JOIN_SECONDS = 60  # How long a process tries to reach or start a keeper.
-END_SECONDS = 30  # A pool ends within this time and its `grace`: open pages finish, zhit kills the rest, and the last output arrives.
-INTERRUPT_SECONDS = life.INTERRUPT_SECONDS + life.CUT_SECONDS + 1  # The same after Ctrl-C.
-RETRY_SECONDS = 0.01  # The pause while another process starts a keeper.
-READ_SECONDS = 5  # After the end of its connection, the thread of a seat has read the rest within this time.
-LOOK_SECONDS = 0.01  # A greenlet looks this often whether its pool has ended.
-_PRELOAD_ADVICE = (" it in setup", " them in setup")  # A refused template comes with its own fix, and no wider sandbox would help.
+END_SECONDS = 30  # Time for a pool to stop, on top of `grace`: open Hits finish, zhit kills the rest, and the last output arrives.
+INTERRUPT_SECONDS = life.INTERRUPT_SECONDS + life.CUT_SECONDS + 1  # The time for a pool to stop after Ctrl-C.
+RETRY_SECONDS = 0.01  # The retry delay while another process is starting a keeper.
+READ_SECONDS = 5  # How long to wait for a membership's thread to finish reading after the connection closes.
+LOOK_SECONDS = 0.01  # How often a greenlet checks whether its pool has stopped.
+# A refused template's error already suggests a fix, and a wider sandbox would not help.
+_PRELOAD_ADVICE = (" it in setup", " them in setup")
 
-_POLL_MILLISECONDS = 2**31 - 1  # The longest time that `poll` takes.
+_POLL_MILLISECONDS = 2**31 - 1  # The largest timeout that `poll` accepts.
 
-Failure = Callable[[], BaseException]  # Each page gets an exception of its own.
-Outcome = Union["Serves", Failure]  # The facts about the pool for a page, or why there is none.
+Failure = Callable[[], BaseException]  # A factory, so that each Hit gets its own exception.
+Outcome = Union["Serves", Failure]  # What a caller needs to use the pool, or why the pool is unavailable.
 
 
 class Forks:
-    """A child must not keep the descriptors of its parent's seats, so a fork waits while a thread creates one."""
+    """A forked child must not keep its parent's membership descriptors, so a fork waits while any thread is creating one."""
 
     def __init__(self) -> None:
         self.lock = threading.RLock()
@@ -71,11 +72,11 @@ class Forks:
 
 
 forks = Forks()
-_warnings: set[str] = set()  # This process has printed these. A view may create a `Pool` for each page.
+_warnings: set[str] = set()  # Warnings that were already printed, since a view may create a `Pool` per web request.
 
 
 class Membership:
-    """`served` is done when one server works, and `ready` when all do, or when one of them has failed."""
+    """`served` resolves once one server is up. `ready` resolves once all are up, or one of them has failed."""
 
     def __init__(self, family: str, details: Plan, on_outdated: Callable[[str], None], lends_stdout: bool, origin: Origin) -> None:
         self._lends_stdout, self._load, self._guard = lends_stdout, origin.load, origin.guard
@@ -87,18 +88,18 @@ class Membership:
         self.ready: Future[Outcome] = Future()
         self.peer: Peer[ToUser, FromUser] | None = None
         self.folder, self.pid, self.user = "", os.getpid(), os.geteuid()
-        self.obstacle = ""  # Why the last attempt has failed, while a predecessor lives.
-        self.rival = ""  # Why this process does not share another pool of the class, which goes on running.
+        self.obstacle = ""  # Why the last attempt failed while an older pool was still running.
+        self.rival = ""  # Why this process cannot share another pool of the class that is still running.
         self.is_over = self._has_forked = self._has_left = False
-        self.has_interrupted_hit = False  # Whether Ctrl-C has ended a page, and no other page has begun since.
+        self.has_interrupted_hit = False  # Whether Ctrl-C ended a Hit and no other Hit has started since.
         self._awaits_end = False  # Whether the connection must stay open after `leave`.
-        self._has_read_all = False  # Whether the thread, which may still live, is done with the connection.
+        self._has_read_all = False  # Whether the thread is done with the connection, even if it has not exited yet.
         self.thread = daemon("zhit start", self.run)
 
     def run(self) -> None:
         try:
             self._join()
-        except Exception as error:  # noqa: BLE001 - the pages get it
+        except Exception as error:  # noqa: BLE001 - passed on to the callers
             is_full = isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE)
             self._fail(lambda error=error: Busy(f"cannot join the pool of {self.name}: {error}") if is_full else error)  # type: ignore[misc]
 
@@ -117,7 +118,7 @@ class Membership:
             tried.append(untried[0])
             left = end - time.monotonic()
             answer = self._ask_keeper(untried[0], why)
-            end = time.monotonic() + left  # A keeper answers only after its start.
+            end = time.monotonic() + left  # A keeper answers only once its pool has started, so don't count that time.
             if answer is True:
                 return
             if answer:
@@ -129,7 +130,7 @@ class Membership:
         self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it was closed in the meantime"))
 
     def _ask_keeper(self, folder: str, why: str | None) -> Mismatch | bool:
-        """Returns whether this keeper has settled the futures, or why this process needs other servers."""
+        """Returns whether this keeper settled the futures, or a `Mismatch` if this process needs different servers."""
         with forks.lock:
             peer: Peer[ToUser, FromUser] = Peer(socket.socket(socket.AF_UNIX))
             self.peer, self.folder = peer, folder
@@ -168,9 +169,9 @@ class Membership:
             if not line["ready"]:
                 return False
             _settle(self.ready, line["serves"])
-            if self._has_left and not self._awaits_end:  # `close` may have left the socket to this thread.
+            if self._has_left and not self._awaits_end:  # `close` may have left it to this thread to close the socket.
                 self._disconnect()
-        elif self.served.done():  # zhit starts this server again.
+        elif self.served.done():  # The pool is already serving, so zhit will restart the failed server.
             failed, self.ready = self.ready, Future()
             _settle(failed, partial(self._error_of, line))
             return False
@@ -202,12 +203,12 @@ class Membership:
         _settle(self.ready, failure)
 
     def _start_keeper(self, base: str, tried: list[str]) -> None:
-        """Returns when a door is open, unless another keeper is about to open one."""
+        """Returns once a user socket is listening, or another keeper is about to open one."""
         with forks.lock:
             reader, writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
             try:
                 command = plan.keeper_command(base, self.family, tried)
-                # Ctrl-C is for the caller, which may catch it.
+                # Use a new session so that Ctrl-C reaches only the caller, which may catch it.
                 first = greenlets.popen(command, stdin=subprocess.DEVNULL, stdout=writer, stderr=writer, cwd="/", start_new_session=True)
             except BaseException:
                 os.close(reader)
@@ -225,7 +226,7 @@ class Membership:
             time.sleep(RETRY_SECONDS)
 
     def announce_fork(self) -> None:
-        """If this process is killed, the keeper must end its pages, because a child may have their connections."""
+        """If this process is killed after a fork, the keeper must close its Hits, because a child may still hold their connections."""
         if not self._has_forked and self.served.done():
             self._has_forked = True
             self.tell({"forks": True})
@@ -236,7 +237,7 @@ class Membership:
                 peer.send(line)
 
     def leave(self, is_interrupted: bool = False) -> None:
-        """Gives up the pool. Call `close` afterwards."""
+        """Leaves the pool. Call `close` afterwards."""
         if not self._has_left:
             self._awaits_end = self._has_left = self.is_over = True
             self.tell({"close": True})
@@ -246,7 +247,7 @@ class Membership:
             self.tell({"interrupted": True})
 
     def has_ended(self, seconds: float = 0) -> bool:
-        """Waits until the pool has ended, or goes on for other users. Call this after `leave`."""
+        """Waits until the pool has stopped, or is known to keep running for other users. Call this after `leave`."""
         if not greenlets.replace_threads():
             return self._is_disconnected(seconds)
         end = time.monotonic() + seconds
@@ -257,7 +258,7 @@ class Membership:
         return True
 
     def _is_disconnected(self, seconds: float) -> bool:
-        """The input belongs to the thread, so this needs POLLRDHUP. gevent ignores that event, and eventlet removes `poll`."""
+        """Uses POLLRDHUP, because only the thread may read. gevent ignores that event and eventlet removes `poll`, so use the original."""
         with contextlib.suppress(OSError, ValueError):  # The thread has closed the socket.
             if peer := self.peer:
                 poll = greenlets.original(select, "poll")()
@@ -266,7 +267,7 @@ class Membership:
         return True
 
     def read_warnings(self) -> None:
-        """Notes the keeper's warnings that are errors. Call this only after `has_ended`, because it reads to the end."""
+        """Records the keeper's warnings that count as errors. This reads until EOF, so call it only after `has_ended`."""
         if self.thread.is_alive() and self.thread is not threading.current_thread():
             self.thread.join(READ_SECONDS)
             if self.thread.is_alive():
@@ -277,7 +278,7 @@ class Membership:
                     _without_warnings(lines)
 
     def close(self) -> None:
-        """Gives up the pool, and does not wait for its end."""
+        """Leaves the pool without waiting for it to stop."""
         try:
             self.leave()
         finally:
@@ -285,10 +286,10 @@ class Membership:
             self._disconnect(closes=self._has_read_all or not self.thread.is_alive())
 
     def _disconnect(self, closes: bool = True) -> None:
-        """Only the thread may close the socket while it reads."""
+        """While the thread is reading from the socket, no other thread may close it."""
         if peer := self.peer:
             with contextlib.suppress(OSError):
-                peer.socket.shutdown(socket.SHUT_RDWR)  # A child may have a copy.
+                peer.socket.shutdown(socket.SHUT_RDWR)  # A forked child may hold a copy of the socket.
             if closes:
                 forks.memberships.discard(self)
                 self.peer = None
@@ -297,7 +298,7 @@ class Membership:
 
 
 def close_and_wait(memberships: list[Membership], is_interrupted: bool) -> None:
-    """Returns when the pools that have no other user have ended. They end side by side, and Ctrl-C hurries them."""
+    """Leaves the pools, and waits for those with no other user to stop. They stop concurrently, and Ctrl-C speeds them up."""
     try:
         for membership in memberships:
             membership.leave(is_interrupted)
@@ -322,7 +323,7 @@ def close_and_wait(memberships: list[Membership], is_interrupted: bool) -> None:
 
 
 def _without_warnings(lines: list[ToUser]) -> list[Answer]:
-    """Notes the warnings, which the keeper prints by itself, and returns the other lines."""
+    """Records the warnings, which the keeper prints itself, and returns the remaining lines."""
     answers: list[Answer] = []
     for line in lines:
         if "warned" in line:
@@ -338,7 +339,7 @@ def _settle(future: Future[Outcome], outcome: Outcome) -> None:
 
 
 def _add_note(error: BaseException, note: str) -> None:
-    """The error keeps its class and its arguments. Before Python 3.11, a traceback shows the note as a part of the cause."""
+    """Adds a note without changing the error's class or arguments. Before Python 3.11, the note is appended to the error's cause."""
     if sys.version_info >= (3, 11):
         with contextlib.suppress(AttributeError, TypeError):  # The class may be frozen.
             error.add_note(note)
@@ -348,7 +349,7 @@ def _add_note(error: BaseException, note: str) -> None:
 
 
 def _is_standard(file: int) -> bool:
-    """Returns false if a daemon has closed its stdout or stderr. Then this descriptor may be any other file."""
+    """Returns False if a daemon has closed its stdout or stderr, in which case the descriptor may belong to an unrelated file."""
     try:
         return os.get_inheritable(file)
     except OSError:

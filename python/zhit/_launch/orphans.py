@@ -1,4 +1,4 @@
-"""If this is the first process of a container, it inherits the keepers and the broker, and must collect their exit statuses."""
+"""Reaps the keepers and the broker, which this process inherits if it is PID 1 in a container."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ import time
 from zhit._caller.forks import daemon
 from zhit._load import greenlets
 
-LOOK_SECONDS = 0.25  # A greenlet looks this often for the exit. In `waitpid`, it would stop all others.
+LOOK_SECONDS = 0.25  # How often a greenlet polls for the exit. A blocking `waitpid` would stall all other greenlets.
 
-_WORDS = (b"from zhit import keeper; keeper.main()\0", b"\0serve\0--kept\0", b"\0broker\0--elected\0")  # In their command lines.
+_WORDS = (b"from zhit import keeper; keeper.main()\0", b"\0serve\0--kept\0", b"\0broker\0--elected\0")  # Identify them by command line.
 
 _awaited: dict[int, object] = {}
 
 
 def reap_later() -> None:
-    """Gives each such child a thread that waits for it. The program's own children keep their statuses."""
+    """Starts a reaper thread for each inherited keeper or zhit process. The program's own children are left for it to reap."""
     if os.getpid() != 1:
         return
-    with contextlib.suppress(OSError, RuntimeError):  # /proc is missing, or Python exits.
+    with contextlib.suppress(OSError, RuntimeError):  # /proc is missing, or Python is shutting down.
         for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):
             mark = object()
             if _is_orphan_of_pool(pid) and _awaited.setdefault(pid, mark) is mark:
@@ -31,14 +31,14 @@ def _is_orphan_of_pool(pid: int) -> bool:
     with contextlib.suppress(OSError), open(f"/proc/{pid}/stat", "rb") as status, open(f"/proc/{pid}/cmdline", "rb") as command:
         _, parent, _, session = status.read().rpartition(b")")[2].split()[:4]
         words = command.read()
-        is_starter = int(session) == pid and _WORDS[0] in words  # `Membership` waits for the first process of a keeper.
+        is_starter = int(session) == pid and _WORDS[0] in words  # `Membership` reaps a keeper's initial process itself.
         return int(parent) == 1 and not is_starter and any(word in words for word in _WORDS)
     return False
 
 
 def _reap(pid: int) -> None:
-    with contextlib.suppress(ChildProcessError):  # The program reaps all its children, as gunicorn does.
+    with contextlib.suppress(ChildProcessError):  # The program may reap all children itself, as gunicorn does.
         while not os.waitpid(pid, os.WNOHANG if greenlets.replace_threads() else 0)[0]:
             time.sleep(LOOK_SECONDS)
     del _awaited[pid]
-    reap_later()  # The children of this process are orphans now.
+    reap_later()  # The reaped process's children are now orphans too.

@@ -1,4 +1,4 @@
-"""A pool takes these from its caller: the class, the interpreter, the directory, the arguments and the environment."""
+"""Builds the plan: the class, interpreter, directory, arguments and environment that a pool takes from its caller."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import json
 import os
 import re
 import shlex
-import shutil  # noqa: F401 - `program` needs it, and a fork does not wait for the import there
+import shutil  # noqa: F401 - `program` needs it, and importing it there could race with a fork
 import subprocess
 import sys
 import sysconfig
@@ -23,26 +23,26 @@ from zhit.server import program
 if TYPE_CHECKING:
     from zhit._keeper.protocol import Plan, Recipe, Rights
 
-FAMILY_CHARS = 12  # Hexadecimal digits of the hash that begins the names of a pool's folders.
-NAME_CHARS = 25  # So many characters of the pool's or the class's name are in the name of the socket, which `zhit ping` shows.
-HOST_VARIABLES = ("ZHIT_RUNTIME_DIR", "ZHIT_CLUSTER", "ZHIT_HOST", "ZHIT_LAYOUT")  # They choose the broker.
+FAMILY_CHARS = 12  # The number of hex digits in the hash that prefixes a pool's folder name.
+NAME_CHARS = 25  # How much of the pool or class name goes into the socket name, which `zhit ping` shows.
+HOST_VARIABLES = ("ZHIT_RUNTIME_DIR", "ZHIT_CLUSTER", "ZHIT_HOST", "ZHIT_LAYOUT")  # These select the broker.
 TEST_RUNNERS = ("_pytest", "unittest", "nose2", "behave", "ward")
 
-# These programs run a module of this package, also from an archive. The keeper starts sooner because it skips `__init__.py`.
+# These snippets run a module of this package, even from an archive. The keeper skips `__init__.py` to start faster.
 _TOP = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 _KEEPER = "import os, sys; sys.modules['zhit'] = zhit = type(sys)('zhit'); zhit.__path__ = [os.path.dirname(sys.argv[1])]"
-# An old backport beside zhit, such as enum34, must not hide the standard library.
+# An old backport installed next to zhit, such as enum34, must not shadow the standard library.
 FIND_ZHIT = (
     "import sys; sys.path[:] = [*(p for p in sys.path if p.startswith(sys.base_prefix) and '-packages' not in p), "
     "{}, *filter(None, sys.path)]"
 )
 _SERVER = FIND_ZHIT.format("sys.argv[1].rsplit('/', 2)[0]")
 
-sysconfig.get_paths()  # Before Python 3.12, the first use of this module is not safe on two threads.
+sysconfig.get_paths()  # Before Python 3.12, the first use of this module is not thread-safe.
 
 
 class Planner:
-    """Remembers the process as it is in `Pool()`. Forks may change their environment later, and still share an isolated pool."""
+    """Captures the process's settings at `Pool()`, so that forks can change their environment later and still share an isolated pool."""
 
     def __init__(
         self,
@@ -65,7 +65,7 @@ class Planner:
         self.grace_seconds: float = GRACE_SECONDS
 
     def make(self, start_seconds: float) -> tuple[str, Plan]:
-        """Returns the family of the pool, and the plan for its keeper and its servers."""
+        """Returns the pool's family, and the plan for its keeper and servers."""
         recipe, python, directory = self.origin.recipe(), interpreter(), self._current_directory()
         options: list[str] = getattr(subprocess, "_args_from_interpreter_flags", list)()  # Such as -O.
         now, is_isolated = recording.settings(), _is_test() if self._isolated is None else self._isolated
@@ -109,19 +109,19 @@ class Planner:
     def _current_directory(self) -> str:
         try:
             self._directory = os.getcwd()
-        except FileNotFoundError:  # A deployment has deleted it, and may have created it again.
+        except FileNotFoundError:  # A deployment deleted the directory, and may have recreated it.
             if not self._directory:
                 raise
         return self._directory
 
 
 def _server_command(python: str, options: list[str], name: str) -> list[str]:
-    """Python ignores this option -X. It shows the class in `ps`."""
+    """Python ignores the `-X zhit=` option, which is only there to show the class in `ps`."""
     return [python, "-X", f"zhit={name}", *options, "-c", f"{_SERVER}; from zhit import boot; boot.main()", os.path.join(_TOP, "boot.py")]
 
 
 def _replay_words(origin: origins.Origin, setup_args: tuple[Any, ...]) -> list[str]:
-    """The user fills in ARGS. They may be secret, or have no text."""
+    """ARGS is a placeholder for the user to fill in, because the arguments may be secret or have no text form."""
     if not origin.is_executor:
         return [origin.name, "--setup-args", "ARGS"] if setup_args else [origin.name]
     _, initializer, initargs = setup_args
@@ -132,7 +132,7 @@ def _replay_words(origin: origins.Origin, setup_args: tuple[Any, ...]) -> list[s
 
 
 def _replay_command(python: str, recipe: Recipe, words: list[str]) -> str:
-    """Crash reports add the path of a record."""
+    """Crash reports append the path of a recording to this command."""
     main = sys.modules.get("__main__")
     path, module = getattr(main, "__file__", "FILE"), getattr(getattr(main, "__spec__", None), "name", None)
     if "script" in recipe:
@@ -149,7 +149,7 @@ def keeper_command(base: str, family: str, tried: list[str]) -> list[str]:
 
 
 def interpreter() -> str:
-    """Returns the path of Python. In uWSGI and other programs that embed it, `sys.executable` is that program."""
+    """Returns the path to Python. In uWSGI and other programs that embed Python, `sys.executable` points to the host program instead."""
     own = sys.executable or ""
     if any(os.path.basename(path).startswith(("python", "pypy")) for path in (own, os.path.realpath(own))):
         return own
@@ -168,7 +168,7 @@ def interpreter() -> str:
 
 
 def _is_test() -> bool:
-    """Returns whether the main thread is inside of a test runner. Its `mock` does not count."""
+    """Returns whether the main thread is inside a test runner. `unittest.mock` does not count."""
     frame = greenlets.main_frame()
     while frame:
         module = str(frame.f_globals.get("__name__"))

@@ -1,4 +1,4 @@
-"""The flags of `zhit serve` for a sandbox: the user's rights, and what each Python server needs."""
+"""Builds the `zhit serve` flags for a sandbox: the rights that the user granted, plus what every Python server needs."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from zhit._load import modules, recording
 if TYPE_CHECKING:
     from zhit._keeper.protocol import Allowed, Recipe, Rights, SandboxPlan
 
-_OF_INTERPRETER = ("PYTHONHOME", "LD_LIBRARY_PATH")  # Without these variables, some installations of Python cannot start.
+_OF_INTERPRETER = ("PYTHONHOME", "LD_LIBRARY_PATH")  # Some Python installations cannot start without these variables.
 _SEARCHED_IN_HOME = (".fonts", ".local/share/fonts", ".config", ".cache")  # As in src/sandbox/doubts.rs.
 _PACKAGE = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
@@ -31,7 +31,7 @@ def flags(rights: Rights) -> list[str]:
 
 
 def identity(rights: Rights, directory: str) -> object:
-    """Processes share servers only if this is equal. A relative path means other files in another directory."""
+    """Processes share servers only if this value matches. Paths are resolved, because a relative path depends on the directory."""
     paths = (*rights["read"], *rights["write"], *_in_home(rights))
     return [rights, [os.path.realpath(os.path.join(directory, path)) for path in paths]]
 
@@ -63,14 +63,14 @@ def _in_home(rights: Rights) -> list[str]:
 
 
 def _warn_of_home(rights: Rights, program: list[str]) -> None:
-    """`program` has the files and folders of Python and of the application. A path in or around them needs no `HOME`."""
+    """`program` lists Python's and the application's files and folders. A path inside or above one of them does not need `HOME`."""
     if "HOME" in rights["env"]:
         _warning.warn_once(
             "sandbox-home",
             "zhit.Sandbox(env=['HOME']) has no effect, because the servers' HOME is their private directory; "
             "pass home=[...] with each path that the library needs there",
         )
-    from pathlib import PurePath  # The guard of the sandbox has imported it.
+    from pathlib import PurePath  # Already loaded by the sandbox's guard.
 
     home = PurePath(os.path.expanduser("~"))
     searched = [home / name for name in _SEARCHED_IN_HOME]
@@ -87,14 +87,14 @@ def _warn_of_home(rights: Rights, program: list[str]) -> None:
 
 
 def _files_of_python() -> list[str]:
-    """A prefix may be /usr/local or the application's folder, and `bin/activate` may have secrets. So this lists only their parts."""
+    """Lists only parts of each prefix, which may be /usr/local or the application's folder. `bin/activate` may also hold secrets."""
     libraries = [os.path.join(prefix, name) for prefix in (sys.base_prefix, sys.base_exec_prefix) for name in ("lib", "lib64")]
-    own = [_PACKAGE, *(os.path.realpath(str(module.__file__)) for module in (client, server))]  # A checkout has links to these two.
+    own = [_PACKAGE, *(os.path.realpath(str(module.__file__)) for module in (client, server))]  # In a checkout, both are symlinks.
     return [*libraries, sysconfig.get_path("stdlib"), os.path.join(sys.prefix, "pyvenv.cfg"), *own]
 
 
 def _files_of_class(recipe: Recipe, folders: list[str]) -> Iterator[str]:
-    """Yields the class's file and the `__init__.py` of its packages. It imports nothing, because the page may not want the library."""
+    """Yields the class's file and its packages' `__init__.py` files. Imports nothing, since the caller may not want to load the library."""
     module = recipe["name"].rpartition(":")[0]
     if "script" in recipe:
         yield recipe["script"]["path"]
@@ -111,5 +111,5 @@ def _files_of_class(recipe: Recipe, folders: list[str]) -> Iterator[str]:
 
 
 def _existing(paths: Iterator[str] | list[str]) -> list[str]:
-    """A file in a zip archive needs the whole archive."""
+    """Returns the paths that exist. A file inside a zip archive is replaced by the whole archive."""
     return sorted({found for path in paths if (found := path if os.path.exists(path) else recording.archive_of(path))})

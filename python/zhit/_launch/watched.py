@@ -1,4 +1,4 @@
-"""The connections of pages to a pool that runs by itself. They notice if its `zhit serve` is stopped."""
+"""Hit connections to a keeper-run pool, which detect when its `zhit serve` process is suspended."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ from zhit._launch.membership import Membership
 from zhit.client import Lost, _Connection, _frame, _without_sigpipe
 
 STOP_OPTION = b"stop="
-STOP_SECONDS = 10  # The listener answers a stop within this time.
+STOP_SECONDS = 10  # How long to wait for the listener to answer a stop request.
 
 if TYPE_CHECKING:
     from zhit._keeper.protocol import Serves
 
-OpenHits = dict[int, tuple[int, "weakref.ref[_Watched]"]]  # By the id of a link: the thread of its page, and the link.
+OpenHits = dict[int, tuple[int, "weakref.ref[_Watched]"]]  # Maps a link's id to its Hit's thread and the link.
 
 
 class _Watched(_Connection):
-    """zhit enforces the limits of a page, and extends them for a debugger. So the page gives up by itself only if zhit is stopped."""
+    """zhit enforces a Hit's time limits and extends them for a debugger, so the caller only gives up on its own if zhit is suspended."""
 
-    _silence = (0, 0.0)  # The number of a request, and since when it has waited.
+    _silence = (0, 0.0)  # A request's number, and when it started waiting.
 
     def __init__(self, serves: Serves, options: Options) -> None:
         self._serves, self._options, self.pool_key = serves, options, serves["key"]
@@ -43,13 +43,13 @@ class _Watched(_Connection):
             membership.has_interrupted_hit = False
 
     def _end_hit(self) -> None:
-        """A program may catch Ctrl-C and exit, as click does. Only this moment shows why its call has no caller."""
+        """Records a Ctrl-C now. A program may catch it and exit normally, as click does, hiding why the call was abandoned."""
         self._hits.pop(id(self), None)
         if self._membership and sys.exc_info()[1] is not None and exits.is_interrupted():
             self._membership.has_interrupted_hit = True
 
     def abandon(self) -> None:
-        """Ends the page as the end of this process would. A daemon thread that uses it then waits, and prints no error."""
+        """Ends the Hit as if this process had exited. A daemon thread that is still using it blocks instead of printing an error."""
         with contextlib.suppress(OSError):
             if (file := self.socket.fileno()) >= 0:
                 silent, other = socket.socketpair()
@@ -74,7 +74,7 @@ class WatchedLink(_Watched, HitLink):
         self._is_ending = True
 
     def stop(self) -> bool:
-        """After `expect_end`, this connection takes no more frames. src/sockets/stops.rs describes the other way."""
+        """Uses a second connection, because this one accepts no more frames after `expect_end`. See src/sockets/stops.rs."""
         try:
             with self._lock:
                 if not self._is_open:
