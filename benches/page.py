@@ -209,7 +209,8 @@ def full_section(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
 def jobs_section(rows: dict[jobs.Batch, Figures]) -> Iterator[str]:
     yield paragraph(
         f"One thread submits items to {PROCESSES} processes, and each item uses the stated amount of CPU time. The table shows items "
-        "per second, so higher is better. `zhit.Pool` creates a new instance for every item."
+        "per second, so higher is better. `zhit.Pool` creates a new instance for every item. The row with `result()` waits for each "
+        "job before it submits the next."
     )
     yield table(
         (title for ours, theirs in jobs.PAIRS for title in (NAMES[ours], theirs, "ratio")),
@@ -348,7 +349,8 @@ def shell_section(rows: dict[str, Figures]) -> Iterator[str]:
     yield paragraph(
         "Each figure is the wall time of one command, from its start to its exit, with the servers already running. In the first four "
         "rows, the server starts `cat` for each request, and `zhit client` is compared with `gearman` or `socat`. The ratio divides "
-        "zhit's time by the other tool's; lower is better."
+        "zhit's time by that of the first other tool in the row; lower is better. Plain socat hands its socket to `cat`, whereas *socat with "
+        "a relay* copies the bytes between the socket and `cat`'s pipes, as zhit does."
     )
     yield table([*subjects, "ratio"], (line(title, times) for title, times in rows.items()))
     yield paragraph(
@@ -395,6 +397,9 @@ class Page:
     def __init__(self, text: str, headings: list[str], sizes: Sizes) -> None:
         self.headings, self.large = headings, megabytes(sizes.large_bytes)
         self.bodies = sections_of(text)
+        found = re.search(r"^Measured on (.*?)\.\n\n", text.partition("\n## ")[0] + "\n", re.MULTILINE | re.DOTALL)
+        # The date, zhit's version and the machine. A section repeats only those that were different for it.
+        self.conditions = found[1].replace("\n", " ").split("; ") if found else []
 
     def replace(self, heading: str, blocks: Iterable[str]) -> None:
         self.bodies[heading] = "\n\n".join(blocks)
@@ -402,9 +407,10 @@ class Page:
     def blocks(self) -> Iterator[str]:
         yield "<!-- benches/run.py writes this page. Edit benches/page.py instead. -->\n# Benchmarks"
         yield paragraph(
-            "All figures come from `benches/run.py PROGRAM`, and each section names the version that it measured. The programs take turns "
-            "over several rounds. Times and rates are the medians of these rounds, while memory is measured once."
+            "All figures come from `benches/run.py PROGRAM`. The programs take turns over several rounds. Times and rates are the medians "
+            "of these rounds, while memory is measured once."
         )
+        yield paragraph(f"Measured on {'; '.join(self.conditions)}.")
         yield paragraph(
             f"Ratios compare measurements from the same round. Each row runs for {LEAST_ROUNDS} to {MOST_ROUNDS} rounds, and stops "
             f"once its ratios are within ± {100 * NARROW:.0f} % or {ROW_SECONDS} s have passed. The margin after a ratio covers the "

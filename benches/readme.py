@@ -1,4 +1,4 @@
-"""The table of costs in the README. It takes its figures from docs/benchmarks.md, so both always agree."""
+"""The costs in the README. Their figures come from docs/benchmarks.md, so both always agree."""
 
 from __future__ import annotations
 
@@ -10,12 +10,10 @@ import page
 from ratios import Ratio
 from rounds import Figures
 
-BEGIN = "<!-- benches/run.py writes this table. -->\n"
-RIVALS_SHOWN = 2
-NO_RIVALS = ("ratio", "a lock", "the work alone")  # A rival runs the code in another process.
-POOL = "`zhit.Pool`"
+BEGIN = "<!-- benches/run.py writes the rest of this section. -->\n"
+NEXT_SECTION = "\n## "
+POOL, EXECUTOR, STANDARD = "`zhit.Pool`", "`zhit.Executor`", "ProcessPoolExecutor"
 MARGIN_HIDDEN = 10  # In percent. A row prints its margin only if it is wider than this.
-SECONDS = {"µs": 1e-6, "ms": 1e-3, "s": 1.0}
 
 
 @dataclass(frozen=True)
@@ -24,29 +22,22 @@ class Row:
     section: str
     measure: str  # A row or a column of the section. The first table that has it counts.
     ours: str
-    option: str | None = None  # Also shows the figure of the subject "OURS with OPTION".
+    rivals: tuple[str, ...]  # They do the same work with the same guarantees.
 
 
 ROWS = [
-    Row("time per call, C to C", "A server in C", "call", "zhit `--processes 4`"),
-    Row("time per call, Python to C++", "Ice and gRPC", "call", "zhit"),
-    Row("time per web request with five calls, Python to C++ with `setup`", "Ice and gRPC", "web request", "zhit"),
-    Row("time per web request with three trivial calls, Python", "A class in Python", "web request", POOL),
-    Row("time per web request that fills a small openpyxl workbook", "Real libraries", "openpyxl, 160 rows", POOL, "`gc.freeze()`"),
-    Row("PDF web requests per second, Python", "A class in Python", "PDF requests a second", POOL),
-    Row("`Executor` jobs per second at 2 ms each, Python", "Jobs", "`map`, 2 ms", "`zhit.Executor`"),
-    Row("time to replace a crashed process, Python", "Recovery in Python", "recovery from a crash", POOL, "`preload`"),
-    Row("time to a new `Executor`'s first result, Python", "New processes", "first result", "`zhit.Executor`"),
-    Row("PDF jobs per second, each in a new process, with `preload`", "New processes", "jobs a second", "zhit"),
-    Row("time per shell command that sends one request to `cat`", "Shell commands", "call through `cat`", "zhit"),
+    Row("time per call from Python to C++", "Ice and gRPC", "call", "zhit", ("Ice", "gRPC")),
+    Row("time per web request with three calls to `zhit.Pool`", "A class in Python", "web request", POOL, ("pinned pebble",)),
+    Row("throughput of `zhit.Executor`, in 2 ms jobs per second", "Jobs", "`map`, 2 ms", EXECUTOR, (STANDARD, "pebble")),
+    Row("time to echo 20 MB from the shell", "Shell commands", "large body from a file", "zhit", ("socat with a relay", "socat")),
+    Row("time to broadcast to 20 workers", "Shell commands", "broadcast to 20 workers", "zhit", ("pdsh",)),
+    Row("time per shell command that calls `cat`", "Shell commands", "call through `cat`", "zhit", ("gearman",)),
 ]
 
 
-def margin_note(measure: str, figures: Figures, *ours: str, is_rate: bool = False) -> str:
+def margin_note(measure: str, figures: Figures, ours: str, *rivals: str) -> str:
     """Returns a comment for docs/benchmarks.md with the widest margin among the comparisons that the README's row shows."""
-    rivals = [figure for name, figure in figures.items() if is_rival(page.NAMES.get(name, name))]
-    shown = sorted(rivals, reverse=is_rate)[:RIVALS_SHOWN]
-    spread = max(Ratio.of(figures[name], rival).spread for name in ours for rival in shown)
+    spread = max(Ratio.of(figures[ours], figures[rival]).spread for rival in rivals)
     return f"<!-- The README's margin for {measure}: {100 * spread:.0f} % -->"
 
 
@@ -56,10 +47,6 @@ def margin(section: str, measure: str) -> float:
     if not found:
         raise LookupError(f"cannot find the margin of {measure!r} in docs/benchmarks.md; call margin_note in benches/sections.py")
     return float(found[1])
-
-
-def is_rival(name: str) -> bool:
-    return "zhit" not in name and name not in NO_RIVALS
 
 
 def cells(section: str, measure: str) -> dict[str, str]:
@@ -74,42 +61,35 @@ def cells(section: str, measure: str) -> dict[str, str]:
     raise LookupError(f"cannot find {measure!r} in docs/benchmarks.md; correct ROWS in benches/readme.py")
 
 
-def cost(cell: str) -> float | None:
-    """Returns a number that is lower for a better result. A figure without a unit is a rate."""
-    found = re.fullmatch(r"([\d,.]+) ?(µs|ms|s)?", cell)
-    if not found:
-        return None
-    value = float(found[1].replace(",", ""))
-    return value * SECONDS[found[2]] if found[2] else -value
-
-
 def line(row: Row, sections: dict[str, str]) -> list[str]:
     subjects = cells(sections[row.section], row.measure)
-    rivals = {name: cell for name, cell in subjects.items() if is_rival(name)}
-    ranked = sorted((score, name) for name, cell in rivals.items() if (score := cost(cell)) is not None)
-    better = "lower" if subjects[row.ours].endswith(tuple(SECONDS)) else "higher"
-    ours = subjects[row.ours]
-    if row.option:
-        with_option = subjects[f"{row.ours} with {row.option}"]
-        ours += f", or {with_option} with {row.option}"
-    title = f"{row.title} ({better} is better)"
+    title = row.title
     percent = margin(sections[row.section], row.measure)
     if math.isinf(percent):
         title += ", too few rounds for a margin"
     elif percent > MARGIN_HIDDEN:
         title += f", ± {percent:.0f} %"
-    return [
-        title,
-        ours,
-        ", ".join(f"{name} {rivals[name]}" for _, name in ranked[:RIVALS_SHOWN]),
-    ]
+    return [title, subjects[row.ours], ", ".join(f"{name} {subjects[name]}" for name in row.rivals)]
 
 
-def with_table(readme: str, benchmarks: str) -> str:
+def process_pools(sections: dict[str, str]) -> str:
+    """Says where a process pool beats zhit."""
+    request = cells(sections["A class in Python"], "web request")
+    loop = cells(sections["Jobs"], "`submit(f).result()`, 0 ms")
+    first = cells(sections["New processes"], "first result")
+    return page.paragraph(
+        f"**A process pool is faster for short work without state.** If those three calls fit into one job, pebble needs only "
+        f"{request['pebble']}. A loop of empty `submit(f).result()` calls reaches {loop[STANDARD]} jobs per second with `{STANDARD}`, but "
+        f"{loop[EXECUTOR]} with zhit. pebble also forks instead of starting new interpreters, so its first result takes {first['pebble']} "
+        f"rather than {first[EXECUTOR]}."
+    )
+
+
+def with_costs(readme: str, benchmarks: str) -> str:
     """Returns the README with the figures of this page."""
     sections = page.sections_of(benchmarks)
-    table = page.table(["zhit", "the fastest alternatives that use another process"], (line(row, sections) for row in ROWS))
+    table = page.table(["zhit", "alternatives"], (line(row, sections) for row in ROWS))
     before, _, rest = readme.partition(BEGIN)
     if not rest:
-        raise LookupError(f"cannot find the table in the README; write this line before it: {BEGIN}")
-    return before + BEGIN + "\n" + table + "\n" + "\n" + re.sub(r"\A\n*(\|.*\n)*\n*", "", rest)
+        raise LookupError(f"cannot find the costs in the README; write this line before them: {BEGIN}")
+    return f"{before}{BEGIN}\n{table}\n\n{process_pools(sections)}\n{rest[rest.index(NEXT_SECTION) :]}"

@@ -15,6 +15,7 @@ into ~/.cache/zhit/benches-programs, and omits a peer that it cannot install.
 from __future__ import annotations
 
 import argparse
+import compileall
 import os
 import platform
 import re
@@ -67,8 +68,8 @@ def release(program: str) -> str:
     return number
 
 
-def describe(plan: Plan, peers: list[str], was_busy: bool) -> str:
-    """Returns the first paragraph of a section."""
+def conditions_of(plan: Plan) -> list[str]:
+    """Returns the date and the method, zhit's version, and the machine."""
     commit = git("rev-parse", "--short", "HEAD") or "unknown commit"
     if git("status", "--porcelain", "--untracked-files=no", "--", ".", ":!*.md", ":!*.svg"):
         commit += " with changes"
@@ -77,13 +78,20 @@ def describe(plan: Plan, peers: list[str], was_busy: bool) -> str:
     rounds = "" if plan.rounds > 1 else ", **a single short round, whose figures are not reliable**"
     if plan.row_seconds != ROW_SECONDS:
         rounds += f", with `--row-seconds {plan.row_seconds}`"
-    if was_busy:
-        rounds += ", **on a busy machine, so the times are inflated and noisy**"
-    programs = ", ".join([f"zhit {release(plan.program)} ({commit})", *peers])
     machine = (
         f"{model[1] if model else platform.machine()}, {len(cores())} cores, {memory:.0f} GiB, Linux {platform.release().split('-')[0]}"
     )
-    return page.paragraph(f"{time.strftime('%Y-%m-%d', time.gmtime())}{rounds}: {programs}; {machine}.")
+    return [f"{time.strftime('%Y-%m-%d', time.gmtime())}{rounds}", f"zhit {release(plan.program)} ({commit})", machine]
+
+
+def describe(differences: list[str], peers: list[str], was_busy: bool) -> str:
+    """Returns the first paragraph of a section."""
+    text = f"Versions: {', '.join(peers)}."
+    if differences:
+        text += f" This section was measured separately: {'; '.join(differences)}."
+    if was_busy:
+        text += " **The machine was busy, so the times are inflated and noisy.**"
+    return page.paragraph(text)
 
 
 def missing(zhit: str, sections: list[Section]) -> Iterator[str]:
@@ -96,13 +104,17 @@ def missing(zhit: str, sections: list[Section]) -> Iterator[str]:
 
 
 def current_readme() -> str:
-    return readme.with_table(README.read_text(), PAGE.read_text())
+    return readme.with_costs(README.read_text(), PAGE.read_text())
 
 
 def run(plan: Plan, sections: list[Section], file: Path | None) -> None:
     """Renders the page after each section, so that a failure keeps the earlier figures."""
     headings = [section.heading for section in SECTIONS.values()]
     result, start = page.Page(file.read_text() if file and file.is_file() else "", headings, plan.sizes), time.monotonic()
+    conditions = conditions_of(plan)
+    if len(sections) == len(SECTIONS) or not result.conditions:
+        result.conditions = conditions
+    differences = [condition for condition in conditions if condition not in result.conditions]
     for section in sections:
         was_busy = plan.sizes is not TINY and is_machine_busy()
         section_start = time.monotonic()
@@ -110,16 +122,16 @@ def run(plan: Plan, sections: list[Section], file: Path | None) -> None:
             report = section.measure(plan)
         except (Exited, subprocess.SubprocessError) as error:
             sys.exit(str(error))
-        result.replace(section.heading, [describe(plan, report.peers, was_busy), *report.blocks])
+        result.replace(section.heading, [describe(differences, report.peers, was_busy), *report.blocks])
         text = result.text()
         if file:
             file.write_text(text)
             for name, picture in report.pictures.items():
                 file.with_name(name).write_text(picture)
-            if file.resolve() == PAGE:
-                README.write_text(current_readme())
         lines = [f"passed in {time.monotonic() - section_start:.1f} s"] if plan.sizes is TINY else report.aims
         print(*(f"{section.label}: {line}" for line in lines), sep="\n", flush=True)
+    if file and file.resolve() == PAGE:
+        README.write_text(current_readme())
     print(f"wrote {file}" if file else "rendered the page", f"after {time.monotonic() - start:.0f} s")
 
 
@@ -157,6 +169,9 @@ def main() -> None:
         parser.error("cannot measure with one core; use a machine with two")
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))  # So the subjects are killed, too.
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # Otherwise the time of a recovery would depend on the disk.
+    # pip has compiled the peers, so zhit's package and the benchmarks' own modules get their bytecode too.
+    for folder in ROOT / "python/zhit", ROOT / "benches":
+        compileall.compile_dir(folder, quiet=1, force=True)
     program = os.path.abspath(shutil.which(options.program) or "")
     if options.smoke:
         run(Plan(program, 1, SMOKE_SCALE, TINY), sections, options.page)

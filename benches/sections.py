@@ -23,7 +23,7 @@ from pool import measure as pool
 from pool import recovery
 from programs import measure as programs
 from programs.peers import VENDORED
-from ratios import Figure, Ratio
+from ratios import Ratio
 from readme import margin_note
 from real import measure as real
 from rounds import TIMEOUT_SECONDS, Plan
@@ -88,8 +88,7 @@ def report_c(plan: Plan) -> Report:
         aim("web request beside a hang / without", Ratio.of(results.beside_hang["beside"], results.beside_hang["without"]), "at most", 1.1),
         f"the longest web request took {page.duration(longest['beside'])} beside a hang, and {page.duration(longest['without'])} without",
     ]
-    blocks = [*page.c_section(results, plan.sizes), margin_note("call", times["call"], c.PROCESSES)]
-    return Report([f"HAProxy {version('haproxy', '-v')}"], blocks, aims)
+    return Report([f"HAProxy {version('haproxy', '-v')}"], page.c_section(results, plan.sizes), aims)
 
 
 def report_python(plan: Plan) -> Report:
@@ -112,22 +111,15 @@ def report_python(plan: Plan) -> Report:
     peak = round(max(results.memory["zhit"].values()), -6)
     aims.append(aim("largest peak of a process / body", peak / plan.sizes.large_bytes, "at most", 2))
     peers = python_peers(python, "pandas", "Pebble", "pypdfium2", "Pyro5", "rpyc")
-    margins = [
-        margin_note("web request", speed["web request"], "zhit"),
-        margin_note("PDF requests a second", speed["pdfium"], "zhit", is_rate=True),
-    ]
-    return Report(peers, [*page.python_section(results, plan.sizes), *margins], aims)
+    margin = margin_note("web request", speed["web request"], "zhit", pool.PINNED)
+    return Report(peers, [*page.python_section(results, plan.sizes), margin], aims)
 
 
 def report_recovery(plan: Plan) -> Report:
     python = pool.install()
     results = recovery.measure(plan, python)
     peers = python_peers(python, "Pebble", "pypdfium2", "Pyro5", "rpyc")
-    times = {peer: outcome for peer, outcome in results["crash"].items() if isinstance(outcome, Figure)}
-    margins = []
-    if plan.sizes.fault_peers is None:
-        margins.append(margin_note("recovery from a crash", times, "zhit", recovery.PRELOADED))
-    return Report(peers, [*page.recovery_section(results, plan.sizes), *margins], [])
+    return Report(peers, page.recovery_section(results, plan.sizes), [])
 
 
 def report_real(plan: Plan) -> Report:
@@ -139,13 +131,13 @@ def report_real(plan: Plan) -> Report:
         if load.size == load.library.large
         for ours in real.OURS
     ]
-    peers = python_peers(python, "beautifulsoup4", "matplotlib", "openpyxl", "pandas", "Pebble", "pillow")
-    margins = [
-        margin_note(str(load), times, "zhit", real.FROZEN)
+    aims += [
+        aim(f"{load}, {real.FROZEN} / pebble", Ratio.of(times[real.FROZEN], times["pebble"]), "at most", 1.4)
         for load, times in rows.items()
         if load.library.name == "openpyxl" and load.size == load.library.small
     ]
-    return Report(peers, [*page.real_section(rows), *margins], aims)
+    peers = python_peers(python, "beautifulsoup4", "matplotlib", "openpyxl", "pandas", "Pebble", "pillow")
+    return Report(peers, page.real_section(rows), aims)
 
 
 def report_full(plan: Plan) -> Report:
@@ -176,7 +168,7 @@ def report_jobs(plan: Plan) -> Report:
         for peer in jobs.THEIRS
     ]
     margins = [
-        margin_note(str(batch), rates, "zhit.Executor", is_rate=True)
+        margin_note(str(batch), rates, "zhit.Executor", *jobs.THEIRS)
         for batch, rates in rows.items()
         if batch.function == "map" and batch.milliseconds == 2
     ]
@@ -199,8 +191,6 @@ def report_starts(plan: Plan) -> Report:
     aims.append(aim("preload, extra ms for the first request after a crash", crash["zhit"] * 1000, "below", 20))
     aims.append(aim("preload, MB of eight servers", memory["zhit"] / 1e6, "below", 800))
     blocks = [*page.starts_section(rows, in_c, plan.sizes), *page.preload_section(preloaded, plan.sizes)]
-    blocks += [margin_note(row.title, times, "zhit") for row, times in rows.items() if row.title == "first result"]
-    blocks.append(margin_note("jobs a second", job, "zhit"))
     return Report(python_peers(python, "loky", "Pebble"), blocks, aims)
 
 
@@ -241,7 +231,9 @@ def report_shell(plan: Plan) -> Report:
     call = rows[shell.CALL]
     aims = [aim("call through cat, zhit / gearman", Ratio.of(call["zhit"], call[shell.GEARMAN]), "at most", 1)]
     peers = [f"gearman {version('gearmand', '--version')}", f"socat {version('socat', '-V')}", f"pdsh {version('pdsh', '-V')}"]
-    return Report(peers, [*page.shell_section(rows), margin_note(shell.CALL, call, "zhit")], aims)
+    shown = [title for title in rows if title in (shell.CALL, shell.FROM_FILE) or shell.PDSH in rows[title]]
+    margins = [margin_note(title, rows[title], "zhit", *(peer for peer in shell.PEERS if peer in rows[title])) for title in shown]
+    return Report(peers, [*page.shell_section(rows), *margins], aims)
 
 
 def report_rpc(plan: Plan) -> Report:
@@ -259,8 +251,8 @@ def report_rpc(plan: Plan) -> Report:
         f"Java {version('java', '--version')}",
         f".NET {version('dotnet', '--list-runtimes')}",
     ]
-    margins = [margin_note(row, results[rpc.PYTHON][row], "zhit") for row in ("call", "web request")]
-    return Report(peers, [*page.rpc_section(results), *margins], aims, {chart.FILE: chart.draw(results)})
+    margin = margin_note("call", results[rpc.PYTHON]["call"], "zhit", *rpc.PEERS)
+    return Report(peers, [*page.rpc_section(results), margin], aims, {chart.FILE: chart.draw(results)})
 
 
 SECTIONS = {

@@ -19,7 +19,7 @@ CHUNKSIZE = 64
 
 
 class Batch(NamedTuple):
-    function: str  # "map" or "submit"
+    function: str  # "map", "submit", or "submit(f).result()", which waits for each job before it submits the next.
     milliseconds: float
     chunksize: int
     jobs: int  # Of one turn.
@@ -35,6 +35,7 @@ class Batch(NamedTuple):
 BATCHES = (
     *(Batch("map", milliseconds, 1, jobs) for milliseconds, jobs in ((0, 1500), (0.2, 1000), (2, 300), (25, 40))),
     *(Batch("submit", milliseconds, 1, jobs) for milliseconds, jobs in ((0, 1500), (2, 300))),
+    Batch("submit(f).result()", 0, 1, 500),
     Batch("map", 0, CHUNKSIZE, 500 * CHUNKSIZE),
 )
 

@@ -110,8 +110,10 @@ def batch(peer: Peer, function: str, milliseconds: float, chunksize: int, jobs: 
     items, start = [milliseconds] * jobs, time.perf_counter()
     if function == "map":
         results = list(peer.map(items, chunksize))
-    else:
+    elif function == "submit":
         results = [future.result() for future in list(map(peer.submit, items))]
+    else:
+        results = [peer.submit(item).result() for item in items]
     seconds = time.perf_counter() - start
     check(results, items)
     return jobs / seconds

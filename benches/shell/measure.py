@@ -18,8 +18,8 @@ import servers
 from rounds import PATIENCE_SECONDS, SMALL_BYTES, Figures, Plan
 from servers import LOOPBACK, Servers
 
-GEARMAN, SOCAT, PDSH = PEERS = ("gearman", "socat", "pdsh")
-CALL = "call through `cat`"
+GEARMAN, RELAYED, SOCAT, PDSH = PEERS = ("gearman", "socat with a relay", "socat", "pdsh")
+CALL, FROM_FILE = "call through `cat`", "large body from a file"
 SOCAT_BUFFER_BYTES = 65_536  # Its default of 8 KiB would slow it down.
 SHORT_RUNS, LONG_RUNS = 30, 5  # Of a command in one turn.
 BROKER_PORTS = range(24_000, 25_000)  # zhit refuses the ephemeral ports that `free_port` returns.
@@ -53,7 +53,7 @@ class Command:
 @dataclass(frozen=True)
 class Row:
     title: str
-    commands: dict[str, Command]  # For zhit and one peer.
+    commands: dict[str, Command]  # For zhit, and then its peers.
     reply: bytes  # Each command prints this,
     replies: int = 1  # so many times.
     runs: int = LONG_RUNS
@@ -96,11 +96,17 @@ def call_rows(plan: Plan, site: Servers) -> list[Row]:
 def body_rows(plan: Plan, site: Servers) -> list[Row]:
     body, address = write_body(plan, site), site.folder / "socat.sock"
     site.start("socat", f"UNIX-LISTEN:{address},fork", "EXEC:cat,nofork", at=address)
+    relay = site.folder / "relay.sock"
+    site.start(*SOCAT_COMMAND, f"UNIX-LISTEN:{relay},fork", "EXEC:cat,pipes", at=relay)
     start_pool(site, (plan.program,))
-    commands = {"zhit": Command((plan.program, "client"), body), SOCAT: Command((*SOCAT_COMMAND, "-", f"UNIX-CONNECT:{address}"), body)}
+    commands = {
+        "zhit": Command((plan.program, "client"), body),
+        RELAYED: Command((*SOCAT_COMMAND, "-", f"UNIX-CONNECT:{relay}"), body),
+        SOCAT: Command((*SOCAT_COMMAND, "-", f"UNIX-CONNECT:{address}"), body),
+    }
     piped = {subject: command.between_pipes() for subject, command in commands.items()}
     reply = body.read_bytes()
-    return [Row("large body from a file", commands, reply), Row("large body between two pipes", piped, reply)]
+    return [Row(FROM_FILE, commands, reply), Row("large body between two pipes", piped, reply)]
 
 
 def encrypted_rows(plan: Plan, site: Servers) -> list[Row]:
@@ -148,8 +154,8 @@ def measure_row(plan: Plan, site: Servers, row: Row) -> Figures:
     def turn(subject: str) -> float:
         return median(row.commands[subject].run(site) for _ in range(math.ceil(row.runs * plan.scale)))
 
-    ours, peer = row.commands
-    return plan.medians(row.title, row.commands, turn, [(ours, peer)])
+    ours, *peers = row.commands
+    return plan.medians(row.title, row.commands, turn, [(ours, peer) for peer in peers])
 
 
 def measure(plan: Plan) -> dict[str, Figures]:

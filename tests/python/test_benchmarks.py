@@ -92,12 +92,13 @@ def test_measuring_one_section_keeps_the_figures_and_versions_of_the_others(load
     assert page.sections_of(result.text()) == {**page.sections_of(before), "Jobs": "a new version\n\nnew figures"}
 
 
-def test_the_readme_shows_a_figure_with_and_without_its_option_beside_other_processes(load):
-    readme, page = load("readme"), load("page")
-    figures = {"zhit": "567 ms", "zhit with `preload`": "35 ms", "a lock": "2 µs", "slow": "1.1 s", "broken": "fails", "fast": "82 ms"}
+def test_the_readme_shows_the_rivals_of_each_row_and_agrees_with_the_page(load):
+    readme, page, run = load("readme"), load("page"), load("run")
+    figures = {"zhit": "567 ms", "a lock": "2 µs", "slow": "1.1 s", "fast": "82 ms"}
     sections = {"Faults": page.table(["crash"], map(list, figures.items())) + "\n\n<!-- The README's margin for crash: 5 % -->"}
-    row = readme.Row("recovery", "Faults", "crash", "zhit", "`preload`")
-    assert readme.line(row, sections) == ["recovery (lower is better)", "567 ms, or 35 ms with `preload`", "fast 82 ms, slow 1.1 s"]
+    row = readme.Row("recovery", "Faults", "crash", "zhit", ("fast", "slow"))
+    assert readme.line(row, sections) == ["recovery", "567 ms", "fast 82 ms, slow 1.1 s"]
+    assert run.current_readme() == run.README.read_text()
 
 
 @pytest.mark.parametrize(
@@ -107,6 +108,6 @@ def test_the_readme_shows_a_figure_with_and_without_its_option_beside_other_proc
 def test_a_row_of_the_readme_prints_its_margin_only_if_it_is_wide(load, rounds, suffix):
     readme, page, figure = load("readme"), load("page"), load("ratios").Figure.of
     table = page.table(["crash"], [["zhit", "1 s"], ["rival", "2 s"]])
-    note = readme.margin_note("crash", {"zhit": figure(rounds), "rival": figure([2] * len(rounds))}, "zhit")
-    title, _, _ = readme.line(readme.Row("recovery", "Faults", "crash", "zhit"), {"Faults": f"{table}\n\n{note}"})
-    assert title == f"recovery (lower is better){suffix}"
+    note = readme.margin_note("crash", {"zhit": figure(rounds), "rival": figure([2] * len(rounds))}, "zhit", "rival")
+    title, _, _ = readme.line(readme.Row("recovery", "Faults", "crash", "zhit", ("rival",)), {"Faults": f"{table}\n\n{note}"})
+    assert title == f"recovery{suffix}"
