@@ -46,7 +46,7 @@ zhit serve --listen app.sock --slots 8 -- python3 app.py
 Run a program for each request, up to four at a time
 zhit serve --listen app.sock --per-request --slots 4 -- base64
 Keep an unmodified program running for all callers
-zhit serve --listen a.sock --reuse --request-end 'puts {mark}' -- tclsh
+zhit serve --listen app.sock --reuse --request-end 'echo {mark}' -- ./filter
 Take the server, the socket and all flags from the layout
 zhit serve --pool pdf
 

@@ -1,13 +1,12 @@
-//! `examples/tour`, and the session in the README.
+//! `examples/tour`, and the session that the README's picture shows.
 
 use std::collections::BTreeSet;
 use std::fs;
 
 use rustix::process::Signal;
-use support::cluster::addresses;
 use support::host::{Host, Start};
 
-const README: &str = include_str!("../../README.md");
+const PICTURE: &str = include_str!("../../docs/session.svg");
 
 fn tour(host: &Host) -> Start {
     let start = host.run_program(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/tour"), &[]);
@@ -65,40 +64,22 @@ fn an_interrupted_tour_leaves_nothing_behind() {
     assert_nothing_left(&host);
 }
 
-#[test]
-fn the_session_in_the_readme_prints_what_it_shows() {
-    let block = |kind: &str| {
-        README
-            .split_once(&format!("```{kind}\n"))
-            .unwrap()
-            .1
-            .split_once("```")
-            .unwrap()
-            .0
-    };
+#[test(wide("real time"))]
+fn the_picture_in_the_readme_shows_what_its_session_prints() {
     let host = Host::new();
-    let mut layout = block("yaml").to_owned();
-    for (port, address) in (7421..).zip(addresses(&["alpha", "beta", "gamma"])) {
-        layout = layout.replace(&format!("127.0.0.1:{port}"), &address);
+    let picture = host.room().join("session.svg");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/record-session");
+    let arguments = [env!("CARGO_BIN_EXE_zhit"), picture.to_str().unwrap()];
+    host.run_program(script, &arguments).run().code(0);
+    let recorded = fs::read_to_string(picture).unwrap();
+    for text in [
+        "apple",
+        ": cleared",
+        "expected 3 = 2 ok + ",
+        "1 hung",
+        "3 workers, 3 slots: 2 idle",
+    ] {
+        assert!(PICTURE.contains(text) && recorded.contains(text), "{text}: {recorded}");
     }
-    fs::write(host.room().join("demo.yaml"), layout).unwrap();
-    let (commands, shown): (Vec<&str>, Vec<&str>) = block("console").lines().partition(|line| line.starts_with("$ "));
-    let commands: Vec<&str> = commands.iter().map(|line| &line[2..]).collect();
-    let script = format!(
-        "cd \"$ROOM\"; unset ZHIT_HOST; exec 2>&1\n{}\nwait; for host in alpha beta gamma; do zhit broker --host $host --stop; done",
-        commands.join("\n")
-    );
-    let printed = host.run_program("bash", &["-ec", &script]).run().code(0).text();
-    // Numbers differ between runs, and so does the order of the answers.
-    let shape = |lines: Vec<&str>| {
-        let mut lines: Vec<String> = lines
-            .iter()
-            .map(|line| line.replace(|c: char| c.is_ascii_digit() || c == ' ', ""))
-            .collect();
-        lines.sort();
-        lines
-    };
-    assert_eq!(shape(printed.lines().collect()), shape(shown), "{printed}");
-    assert!(printed.contains("expected 3 = 3 ok"), "{printed}");
-    host.assert_nothing_left();
+    assert_eq!(recorded.lines().count(), PICTURE.lines().count(), "{recorded}");
 }

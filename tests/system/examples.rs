@@ -146,8 +146,8 @@ const CASES: &[Case] = &[
         "42, says",
     ),
     serves(
-        "zhit serve --listen app.sock --slots 2 --reuse --framing lines -- ./filter",
-        r#"printf '#!/bin/sh\nwhile read -r line; do echo "got $line"; done\n' > filter; chmod +x filter"#,
+        "zhit serve --listen app.sock --reuse --request-end 'echo {mark}' -- ./filter",
+        r#"printf '#!/bin/sh\nwhile read -r a && read -r end; do echo "got $a"; $end; done\n' > filter; chmod +x filter"#,
         CALL_APP,
         "got 22",
     ),

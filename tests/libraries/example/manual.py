@@ -1,4 +1,4 @@
-"""The server in C++ of docs/start.md, and each of docs/c.md, answers the page in .NET that follows it."""
+"""Each server in the README, docs/start.md and docs/c.md answers the .NET code that follows it."""
 # needs: bash cc c++ dotnet
 
 import re
@@ -7,7 +7,9 @@ import shutil
 import fixtures
 from support import LIBRARIES, ROOT, Site, equal, eventually
 
-for document, name, language in ("docs/start.md", "dice", "cpp"), ("docs/c.md", "counter", "c"), ("docs/c.md", "notes", "cpp"):
+EXAMPLES = [("README.md", "dice", "cpp"), ("docs/start.md", "dice", "cpp"), ("docs/c.md", "counter", "c"), ("docs/c.md", "notes", "cpp")]
+
+for document, name, language in EXAMPLES:
     text = (ROOT / document).read_text()
     server, script, page = re.findall(r"^```\w+\n(.*?)^```", text[text.index(f"```{language}\n") :], re.MULTILINE | re.DOTALL)[:3]
     with Site() as site:

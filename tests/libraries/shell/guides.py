@@ -8,9 +8,10 @@ import fixtures
 from support import LIBRARIES, ROOT, Site, equal, eventually
 
 
-def block(document: str, kind: str) -> str:
-    """Returns the first block with these words after its fence."""
-    return (ROOT / document).read_text().split(f"```{kind}\n")[1].partition("```")[0]
+def block(document: str, kind: str, after: str = "") -> str:
+    """Returns the first block with these words after its fence that follows the text `after`."""
+    text = (ROOT / document).read_text()
+    return text[text.index(after) :].split(f"```{kind}\n")[1].partition("```")[0]
 
 
 def check_session(site: Site, serve: str, session: str) -> None:
@@ -22,9 +23,9 @@ def check_session(site: Site, serve: str, session: str) -> None:
         equal(site.run("bash", "-euc", command), output)
 
 
-for document, name in ("docs/start.md", "dice"), ("docs/c.md", "notes"):
+for document, name in ("README.md", "dice"), ("docs/start.md", "dice"), ("docs/c.md", "notes"):
     with Site() as site:
-        compiles, _, serves = block(document, "sh").partition("\n")
+        compiles, _, serves = block(document, "sh", after="```cpp").partition("\n")
         # example/manual.py compiles the same files, so the two tests share one build.
         headers = [] if "-I" in compiles else ["zhit.h", "zhit_methods.h", "zhit.hpp"]
         files = {f"{name}.cpp": block(document, "cpp"), **{header: (LIBRARIES / "c" / header).read_text() for header in headers}}
