@@ -55,6 +55,7 @@ UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimi
 OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
 KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
+SEARCH_DECAY = 0.9  # Each skipped search lowers its estimated cost by this factor, so that one slow search is soon measured again.
 SPECULATIVE_COLLECTIONS = 30  # After a cycle, states that are too large to search get up to this many needless full collections.
 ADVICE_COLLECTIONS = 100  # The cost of full collections is judged over this many, so that a brief burst causes no advice.
 ADVICE_SHARE = 0.5  # The share of the process's CPU time above which the log recommends `gc.freeze()`.
@@ -1489,6 +1490,7 @@ def _free(states: list[Any], resource: object = None) -> None:
         states.clear()
         return
     if _costs.is_collecting_cheaper():
+        _costs.search_seconds *= SEARCH_DECAY
         if _collect_all(states):
             _large_states.expect_cycles()
         else:
@@ -1498,6 +1500,7 @@ def _free(states: list[Any], resource: object = None) -> None:
     if sys.getrefcount(states[0]) > 2:  # The list, and the argument.
         with _freeing:
             gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
+        _large_states.note_references(sys.getrefcount(states[0]) - 2)
     objects, parts = _graph(states, resource)
     has_cycle, is_large = _leaves_garbage(states, objects, parts), len(parts) < len(objects)
     parts.clear()  # Its memory must not count when `_LargeStates` compares the allocated blocks.
@@ -1572,6 +1575,12 @@ class _LargeStates:
     def expect_cycles(self) -> None:
         """Call this when a state had a cycle, because larger states of the same class probably have one too."""
         self._collections_left = SPECULATIVE_COLLECTIONS
+
+    def note_references(self, count: int) -> None:
+        """Call this with the number of extra references to an instance that is about to be dropped. If there are any, it stays behind,
+        however few blocks it owns."""
+        if count > 0:
+            self._blocks = 0
 
     def on_full_collection(self) -> None:
         if self.has_one_slot:

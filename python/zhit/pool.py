@@ -203,7 +203,7 @@ class Pool(Generic[P, T]):
             self._place, at_a_time = Here(target, setup_arguments.checked(setup_args), modules), 1
             self._served.sender.is_in_script = lambda _: True
         elif address is not None:
-            # Server settings are ignored rather than refused, so that setting `address` alone switches an application to production.
+            # `processes` and similar settings are ignored, so that setting `address` alone switches an application to production.
             self._place = Elsewhere(os.fspath(address), pool, certificate, ca)
             if journals:
                 warn_once(

@@ -53,6 +53,18 @@ def test_deployed_bytecode_is_renewed_and_never_hides_an_edit(site):
     equal([start(site, "read-only"), start(site, "writable")], ["2 compiled"] * 2)
 
 
+def test_a_switched_link_counts_as_an_edit(site):
+    site.write("start.py", SERVER)
+    first, second = site.write("app/first.py", "VALUE = 1"), site.write("app/second.py", "VALUE = 2")
+    os.utime(second, ns=(first.stat().st_atime_ns, first.stat().st_mtime_ns))
+    link = first.with_name("rules.py")
+    link.symlink_to(first)
+    eventually("the use of the bytecode", lambda: start(site, "writable") == "1 cached")
+    link.unlink()
+    link.symlink_to(second)
+    equal(start(site, "writable"), "2 compiled")
+
+
 @pytest.mark.parametrize(
     ("mode", "first"),
     [

@@ -14,6 +14,7 @@ BOOKS = """
 import gc, threading, time, zhit.server
 
 LOADED, alive, cache, deaths = [], set(), {}, {}
+WORDS = ['word'] * 2000
 hit = 0
 
 class Thing:
@@ -152,6 +153,7 @@ def test_objects_die_on_the_same_thread_and_no_later_than_in_release_0_8(books, 
         pytest.param([HIDDEN_CYCLE, f"{HIDDEN_CYCLE}; gc.collect()"], id="the first row is not"),
         pytest.param([CYCLE, f"{HIDDEN_CYCLE}; gc.collect()"], id="a smaller instance had a cycle"),
         pytest.param([CYCLE, *[MANY_ROWS] * 40, f"{HIDDEN_CYCLE}; gc.collect()"], id="that was long ago"),
+        pytest.param([CYCLE, f"{CYCLE}; self.words = WORDS + [self.sheet]; del self.sheet; gc.collect()"], id="it owns few blocks"),
     ],
 )
 def test_a_cycle_that_is_too_large_to_search_is_freed_before_the_next_hit(books, sources):
@@ -240,6 +242,15 @@ def test_only_a_server_with_one_slot_skips_a_search_that_is_slower_than_a_collec
         pool.ask_all("ask", f"exec({SLOW_SEARCH!r}, globals())")
         run(pool, *[CYCLE] * 5)
         eventually(f"{searches} searches", lambda: [*pool.ask_all("ask", "len(searches)").results.values()] == [searches])
+
+
+def test_one_slow_search_does_not_cause_collections_forever(books):
+    full_collections = "gc.get_stats()[-1]['collections']"
+    with books(RARE_COLLECTIONS) as pool:
+        run(pool, CYCLE, "zhit.server._costs.search_seconds = 4 * zhit.server._costs.collection_seconds; Cycle('temporary')")
+        run(pool, *["Cycle('temporary')"] * 50)
+        before = get(pool, f"Cycle('temporary') and {full_collections}")
+        equal(get(pool, full_collections), before)
 
 
 @everywhere

@@ -147,7 +147,7 @@ const CASES: &[Case] = &[
     ),
     serves(
         "zhit serve --listen app.sock --reuse --request-end 'echo {mark}' -- ./filter",
-        r#"printf '#!/bin/sh\nwhile read -r a && read -r end; do echo "got $a"; $end; done\n' > filter; chmod +x filter"#,
+        r#"printf '#!/bin/sh\nwhile read -r a; do case $a in echo*) $a;; *) echo "got $a";; esac; done\n' > filter; chmod +x filter"#,
         CALL_APP,
         "got 22",
     ),

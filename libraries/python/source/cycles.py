@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from types import FunctionType, ModuleType
 from typing import Any
 
-from .constants import ADVICE_COLLECTIONS, ADVICE_OBJECTS, ADVICE_SHARE, SPECULATIVE_COLLECTIONS, STATE_OBJECTS
+from .constants import ADVICE_COLLECTIONS, ADVICE_OBJECTS, ADVICE_SHARE, SEARCH_DECAY, SPECULATIVE_COLLECTIONS, STATE_OBJECTS
 from .state import _freeing, _thread_time
 
 
@@ -22,6 +22,7 @@ def _free(states: list[Any], resource: object = None) -> None:
         states.clear()
         return
     if _costs.is_collecting_cheaper():
+        _costs.search_seconds *= SEARCH_DECAY
         if _collect_all(states):
             _large_states.expect_cycles()
         else:
@@ -31,6 +32,7 @@ def _free(states: list[Any], resource: object = None) -> None:
     if sys.getrefcount(states[0]) > 2:  # The list, and the argument.
         with _freeing:
             gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
+        _large_states.note_references(sys.getrefcount(states[0]) - 2)
     objects, parts = _graph(states, resource)
     has_cycle, is_large = _leaves_garbage(states, objects, parts), len(parts) < len(objects)
     parts.clear()  # Its memory must not count when `_LargeStates` compares the allocated blocks.
@@ -105,6 +107,12 @@ class _LargeStates:
     def expect_cycles(self) -> None:
         """Call this when a state had a cycle, because larger states of the same class probably have one too."""
         self._collections_left = SPECULATIVE_COLLECTIONS
+
+    def note_references(self, count: int) -> None:
+        """Call this with the number of extra references to an instance that is about to be dropped. If there are any, it stays behind,
+        however few blocks it owns."""
+        if count > 0:
+            self._blocks = 0
 
     def on_full_collection(self) -> None:
         if self.has_one_slot:

@@ -168,7 +168,9 @@ class _Caller:
             copy_back(files, reply, f"{request.get('method') or request.get('name') or 'open'}() in the pool of {self.served.name}")
         if "late" in reply:
             announce_late(reply["late"], self.served.name)
-        if "strays" in reply or (received and reply.get("value") is not received[0]):  # A bare handle is not inside a copy.
+        if "strays" in reply or (
+            received and reply.get("value") is not received[0]
+        ):  # If the whole result is a single handle, there is no copy that could refer to it.
             strays.announce(reply, received)
         if notes:
             notes.is_ordinary = "ordinary" in reply

@@ -19,7 +19,7 @@ LONGEST_WAIT_SECONDS = 60
 
 
 def stop(link: Link, future: Future[Any], options: Options, is_native: bool, may_wait: bool) -> None:
-    """Blocks until the job has finished or is certain to stop. `may_wait` must be false on the job's own thread."""
+    """Blocks until the job has finished or is certain to stop, unless `may_wait` is false, as it must be on the job's own thread."""
     if isinstance(link, LocalLink):
         seconds: float = NOTICE_SECONDS
         problem = f"it did not finish within {seconds} s, and in_process has no server to kill; let it check zhit.cancelled()"

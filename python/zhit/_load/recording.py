@@ -147,11 +147,11 @@ class Recorder:
         """Returns False if the .pyc file may be hiding an edit and Python cannot replace it with one that later servers would trust."""
         try:
             cache = cache_from_source(path)
-            source, written = os.stat(path), os.stat(cache).st_mtime
+            source, link, written = os.stat(path), os.lstat(path), os.stat(cache).st_mtime
         except (OSError, NotImplementedError):
             return True
         is_installed = path.startswith(self._standard) or "-packages" in path  # An installer writes both files at the same time.
-        trusted_from = source.st_mtime if is_installed else source.st_ctime + CACHE_SECONDS
+        trusted_from = source.st_mtime if is_installed else max(source.st_ctime, link.st_ctime) + CACHE_SECONDS
         if written >= trusted_from:
             return True
         with contextlib.suppress(OSError):

@@ -80,7 +80,7 @@ def filtered(record: logging.LogRecord, filters: list[Any], *ignored: type[Excep
 
 
 def filtered_copy(record: logging.LogRecord, filters: list[Any]) -> logging.LogRecord | None:
-    """Runs the caller's filters on a copy of the record, since they may redact secrets that the server's handlers must not see.
+    """Runs the caller's filters, which may redact secrets that the server's handlers must not see. They work on a copy of the record.
 
     Their exceptions are ignored, because they run here without the caller's context."""
     return filtered(_copy_of(record) if filters else record, filters, Exception)

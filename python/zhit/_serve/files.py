@@ -14,7 +14,7 @@ from zhit._wire.messages import Packed, pack, read
 from zhit._wire.values import Encoder
 
 REMEMBERED_METHODS = 1000  # The maximum number of methods for which a process caches whether they hold on to a file.
-WATCHED_FILES = 100  # The maximum number of non-empty kept files per Hit whose warning is deferred until the server modifies them.
+WATCHED_FILES = 100  # How many kept files a Hit watches, in order to warn the caller once the server changes one of them.
 
 _keeps: dict[Hashable, bool] = {}
 

@@ -6,6 +6,7 @@ import binascii
 import contextlib
 import functools
 import gc
+import sys
 import time
 from _operator import _compare_digest  # Same as `hmac.compare_digest`, but without loading OpenSSL.
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
@@ -27,7 +28,7 @@ from zhit._wire.messages import ANY_KEY, Buffers, Packed, Reader, decode, joined
 from zhit._wire.operations import OPERATIONS
 from zhit._wire.values import SCALARS, Encoder, LimitError, Refer, are_plain
 from zhit.client import Lost
-from zhit.server import _exit_if_child, _free, thread
+from zhit.server import _exit_if_child, _free, _large_states, thread
 
 CHECK_SECONDS = 0.01  # How often a chunk checks, between items, for an expired deadline or a disconnected caller.
 
@@ -204,6 +205,8 @@ class Session:
         self._next_job = None  # Saves the cycle search from following this reference.
         if not self._is_closed:
             self._close(Lost("the caller disconnected before the end of its block") if classes.is_context_manager(self._cls) else None)
+        if self._is_server and self._handles.instance is not None and hasattr(sys, "getrefcount"):
+            _large_states.note_references(sys.getrefcount(self._handles.instance) - 2)  # The attribute, and the argument.
 
     def _close(self, failure: BaseException | None) -> None:
         """Closes the generators, newest first, and then the instance. Every step runs even if an earlier one fails."""
@@ -523,7 +526,7 @@ class Session:
 
 
 def _invoke(method: Callable[..., Any], args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
-    """The single place where calls, jobs and broadcasts enter the user's code."""
+    """Runs the method or function of every call, job and broadcast."""
     value = method(*args, **kwargs)
     if _warning.pending:
         _warning.raise_pending()
