@@ -135,8 +135,9 @@ mod tests {
 
     const DIALLED_AT: Moment = Moment::from_micros(1_000_000);
 
-    fn others() -> BTreeMap<String, ()> {
-        ["a", "b", "d", "e"].map(|host| (host.to_owned(), ())).into()
+    /// The other hosts, each with its port.
+    fn others() -> BTreeMap<String, u16> {
+        ["a", "b", "d", "e"].map(|host| (host.to_owned(), 7420)).into()
     }
 
     fn round(choice: &RelayChoice, now: Moment) -> String {

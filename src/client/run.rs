@@ -123,19 +123,16 @@ impl Client {
             }
             HitUse::Close(name) => attached = Some(name),
         }
-        let session = match attached {
-            Some(name) => {
-                hit.hosts.only = Some(name.host);
-                // A random number distinguishes this client from others that ask for the Hit. Zero is for the client
-                // that opened it.
-                Session::attach(started_at, name.key, random_key()?.number().max(1), hit)
+        let session = if let Some(name) = attached {
+            hit.hosts.only = Some(name.host);
+            // A random number distinguishes this client from others that ask for the Hit. Zero is for the client
+            // that opened it.
+            Session::attach(started_at, name.key, random_key()?.number().max(1), hit)
+        } else {
+            if hit.hosts.only.is_none() {
+                broker.search_any_host();
             }
-            None => {
-                if hit.hosts.only.is_none() {
-                    broker.search_any_host();
-                }
-                Session::open(started_at, random_key()?, hit)
-            }
+            Session::open(started_at, random_key()?, hit)
         };
         Ok(Self {
             driver: Driver::new(session),

@@ -20,7 +20,7 @@ const ADDRESSES_PER_HOST: usize = 2;
 /// Probes may use at most one in this many of the process's file descriptors.
 const DESCRIPTOR_SHARE: usize = 4;
 
-/// The size of ZeroMQ's greeting. Reading all that has arrived lets the connection close without a reset.
+/// The size of libzmq's greeting. Reading all that has arrived lets the connection close without a reset.
 const GREETING_BYTES_MAX: usize = 64;
 
 struct Probe {

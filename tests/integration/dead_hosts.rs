@@ -69,11 +69,8 @@ fn commands_find_one_living_host_behind_many_that_drop_packets() {
     let mut ports = Vec::new();
     // The living broker must not take the places in the queues.
     site.living.while_stopped(|| {
-        ports.extend(
-            site.addresses[..DEAD_HOSTS]
-                .iter()
-                .map(|address| dropping_port(address)),
-        )
+        let dead = &site.addresses[..DEAD_HOSTS];
+        ports.extend(dead.iter().map(|address| dropping_port(address)));
     });
     let address = site.addresses[0].parse().unwrap();
     let attempt = TcpStream::connect_timeout(&address, Duration::from_millis(50));

@@ -102,7 +102,7 @@ const ACCIDENTS: &[Accident] = &[
 pub(crate) fn trials() -> Vec<Test> {
     let trial = |accident: &'static Accident| {
         named(format!("accidents::{}", name_of(accident.0)), &NEEDS, || {
-            stage(accident)
+            stage(accident);
         })
     };
     ACCIDENTS.iter().map(trial).collect()

@@ -60,6 +60,7 @@ struct Pool {
 
 /// A registered worker.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Worker {
     pub(super) pool: String,
     pub(super) last_message_at: Moment,

@@ -564,7 +564,7 @@ impl Runner {
         if end.next != Next::Same {
             match std::mem::take(&mut self.handler) {
                 HitHandler::Coprocess(program) if program.is_spared() => {
-                    self.factory.keep_spared(*program, &self.options)
+                    self.factory.keep_spared(*program, &self.options);
                 }
                 handler => {
                     if let Some(ended) = handler.into_own() {

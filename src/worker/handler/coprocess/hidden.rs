@@ -234,8 +234,9 @@ impl HiddenRequests {
         let has_init = self.has(Purpose::Init);
         let mut current = self.0.pop_front()?;
         self.clear();
-        let summary = format!("{name} {}", fault.summary.unwrap_or(&fault.text));
-        let mut cause = format!("{name} {}", fault.text);
+        let Fault { text, summary } = fault;
+        let summary = format!("{name} {}", summary.unwrap_or(&text));
+        let mut cause = format!("{name} {text}");
         if let Some(line) = current.last_line() {
             cause = format!("{cause}; its last output was {line}");
         }
