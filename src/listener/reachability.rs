@@ -1,10 +1,12 @@
 //! Checks whether callers can still connect: the socket's file must exist, and the certificate must be valid.
 
 use std::io::ErrorKind;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
+use rustix::fs::{Mode, OFlags};
 use tracing::{info, warn};
 use zhit_core::protocol::message::SocketState;
 
@@ -16,7 +18,7 @@ const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
 
 pub(super) struct Reachability {
     /// The socket's file; `None` for TCP, or if this process could never see the file, as with some sockets from a service manager.
-    file: Option<PathBuf>,
+    file: Option<SocketFile>,
     state: SocketState,
 }
 
@@ -25,8 +27,7 @@ impl Reachability {
         let (file, address) = match address {
             ServerAddress::Path(path) => {
                 let absolute = std::path::absolute(path).unwrap_or_else(|_| path.clone());
-                let file = (!is_gone(path)).then(|| path.clone());
-                (file, absolute.display().to_string())
+                (SocketFile::open(path), absolute.display().to_string())
             }
             ServerAddress::Tcp(address) => {
                 let real = socket.port().map(|real| real.to_string());
@@ -47,7 +48,7 @@ impl Reachability {
 
     /// Checks the socket, and logs a change. Both times are in seconds since 1970.
     pub(super) fn check(&mut self, now: u64, certificate_expires_at: Option<u64>) {
-        let (trouble, is_unreachable) = if self.file.as_deref().is_some_and(is_gone) {
+        let (trouble, is_unreachable) = if self.file.as_ref().is_some_and(SocketFile::is_gone) {
             let trouble = "its socket file is gone, so no caller can connect; restart the listener";
             (trouble.to_owned(), true)
         } else {
@@ -67,11 +68,27 @@ impl Reachability {
     }
 }
 
-/// Whether the path leads to no socket. Any socket will do, because a successor may have taken over.
-fn is_gone(path: &Path) -> bool {
-    match path.metadata() {
-        Ok(file) => !file.file_type().is_socket(),
-        Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
+struct SocketFile {
+    path: PathBuf,
+    /// Refers to the file even after it is renamed or deleted.
+    handle: OwnedFd,
+}
+
+impl SocketFile {
+    fn open(path: &Path) -> Option<Self> {
+        let handle = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
+        let path = path.to_owned();
+        Some(Self { path, handle })
+    }
+
+    /// Whether the file was deleted, and no other socket has its path. Callers may know a renamed file by its new name, and another socket
+    /// may belong to a successor.
+    fn is_gone(&self) -> bool {
+        let has_socket = match self.path.metadata() {
+            Ok(file) => file.file_type().is_socket(),
+            Err(error) => !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
+        };
+        !has_socket && rustix::fs::fstat(&self.handle).is_ok_and(|file| file.st_nlink == 0)
     }
 }
 
@@ -93,6 +110,18 @@ fn trouble_with_expiry(now: u64, expires_at: u64) -> Option<(String, bool)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_socket_is_gone_once_it_is_deleted_but_not_when_it_is_renamed() {
+        let dir = tempfile::tempdir().unwrap();
+        let [path, published] = ["new", "published"].map(|name| dir.path().join(name));
+        let _socket = std::os::unix::net::UnixListener::bind(&path).unwrap();
+        let file = SocketFile::open(&path).unwrap();
+        std::fs::rename(&path, &published).unwrap();
+        assert!(!file.is_gone());
+        std::fs::remove_file(&published).unwrap();
+        assert!(file.is_gone());
+    }
 
     #[test]
     fn a_certificate_is_noted_two_weeks_before_it_locks_callers_out() {

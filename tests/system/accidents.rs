@@ -63,7 +63,7 @@ enum Effect {
     Outage(&'static str, &'static str),
 }
 
-/// A name, the processes to start, a script with the accident, its effect, and a script that repairs it. `$LAST` is the last process.
+/// A name, the processes to start, a script with the accident, its effect, and any script that repairs it. `$LAST` is the last process.
 type Accident = (
     &'static str,
     &'static [&'static str],
@@ -91,7 +91,7 @@ const ACCIDENTS: &[Accident] = &[
     ("full tmpfs", PROGRAM, FILL, Effect::Failures("no free space"), "rm $ZHIT_RUNTIME_DIR/other"),
     ("oversized upload", PROGRAM, "! head -c 20M /dev/zero | zhit client --pool shop", Effect::None, ""),
     ("deleted socket", APART, "rm app.sock", Effect::Outage("socket file is gone", "200"), "kill -HUP $LAST"),
-    ("deleted private socket", PRIVATE, "mv app.sock old", Effect::Outage("socket file is gone", "200"), "mv old app.sock"),
+    ("deleted private socket", PRIVATE, "rm app.sock", Effect::Outage("socket file is gone", "200"), ""),
     ("replaced listener", APART, "kill -HUP $LAST", Effect::None, ""),
     ("stopped listener", APART, "kill -STOP $LAST", Effect::Outage("stopped responding", "200"), "kill -CONT $LAST"),
     ("expiring certificate", WITH_TLS, "sh certify host.pem 99999", Effect::Warning("certificate expires at"), "sh certify host.pem 9999999"),
@@ -194,6 +194,8 @@ fn stage(&(_, commands, accident, effect, repair): &Accident) {
     assert!(stage.succeeds("zhit ping --format json | grep -q '\"unreachable\":false'"));
     stage.shell(accident).run().code(0);
     stage.wait_for(effect);
-    stage.shell(repair).run().code(0);
-    stage.wait_for(Effect::None);
+    if !repair.is_empty() {
+        stage.shell(repair).run().code(0);
+        stage.wait_for(Effect::None);
+    }
 }

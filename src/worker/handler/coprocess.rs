@@ -77,6 +77,8 @@ pub struct Coprocess {
     taken: u64,
     /// When to give up on the start-up, unless a request is waiting for it then. It is set when the program is first left without one.
     start_limit_at: Option<Moment>,
+    /// Whether a request has given up while the program was starting.
+    was_spared: bool,
     /// The last line on stdout, in quotes, if the program exited before its first mark.
     last_words: Option<String>,
     /// Set after a reload, until the start-up has ended.
@@ -188,6 +190,7 @@ impl Coprocess {
             remarks: Remarks::default(),
             taken: 0,
             start_limit_at: None,
+            was_spared: false,
             last_words: None,
             start_reporter: None,
         })

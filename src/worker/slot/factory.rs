@@ -24,7 +24,7 @@ pub(super) enum Provided {
     Single(Box<dyn RunningHandler>),
     /// A handler for the whole Hit.
     Coprocess(Box<Coprocess>),
-    /// The kept program is still running `--reset`. Ask again once it has finished.
+    /// The kept program is still running `--reset`, or a start that may be stuck. Ask again once it has finished.
     Later,
 }
 
@@ -47,12 +47,17 @@ impl HandlerFactory {
     }
 
     /// Provides a handler for a Hit that has none. A handler that cannot be started fails its request with the reason.
-    pub(super) fn provide(&mut self, options: &Arc<Generation>, context: &RequestContext<'_>) -> Provided {
+    pub(super) fn provide(
+        &mut self,
+        options: &Arc<Generation>,
+        context: &RequestContext<'_>,
+        timeout_at: Option<Moment>,
+    ) -> Provided {
         let now = clock::now();
         let provided = match &options.handler {
             // The slot connected before it accepted the Hit, and that connection serves the whole Hit.
             Handler::Server(_) => Err("the connection to the server has ended".to_owned()),
-            Handler::Coprocess { .. } => self.provide_coprocess(now, options, context),
+            Handler::Coprocess { .. } => self.provide_coprocess(now, options, context, timeout_at),
             handler => Ok(Provided::Single(handler::start(handler, &options.dir, context, now))),
         };
         provided.unwrap_or_else(|cause| Provided::Single(handler::not_started(cause)))
@@ -63,9 +68,10 @@ impl HandlerFactory {
         now: Moment,
         options: &Arc<Generation>,
         context: &RequestContext<'_>,
+        timeout_at: Option<Moment>,
     ) -> Result<Provided, String> {
         self.kept.turn(now);
-        if self.kept.is_resetting() {
+        if self.makes_wait(timeout_at) {
             return Ok(Provided::Later);
         }
         let spare = self.kept.take(options).or_else(|| self.warm.take(now, options));
@@ -107,9 +113,9 @@ impl HandlerFactory {
         }
     }
 
-    /// Whether a Hit would have to wait for `--reset`.
-    pub(super) fn is_resetting(&self) -> bool {
-        self.kept.is_resetting()
+    /// Whether a request with this deadline would get [`Provided::Later`].
+    pub(super) fn makes_wait(&self, timeout_at: Option<Moment>) -> bool {
+        self.kept.makes_wait(timeout_at)
     }
 
     /// Whether programs that have served Hits are still exiting.

@@ -21,8 +21,8 @@ pub(super) enum HitHandler {
     Single(Box<dyn RunningHandler>),
     /// A program for the whole Hit.
     Coprocess(Box<Coprocess>),
-    /// A request waits until the kept program has answered `--reset`, or has been replaced.
-    AwaitingReset(WaitingRequest),
+    /// A request waits until the kept program has answered `--reset`, has finished starting, or has been replaced.
+    AwaitingProgram(WaitingRequest),
 }
 
 /// A request that has started, but has no handler yet.
@@ -36,7 +36,7 @@ pub(super) struct WaitingRequest {
 impl HitHandler {
     pub(super) fn get(&self) -> Option<&dyn RunningHandler> {
         match self {
-            Self::None | Self::Connecting(_) | Self::AwaitingReset(_) => None,
+            Self::None | Self::Connecting(_) | Self::AwaitingProgram(_) => None,
             Self::Server(connection) => Some(&**connection),
             Self::Single(handler) => Some(&**handler),
             Self::Coprocess(program) => Some(&**program),
@@ -45,7 +45,7 @@ impl HitHandler {
 
     pub(super) fn get_mut(&mut self) -> Option<&mut dyn RunningHandler> {
         match self {
-            Self::None | Self::Connecting(_) | Self::AwaitingReset(_) => None,
+            Self::None | Self::Connecting(_) | Self::AwaitingProgram(_) => None,
             Self::Server(connection) => Some(&mut **connection),
             Self::Single(handler) => Some(&mut **handler),
             Self::Coprocess(program) => Some(&mut **program),

@@ -102,6 +102,12 @@ impl KeptProgram {
         self.kept.as_ref().is_some_and(|(program, _)| program.is_starting())
     }
 
+    /// Whether a request with this deadline must wait before it takes the program.
+    pub(super) fn makes_wait(&self, timeout_at: Option<Moment>) -> bool {
+        let makes_wait = |program: &Coprocess| program.is_resetting() || program.may_fail_before(timeout_at);
+        self.kept.as_ref().is_some_and(|(program, _)| makes_wait(program))
+    }
+
     pub(super) fn is_resetting(&self) -> bool {
         self.kept.as_ref().is_some_and(|(program, _)| program.is_resetting())
     }

@@ -287,13 +287,14 @@ impl Runner {
         };
         let began_at = hit.running().map_or_else(clock::now, |(_, began_at, _)| began_at);
         if self.handler.get().is_none() {
-            self.handler = match self.factory.provide(options, &context) {
+            let timeout_at = timeout.map(|timeout| began_at + timeout);
+            self.handler = match self.factory.provide(options, &context, timeout_at) {
                 Provided::Single(handler) => HitHandler::Single(handler),
                 Provided::Coprocess(program) => HitHandler::Coprocess(program),
-                Provided::Later => HitHandler::AwaitingReset(WaitingRequest {
+                Provided::Later => HitHandler::AwaitingProgram(WaitingRequest {
                     seq,
                     timeout,
-                    timeout_at: timeout.map(|timeout| began_at + timeout),
+                    timeout_at,
                 }),
             };
         }
@@ -306,16 +307,16 @@ impl Runner {
         self.batch_until = has_queue.then(|| self.batch_until.unwrap_or(began_at + BATCH_SPAN));
     }
 
-    /// Begins a request that is waiting for `--reset` once the reset finishes, or fails it at its deadline.
-    fn await_reset(&mut self, hit: &mut Hit) {
-        let HitHandler::AwaitingReset(request) = self.handler else {
+    /// Begins a request that is waiting for the kept program once it may, or fails it at its deadline. Only a reset can outlast that.
+    fn await_program(&mut self, hit: &mut Hit) {
+        let HitHandler::AwaitingProgram(request) = self.handler else {
             return;
         };
         if request.timeout_at.is_some_and(|at| at <= clock::now()) {
             let limit = format_duration(request.timeout.unwrap_or_default());
             let note = format!("the deadline of {limit} passed while the program was still running --reset");
             self.fail_waiting_request(Status::Deadline, note);
-        } else if !self.factory.is_resetting() {
+        } else if !self.factory.makes_wait(request.timeout_at) {
             self.begin(hit, request.seq, request.timeout);
         }
     }
@@ -335,7 +336,7 @@ impl Runner {
             } else {
                 connection.cancel_now(now);
             }
-        } else if let HitHandler::AwaitingReset(_) = self.handler {
+        } else if let HitHandler::AwaitingProgram(_) = self.handler {
             self.fail_waiting_request(Status::Cancelled, String::new());
         } else if let Some(handler) = self.handler.get_mut()
             && self.result.end.is_none()
@@ -401,7 +402,7 @@ impl Runner {
             // The rest of the cancelled request will never arrive.
             self.stop(false);
         }
-        self.await_reset(hit);
+        self.await_program(hit);
         if let (Some(until), Some(handler)) = (self.batch_until, self.handler.get_mut()) {
             let left = until.since(clock::now());
             if left.is_zero() {
@@ -670,8 +671,8 @@ impl Runner {
     pub(super) fn next_deadline(&self, hit: Option<&Hit>) -> Option<Moment> {
         let handler = match &self.handler {
             HitHandler::Connecting(connecting) => Some(connecting.give_up_at()),
-            HitHandler::AwaitingReset(request) if self.factory.is_resetting() => request.timeout_at,
-            HitHandler::AwaitingReset(_) => Some(Moment::ZERO),
+            HitHandler::AwaitingProgram(request) if self.factory.makes_wait(request.timeout_at) => request.timeout_at,
+            HitHandler::AwaitingProgram(_) => Some(Moment::ZERO),
             HitHandler::None if hit.is_some() && self.result.end.is_some() => Some(Moment::ZERO),
             handler => match handler.get() {
                 Some(handler) if hit.is_some_and(Hit::has_input) && handler.wants_input() => Some(Moment::ZERO),

@@ -25,6 +25,13 @@ impl Coprocess {
         matches!(self.phase, Phase::Kept)
     }
 
+    /// Whether a request with this deadline could outlast the limit of a spared start. It must then leave the program kept until the start
+    /// has ended, so that it gets a new program if this one is stuck.
+    pub fn may_fail_before(&self, timeout_at: Option<Moment>) -> bool {
+        let is_earlier = |limit_at| timeout_at.is_none_or(|timeout_at| limit_at < timeout_at);
+        self.was_spared && self.is_starting() && self.start_limit_at.is_some_and(is_earlier)
+    }
+
     /// Fails the waiting request without stopping the program, if that is reused and still starting. Returns whether it did.
     pub(super) fn spare(&mut self, why: Status) -> bool {
         let has_waiting_request = matches!(self.phase, Phase::Replying(..)) && self.is_starting();
@@ -37,6 +44,7 @@ impl Coprocess {
         self.process.timeout_at = None;
         // The program has seen no request, so nothing that happened in this Hit can have harmed it.
         self.history = History::default();
+        self.was_spared = true;
         self.phase = Phase::Sparing(self.interrupted_reply(why, outcome));
         true
     }

@@ -1,7 +1,7 @@
 //! Co-processes: requests that end early, and what follows them.
 
 use super::*;
-use crate::layout::{Ends, Framing, Marks};
+use crate::layout::{Ends, Framing, Lifecycle, Marks, Reuse};
 use crate::worker::handler::{Circumstances, Coprocess};
 
 /// More bytes than a pipe holds.
@@ -27,6 +27,10 @@ impl Served {
     }
 
     fn with_ends(script: &str, framing: Ends, limits: Limits) -> Self {
+        Self::with_lifecycle(script, framing, limits, Lifecycle::default())
+    }
+
+    fn with_lifecycle(script: &str, framing: Ends, limits: Limits, lifecycle: Lifecycle) -> Self {
         let dir = TestDir::new();
         let scratch = Arc::new(Scratch::new(&dir.0, SLOT, "", &HIT));
         let handler = Handler::Coprocess {
@@ -34,7 +38,7 @@ impl Served {
             framing,
             warm: 0,
             frame_max: 2 * LONG,
-            lifecycle: Arc::default(),
+            lifecycle: Arc::new(lifecycle),
         };
         Self {
             process: Coprocess::start(&handler, &ProgramDir::inherited(), &context(&scratch, &limits), now()).unwrap(),
@@ -164,4 +168,29 @@ fn a_start_without_a_request_has_a_time_limit() {
         reason.to_string().contains("did not finish starting within 2m"),
         "{reason}"
     );
+}
+
+#[test]
+fn a_spared_start_holds_back_only_requests_that_could_outlast_its_limit() {
+    let marks = Marks::new(Some("echo {mark}".into()), None, false).unwrap().unwrap();
+    let lifecycle = Lifecycle {
+        reuse: Some(Reuse {
+            reset: None,
+            max_hits: None,
+            max_memory: None,
+            shrink_after: Duration::from_secs(1),
+        }),
+        ..Lifecycle::default()
+    };
+    let mut hit = Served::with_lifecycle("exec sleep 1000", Ends::Marked(Arc::new(marks)), NO_LIMITS, lifecycle);
+    hit.process.begin(&context(&hit.scratch, &hit.limits), now());
+    hit.process.feed("x".into(), true);
+    hit.process.turn_unused(now());
+    hit.process.cancel(now(), Duration::ZERO);
+    hit.process.turn_unused(now());
+    assert!(hit.process.is_spared());
+    hit.process.keep_unused(now());
+    let limit_at = hit.process.next_deadline().unwrap();
+    let deadlines = [Some(limit_at), Some(limit_at + Duration::from_secs(1)), None];
+    assert_eq!(deadlines.map(|at| hit.process.may_fail_before(at)), [false, true, true]);
 }
