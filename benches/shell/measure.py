@@ -97,7 +97,7 @@ def body_rows(plan: Plan, site: Servers) -> list[Row]:
     body, address = write_body(plan, site), site.folder / "socat.sock"
     site.start("socat", f"UNIX-LISTEN:{address},fork", "EXEC:cat,nofork", at=address)
     relay = site.folder / "relay.sock"
-    site.start(*SOCAT_COMMAND, f"UNIX-LISTEN:{relay},fork", "EXEC:cat,pipes", at=relay)
+    site.start(*SOCAT_COMMAND, f"UNIX-LISTEN:{relay},fork", "EXEC:cat", at=relay)  # With pipes, its blocking writes would deadlock.
     start_pool(site, (plan.program,))
     commands = {
         "zhit": Command((plan.program, "client"), body),
