@@ -2,7 +2,7 @@
 //!
 //! Most problems are visible in the program file, so slots check it before accepting a Hit, and the control thread checks it every
 //! interval. Others, such as a missing dynamic loader, show up only when a start fails. If that start lacked a resource, such as disk
-//! space, the control thread probes for it every interval. Exit statuses count only for [`health`](super::health).
+//! space, the control thread probes for it every interval. Exit statuses count only for the module `health`.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
