@@ -207,7 +207,9 @@ class Executor(concurrent.futures.Executor):
             _close_later(self.__jobs)
 
     def terminate_workers(self) -> None:
-        """Cancels queued jobs and kills the servers immediately, unless they are shared. Running jobs raise `zhit.Lost`."""
+        """Shuts down the executor immediately. Queued jobs are cancelled, and running jobs raise `zhit.Lost`.
+
+        The servers are killed unless they are shared."""
         self._stop_accepting()
         self.__jobs.refuse(_after_shutdown)
         self.__jobs.abort()

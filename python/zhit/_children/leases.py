@@ -110,7 +110,7 @@ class _Link:
         return call.reply.reply(call.reply)
 
     def _await_flow(self, call: Call, flow: Flow, progress: Progress | None, wake: Wake) -> Steps[bool]:
-        """Waits until the flow has a piece to read or room for another part. Returns False once the call is over."""
+        """Waits until there is output to read or room to send more input. Returns False once the call is over and its output is read."""
         flow.wake = wake
         while not self._is_done(call, progress):
             if flow.arrived or flow.wants_part():

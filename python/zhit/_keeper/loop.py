@@ -40,7 +40,7 @@ class User(Peer["FromUser", "ToUser"]):
         super().__init__(connection)
         self.plan: Plan | None = None
         self.rules = Rules.parse("")
-        self._errors: set[str] = set()  # The names of the warnings already sent to this user.
+        self._errors: set[str] = set()  # The names of the warnings already sent to this user as errors.
         self.is_spare = False  # Whether the user deleted its Pool and created another for the same class.
         self.has_joined = self.has_forked = False
         self.pid = pid_of(connection)

@@ -31,7 +31,9 @@ class _Source(TypedDict, total=False):
 
 
 class _Preloads(TypedDict, total=False):
-    preload: list[str]  # Extra modules to import, if the pool uses `preload`. Part of the family, so older keepers never see this key.
+    # Extra modules to import, if the pool uses `preload`. The list is part of the pool's family hash, so a caller that sends this key
+    # never joins a keeper that is too old to know it.
+    preload: list[str]
 
 
 class Recipe(_Source, _Preloads):

@@ -287,7 +287,7 @@ class _Run:
             self._execute(statement)
         except (NameError, nesting.Stop):  # The statement depends on work that was skipped.
             for name in bound if is_setting else ():
-                self._names.pop(name, None)  # Its old value would be wrong.
+                self._names.pop(name, None)  # The assignment failed, so any earlier value is stale.
             return False
         return True
 

@@ -14,7 +14,8 @@ from zhit._wire.messages import Packed, pack, read
 from zhit._wire.values import Encoder
 
 REMEMBERED_METHODS = 1000  # The maximum number of methods for which a process caches whether they hold on to a file.
-WATCHED_FILES = 100  # How many kept files a Hit watches, in order to warn the caller once the server changes one of them.
+# If a method keeps a file argument and changes it after the call, the caller gets a warning. Each Hit tracks at most this many files.
+WATCHED_FILES = 100
 
 _keeps: dict[Hashable, bool] = {}
 

@@ -32,7 +32,8 @@ LEAST_SECONDS = 1  # The base CPU time allowed for decoding the markers of one r
 BYTES_PER_SECOND = 2 << 20  # The CPU budget grows by one second per this many bytes of `max_reply`.
 MOST_SECONDS = 30  # The cap on the CPU budget, however large `max_reply` is.
 KEYS_PER_CHECK = 100  # The number of keys with distinct hashes that are added to a set or dict between two clock checks.
-# The most keys in a set or dict that may share a hash. Each is compared with all the others, so the counts of nested sets multiply.
+# The maximum number of keys with the same hash in a set or dict. Colliding keys are compared pairwise, so if the keys contain sets
+# themselves, the limit applies to the product of the collision counts at each level.
 EQUAL_HASHES = 64
 SCALAR_CHARACTERS = 5000  # The maximum length of a number or path. Reducing or comparing numbers takes time quadratic in their length.
 ERROR_ARRAY_BYTES = 100_000  # The total size of an exception's arrays, counting 100 extra bytes for each. Its text may print every item.

@@ -55,7 +55,7 @@ class Request(TypedDict, total=False):
     tracestate: str
 
 
-# The reply to `open` also has the keys of a handle's marker.
+# A reply to `open` also describes the instance, using the same keys that describe a handle.
 class Reply(TypedDict, total=False):
     value: Any
     error: Description
