@@ -349,8 +349,8 @@ def shell_section(rows: dict[str, Figures]) -> Iterator[str]:
     yield paragraph(
         "Each figure is the wall time of one command, from its start to its exit, with the servers already running. In the first four "
         "rows, the server starts `cat` for each request, and `zhit client` is compared with `gearman` or `socat`. The ratio divides "
-        "zhit's time by that of the first other tool in the row; lower is better. Plain socat hands its socket to `cat`, whereas *socat with "
-        "a relay* copies the bytes between the socket and `cat`, as zhit does."
+        "zhit's time by that of the first other tool in the row; lower is better. Plain socat hands its socket to `cat`, whereas *socat "
+        "with a relay* copies the bytes between the socket and `cat`, as zhit does."
     )
     yield table([*subjects, "ratio"], (line(title, times) for title, times in rows.items()))
     yield paragraph(

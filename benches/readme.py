@@ -13,6 +13,7 @@ from rounds import Figures
 BEGIN = "<!-- benches/run.py writes the rest of this section. -->\n"
 NEXT_SECTION = "\n## "
 POOL, EXECUTOR, STANDARD = "`zhit.Pool`", "`zhit.Executor`", "ProcessPoolExecutor"
+FROZEN_POOL = "`zhit.Pool` with `gc.freeze()`"
 MARGIN_HIDDEN = 10  # In percent. A row prints its margin only if it is wider than this.
 
 
@@ -77,11 +78,13 @@ def process_pools(sections: dict[str, str]) -> str:
     request = cells(sections["A class in Python"], "web request")
     loop = cells(sections["Jobs"], "`submit(f).result()`, 0 ms")
     first = cells(sections["New processes"], "first result")
+    workbook = cells(sections["Real libraries"], "openpyxl, 160 rows")
     return page.paragraph(
         f"**A process pool is faster for short work without state.** If those three calls fit into one job, pebble needs only "
         f"{request['pebble']}. A loop of empty `submit(f).result()` calls reaches {loop[STANDARD]} jobs per second with `{STANDARD}`, but "
         f"{loop[EXECUTOR]} with zhit. pebble also forks instead of starting new interpreters, so its first result takes {first['pebble']} "
-        f"rather than {first[EXECUTOR]}."
+        f"rather than {first[EXECUTOR]}. And because `Pool` collects reference cycles after a request, a small openpyxl workbook takes "
+        f"{workbook[POOL]}, or {workbook[FROZEN_POOL]} with `gc.freeze()`, against pebble's {workbook['pebble']}."
     )
 
 
