@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt as _;
 
 use rustix::process::Signal;
-use support::host::{Host, NEVER, eventually};
+use support::host::{AMPLE, Host, NEVER, eventually};
 use support::site::{Client, SocketHost, text};
 
 const WITH_MARK: [&str; 2] = ["--request-end", "echo {mark}"];
@@ -52,6 +52,20 @@ fn a_deadline_ends_its_hit_but_spares_a_reused_program_that_is_starting() {
         assert!(!host.room().join("ran").exists());
         host.stop();
     }
+}
+
+#[test]
+fn a_stuck_start_does_not_attract_hits_while_another_slot_is_free() {
+    let script = format!("if [ ! -e $ROOM/began ]; then echo >$ROOM/began; {UNTIL_GO}; fi; exec sh");
+    let host = Host::with_script(2, &[&WITH_MARK[..], &["--reuse"]].concat(), &script);
+    let client = host.patient_client(&["x"]).start();
+    host.wait_for_file("began");
+    client.end_by(Signal::KILL);
+    host.wait_for_slots(2);
+    let next = host.patient_client(&["--timeout", AMPLE, "echo served"]);
+    next.run().code(0).wrote("served\n");
+    host.make_file("go");
+    host.stop();
 }
 
 #[test]

@@ -212,7 +212,7 @@ impl SlotThread {
     fn follow_program(&mut self, now: Moment) -> bool {
         self.report_readiness(now);
         let is_due = self.io.listener.offering == Offering::Due && self.slot.serving().is_none();
-        if !is_due || !self.io.runner.reuses_programs() {
+        if !is_due || !self.has_sibling_slots() || !self.io.runner.reuses_programs() {
             return true;
         }
         if matches!(self.slot.readiness(), Readiness::Usual | Readiness::Starting) {
@@ -223,8 +223,15 @@ impl SlotThread {
         self.slot.readiness() == Readiness::Ready
     }
 
+    /// With only one slot, the broker has nothing to choose from, so reporting its readiness would only cost time.
+    fn has_sibling_slots(&self) -> bool {
+        self.worker.fixed.slots > 1
+    }
+
     fn report_readiness(&mut self, now: Moment) {
-        if let Some(readiness) = self.io.runner.readiness() {
+        if self.has_sibling_slots()
+            && let Some(readiness) = self.io.runner.readiness()
+        {
             self.slot.set_readiness(now, readiness);
         }
     }

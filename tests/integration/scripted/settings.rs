@@ -126,8 +126,7 @@ impl Settings {
     /// Whether the next request must wait for a program to start, and leaves it running if it gives up.
     pub(super) fn spares_next_start(&self) -> bool {
         let has_start_up = self.ends == Ends::Mark || self.init;
-        // After a reload, another slot may have the program that was tested.
-        let may_find_another = self.warm || self.spreads_hits() || (self.several_slots && self.reload);
+        let may_find_another = self.warm || self.several_slots;
         self.keep != Keep::No && has_start_up && !may_find_another
     }
 

@@ -134,5 +134,5 @@ fn ready_slots_come_first_and_resetting_ones_last() {
         })
     };
     assert_eq!(order([Usual; 5]), [1, 2, 3, 4, 5]);
-    assert_eq!(order([Resetting, Ready, Usual, Ready, Starting]), [4, 2, 5, 3, 1]);
+    assert_eq!(order([Resetting, Ready, Starting, Ready, Usual]), [4, 2, 5, 3, 1]);
 }
