@@ -43,10 +43,14 @@ impl Heartbeat {
 
     /// Handles a message of this host's broker.
     pub(super) fn on_message(&mut self, now: Moment, message: &Message, is_private: bool) {
-        let Message::Pong(pong) = message else { return };
-        match &pong.state {
-            Some(state) if state.knows_private_listeners || !is_private => self.broker = Broker::Informed(None),
-            _ => self.send_at = now + ASK_OLD_BROKER_AFTER,
+        match message {
+            // The broker finds the heartbeat overdue, perhaps because its interval is shorter than ours.
+            Message::Ping(_) => self.send_at = now,
+            Message::Pong(pong) => match &pong.state {
+                Some(state) if state.knows_private_listeners || !is_private => self.broker = Broker::Informed(None),
+                _ => self.send_at = now + ASK_OLD_BROKER_AFTER,
+            },
+            _ => {}
         }
     }
 
@@ -68,5 +72,23 @@ impl Heartbeat {
         };
         self.send_at = now + self.interval;
         Some(message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zhit_core::protocol::message::Ping;
+
+    use super::*;
+
+    #[test]
+    fn a_broker_with_a_shorter_interval_gets_a_heartbeat_when_it_asks() {
+        let now = Moment::ZERO;
+        let mut heartbeat = Heartbeat::new(Duration::from_secs(60));
+        heartbeat.broker = Broker::Informed(None);
+        assert!(heartbeat.next_message(now, Listens::default()).is_some());
+        assert!(heartbeat.next_message(now, Listens::default()).is_none());
+        heartbeat.on_message(now, &Message::Ping(Ping { nonce: 0 }), false);
+        assert!(heartbeat.next_message(now, Listens::default()).is_some());
     }
 }

@@ -1,7 +1,9 @@
 //! Checks whether callers can still connect: the socket's file must exist, and the certificate must be valid.
 
+use std::ffi::OsStr;
 use std::io::ErrorKind;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -81,14 +83,23 @@ impl SocketFile {
         Some(Self { path, handle })
     }
 
-    /// Whether the file was deleted, and no other socket has its path. Callers may know a renamed file by its new name, and another socket
-    /// may belong to a successor.
+    /// Whether the file was deleted, and no successor has its first or its last path. Callers may know a renamed file by its new name.
     fn is_gone(&self) -> bool {
-        let has_socket = match self.path.metadata() {
-            Ok(file) => file.file_type().is_socket(),
-            Err(error) => !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
-        };
-        !has_socket && rustix::fs::fstat(&self.handle).is_ok_and(|file| file.st_nlink == 0)
+        let is_deleted = rustix::fs::fstat(&self.handle).is_ok_and(|file| file.st_nlink == 0);
+        is_deleted && !may_be_socket(&self.path) && !self.path_when_deleted().as_deref().is_some_and(may_be_socket)
+    }
+
+    fn path_when_deleted(&self) -> Option<PathBuf> {
+        let link = std::fs::read_link(format!("/proc/self/fd/{}", self.handle.as_raw_fd())).ok()?;
+        let path = link.as_os_str().as_bytes().strip_suffix(b" (deleted)")?;
+        Some(OsStr::from_bytes(path).into())
+    }
+}
+
+fn may_be_socket(path: &Path) -> bool {
+    match path.metadata() {
+        Ok(file) => file.file_type().is_socket(),
+        Err(error) => !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
     }
 }
 
@@ -112,11 +123,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_socket_is_gone_once_it_is_deleted_but_not_when_it_is_renamed() {
+    fn a_socket_is_gone_once_it_is_deleted_but_not_when_it_is_renamed_or_replaced() {
         let dir = tempfile::tempdir().unwrap();
         let [path, published] = ["new", "published"].map(|name| dir.path().join(name));
         let _socket = std::os::unix::net::UnixListener::bind(&path).unwrap();
         let file = SocketFile::open(&path).unwrap();
+        std::fs::rename(&path, &published).unwrap();
+        assert!(!file.is_gone());
+        let _successor = std::os::unix::net::UnixListener::bind(&path).unwrap();
         std::fs::rename(&path, &published).unwrap();
         assert!(!file.is_gone());
         std::fs::remove_file(&published).unwrap();

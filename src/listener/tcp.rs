@@ -230,7 +230,11 @@ impl Bridges {
                 Err(error) => return error == TryRecvError::Disconnected,
             };
             set_limits(&fd);
-            let tls = self.certificates.as_ref().map(Certificates::begin).transpose();
+            let tls = self
+                .certificates
+                .as_mut()
+                .map(|certificates| certificates.begin(now))
+                .transpose();
             let turned = match tls {
                 Ok(tls) => Client::new(now, fd, from, tls, self.framing),
                 Err(error) => {

@@ -21,6 +21,10 @@ pub(crate) fn trials() -> Vec<Test> {
         test(&["openssl"], a_certificate_with_many_names_gets_a_slot),
         test(&["openssl"], a_refused_client_reads_why),
         test(&["openssl"], changed_certificates_are_read_again),
+        test(
+            &["openssl"],
+            the_first_caller_of_a_quiet_listener_meets_changed_certificates,
+        ),
         test(&["openssl"], a_listener_names_the_file_that_it_cannot_use),
         test(&["openssl"], a_listener_warns_if_its_own_certificate_has_expired),
     ]
@@ -253,6 +257,17 @@ fn changed_certificates_are_read_again() {
         matches!(reply, Reply::Over(over) if over.text.contains("another CA")).then_some(())
     });
     listener.wait_for_stderr("read the certificates again");
+    listener.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+fn the_first_caller_of_a_quiet_listener_meets_changed_certificates() {
+    let host = Host::serving(1, &["--builtin", "whoami"]);
+    make_certificates(&host, &["lib", "web"]);
+    let (listener, address) = listener(&host, &[]);
+    fs::rename(host.room().join("other-ca.pem"), host.room().join("ca.pem")).unwrap();
+    let reply = ask(&host, &address, "web");
+    assert!(matches!(reply, Reply::Over(over) if over.text.contains("another CA")));
     listener.end_by(Signal::TERM).code(0);
     host.stop();
 }

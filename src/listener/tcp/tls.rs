@@ -81,7 +81,10 @@ pub(super) struct Certificates {
     watched: WatchedFiles,
     /// Why the changed files cannot be used, and when to warn about it again.
     failure: Option<(String, Moment)>,
+    /// When the timer checks the files next, which keeps the expiry current without any clients.
     look_at: Moment,
+    /// When a new client may cause a check again. The timer must not postpone this, or a quiet listener would admit a revoked client.
+    client_look_at: Moment,
 }
 
 /// One encrypted connection.
@@ -113,6 +116,7 @@ impl Certificates {
             files,
             guests,
             look_at: Moment::ZERO,
+            client_look_at: Moment::ZERO,
         })
     }
 
@@ -151,8 +155,12 @@ impl Certificates {
         self.expiry.clone()
     }
 
-    /// Begins the handshake with a client.
-    pub(super) fn begin(&self) -> Result<Encryption, Error> {
+    /// Begins the handshake with a client. Reads the files again if they have changed.
+    pub(super) fn begin(&mut self, now: Moment) -> Result<Encryption, Error> {
+        if now >= self.client_look_at {
+            self.client_look_at = now + LOOK_EVERY;
+            self.look(now);
+        }
         let mut connection = ServerConnection::new(Arc::clone(&self.current.config))?;
         // No limit is needed, because the bridge already limits how much it reads from the server.
         connection.set_buffer_limit(None);
