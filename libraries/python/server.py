@@ -1517,11 +1517,12 @@ def _free(states: list[Any], resource: object = None) -> None:
 
 
 class _Costs:
-    """Compares the CPU time of the last search that found a cycle with that of the last full collection."""
+    """The CPU times of the last search that found a cycle, the last full collection and the last count of allocated blocks."""
 
     def __init__(self) -> None:
         self.search_seconds = 0.0
         self.collection_seconds = 0.0
+        self.count_seconds = 0.0
 
     def is_collecting_cheaper(self) -> bool:
         """Whether to collect without a search, as after `gc.freeze()`. With several slots, a needless collection could finalise another
@@ -1583,8 +1584,12 @@ class _LargeStates:
             self._blocks = 0
 
     def on_full_collection(self) -> None:
-        if self.has_one_slot:
+        """Counts the allocated blocks, unless that takes longer than the collection it could save. Counting visits a frozen heap too."""
+        self._blocks = 0
+        if self.has_one_slot and _costs.count_seconds <= _costs.collection_seconds:
+            began_at = _thread_time()
             self._blocks = sys.getallocatedblocks()
+            _costs.count_seconds = _thread_time() - began_at
 
     def free(self, states: list[Any], nearest: dict[int, Any]) -> None:
         """`nearest` holds the objects that the search reached without finding a cycle."""
@@ -1599,7 +1604,7 @@ class _LargeStates:
                 self.expect_cycles()
                 if self._may_have_garbage():
                     _collect_all(states)  # Parts of the cycle may be older.
-            elif self._collections_left and self._may_have_garbage():
+            elif self._collections_left and (not was_enabled or self._may_have_garbage()):
                 self._collect(states, has_cyclic_sample=False)
 
     def _may_have_garbage(self) -> bool:

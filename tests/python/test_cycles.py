@@ -172,6 +172,8 @@ def test_a_cycle_that_is_too_large_to_search_is_freed_before_the_next_hit(books,
         pytest.param(LARGE_CYCLE, MANY_ROWS, 0, id="after a large cycle"),
         pytest.param(CYCLE, f"{MANY_ROWS}; {GROWTH}", 3, id="beside a growing cache"),
         pytest.param(f"import sys; sys.getallocatedblocks = int; {CYCLE}", MANY_ROWS, 3, id="without a count of blocks"),
+        pytest.param(f"gc.disable(); {CYCLE}", MANY_ROWS, 3, id="without young collections"),
+        pytest.param(f"zhit.server._costs.count_seconds = 60; {CYCLE}", MANY_ROWS, 3, id="when counting is slower than collecting"),
         pytest.param("LOADED.extend([LOADED] for _ in range(2000)); gc.collect()", "self.model = LOADED", 1, id="a shared cycle"),
     ],
 )
