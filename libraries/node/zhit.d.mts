@@ -31,7 +31,7 @@
  */
 /** @typedef {string | ArrayBufferView | ArrayBufferLike | readonly number[]} Bytes Text is sent as UTF-8. */
 /** @typedef {Iterable<Bytes> | AsyncIterable<Bytes>} Pieces Such as a generator or a readable stream, but no array. */
-/** @typedef {ReturnType<typeof Buffer.alloc>} Reply A `Buffer<ArrayBuffer>`, which TypeScript before 5.7 cannot spell. */
+/** @typedef {Buffer & { readonly buffer: any }} Reply Any `Buffer`. The loose member lets `new Response` accept it. */
 /** @typedef {Record<string, unknown> | (object & { [Symbol.iterator]?: never })} NamedArguments A plain object. */
 /** The base of the three errors of a Hit. */
 export class HitError extends Error {
@@ -361,9 +361,11 @@ export type Bytes = string | ArrayBufferView | ArrayBufferLike | readonly number
  */
 export type Pieces = Iterable<Bytes> | AsyncIterable<Bytes>;
 /**
- * A `Buffer<ArrayBuffer>`, which TypeScript before 5.7 cannot spell.
+ * Any `Buffer`. The loose member lets `new Response` accept it.
  */
-export type Reply = ReturnType<typeof Buffer.alloc>;
+export type Reply = Buffer & {
+    readonly buffer: any;
+};
 /**
  * A plain object.
  */

@@ -112,7 +112,7 @@ const EMPTY = Buffer.alloc(0);
 
 /** @typedef {string | ArrayBufferView | ArrayBufferLike | readonly number[]} Bytes Text is sent as UTF-8. */
 /** @typedef {Iterable<Bytes> | AsyncIterable<Bytes>} Pieces Such as a generator or a readable stream, but no array. */
-/** @typedef {ReturnType<typeof Buffer.alloc>} Reply A `Buffer<ArrayBuffer>`, which TypeScript before 5.7 cannot spell. */
+/** @typedef {Buffer & { readonly buffer: any }} Reply Any `Buffer`. The loose member lets `new Response` accept it. */
 /** @typedef {Record<string, unknown> | (object & { [Symbol.iterator]?: never })} NamedArguments A plain object. */
 
 /** The base of the three errors of a Hit. */
