@@ -3,6 +3,7 @@
 import os
 import py_compile
 import sys
+import time
 from importlib.util import cache_from_source
 from pathlib import Path
 from py_compile import PycInvalidationMode
@@ -39,6 +40,10 @@ def start(site, tree):
     return site.run(sys.executable, "start.py", tree).strip()
 
 
+def wait_until_old(file: Path):
+    eventually("an old file", lambda: time.time() > file.lstat().st_ctime + CACHE_SECONDS + 1)
+
+
 def edit_unnoticeably(source: Path):
     before = source.stat()
     source.write_text("VALUE = 2")
@@ -59,10 +64,18 @@ def test_a_switched_link_counts_as_an_edit(site):
     os.utime(second, ns=(first.stat().st_atime_ns, first.stat().st_mtime_ns))
     link = first.with_name("rules.py")
     link.symlink_to(first)
-    eventually("the use of the bytecode", lambda: start(site, "writable") == "1 cached")
+    wait_until_old(link)
+    equal([start(site, "writable"), start(site, "writable")], ["1 compiled", "1 cached"])
     link.unlink()
     link.symlink_to(second)
     equal(start(site, "writable"), "2 compiled")
+
+
+def test_the_bytecode_of_a_link_is_not_renewed(site):
+    source = deploy(site, PycInvalidationMode.TIMESTAMP)
+    source.symlink_to(source.rename(source.with_name("target.py")))
+    wait_until_old(source)
+    equal([start(site, "writable"), start(site, "writable")], ["1 compiled"] * 2)
 
 
 @pytest.mark.parametrize(

@@ -159,7 +159,9 @@ class Recorder:
                 flags = int.from_bytes(file.read(8)[4:], "little")
             if flags == _CHECKED_HASH and _imp.check_hash_based_pycs != "never":
                 return True
-            if flags == _TIMESTAMP and not sys.dont_write_bytecode and time.time() > trusted_from:
+            # A link can lead to another file later, without any change to these times.
+            may_renew = flags == _TIMESTAMP and not sys.dont_write_bytecode and not os.path.islink(path)
+            if may_renew and time.time() > trusted_from:
                 os.unlink(cache)
                 return True
         return False
