@@ -151,6 +151,10 @@ pub(super) struct StartReporter {
 }
 
 impl StartReporter {
+    pub(super) const fn is_candidate(&self) -> bool {
+        self.is_candidate
+    }
+
     pub(super) fn pass(self) {
         let before = std::mem::replace(&mut *self.test.lock(), State::Passed);
         if !matches!(before, State::Passed) {

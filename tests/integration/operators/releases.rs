@@ -158,6 +158,20 @@ fn the_tested_program_starts_after_the_old_one_has_exited_and_serves_the_next_hi
 }
 
 #[test]
+fn a_second_reload_lets_the_tested_program_clean_up() {
+    let locking = "mkdir $ROOM/lock || exit; sh; rmdir $ROOM/lock";
+    let host = serving(1, &format!("{REUSED} --exit-wait 10m -- sh -c '{locking}'"));
+    let reload_briefly = || host.zhit(&["reload", "--wait", "1s"]).run().code(3);
+    deploy(&host, "two", UNTIL_GO);
+    reload_briefly();
+    host.wait_for_file("began");
+    reload_briefly();
+    host.make_file("go");
+    assert_reload(&host, &[], 0, "done\n");
+    host.stop();
+}
+
+#[test]
 fn a_late_failure_of_the_old_release_does_not_count_against_the_new_one() {
     let host = serving(2, &format!("{REUSED} -- sh"));
     fs::write(host.room().join("one/library"), format!("{UNTIL_GO}; false")).unwrap();

@@ -146,10 +146,6 @@ impl Coprocess {
     /// Lets a process that is no longer needed exit by itself.
     pub(super) fn begin_exit_wait(&mut self, now: Moment) {
         if let Phase::Idle | Phase::Kept = self.phase {
-            if matches!(self.phase, Phase::Kept) && self.is_starting() {
-                // It is not reading its input yet, and has nothing to save.
-                self.process.stop(now, Status::Cancelled, self.process.grace);
-            }
             self.hidden.clear();
             self.phase = Phase::Retiring {
                 close_at: Some(now + self.close_after),

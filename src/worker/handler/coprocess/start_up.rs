@@ -10,6 +10,7 @@ use zhit_core::protocol::{Moment, Status};
 
 use super::hidden::{Failure, Purpose};
 use super::{Coprocess, History, Phase};
+use crate::worker::start_test::StartReporter;
 
 /// How long a reused program may keep starting once no request is waiting for it. A JVM or a large model needs a minute on a busy host.
 const UNATTENDED_START_MAX: Duration = Duration::from_secs(120);
@@ -52,10 +53,12 @@ impl Coprocess {
     /// Keeps a co-process that has received no request. Its idle time counts from the end of its start-up.
     pub fn keep_unused(&mut self, now: Moment) {
         self.phase = Phase::Kept;
-        if self.is_starting() {
-            self.start_limit_at.get_or_insert(now + UNATTENDED_START_MAX);
-        } else {
+        // `zhit reload --wait` decides how long to wait for the program that it tests.
+        let is_tested = self.start_reporter.as_ref().is_some_and(StartReporter::is_candidate);
+        if !self.is_starting() {
             self.on_started(now);
+        } else if self.was_spared || !is_tested {
+            self.start_limit_at.get_or_insert(now + UNATTENDED_START_MAX);
         }
     }
 
