@@ -23,6 +23,9 @@ pub(crate) trait Brokers {
 
     /// The other hosts, after checking for hosts that have joined or left. Never blocks.
     fn listed(&mut self) -> impl Iterator<Item = &String>;
+
+    /// Called when the session has left an unreachable host for another one, which may be down too.
+    fn on_failover(&mut self) {}
 }
 
 /// A connection used by a single session. It reconnects when the session moves to another host.
@@ -34,6 +37,10 @@ impl Brokers for BrokerClient {
 
     fn listed(&mut self) -> impl Iterator<Item = &String> {
         self.current_others().keys()
+    }
+
+    fn on_failover(&mut self) {
+        self.search_any_host();
     }
 }
 
@@ -168,6 +175,9 @@ impl Driver {
             // Report this once for all these messages. A second call would blame the next host, and the session would switch hosts forever.
             if lacks_broker && (broker.is_down() || broker.is_unreachable()) {
                 self.session.on_unreachable(clock::now(), &mut self.outbox);
+                if self.session.host() != broker.other_host() {
+                    brokers.on_failover();
+                }
             }
         }
     }

@@ -54,6 +54,14 @@ impl RelayChoice {
         self.named = named.into_iter().collect();
     }
 
+    /// Returns to the usual order, and says whether that differs. Call this when a host refuses the command's key, because the other named
+    /// hosts may not know it either.
+    pub fn stop_preferring<T>(&mut self, others: &BTreeMap<String, T>) -> bool {
+        let preferred = self.in_order(others);
+        self.named.clear();
+        preferred != self.in_order(others)
+    }
+
     fn in_order<'a, T>(&self, others: &'a BTreeMap<String, T>) -> Vec<&'a String> {
         let mut hosts: Vec<&String> = hosts_in_turn(&self.own_host, others).collect();
         hosts.sort_by_key(|host| !self.named.contains(*host));

@@ -252,11 +252,10 @@ impl BrokerClient {
     /// are no other hosts.
     pub fn connect_to_next_host(&mut self) -> Result<bool, NetError> {
         self.search.begin();
-        let next = self
-            .search
-            .choice
-            .next(clock::now(), self.other_host(), &self.others)
-            .cloned();
+        let was_refused = self.link.dealer.refusal().is_some();
+        let starts_over = was_refused && self.search.choice.stop_preferring(&self.others);
+        let current = if starts_over { None } else { self.other_host() };
+        let next = self.search.choice.next(clock::now(), current, &self.others).cloned();
         self.connect_to_host(next.as_deref())?;
         Ok(!self.others.is_empty())
     }

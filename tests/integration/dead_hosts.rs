@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::net::{TcpListener, TcpStream};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -14,6 +15,7 @@ const DEAD_HOSTS: usize = 199;
 
 /// A layout with many hosts, of which only the last has a worker.
 struct MostlyDead {
+    layout: PathBuf,
     addresses: Vec<String>,
     living: Host,
     laptop: Host,
@@ -33,6 +35,7 @@ impl MostlyDead {
             addresses,
             living,
             laptop: Host::of_cluster("laptop", &file, None),
+            layout: file,
         }
     }
 
@@ -86,6 +89,46 @@ fn commands_find_one_living_host_behind_many_that_are_frozen() {
     let _ports: Vec<TcpListener> = site.addresses[..DEAD_HOSTS].iter().map(bind).collect();
     site.assert_is_found();
     site.living.stop();
+}
+
+#[test(wide("real time"))]
+fn queued_clients_search_again_when_their_host_dies() {
+    let site = MostlyDead::new();
+    site.living.stop();
+    let mut first = Host::of_cluster("node000", &site.layout, None);
+    first.start_broker(&[]);
+    let clients = [(); 3].map(|()| site.laptop.client(&["--wait", "20s", "hello"]).start());
+    first.wait_for("the queue", |pong| pong.queued == 3);
+    first.take_broker().end_by(Signal::KILL);
+    let mut second = Host::of_cluster("node100", &site.layout, None);
+    second.start_worker(&["--", "cat"]);
+    for client in clients {
+        client.wait().code(0);
+    }
+    second.stop();
+}
+
+#[test(wide("real time"))]
+fn a_broadcast_reaches_named_hosts_through_the_only_one_that_knows_its_key() {
+    let names = ["main", "web1", "web2", "web3", "web4", "web5", "web6", "web7"];
+    let mut cluster = Cluster::with_keys(&names).with_default_timing();
+    let laptop = Host::of_cluster("laptop", &cluster.layout, None);
+    let key = laptop.zhit(&["keygen"]).run().code(0).text();
+    let access = format!("access: {{laptop: {{key: {}, operator: true}}}}\n", key.trim());
+    for (name, host) in names.iter().zip(&mut cluster.hosts).rev() {
+        if *name == "main" {
+            fs::write(&cluster.layout, fs::read_to_string(&cluster.layout).unwrap() + &access).unwrap();
+        }
+        host.start_worker(&["--on-broadcast", "echo done", "--", "cat"]);
+        host.wait_for_slots(1);
+    }
+    cluster.wait_until_connected();
+    laptop
+        .zhit(&["broadcast", "--to", "web*", "x"])
+        .run()
+        .code(0)
+        .says("7 ok");
+    cluster.stop();
 }
 
 #[test]
