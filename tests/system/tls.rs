@@ -265,7 +265,7 @@ fn the_first_caller_of_a_quiet_listener_meets_changed_certificates() {
     let host = Host::serving(1, &["--builtin", "whoami"]);
     make_certificates(&host, &["lib", "web"]);
     let (listener, address) = listener(&host, &[]);
-    fs::rename(host.room().join("other-ca.pem"), host.room().join("ca.pem")).unwrap();
+    fs::rename(host.room().join("other-ca.pem"), host.room().join("ca.pem")).expect("cannot replace the CA");
     let reply = ask(&host, &address, "web");
     assert!(matches!(reply, Reply::Over(over) if over.text.contains("another CA")));
     listener.end_by(Signal::TERM).code(0);
