@@ -58,7 +58,8 @@ class Handles:
         if not self.keeps(value):
             return None
         if len(self._objects) >= HANDLES:
-            raise LimitError(f"cannot keep more than {HANDLES} handles and generators for a Hit (HANDLES): drop each one after use")
+            # Needed by: released .NET clients, which look for "for a page (HANDLES)" to add their own advice.
+            raise LimitError(f"cannot keep more than {HANDLES} handles and generators for a page (HANDLES): drop each one after use")
         self.last += 1
         self._objects[self.last] = value
         if type(value) is GeneratorType:
