@@ -53,6 +53,7 @@ COMPARES_IDENTITIES = "the refusal of == without a server broke programs of 0.4.
 
 # These tests run with a change: their name, the old text, the new text, and the reason.
 CHANGED = [
+    ("0.10.0/python/cycles", "MANY_ROWS, 3,", "MANY_ROWS, 0,", "an instance that leaves nothing behind no longer causes a collection"),
     (
         "0.7.0/python/arguments",
         '{"self", "target"}',
@@ -101,6 +102,16 @@ REWORDED = {
     "another page's instance": "another Hit's instance",
     "has got only the text": "received only the text",
     "because it has raised": "because it raised",
+}
+
+# Private names that earlier tests use, and their names since 0.11.0.
+RENAMED = {
+    "._page": "._caller",
+    '"_page"': '"_caller"',
+    "seat import Seat": "membership import Membership as Seat",
+    "._seat.": "._membership.",
+    "folders.has_door": "folders.has_socket",
+    "peers.DOOR": "peers.USER_SOCKET",
 }
 
 
@@ -160,7 +171,7 @@ def unpack(commit: str, tree: Path) -> None:
 def reword(tree: Path) -> None:
     for file in *tree.glob("tests/**/*.py"), *tree.glob("tests/**/*.cs"):
         text = file.read_text(encoding="utf-8")
-        for old, new in REWORDED.items():
+        for old, new in {**REWORDED, **RENAMED}.items():
             text = text.replace(old, new)
         file.write_text(text, encoding="utf-8")
 
