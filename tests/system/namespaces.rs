@@ -243,9 +243,7 @@ fn network_with_full_alpha() -> (Network, String) {
 /// Sends a large body from alpha to another host, and waits until a part of it has come back. Returns the client, the digest of the
 /// body and the number of the other host.
 fn send_large_body(network: &Network, flags: &[&str]) -> (Process, u64, usize) {
-    let body: Vec<u8> = (0..BODY_BYTES as u64 / 8)
-        .flat_map(|word| word.wrapping_mul(0x9E37_79B9_7F4A_7C15).to_le_bytes())
-        .collect();
+    let body = large_body();
     let digest = xxh3_64(&body);
     let mut client = network.hosts[0].client(flags).stdin(body).digest_stdout().start();
     client.wait_for_stdout(SOME_BYTES);
@@ -258,6 +256,21 @@ fn send_large_body(network: &Network, flags: &[&str]) -> (Process, u64, usize) {
     });
     assert!(client.is_running(), "the client must still send the body");
     (client, digest, at)
+}
+
+/// Returns a body whose digest changes if chunks are lost, repeated or swapped.
+///
+/// Computing every byte would take ten seconds in a debug build, so this repeats a pattern. Its length is a prime that exceeds the number
+/// of chunks, so no two chunks start at the same place in it.
+fn large_body() -> Vec<u8> {
+    const PATTERN_BYTES: usize = 1_000_003;
+    let pattern: Vec<u8> = (0..u64::MAX)
+        .flat_map(|word| word.wrapping_mul(0x9E37_79B9_7F4A_7C15).to_le_bytes())
+        .take(PATTERN_BYTES)
+        .collect();
+    let mut body = pattern.repeat(BODY_BYTES.div_ceil(PATTERN_BYTES));
+    body.truncate(BODY_BYTES);
+    body
 }
 
 /// Waits until the whole body has come back unchanged.
