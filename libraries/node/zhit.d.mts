@@ -31,6 +31,12 @@
  */
 /** @typedef {string | ArrayBufferView | ArrayBufferLike | readonly number[]} Bytes Text is sent as UTF-8. */
 /** @typedef {Iterable<Bytes> | AsyncIterable<Bytes>} Pieces Such as a generator or a readable stream, but no array. */
+/** @typedef {{ body: unknown, bodyUsed: boolean, signal: AbortSignal }} WebRequest A `Request`, as in Hono or Bun. */
+/**
+ * A `Request`, a `Blob` or `File`, or a `ReadableStream`.
+ *
+ * @typedef {WebRequest | { size: number, stream(): unknown } | { getReader(): unknown }} WebBody
+ */
 /** @typedef {Buffer & { readonly buffer: any }} Reply Any `Buffer`. The loose member lets `new Response` accept it. */
 /** @typedef {Record<string, unknown> | (object & { [Symbol.iterator]?: never })} NamedArguments A plain object. */
 /** The base of the three errors of a Hit. */
@@ -125,12 +131,12 @@ export class Hit {
     /**
      * Sends a request, and returns the reply.
      *
-     * @param {Bytes | Pieces} request
+     * @param {Bytes | Pieces | WebBody} request
      * @param {AskOptions} [options]
      * @returns {Promise<Reply>}
      * @throws {Failed | Busy | Lost}
      */
-    ask(request: Bytes | Pieces, options?: AskOptions): Promise<Reply>;
+    ask(request: Bytes | Pieces | WebBody, options?: AskOptions): Promise<Reply>;
     /**
      * The same as `ask`.
      *
@@ -144,12 +150,12 @@ export class Hit {
      * The request starts when you ask for the first piece, and other calls wait until you have read the last one. If you
      * stop before, the Hit ends. After an error, the pieces so far are invalid.
      *
-     * @param {Bytes | Pieces} request
+     * @param {Bytes | Pieces | WebBody} request
      * @param {AskOptions} [options]
      * @returns {AsyncGenerator<Buffer, void, void>}
      * @throws {Failed | Busy | Lost}
      */
-    stream(request: Bytes | Pieces, options?: AskOptions): AsyncGenerator<Buffer, void, void>;
+    stream(request: Bytes | Pieces | WebBody, options?: AskOptions): AsyncGenerator<Buffer, void, void>;
     /**
      * Ends the Hit, unless it has a `ttl`. Calls that have not ended throw `Lost`.
      *
@@ -236,7 +242,8 @@ export class Instance {
      */
     private constructor();
     /**
-     * Calls a public method, and returns its result. One argument may be a readable stream or an async generator of bytes.
+     * Calls a public method, and returns its result. One argument may be a readable stream, an async generator of bytes,
+     * a `Request` or a `Blob`.
      *
      * @template [T=any]
      * @param {string} method
@@ -360,6 +367,23 @@ export type Bytes = string | ArrayBufferView | ArrayBufferLike | readonly number
  * Such as a generator or a readable stream, but no array.
  */
 export type Pieces = Iterable<Bytes> | AsyncIterable<Bytes>;
+/**
+ * A `Request`, as in Hono or Bun.
+ */
+export type WebRequest = {
+    body: unknown;
+    bodyUsed: boolean;
+    signal: AbortSignal;
+};
+/**
+ * A `Request`, a `Blob` or `File`, or a `ReadableStream`.
+ */
+export type WebBody = WebRequest | {
+    size: number;
+    stream(): unknown;
+} | {
+    getReader(): unknown;
+};
 /**
  * Any `Buffer`. The loose member lets `new Response` accept it.
  */

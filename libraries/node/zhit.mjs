@@ -112,6 +112,12 @@ const EMPTY = Buffer.alloc(0);
 
 /** @typedef {string | ArrayBufferView | ArrayBufferLike | readonly number[]} Bytes Text is sent as UTF-8. */
 /** @typedef {Iterable<Bytes> | AsyncIterable<Bytes>} Pieces Such as a generator or a readable stream, but no array. */
+/** @typedef {{ body: unknown, bodyUsed: boolean, signal: AbortSignal }} WebRequest A `Request`, as in Hono or Bun. */
+/**
+ * A `Request`, a `Blob` or `File`, or a `ReadableStream`.
+ *
+ * @typedef {WebRequest | { size: number, stream(): unknown } | { getReader(): unknown }} WebBody
+ */
 /** @typedef {Buffer & { readonly buffer: any }} Reply Any `Buffer`. The loose member lets `new Response` accept it. */
 /** @typedef {Record<string, unknown> | (object & { [Symbol.iterator]?: never })} NamedArguments A plain object. */
 
@@ -260,7 +266,7 @@ export class Hit {
   /**
    * Sends a request, and returns the reply.
    *
-   * @param {Bytes | Pieces} request
+   * @param {Bytes | Pieces | WebBody} request
    * @param {AskOptions} [options]
    * @returns {Promise<Reply>}
    * @throws {Failed | Busy | Lost}
@@ -287,7 +293,7 @@ export class Hit {
    * The request starts when you ask for the first piece, and other calls wait until you have read the last one. If you
    * stop before, the Hit ends. After an error, the pieces so far are invalid.
    *
-   * @param {Bytes | Pieces} request
+   * @param {Bytes | Pieces | WebBody} request
    * @param {AskOptions} [options]
    * @returns {AsyncGenerator<Buffer, void, void>}
    * @throws {Failed | Busy | Lost}
@@ -298,7 +304,7 @@ export class Hit {
   }
 
   /**
-   * @param {Bytes | Pieces} request
+   * @param {Bytes | Pieces | WebBody} request
    * @param {AskOptions} options
    * @returns {AsyncGenerator<Buffer, void, void>}
    */
@@ -608,7 +614,8 @@ export class Instance {
   }
 
   /**
-   * Calls a public method, and returns its result. One argument may be a readable stream or an async generator of bytes.
+   * Calls a public method, and returns its result. One argument may be a readable stream, an async generator of bytes,
+   * a `Request` or a `Blob`.
    *
    * @template [T=any]
    * @param {string} method
@@ -907,8 +914,19 @@ class PieceWriter {
 }
 
 /**
+ * @param {Pieces | WebBody} source
+ * @param {Buffer} message Is sent before the source.
+ * @returns {Pieces}
+ */
+function piecesOf(source, message = EMPTY) {
+  if (isUpload(source)) return new Upload(source, message);
+  if (isWebBody(source)) return new WebUpload(source, message);
+  return message.length > 0 ? withStream(message, source) : source;
+}
+
+/**
  * @param {Buffer} message
- * @param {AsyncIterable<Bytes>} stream
+ * @param {Pieces} stream
  */
 async function* withStream(message, stream) {
   yield message;
@@ -929,8 +947,31 @@ function isUpload(stream) {
   return isRequest || isHttp2ServerStream || isBusboyFile;
 }
 
+/**
+ * Throws if this upload was cut short. Both busboy and Node's HTTP/2 server end such a stream without an error.
+ *
+ * @param {any} stream
+ */
+function checkWhole(stream) {
+  if (stream.truncated === true) {
+    throw new Error("cannot send this upload: busboy cut it off at its size limit; refuse it or raise limits.fileSize");
+  }
+  const isHttp2 = stream.httpVersionMajor === 2 || typeof stream.respond === "function";
+  if (isHttp2 && stream.aborted === true) {
+    // The code is the same as for HTTP/1.1.
+    throw Object.assign(new Error("cannot send this upload: the visitor aborted the request"), { code: "ECONNRESET" });
+  }
+}
+
 /** @type {WeakSet<object>} A retry would mistake what is left of these uploads for a whole one. */
 const consumedUploads = new WeakSet();
+
+/** @param {object} stream */
+function checkUnconsumed(stream) {
+  if (consumedUploads.has(stream)) {
+    throw new TypeError("cannot send this upload again: an earlier call consumed it; save it to a file first");
+  }
+}
 
 /** Reads a web server's stream. Node's own iterator would destroy it, and cannot stop while it waits for a piece. */
 class Upload {
@@ -946,16 +987,14 @@ class Upload {
    * @param {import("node:stream").Readable} stream
    * @param {Buffer} message Is sent before the stream.
    */
-  constructor(stream, message = EMPTY) {
+  constructor(stream, message) {
     this.#stream = stream;
     this.#message = message;
   }
 
   /** @returns {AsyncGenerator<Bytes, void, void>} */
   async *[Symbol.asyncIterator]() {
-    if (consumedUploads.has(this.#stream)) {
-      throw new TypeError("cannot send this upload again: an earlier call consumed it; save it to a file first");
-    }
+    checkUnconsumed(this.#stream);
     this.#listen();
     yield this.#message;
     while (!this.#isReleased) {
@@ -964,7 +1003,7 @@ class Upload {
         consumedUploads.add(this.#stream);
         yield piece;
       } else if (this.#end?.error) throw this.#end.error;
-      else if (this.#end) return;
+      else if (this.#end) return checkWhole(this.#stream);
       else await new Promise((resolve) => (this.#wake = () => resolve(undefined)));
     }
   }
@@ -994,6 +1033,81 @@ class Upload {
 }
 
 /**
+ * Names are compared instead of classes, because frameworks and test runners replace the global ones.
+ *
+ * @param {any} value
+ * @returns {value is WebBody}
+ */
+function isWebBody(value) {
+  const iterate = value[Symbol.asyncIterator];
+  if (!iterate) return ["Request", "Blob", "File"].includes(value[Symbol.toStringTag]);
+  // A wrapper with its own iteration may change the bytes.
+  const isStream = typeof value.getReader === "function";
+  return isStream && iterate === globalThis.ReadableStream?.prototype[Symbol.asyncIterator];
+}
+
+/**
+ * Reads a web stream through its reader, because Bun 1.3 cannot iterate over a body that has already arrived. The
+ * stream is locked only when its first piece is due, so a call that fails before then can be retried.
+ */
+class WebUpload {
+  /** @type {ReadableStreamDefaultReader<Bytes> | undefined} */
+  #reader;
+  /** @type {WebRequest | undefined} */
+  #request;
+  /** @type {ReadableStream<Bytes> | null} */
+  #stream;
+  #message;
+
+  /**
+   * @param {any} body A `WebBody`.
+   * @param {Buffer} message Is sent before the body.
+   */
+  constructor(body, message) {
+    const type = body[Symbol.toStringTag];
+    this.#request = type === "Request" ? body : undefined;
+    this.#stream = type === "Request" ? body.body : type === "Blob" || type === "File" ? body.stream() : body;
+    this.#message = message;
+  }
+
+  /** @returns {AsyncGenerator<Bytes, void, void>} */
+  async *[Symbol.asyncIterator]() {
+    if (this.#stream) checkUnconsumed(this.#stream);
+    if (this.#request?.bodyUsed) {
+      throw new TypeError("cannot send this Request: its body was already read; pass what was read instead");
+    }
+    yield this.#message;
+    if (!this.#stream) return;
+    const reader = this.#lock(this.#stream);
+    for (let part; !(part = await reader.read()).done;) yield part.value;
+    this.#request?.signal.throwIfAborted(); // With HTTP/2, this may be the only sign that the visitor has left.
+  }
+
+  /** Cancels the rest. A `Request` is read to its end instead, because cancelling resets the visitor's connection. */
+  release() {
+    if (this.#stream && (this.#reader || this.#request)) this.#discard(this.#stream).catch(ignore);
+  }
+
+  /** @param {ReadableStream<Bytes>} stream */
+  async #discard(stream) {
+    const reader = this.#lock(stream);
+    try {
+      if (this.#request) while (!(await reader.read()).done);
+      else await reader.cancel();
+    } finally {
+      reader.releaseLock();
+    }
+  }
+
+  /** @param {ReadableStream<Bytes>} stream */
+  #lock(stream) {
+    this.#reader ??= stream.getReader();
+    consumedUploads.add(stream);
+    return this.#reader;
+  }
+}
+
+/**
  * Writes one message, and stops at the first limit. A small value can have a huge JSON if it repeats its parts.
  * `JSON.stringify` would also turn the floats -0 and 1e20 into integers.
  */
@@ -1007,7 +1121,7 @@ class Encoder {
   #bufferBytes = 0;
   /** @type {object[]} The objects that contain the current value. */
   #parents = [];
-  /** @type {AsyncIterable<Bytes> | undefined} */
+  /** @type {AsyncIterable<Bytes> | WebBody | undefined} */
   #stream;
   #calls;
 
@@ -1033,11 +1147,11 @@ class Encoder {
     if (!this.#stream) return message;
     if (head.do) throw new TypeError("cannot open a class with a stream: pass it to a method");
     holdErrors(this.#stream);
-    return isUpload(this.#stream) ? new Upload(this.#stream, message) : withStream(message, this.#stream);
+    return piecesOf(this.#stream, message);
   }
 
   /**
-   * @param {AsyncIterable<Bytes>} stream
+   * @param {AsyncIterable<Bytes> | WebBody} stream
    * @param {number} depth 1 for an argument.
    */
   #addStream(stream, depth) {
@@ -1102,7 +1216,7 @@ class Encoder {
     if (types.isMap(value)) return this.#marker(new Value("dict", value), depth);
     if (types.isDate(value))
       return this.#write(marker("datetime", `"${value.toISOString().replace("Z", "000+00:00")}"`));
-    if (value[Symbol.asyncIterator]) return this.#addStream(value, depth);
+    if (value[Symbol.asyncIterator] || isWebBody(value)) return this.#addStream(value, depth);
     if (!isPlain(value)) {
       const type = value.constructor?.name || typeof value;
       throw new TypeError(`cannot send ${type}: convert it to a plain object, an array, a string or a Buffer`);
@@ -1587,7 +1701,7 @@ class Connection {
   }
 
   #releaseSource() {
-    if (this.#source instanceof Upload) this.#source.release();
+    if (this.#source instanceof Upload || this.#source instanceof WebUpload) this.#source.release();
     this.#source = undefined;
   }
 
@@ -1813,7 +1927,7 @@ function dataFrames(type, payload) {
 /**
  * Keeps the error of a readable stream until the Hit reads it. Without a listener, the error would end the process.
  *
- * @param {Bytes | Pieces} request
+ * @param {Bytes | Pieces | WebBody} request
  */
 function holdErrors(request) {
   const stream = /** @type {Partial<import("node:stream").Readable>} */ (request);
@@ -1823,16 +1937,16 @@ function holdErrors(request) {
 /**
  * Returns the pieces of a request unchanged, or its frames. These are a copy, so the caller may use its buffer again.
  *
- * @param {Bytes | Pieces} request
+ * @param {Bytes | Pieces | WebBody} request
  * @returns {Buffer | Pieces}
  */
 function bodyOf(request) {
   // Arrays, buffers and other lists with a length are iterable, too. But their items are bytes.
   if (
     isObject(request) &&
-    (Symbol.asyncIterator in request || (Symbol.iterator in request && !("length" in request)))
+    (Symbol.asyncIterator in request || (Symbol.iterator in request && !("length" in request)) || isWebBody(request))
   ) {
-    return isUpload(request) ? new Upload(request) : /** @type {Pieces} */ (request);
+    return piecesOf(/** @type {Pieces | WebBody} */ (request));
   }
   return dataFrames("E", bytesOf(/** @type {Bytes} */ (request)));
 }

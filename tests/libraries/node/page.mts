@@ -13,6 +13,8 @@ try {
   const reply: Buffer = await hit.ask("a", { signal: AbortSignal.timeout(1), onProgress: ({ done }) => done + 1 });
   for await (const piece of hit.stream(fs.createReadStream("large.csv"))) piece.equals(reply);
   new Response(await hit.ask("a"));
+  const request = new Request("http://shop/");
+  for (const body of [request, request.body!, new Blob([]), new File([], "a")]) await hit.ask(body);
   const replies = [await hit.ask("a")];
   replies.push(Buffer.alloc(1) as Buffer);
   // @ts-expect-error A number is no request.

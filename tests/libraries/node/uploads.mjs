@@ -5,7 +5,7 @@ import { once } from "node:events";
 import http from "node:http";
 import http2 from "node:http2";
 import net from "node:net";
-import { PassThrough } from "node:stream";
+import { PassThrough, Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { finished } from "node:stream/promises";
 import { Hit, Instance } from "../../../libraries/node/zhit.mjs";
@@ -27,12 +27,17 @@ async function urlOf(server) {
 
 async function overHttp2(event) {
   const server = http2.createServer();
-  const visitor = http2.connect(await urlOf(server)).request({ ":method": "POST" });
+  const browser = http2.connect(await urlOf(server));
+  const visitor = browser.request({ ":method": "POST" });
   const [stream] = await once(server, event);
-  return { stream, visitor };
+  return { stream, visitor, browser };
 }
 
-// What `visitor` writes arrives in `stream`.
+function post(body, signal) {
+  return new Request("http://shop/", { method: "POST", body, duplex: "half", signal });
+}
+
+// What `visitor` writes arrives in `stream`. The call gets `body`, or else `stream`.
 const spared = {
   async "a request"() {
     const server = http.createServer();
@@ -47,9 +52,17 @@ const spared = {
     const stream = Object.assign(new PassThrough(), { truncated: false });
     return { stream, visitor: stream };
   },
+  async "a Request"() {
+    const { stream, visitor } = await spared["a request"]();
+    return { stream, visitor, body: post(stream) };
+  },
 };
 
 const destroyed = {
+  "a web stream"() {
+    const stream = new PassThrough();
+    return { stream, visitor: stream, body: Readable.toWeb(stream) };
+  },
   async "a response"() {
     const server = http.createServer();
     const request = http.get(await urlOf(server));
@@ -89,17 +102,51 @@ async function connect() {
 
 /** Returns a call that waits for the second piece of its upload. */
 async function stalledCall(source, way) {
-  const { stream, visitor } = await source();
+  const { stream, visitor, browser, body = stream } = await source();
   const connection = await connect();
   const controller = new AbortController();
-  const outcome = way(connection, stream, { signal: controller.signal }).then(
+  const outcome = way(connection, body, { signal: controller.signal }).then(
     () => "reply",
     (error) => error.name,
   );
   visitor.write(START);
   while (!connection.received().includes(START)) await once(connection.link, "data");
-  return { ...connection, stream, visitor, controller, outcome };
+  return { ...connection, stream, visitor, browser, body, controller, outcome };
 }
+
+/** Answers as soon as the request is complete. Returns what the listener got after the line of a call. */
+async function sentBy(way, body) {
+  const connection = await connect();
+  const start = connection.received().length;
+  const pieces = [];
+  let offset = start;
+  connection.link.on("data", () => {
+    const bytes = connection.received();
+    while (offset + 5 <= bytes.length && offset + 5 + bytes.readUInt32BE(offset + 1) <= bytes.length) {
+      if (bytes[offset] === "E".charCodeAt(0)) endings.reply(connection);
+      pieces.push(bytes.subarray(offset + 5, (offset += 5 + bytes.readUInt32BE(offset + 1))));
+    }
+  });
+  await way(connection, body);
+  await connection.hit.close();
+  return String(Buffer.concat(pieces)).replace(/^.*\n/, "");
+}
+
+/** Asserts that the call fails, and that the listener never gets the end of the request. */
+async function assertIncomplete({ link, received, outcome }, name) {
+  link.on("data", () => String(received()).endsWith(frame("E", "")) && link.write(REPLY));
+  const closed = once(link, "close");
+  assert.equal(await outcome, name);
+  await closed;
+  assert.ok(String(received()).endsWith(START));
+}
+
+const webBodies = {
+  "a Request": (text) => post(text),
+  "a Blob": (text) => new Blob([text]),
+  "a File": (text) => new File([text], "upload"),
+  "a web stream": (text) => new Blob([text]).stream(),
+};
 
 const cases = {};
 for (const [wayName, way] of Object.entries(ways)) {
@@ -109,7 +156,9 @@ for (const [wayName, way] of Object.entries(ways)) {
         const call = await stalledCall(source, way);
         end(call);
         assert.equal(await call.outcome, ending);
-        if (sourceName in spared) assert.equal(call.stream.listenerCount("readable"), 0, "no read is pending");
+        if (sourceName in spared && call.body === call.stream) {
+          assert.equal(call.stream.listenerCount("readable"), 0, "no read is pending");
+        }
         call.visitor.end(REST);
         const drained = finished(call.stream, { writable: false });
         await (sourceName in spared ? drained : assert.rejects(drained));
@@ -133,13 +182,81 @@ for (const [wayName, way] of Object.entries(ways)) {
     assert.ok(String(received()).endsWith(START));
   };
 
-  cases[`${wayName} refuses to retry a discarded upload`] = async () => {
-    const call = await stalledCall(spared["a request"], way);
-    endings.Busy(call);
-    await call.outcome;
-    call.visitor.end(REST);
-    await assert.rejects(way(await connect(), call.stream), /cannot send this upload again/);
+  for (const sourceName of ["an HTTP/2 request", "an HTTP/2 stream"]) {
+    cases[`${wayName} does not complete ${sourceName} that was aborted`] = async () => {
+      const call = await stalledCall(spared[sourceName], way);
+      call.browser.destroy();
+      await assertIncomplete(call, "Error");
+    };
+
+    cases[`${wayName} refuses ${sourceName} that was aborted before the call`] = async () => {
+      const { stream, browser } = await spared[sourceName]();
+      browser.destroy();
+      await once(stream.resume(), "close");
+      await assert.rejects(sentBy(way, stream), { code: "ECONNRESET" });
+    };
+  }
+
+  cases[`${wayName} does not complete a truncated file`] = async () => {
+    const call = await stalledCall(spared["a file like busboy's"], way);
+    Object.assign(call.stream, { truncated: true }).end();
+    await assertIncomplete(call, "Error");
   };
+
+  cases[`${wayName} sends a truncated file through the caller's own stream`] = async () => {
+    const file = Object.assign(Readable.from([START]), { truncated: true });
+    assert.equal(await sentBy(way, file.pipe(new PassThrough())), START);
+  };
+
+  cases[`${wayName} does not complete a Request that was aborted`] = async () => {
+    const visitor = new PassThrough();
+    const controller = new AbortController();
+    const call = await stalledCall(() => ({ visitor, body: post(visitor, controller.signal) }), way);
+    controller.abort();
+    visitor.end();
+    await assertIncomplete(call, "AbortError");
+  };
+
+  for (const [bodyName, bodyOf] of Object.entries(webBodies)) {
+    cases[`${wayName} sends ${bodyName} after a connection has failed`] = async () => {
+      const body = bodyOf(START);
+      const closed = await connect();
+      await closed.hit.close();
+      await assert.rejects(way(closed, body), { name: "Lost" });
+      await assert.rejects(new Hit("missing.sock").ask(body), { code: "ENOENT" });
+      assert.equal(await sentBy(way, body), START);
+    };
+  }
+
+  cases[`${wayName} sends a Request without a body`] = async () => {
+    assert.equal(await sentBy(way, new Request("http://shop/")), "");
+  };
+
+  cases[`${wayName} refuses a Request that was partly read`] = async () => {
+    const request = post(START);
+    const reader = request.body.getReader();
+    await reader.read();
+    reader.releaseLock();
+    await assert.rejects(sentBy(way, request), /its body was already read/);
+  };
+
+  cases[`${wayName} iterates over a web stream that has its own iteration`] = async () => {
+    const stream = new Blob([START]).stream();
+    stream[Symbol.asyncIterator] = async function* () {
+      yield "filtered";
+    };
+    assert.equal(await sentBy(way, stream), "filtered");
+  };
+
+  for (const source of [spared["a request"], spared["a Request"], destroyed["a web stream"]]) {
+    cases[`${wayName} refuses to retry ${source.name} that it has discarded`] = async () => {
+      const call = await stalledCall(source, way);
+      endings.Busy(call);
+      await call.outcome;
+      call.visitor.end(REST);
+      await assert.rejects(sentBy(way, call.body), /cannot send this upload again/);
+    };
+  }
 
   cases[`${wayName} refuses to retry an upload that it has read to the end`] = async () => {
     const call = await stalledCall(spared["a request"], way);
