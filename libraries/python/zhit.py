@@ -898,7 +898,7 @@ class AsyncHit(_Connection):
                 yield piece
 
     async def _pieces(self, request: AsyncRequest, progress: Progress | None) -> AsyncGenerator[bytes, None]:
-        pieces = _async_pieces(request)
+        pieces = request if isinstance(request, AsyncIterable) and _has_own_iteration(request) else _async_pieces(request)
         upload = None if pieces is None else _Upload(pieces, self._wake)
         frames = upload.frames() if upload else _frames(request)
         self._begin()
@@ -1104,6 +1104,16 @@ def _async_pieces(source: Any) -> AsyncIterable[object] | None:
                     f"cannot stream from {type(source).__name__}: its read() accepts no size; pass its content or an async iterable of bytes"
                 )
     return source if isinstance(source, AsyncIterable) else None
+
+
+def _has_own_iteration(source: object) -> bool:
+    """Whether a class defines the iteration, but only inherits or forwards `read`, which would bypass its decompression or filter."""
+    for kind in type(source).__mro__:
+        if "read" in vars(kind):
+            return False
+        if "__aiter__" in vars(kind) or "__anext__" in vars(kind):
+            return True
+    return False
 
 
 def _accepts_size(read: Callable[..., object]) -> bool:

@@ -92,6 +92,38 @@ class Part(Whole):
         yield await self.read()
 
 
+class Padded:
+    """Adds a byte if it is iterated, and forwards everything else."""
+
+    def __init__(self, data: bytes) -> None:
+        self.file = stream_reader(data)
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self.file, name)
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        yield await self.file.read() + b"!"
+
+
+class PaddedReader(asyncio.StreamReader):
+    """Adds a byte if it is iterated, and inherits everything else."""
+
+    def __init__(self, data: bytes) -> None:
+        super().__init__()
+        self.feed_data(data)
+        self.feed_eof()
+
+    async def __anext__(self) -> bytes:
+        if self.at_eof():
+            raise StopAsyncIteration
+        return await self.read() + b"!"
+
+
+class OwnRead(Padded):
+    async def read(self, size: int) -> bytes:
+        return await self.file.read(size)
+
+
 class Stalled:
     """An upload that stalls after its first piece. Its cancelled read awaits `cleanup`, and then returns another piece."""
 
@@ -111,9 +143,15 @@ class Stalled:
 
 
 @each_client
-@pytest.mark.parametrize("source", [stream_reader, upload_file, Part])
+@pytest.mark.parametrize("source", [stream_reader, upload_file, Part, OwnRead])
 def test_the_whole_source_arrives(address: str, call: Call, source: Source) -> None:
     equal(asyncio.run(call(address, "size", source)), SIZE)
+
+
+@pytest.mark.parametrize(("call", "size"), [(with_hit, SIZE + 1), (with_pool, SIZE)])
+@pytest.mark.parametrize("source", [Padded, PaddedReader])
+def test_a_hit_iterates_over_a_wrapper_and_a_stream_reads_it(address: str, call: Call, size: int, source: Source) -> None:
+    equal(asyncio.run(call(address, "size", source)), size)
 
 
 @each_client
