@@ -78,6 +78,24 @@ def test_the_bytecode_of_a_link_is_not_renewed(site):
     equal([start(site, "writable"), start(site, "writable")], ["1 compiled"] * 2)
 
 
+def test_a_rollback_runs_the_earlier_code_if_releases_share_their_bytecode(site):
+    site.write("start.py", SERVER)
+    site.env["PYTHONPYCACHEPREFIX"] = str(site.folder / "cache")
+    first, second = site.write("first/rules.py", "VALUE = 1"), site.folder / "second/rules.py"
+    link = site.folder / "app"
+
+    def release(source):
+        link.unlink(missing_ok=True)
+        link.symlink_to(source.parent)
+        wait_until_old(source)
+        return start(site, "writable").split()[0]
+
+    equal(release(first), "1")
+    site.write("second/rules.py", "VALUE = 2")
+    os.utime(second, ns=(first.stat().st_atime_ns, first.stat().st_mtime_ns))
+    equal([release(second), release(first)], ["2", "1"])
+
+
 @pytest.mark.parametrize(
     ("mode", "first"),
     [

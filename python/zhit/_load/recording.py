@@ -159,8 +159,10 @@ class Recorder:
                 flags = int.from_bytes(file.read(8)[4:], "little")
             if flags == _CHECKED_HASH and _imp.check_hash_based_pycs != "never":
                 return True
-            # A link can lead to another file later, without any change to these times.
-            may_renew = flags == _TIMESTAMP and not sys.dont_write_bytecode and not os.path.islink(path)
+            # A link can lead to another file later, without any change to these times. Under a prefix, so can a link to a directory,
+            # because the bytecode does not move with it.
+            may_be_shared = os.path.islink(path) or sys.pycache_prefix is not None
+            may_renew = flags == _TIMESTAMP and not sys.dont_write_bytecode and not may_be_shared
             if may_renew and time.time() > trusted_from:
                 os.unlink(cache)
                 return True
