@@ -55,6 +55,7 @@ UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimi
 OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
 KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
 STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
+GARBAGE_BYTES = 1 << 23  # If resident memory grows by this much, a large state may have left garbage, however few blocks it has.
 SEARCH_DECAY = 0.9  # Each skipped search lowers its estimated cost by this factor, so that one slow search is soon measured again.
 SPECULATIVE_COLLECTIONS = 30  # After a cycle, states that are too large to search get up to this many needless full collections.
 ADVICE_COLLECTIONS = 100  # The cost of full collections is judged over this many, so that a brief burst causes no advice.
@@ -1560,6 +1561,15 @@ def _collect_all(states: list[Any]) -> int:
     return found
 
 
+def _resident_bytes() -> int | None:
+    """Returns None if /proc cannot be read, as in a sandbox."""
+    try:
+        with open("/proc/self/statm", "rb", buffering=0) as file:
+            return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+    except (OSError, ValueError, IndexError):
+        return None
+
+
 class _LargeStates:
     """Frees states that are too large to search. A full collection is slow, so they get one only if there are signs of a cycle, and
     only if the state may have left something behind. The number of allocated blocks is no sign by itself, because a cache that shrinks
@@ -1571,6 +1581,7 @@ class _LargeStates:
         self.has_one_slot = False  # With several, a collection could finalise another Hit's garbage on the wrong thread.
         self._collections_left = 0
         self._blocks = 0  # Allocated after the last full collection; 0 if unknown.
+        self._resident: int | None = None  # Resident bytes when `_blocks` was counted.
         self._trusts_samples = True  # Cleared once a sample has led to a cycle that stays in use, such as a shared model.
 
     def expect_cycles(self) -> None:
@@ -1588,8 +1599,10 @@ class _LargeStates:
         self._blocks = 0
         if self.has_one_slot and _costs.count_seconds <= _costs.collection_seconds:
             began_at = _thread_time()
-            self._blocks = sys.getallocatedblocks()
+            blocks = sys.getallocatedblocks()
             _costs.count_seconds = _thread_time() - began_at
+            if _costs.count_seconds <= _costs.collection_seconds:
+                self._blocks, self._resident = blocks, _resident_bytes()
 
     def free(self, states: list[Any], nearest: dict[int, Any]) -> None:
         """`nearest` holds the objects that the search reached without finding a cycle."""
@@ -1608,7 +1621,12 @@ class _LargeStates:
                 self._collect(states, has_cyclic_sample=False)
 
     def _may_have_garbage(self) -> bool:
-        return not self._blocks or abs(sys.getallocatedblocks() - self._blocks) >= STATE_OBJECTS
+        return not self._blocks or self._may_have_grown() or abs(sys.getallocatedblocks() - self._blocks) >= STATE_OBJECTS
+
+    def _may_have_grown(self) -> bool:
+        """Notices large buffers, each of which is only one block."""
+        resident = _resident_bytes()
+        return resident is None or self._resident is None or resident - self._resident >= GARBAGE_BYTES
 
     def _collect(self, states: list[Any], has_cyclic_sample: bool) -> None:
         """Runs a speculative collection, and learns from its result."""

@@ -56,6 +56,7 @@ CYCLE = "self.sheet = Cycle('sheet', self)"
 LARGE_CYCLE = "self.sheet = Thing('sheet', *map(list, [[self]] * 2000))"
 HIDDEN_CYCLE = f"{LARGE_CYCLE}; self.sheet.parts[0] = 'heading'"
 MANY_ROWS = "self.rows = [[] for _ in range(2000)]"
+PICTURE = "self.rows.append(Cycle('picture', bytearray(b'x') * 40_000_000))"
 GROWTH = "cache[len(cache)] = [[] for _ in range(3000)]"
 RARE_COLLECTIONS = "gc.set_threshold(100_000)"
 ADVICE = "call gc.freeze() at the end of setup"
@@ -63,6 +64,11 @@ FEW_COLLECTIONS = "zhit.server.ADVICE_COLLECTIONS = 10"
 SLOW_SEARCH = """
 searches, graph = [], zhit.server._graph
 zhit.server._graph = lambda *arguments: searches.append(spend(0.2)) or graph(*arguments)
+"""
+SLOW_COUNT = """
+import sys
+counts, count = [], sys.getallocatedblocks
+sys.getallocatedblocks = lambda: counts.append(spend(2 * zhit.server._costs.collection_seconds + 0.01)) or count()
 """
 LARGE_HEAP = "LOADED += [[number] for number in range(200_000)]"
 
@@ -154,6 +160,7 @@ def test_objects_die_on_the_same_thread_and_no_later_than_in_release_0_8(books, 
         pytest.param([CYCLE, f"{HIDDEN_CYCLE}; gc.collect()"], id="a smaller instance had a cycle"),
         pytest.param([CYCLE, *[MANY_ROWS] * 40, f"{HIDDEN_CYCLE}; gc.collect()"], id="that was long ago"),
         pytest.param([CYCLE, f"{CYCLE}; self.words = WORDS + [self.sheet]; del self.sheet; gc.collect()"], id="it owns few blocks"),
+        pytest.param([CYCLE, *[f"{MANY_ROWS}; {PICTURE}; gc.collect()"] * 3], id="its few blocks are large"),
     ],
 )
 def test_a_cycle_that_is_too_large_to_search_is_freed_before_the_next_hit(books, sources):
@@ -172,6 +179,7 @@ def test_a_cycle_that_is_too_large_to_search_is_freed_before_the_next_hit(books,
         pytest.param(LARGE_CYCLE, MANY_ROWS, 0, id="after a large cycle"),
         pytest.param(CYCLE, f"{MANY_ROWS}; {GROWTH}", 3, id="beside a growing cache"),
         pytest.param(f"import sys; sys.getallocatedblocks = int; {CYCLE}", MANY_ROWS, 3, id="without a count of blocks"),
+        pytest.param(f"zhit.server._resident_bytes = lambda: None; {CYCLE}", MANY_ROWS, 3, id="without /proc"),
         pytest.param(f"gc.disable(); {CYCLE}", MANY_ROWS, 3, id="without young collections"),
         pytest.param(f"zhit.server._costs.count_seconds = 60; {CYCLE}", MANY_ROWS, 3, id="when counting is slower than collecting"),
         pytest.param("LOADED.extend([LOADED] for _ in range(2000)); gc.collect()", "self.model = LOADED", 1, id="a shared cycle"),
@@ -184,6 +192,12 @@ def test_large_instances_without_garbage_cause_few_full_collections(books, first
         before = get(pool, full_collections)
         run(pool, *[later] * 10)
         equal(get(pool, full_collections), before + collections)
+
+
+def test_blocks_are_not_counted_again_after_one_slow_count(books):
+    with books(RARE_COLLECTIONS, SLOW_COUNT) as pool:
+        run(pool, CYCLE, *[MANY_ROWS] * 3)
+        equal(get(pool, "len(counts)"), 1)
 
 
 # Each kind of Hit creates one `Thing`, which is garbage once the Hit has ended.

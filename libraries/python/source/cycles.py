@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import os
 import sys
 import time
 from collections import Counter
@@ -11,7 +12,7 @@ from collections.abc import Iterator
 from types import FunctionType, ModuleType
 from typing import Any
 
-from .constants import ADVICE_COLLECTIONS, ADVICE_OBJECTS, ADVICE_SHARE, SEARCH_DECAY, SPECULATIVE_COLLECTIONS, STATE_OBJECTS
+from .constants import ADVICE_COLLECTIONS, ADVICE_OBJECTS, ADVICE_SHARE, GARBAGE_BYTES, SEARCH_DECAY, SPECULATIVE_COLLECTIONS, STATE_OBJECTS
 from .state import _freeing, _thread_time
 
 
@@ -92,6 +93,15 @@ def _collect_all(states: list[Any]) -> int:
     return found
 
 
+def _resident_bytes() -> int | None:
+    """Returns None if /proc cannot be read, as in a sandbox."""
+    try:
+        with open("/proc/self/statm", "rb", buffering=0) as file:
+            return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+    except (OSError, ValueError, IndexError):
+        return None
+
+
 class _LargeStates:
     """Frees states that are too large to search. A full collection is slow, so they get one only if there are signs of a cycle, and
     only if the state may have left something behind. The number of allocated blocks is no sign by itself, because a cache that shrinks
@@ -103,6 +113,7 @@ class _LargeStates:
         self.has_one_slot = False  # With several, a collection could finalise another Hit's garbage on the wrong thread.
         self._collections_left = 0
         self._blocks = 0  # Allocated after the last full collection; 0 if unknown.
+        self._resident: int | None = None  # Resident bytes when `_blocks` was counted.
         self._trusts_samples = True  # Cleared once a sample has led to a cycle that stays in use, such as a shared model.
 
     def expect_cycles(self) -> None:
@@ -120,8 +131,10 @@ class _LargeStates:
         self._blocks = 0
         if self.has_one_slot and _costs.count_seconds <= _costs.collection_seconds:
             began_at = _thread_time()
-            self._blocks = sys.getallocatedblocks()
+            blocks = sys.getallocatedblocks()
             _costs.count_seconds = _thread_time() - began_at
+            if _costs.count_seconds <= _costs.collection_seconds:
+                self._blocks, self._resident = blocks, _resident_bytes()
 
     def free(self, states: list[Any], nearest: dict[int, Any]) -> None:
         """`nearest` holds the objects that the search reached without finding a cycle."""
@@ -140,7 +153,12 @@ class _LargeStates:
                 self._collect(states, has_cyclic_sample=False)
 
     def _may_have_garbage(self) -> bool:
-        return not self._blocks or abs(sys.getallocatedblocks() - self._blocks) >= STATE_OBJECTS
+        return not self._blocks or self._may_have_grown() or abs(sys.getallocatedblocks() - self._blocks) >= STATE_OBJECTS
+
+    def _may_have_grown(self) -> bool:
+        """Notices large buffers, each of which is only one block."""
+        resident = _resident_bytes()
+        return resident is None or self._resident is None or resident - self._resident >= GARBAGE_BYTES
 
     def _collect(self, states: list[Any], has_cyclic_sample: bool) -> None:
         """Runs a speculative collection, and learns from its result."""
