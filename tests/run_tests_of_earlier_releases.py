@@ -23,6 +23,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent / "libraries"))
 from support import LIBRARIES, ROOT, Site, cache, equal
 
 RELEASES = {
+    "0.11.0": "40459572",
     "0.10.0": "2a2b32f3",
     "0.9.0": "e4e5c994",
     "0.8.0": "cb570006",
@@ -36,7 +37,7 @@ RELEASES = {
 DOCUMENTS = ("README.md", "docs/*.md", "libraries/python/README.md", "tests/surroundings/recipes.md", "tests/system/recipes.md")
 # In tests/libraries. The first three run the examples.
 TESTS = ("example/*.py", "old*/*.py", "c/tcl.py", "c/bindings.py", "dotnet/calls.py", "dotnet/native.py", "java/native.py", "python/*.py")
-# Since 0.6.0, the tests of Python are in tests/python. Today's wide run repeats them with other interpreters.
+# Since 0.6.0, the tests of Python are in tests/python. Today's release tier repeats them with other interpreters.
 PYTEST = ("-m", "pytest", "-q", "--tb=short", "--show-capture=no", "-m", "not (gevent or eventlet or python39 or python314)")
 NO_CASES = 5  # pytest's exit code if these modes are all that a file has.
 CASE_SECONDS = 600

@@ -92,7 +92,7 @@ fn all_commands_work_at_180_ms_with_the_defaults() {
     all_commands_work(180, "");
 }
 
-#[test(alone, wide("real time"))]
+#[test(alone, release("longer distances"))]
 fn all_commands_work_at_400_ms_with_a_long_wait() {
     all_commands_work(400, "--wait 30s");
 }

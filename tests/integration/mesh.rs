@@ -338,7 +338,7 @@ fn concurrent_broadcasts_do_not_mix() {
     assert_own_answers(40);
 }
 
-#[test(alone, wide("long storms"))]
+#[test(alone, release("larger storms"))]
 fn two_hundred_concurrent_broadcasts_do_not_mix() {
     assert_own_answers(201);
 }

@@ -13,8 +13,8 @@ import elsewhere
 from pools import prepare
 from zhit import _warning
 
-SLOW_MODES = ("children", *elsewhere.MODES)
-MODES = ("program", "in_process", *SLOW_MODES)
+REPEATING_MODES = ("children", *elsewhere.MODES)
+MODES = ("program", "in_process", *REPEATING_MODES)
 
 open_sites: list[Site] = []
 
@@ -24,7 +24,7 @@ def pytest_configure(config):
     os.environ["ZHIT"] = os.environ.get("ZHIT") or str(ROOT / "target/debug/zhit")
     if os.sep in os.environ["ZHIT"]:
         os.environ["ZHIT"] = os.path.abspath(os.environ["ZHIT"])
-    for mark in "modes(*names): run in each mode", "needs(*programs): skip without them", "slow: .ci/quick skips it", *MODES:
+    for mark in "modes(*names): run in each mode", "needs(*programs): skip without them", "release: the tier", *MODES:
         config.addinivalue_line("markers", mark)
     config.pluginmanager.register(elsewhere.Reporter() if elsewhere.IS_CHILD else elsewhere.Runner())
 
@@ -32,8 +32,11 @@ def pytest_configure(config):
 def pytest_generate_tests(metafunc):
     if modes := metafunc.definition.get_closest_marker("modes"):
         assert set(modes.args) <= set(MODES), f"the modes are {MODES}"
-        slow = {*elsewhere.VERSIONS, *(name for name in modes.args[1:] if name in SLOW_MODES)}
-        cases = [pytest.param(name, marks=[getattr(pytest.mark, name), *[pytest.mark.slow] * (name in slow)]) for name in modes.args]
+        repeated = {*elsewhere.VERSIONS, *(name for name in modes.args[1:] if name in REPEATING_MODES)}
+        cases = []
+        for name in modes.args:
+            tier = [pytest.mark.release] if name in repeated else []
+            cases.append(pytest.param(name, marks=[getattr(pytest.mark, name), *tier]))
         metafunc.parametrize("mode", cases, indirect=True, scope="module")
 
 

@@ -85,6 +85,6 @@ def test_a_dead_server_costs_no_page_and_a_fork_of_a_killed_page_keeps_no_server
     wait_for_end(second)
 
 
-@pytest.mark.parametrize("choice", ["1", pytest.param("0", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("choice", ["1", "0"])
 def test_the_checks_of_all_pools_pass(site, choice):
     site.run(sys.executable, ROOT / "tests/python/portable.py", env={"ZHIT_CHILD_SERVERS": choice}, seconds=120)

@@ -83,7 +83,6 @@ def test_double(pool):
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("arguments", ["", ", preload=True"])
 def test_the_manuals_advice_on_coverage_counts_the_lines_of_servers(site, arguments):
     section = (ROOT / "docs/python-reference.md").read_text().partition("### Coverage")[2]

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from support import equal, eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("psql", "pg_ctlcluster")]
+pytestmark = pytest.mark.needs("psql", "pg_ctlcluster")
 
 PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"), default=Path())  # Debian keeps them out of PATH.
 SETTINGS = """

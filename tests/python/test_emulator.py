@@ -22,7 +22,7 @@ import faulthandler, signal, server
 server.serve(dict, lambda *_: f"{faulthandler.is_enabled()} {callable(signal.getsignal(signal.SIGTERM))}".encode())
 """
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs(QEMU, "setsid")]
+pytestmark = [pytest.mark.release, pytest.mark.needs(QEMU, "setsid")]
 
 
 def test_an_emulated_worker_ends_the_processes_of_a_handler(site):

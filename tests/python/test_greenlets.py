@@ -57,11 +57,10 @@ def application(environ, start_response):
     return [pool.call("same", b"page ") + pool.submit("same", b"job").result()]
 """
 
-SLOW = pytest.mark.slow
 with_both_kinds_of_servers = pytest.mark.modes("program", "children")
 
 
-@pytest.fixture(params=["gevent", pytest.param("eventlet", marks=SLOW)])
+@pytest.fixture(params=["gevent", "eventlet"])
 def patch(request):
     return PATCHES[request.param]
 
@@ -112,7 +111,7 @@ def test_exit_waits_for_jobs_and_teardown(site, patch):
 
 
 @with_both_kinds_of_servers
-@pytest.mark.parametrize("is_late", [False, pytest.param(True, marks=SLOW)], ids=["before_import", "after_pool"])
+@pytest.mark.parametrize("is_late", [False, True], ids=["before_import", "after_pool"])
 def test_other_greenlets_run_during_waits(site, patch, is_late):
     source = """
 def release():
@@ -152,7 +151,6 @@ def test_gevent_without_its_threads(site):
     assert "pass subprocess=False and os=False to patch_all" in site.log("run")
 
 
-@SLOW
 @pytest.mark.modes("children")
 def test_executor_survives_crash(site, patch):
     source = """
@@ -211,7 +209,7 @@ def test_first_process_of_container(site, patch):
 
 
 @with_both_kinds_of_servers
-@pytest.mark.parametrize("flags", [[], pytest.param(["--preload"], marks=SLOW)], ids=["plain", "preload"])
+@pytest.mark.parametrize("flags", [[], ["--preload"]], ids=["plain", "preload"])
 def test_gunicorn_stops_its_gevent_workers(site, flags):
     site.write("engine.py", ENGINE)
     site.write("web.py", POOL + APPLICATION)

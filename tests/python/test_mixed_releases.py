@@ -7,8 +7,9 @@ import pytest
 from support import ROOT, equal
 
 PREVIOUS = (ROOT / "tests/commit-of-previous-release").read_text().split()[-1]
-COMMITS = {"0.4.0": "f3f2e052", "0.5.0": "884339da", "0.7.0": "c59304d7", "0.9.0": "e4e5c994", "previous": PREVIOUS}
-SLOW = [pytest.mark.slow, pytest.mark.needs("git")]
+COMMITS = {"0.4.0": "f3f2e052", "0.5.0": "884339da", "0.7.0": "c59304d7", "0.9.0": "e4e5c994", "0.10.0": "2a2b32f3", "previous": PREVIOUS}
+GIT = pytest.mark.needs("git")
+OLDER = [GIT, pytest.mark.release]  # These repeat the tests with the previous release.
 CURRENT = ROOT / "python"
 LIB = """
 import collections, dataclasses, enum, pickle
@@ -177,7 +178,11 @@ if __name__ == "__main__":
 """
 
 
-@pytest.fixture(params=[pytest.param(name, marks=SLOW) for name in ("0.4.0", "0.5.0", "0.7.0", "0.9.0", "previous")])
+def previous_and(*older):
+    return [pytest.param("previous", marks=GIT), *(pytest.param(name, marks=OLDER) for name in older)]
+
+
+@pytest.fixture(params=previous_and("0.4.0", "0.5.0", "0.7.0", "0.9.0", "0.10.0"))
 def release(request):
     return request.param
 
@@ -222,13 +227,13 @@ def test_the_package_is_replaced_under_a_running_process(site, previous):
     replace(site, previous, CURRENT, UPGRADE)
 
 
-@pytest.mark.parametrize("release", [pytest.param(name, marks=SLOW) for name in ("0.5.0", "0.7.0", "0.9.0", "previous")])
+@pytest.mark.parametrize("release", previous_and("0.5.0", "0.7.0", "0.9.0", "0.10.0"))
 @pytest.mark.parametrize("name", ["old_page", "old_server"])
 def test_an_executor_uses_servers_of_the_other_release(site, previous, name):
     replace(site, *((previous, CURRENT) if name == "old_page" else (CURRENT, previous)), EXECUTOR)
 
 
-@pytest.mark.parametrize("release", [pytest.param("0.9.0", marks=SLOW)])
+@pytest.mark.parametrize("release", [pytest.param("0.9.0", marks=GIT)])
 def test_an_old_package_keeps_its_own_directory_for_sqlite(site, previous):
     site.write("scratch/file", "")
     equal(site.run(sys.executable, site.write("sorter.py", OWN_TMPDIR), env=using(previous)), "None\n")

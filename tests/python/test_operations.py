@@ -255,7 +255,6 @@ def test_operations_have_the_local_outcome(pools, kind):
         judge(kind, shelf)
 
 
-@pytest.mark.slow
 @pytest.mark.modes("program", "children")
 @both_formats
 @pytest.mark.parametrize("is_late", [False, True], ids=["in_the_block", "after_the_block"])

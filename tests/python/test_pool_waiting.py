@@ -148,7 +148,7 @@ def test_pages_without_time_limits_are_busy_when_descriptors_run_out(site):
     end(site, user)
 
 
-@pytest.mark.parametrize("by_ctrl_c", [True, pytest.param(False, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("by_ctrl_c", [True, False])
 def test_pages_give_up_if_zhit_is_stopped_and_the_pool_still_ends(site, by_ctrl_c):
     user = begin(site, "pass", "wait=30")
     os.kill(pool := user(), signal.SIGSTOP)

@@ -296,7 +296,6 @@ os.register_at_fork(after_in_child=lambda: wait_for("may-serve"))
 SLOW_AFTER_S = 5  # The default of --patience.
 
 
-@pytest.mark.slow
 def test_the_time_that_a_template_takes_to_load_does_not_count_against_its_copy(site):
     served = Served(site, SLOW_TEMPLATE, "--processes", "1")
 

@@ -21,7 +21,7 @@ from zhit._keeper import life
 
 SEED = int(os.environ.get("ZHIT_STORM_SEED", "1"))
 FAULTS, JOBS = (200, 20_000) if os.environ.get("ZHIT_STORM") == "full" else (30, 5000)
-LONG = pytest.mark.slow
+LONG = pytest.mark.release
 STOP_AT, STOP_EVERY = 7, 30  # These faults stop the templates. The worker needs seconds to notice that, so short storms have none.
 
 LIBRARY = """

@@ -11,7 +11,7 @@ from support import LIBRARIES, ROOT, cache, equal, free_port
 from wine import wine_site
 
 HOME = cache("") / "python-windows"
-pytestmark = [pytest.mark.slow, pytest.mark.needs("wine", "wineserver", HOME / "Lib/site-packages/pypdfium2")]
+pytestmark = [pytest.mark.release, pytest.mark.needs("wine", "wineserver", HOME / "Lib/site-packages/pypdfium2")]
 
 PDF = """
 import io, app, pypdfium2

@@ -565,7 +565,7 @@ fn no_hit_starts_twice_in_a_small_search() {
     assert_no_hit_starts_twice(&World::new(1, 0));
 }
 
-#[test(alone, wide("exhaustive searches"))]
+#[test(alone, release("larger searches"))]
 fn no_hit_starts_twice() {
     assert_no_hit_starts_twice(&World::new(1, 1));
 }

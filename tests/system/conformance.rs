@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use harness::Test;
 
-use crate::{named, runs};
+use crate::named;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/libraries/conformance");
 
@@ -34,7 +34,7 @@ const TABLE: &str = "
     python::class       | calls-server   | python-class       |                                                               | german
 ";
 
-/// These conversations repeat others over TLS, so they count as slow.
+/// These slow conversations repeat others over TLS, and form a test of their own.
 const OVER_TLS: [&str; 2] = ["tls: A reply that is cut", "tls: The client reads"];
 
 /// With these variables, short programs on the JVM and on .NET, and their compilers, need less time.
@@ -46,7 +46,7 @@ pub(crate) fn trials() -> Vec<Test> {
 }
 
 fn trials_of(row: &'static str) -> impl Iterator<Item = Test> {
-    let again = (runs::includes_slow() && row.contains("| tls")).then(|| trial(row, true));
+    let again = row.contains("| tls").then(|| trial(row, true));
     [trial(row, false)].into_iter().chain(again)
 }
 

@@ -1,5 +1,7 @@
 //! Runs the scripts in the documentation, and compares their output. A script is a block `sh`, and its output is the next block `text`.
-//! The words after `sh` name what the script needs. A script that needs `python3` also runs with the oldest supported Python.
+//!
+//! The words after `sh` name what the script needs, except for `tier=default`, `tier=release` and `alone`, which say
+//! when it runs. The release tier repeats a script that needs `python3` with the oldest supported Python.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +10,7 @@ use harness::Test;
 use support::host::{Ended, Host};
 
 use crate::needs::{OLDEST_PYTHON, PLAIN_PYTHON};
-use crate::{name_of, named, runs, test};
+use crate::{name_of, named, test};
 
 const README: &str = include_str!("../../README.md");
 const PYTHON_LIBRARY: &str = include_str!("../../libraries/python/README.md");
@@ -16,8 +18,10 @@ const DEPLOY: &str = include_str!("../../docs/deploy.md");
 const SHELL: &str = include_str!("../../docs/shell.md");
 const RECIPES: &str = include_str!("recipes.md");
 
-/// This script starts many large processes before its first output. Beside other tests, that can take longer than a test waits.
-const ALONE: &str = "manual::python_recipes::celery";
+/// The words after `sh` that are not needs.
+const DEFAULT_TIER: &str = "tier=default";
+const RELEASE_TIER: &str = "tier=release";
+const ALONE: &str = "alone";
 
 /// A fenced block of a document.
 struct Block {
@@ -32,21 +36,25 @@ struct Block {
 struct Script {
     name: String,
     needs: Vec<&'static str>,
+    /// Says when the script runs.
+    marks: Vec<&'static str>,
     text: String,
     wanted: String,
 }
 
 impl Script {
     fn trials(&self) -> Vec<Test> {
-        let python = if runs::is_default(&self.name) {
-            PLAIN_PYTHON
+        let first = if self.marks.contains(&DEFAULT_TIER) {
+            self.trial(&self.name, PLAIN_PYTHON).default_tier()
+        } else if self.marks.contains(&RELEASE_TIER) {
+            self.trial(&self.name, "python3").release("large programs")
         } else {
-            "python3"
+            self.trial(&self.name, "python3")
         };
-        let mut trials = vec![self.trial(&self.name, python)];
-        if runs::includes_slow() && self.needs.contains(&"python3") {
+        let mut trials = vec![first];
+        if self.needs.contains(&"python3") {
             let name = self.name.replacen("manual::", "manual::python39::", 1);
-            trials.push(self.trial(&name, OLDEST_PYTHON));
+            trials.push(self.trial(&name, OLDEST_PYTHON).release("other Python versions"));
         }
         trials
     }
@@ -57,7 +65,11 @@ impl Script {
         let needs: Vec<&str> = self.needs.iter().map(replace).collect();
         let (text, wanted) = (self.text.clone(), self.wanted.clone());
         let trial = named(name, &needs, move || prints(&text, &wanted));
-        if self.name == ALONE { trial.alone() } else { trial }
+        if self.marks.contains(&ALONE) {
+            trial.alone()
+        } else {
+            trial
+        }
     }
 }
 
@@ -68,7 +80,7 @@ pub(crate) fn trials() -> Vec<Test> {
     documents.push(("recipes".to_owned(), RECIPES));
     let scripts = documents.into_iter().flat_map(|(name, text)| scripts(&name, text));
     let others = [
-        test(&[], every_recipe_is_tested),
+        test(&[], every_recipe_is_tested).default_tier(),
         test(&["php"], the_page_in_php_answers_503_if_no_listener_runs),
         test(
             &["python3", "kubectl", "kubernetes-validate"],
@@ -112,9 +124,11 @@ fn scripts(document: &str, text: &'static str) -> Vec<Script> {
         if number > 1 {
             name = format!("{name}_{number}");
         }
+        let (marks, needs) = words.partition(|word| [DEFAULT_TIER, RELEASE_TIER, ALONE].contains(word));
         scripts.push(Script {
             name,
-            needs: words.collect(),
+            needs,
+            marks,
             text: script.text.clone(),
             wanted: printed.text.clone(),
         });

@@ -1,4 +1,4 @@
-//! One short test of each library for the default run: a caller adds 20 and 22 to a total that its server keeps.
+//! One short test of each library for the default tier: a caller adds 20 and 22 to a total that its server keeps.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -109,7 +109,7 @@ pub(crate) fn trials() -> Vec<Test> {
         ),
     ];
     rows.map(|(name, need, caller, server)| {
-        named(format!("libraries::{name}"), &[need], move || adds(&caller, &server))
+        named(format!("libraries::{name}"), &[need], move || adds(&caller, &server)).default_tier()
     })
     .into()
 }

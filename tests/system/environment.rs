@@ -1,4 +1,4 @@
-//! The Python environments that `tests/environment` installs. Only tests of the wide run use them.
+//! The Python environments that `tests/environment` installs. Only tests of the wide tier use them.
 
 use std::env;
 use std::os::unix::process::CommandExt as _;

@@ -348,8 +348,8 @@ pub(crate) fn trials() -> Vec<Test> {
         named(name, needs, move || serves_as_its_layout_says(&pool))
     });
     let others = [
-        test(&[], every_case_belongs_to_an_example),
-        test(&[], the_layouts_in_the_man_page_are_valid),
+        test(&[], every_case_belongs_to_an_example).default_tier(),
+        test(&[], the_layouts_in_the_man_page_are_valid).default_tier(),
     ];
     examples.chain(pools).chain(others).collect()
 }

@@ -141,6 +141,17 @@ const INTERRUPTS: [(&str, [&str; 3]); 4] = [
     ("bash", ["x=42", "sleep 1000", "echo $x"]),
 ];
 
+/// These programs take long to install. The others cover the same flags.
+const LARGE_PROGRAMS: [&str; 3] = ["R", "plantuml", "/usr/games/stockfish"];
+
+fn in_tier_of(program: &str, test: Test) -> Test {
+    if LARGE_PROGRAMS.contains(&program) {
+        test.release("large programs")
+    } else {
+        test
+    }
+}
+
 pub(crate) fn trials() -> Vec<Test> {
     let programs = CASES.map(|case| {
         let needs: Vec<&str> = (case.0 == "psql")
@@ -148,17 +159,20 @@ pub(crate) fn trials() -> Vec<Test> {
             .into_iter()
             .chain([case.0])
             .collect();
-        named(format!("interactive::{}", case.0), &needs, move || {
+        let test = named(format!("interactive::{}", case.0), &needs, move || {
             works_as_the_table_says(case);
-        })
+        });
+        in_tier_of(case.0, test)
     });
     let sessions = SESSIONS.map(|session| {
         let name = format!("interactive::{}", name_of(session.0));
-        named(name, &[session.1], move || answers_each_request(session))
+        let test = named(name, &[session.1], move || answers_each_request(session));
+        in_tier_of(session.1, test)
     });
     let interrupts = INTERRUPTS.map(|(program, requests)| {
         let name = format!("interactive::{program}_survives_an_interrupt");
-        named(name, &[program], move || survives_an_interrupt(program, requests))
+        let test = named(name, &[program], move || survives_an_interrupt(program, requests));
+        in_tier_of(program, test)
     });
     let others = [
         test(&["exiftool"], exiftool_reports_a_missing_file_by_its_status),

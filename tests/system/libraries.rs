@@ -3,8 +3,9 @@
 //! Lines of a script describe its test:
 //!
 //! - `# needs: NEED...` names what it needs besides Python: see [`crate::needs::check`].
-//! - `# slow: WHY` makes `.ci/quick` skip it.
-//! - `# again with NEED...: WHAT` adds a slow test. It has these further needs, and the script gets the first one as its argument.
+//! - `# release: GROUP` moves it from the wide tier to the release tier.
+//! - `# again with NEED...: WHAT` adds a test with these further needs. The script gets the first one as its argument.
+//! - `# release: GROUP, again with NEED...` adds such a test to the release tier.
 //! - With `# alone`, no other test runs at the same time.
 
 use std::fs;
@@ -12,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use harness::Test;
 
-use crate::{name_of, needs, prepared, runs};
+use crate::{name_of, needs, prepared};
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/libraries");
 
@@ -55,15 +56,19 @@ fn trials_of(script: &Path) -> Vec<Test> {
             test
         }
     };
-    let again = lines("# again with ").map(|line| {
+    let mut first = trial("");
+    let mut repetitions = Vec::new();
+    for line in lines("# again with ") {
         let (further, _) = line.split_once(": ").expect("write `# again with NEED...: WHAT`");
-        trial(further)
-    });
-    let first = (runs::includes_slow() || lines("# slow: ").next().is_none()).then(|| trial(""));
-    first
-        .into_iter()
-        .chain(again.filter(|_| runs::includes_slow()))
-        .collect()
+        repetitions.push(trial(further));
+    }
+    for line in lines("# release: ") {
+        match line.split_once(", again with ") {
+            Some((group, further)) => repetitions.push(trial(further).release(group)),
+            None => first = first.release(line),
+        }
+    }
+    [first].into_iter().chain(repetitions).collect()
 }
 
 fn run(script: &Path, argument: Option<String>) {

@@ -1,5 +1,6 @@
 //! Tests that need more than a compiler: other programs, root, or the history of git. If something is missing, the test counts as
-//! ignored, and the runner prints what it needs. All but a few belong to the wide run: see [`runs`].
+//! ignored, and the runner prints what it needs. Most results depend on the versions of other programs, so these tests
+//! are in the wide tier unless they declare another one.
 
 mod accidents;
 mod completions;
@@ -23,9 +24,9 @@ mod prometheus;
 mod python;
 mod release;
 mod remote;
-mod runs;
 mod shortages;
 mod stacks;
+mod tiers;
 mod tls;
 mod upgrade;
 mod users;
@@ -64,6 +65,7 @@ fn main() -> ExitCode {
         prometheus::trials(),
         shortages::trials(),
         stacks::trials(),
+        tiers::trials(),
         tls::trials(),
         upgrades,
         users::trials(),
@@ -90,13 +92,9 @@ fn prepared<T>(
     ignorable(&name.into(), move || prepare().map(run))
 }
 
-/// A test that is ignored if `run` returns a reason. Every test is made here, which assigns it to its run.
+/// A test that is ignored if `run` returns a reason. Every test is made here, in the wide tier.
 fn ignorable(name: &str, run: impl FnOnce() -> Result<(), String> + 'static) -> Test {
-    let test = Test::new(name, run);
-    if runs::is_default(name) {
-        return test;
-    }
-    test.wide(name.split_once("::").map_or(name, |(module, _)| module))
+    Test::new(name, run).wide(name.split_once("::").map_or(name, |(module, _)| module))
 }
 
 /// The path of a function, without the name of this program.

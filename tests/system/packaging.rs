@@ -12,8 +12,8 @@ pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["systemd-analyze"], systemd_accepts_the_units),
         test(&["systemd-analyze"], systemd_accepts_the_units_for_python),
-        test(&[], the_units_of_servers_keep_crash_reports),
-        test(&[], the_scripts_of_the_package_name_each_service),
+        test(&[], the_units_of_servers_keep_crash_reports).default_tier(),
+        test(&[], the_scripts_of_the_package_name_each_service).default_tier(),
     ]
 }
 

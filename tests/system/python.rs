@@ -1,6 +1,7 @@
 //! The tests under pytest (tests/python).
 //!
-//! The cases of `test_NAME.py` are the test `python::NAME`, except for repetitions in the [`MODES`]: each of these is one test for all files.
+//! The cases of `test_NAME.py` form the test `wide::python::NAME`, and those with `pytest.mark.release` the test
+//! `release::python::NAME`. Repetitions in one of the [`MODES`] form one release test for all files.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -10,11 +11,11 @@ use std::process::{Command, Stdio};
 use harness::Test;
 
 use crate::libraries::entries;
-use crate::{ignorable, needs, runs};
+use crate::{ignorable, needs};
 
 const TOP: &str = env!("CARGO_MANIFEST_DIR");
 
-/// The slow modes of tests/python/conftest.py.
+/// The modes of tests/python/conftest.py that repeat cases on another platform or Python.
 const MODES: [&str; 5] = ["children", "gevent", "eventlet", "python39", "python314"];
 
 /// pytest's exit code if no case has been selected.
@@ -32,30 +33,34 @@ pub(crate) fn command() -> Command {
 
 pub(crate) fn trials() -> Vec<Test> {
     let folder = Path::new(TOP).join("tests/python");
-    let mut trials: Vec<Test> = entries(&folder).iter().filter_map(|file| trial_of(file)).collect();
-    if runs::includes_slow() {
-        trials.extend(MODES.map(|mode| trial(mode, &folder, format!("slow and {mode}"))));
-    }
-    trials
+    let files = entries(&folder).into_iter().flat_map(|file| trials_of(&file));
+    let modes = MODES.map(|mode| trial(mode, &folder, format!("release and {mode}")).release("other Python modes"));
+    files.chain(modes).collect()
 }
 
-fn trial_of(file: &Path) -> Option<Test> {
-    let name = file.file_name()?.to_str()?.strip_prefix("test_")?.strip_suffix(".py")?;
+fn trials_of(file: &Path) -> Vec<Test> {
+    let file_name = file.file_name().unwrap_or_default().to_string_lossy();
+    let Some(name) = file_name
+        .strip_prefix("test_")
+        .and_then(|name| name.strip_suffix(".py"))
+    else {
+        return Vec::new();
+    };
     let source = fs::read_to_string(file).expect("cannot read a test");
     assert!(source.contains("def test_"), "{} has no case", file.display());
-    let is_all_slow = source
-        .lines()
-        .any(|line| line.starts_with("pytestmark") && line.contains("mark.slow"));
-    let marks = if runs::includes_slow() {
-        format!("not (slow and ({}))", MODES.join(" or "))
-    } else if is_all_slow {
-        return None;
-    } else {
-        "not slow".to_owned()
-    };
-    let test = trial(name, file, marks);
-    let is_alone = source.lines().any(|line| line == "# alone");
-    Some(if is_alone { test.alone() } else { test })
+    let marked: Vec<&str> = source.lines().filter(|line| line.contains("mark.release")).collect();
+    let mut trials = Vec::new();
+    if !marked.iter().any(|line| line.starts_with("pytestmark")) {
+        trials.push(trial(name, file, "not release".to_owned()));
+    }
+    if !marked.is_empty() {
+        let marks = format!("release and not ({})", MODES.join(" or "));
+        trials.push(trial(name, file, marks).release("repetitions of Python tests"));
+    }
+    if source.lines().any(|line| line == "# alone") {
+        return trials.into_iter().map(Test::alone).collect();
+    }
+    trials
 }
 
 fn trial(name: &str, path: &Path, marks: String) -> Test {

@@ -55,9 +55,14 @@ pub(crate) fn trials() -> Vec<Test> {
             let name = format!("remote::the_{language}_client_finds_a_listener_that_works");
             let tls = (program == "php").then_some("php-openssl");
             let needs: Vec<_> = [program, "openssl"].into_iter().chain(tls).collect();
-            named(name, &needs, move || {
+            let test = named(name, &needs, move || {
                 client_finds_a_listener_that_works(program, source);
-            })
+            });
+            if language == "mono" {
+                test.release("other platforms")
+            } else {
+                test
+            }
         })
         .chain([
             test(&["python3", "php", "node"], callers_in_three_languages_share_a_session),

@@ -1,14 +1,21 @@
 //! The attribute `#[test]` of the crate `harness`.
 
-use proc_macro::{TokenStream, TokenTree};
+use proc_macro::{Delimiter, TokenStream, TokenTree};
+
+/// The attributes of Rust's own harness, which would have no effect here, and what to do instead.
+const UNSUPPORTED: [(&str, &str); 2] = [
+    ("ignore", "move the test to the wide or release tier"),
+    ("should_panic", "use std::panic::catch_unwind"),
+];
 
 /// Declares a test, which runs in a process of its own. Each argument is a method of `harness::Test`, as in
 /// `#[test(alone, wide("long storms"))]`.
 ///
 /// # Panics
-/// If the item is not a function.
+/// If the item is not a function, or has `#[ignore]` or `#[should_panic]`.
 #[proc_macro_attribute]
 pub fn test(arguments: TokenStream, mut function: TokenStream) -> TokenStream {
+    reject_unsupported_attributes(function.clone());
     let is_keyword = |token: &TokenTree| matches!(token, TokenTree::Ident(word) if word.to_string() == "fn");
     let name = function
         .clone()
@@ -24,6 +31,22 @@ pub fn test(arguments: TokenStream, mut function: TokenStream) -> TokenStream {
     );
     function.extend(entry.parse::<TokenStream>().expect("valid tokens"));
     function
+}
+
+fn reject_unsupported_attributes(function: TokenStream) {
+    for token in function {
+        let TokenTree::Group(group) = token else { continue };
+        if group.delimiter() != Delimiter::Bracket {
+            continue;
+        }
+        let first_word = group.stream().into_iter().next().map(|word| word.to_string());
+        for (attribute, advice) in UNSUPPORTED {
+            assert!(
+                first_word.as_deref() != Some(attribute),
+                "cannot use #[{attribute}]: the #[test] of this project does not read it; {advice}"
+            );
+        }
+    }
 }
 
 /// `alone` becomes `.alone()`, and `wide("wine")` becomes `.wide("wine")`.

@@ -4,10 +4,12 @@
 //! of this crate. The program takes the usual arguments, and starts itself once for each test, with `--in-this-process NAME`.
 
 mod evidence;
+mod excuses;
 mod once;
 mod process;
 mod room;
 mod test;
+mod tier;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -23,7 +25,7 @@ pub use self::once::build_once;
 pub use self::process::processes_with;
 pub use self::room::{log_for_timeout, note_progress, run_after_timeout, without_time_limit};
 pub use self::test::Test;
-use self::test::WIDE;
+use self::tier::{RELEASE, Tier, WIDE};
 
 /// Runs one test directly, for example in a debugger.
 const IN_THIS_PROCESS: &str = "--in-this-process";
@@ -47,7 +49,7 @@ pub fn main() -> ExitCode {
     run(tests, TESTS_PER_CORE)
 }
 
-/// Runs these tests in their order. Tests that run alone come last. Without a filter, it omits the wide run, and says so.
+/// Runs these tests in their order. Tests that run alone come last. Without a filter, it runs only the default tier.
 pub fn run(mut tests: Vec<Test>, tests_per_core: usize) -> ExitCode {
     let words: Vec<String> = env::args().collect();
     if let [_, option, name] = &words[..]
@@ -67,14 +69,15 @@ pub fn run(mut tests: Vec<Test>, tests_per_core: usize) -> ExitCode {
         }
     };
     tests.retain(|test| filters.is_empty() || filters.iter().any(|filter| matches(&test.name(), filter)));
-    let omits_wide = filters.is_empty() && !arguments.list;
-    let (omitted, mut tests): (Vec<Test>, Vec<Test>) =
-        tests.into_iter().partition(|test| omits_wide && test.wide.is_some());
+    let runs_only_default = filters.is_empty() && !arguments.list;
+    let (omitted, mut tests): (Vec<Test>, Vec<Test>) = tests
+        .into_iter()
+        .partition(|test| runs_only_default && test.tier != Tier::Default);
     tests.sort_by_key(|test| test.is_alone);
     let trials = tests.iter().map(|test| trial(test, !arguments.nocapture));
     let conclusion = libtest_mimic::run(&arguments, trials.collect());
-    if !omitted.is_empty() {
-        println!("{}\n", describe_wide_run(&omitted));
+    for prefix in [WIDE, RELEASE] {
+        describe_tier(prefix, &omitted);
     }
     conclusion.exit_code()
 }
@@ -84,15 +87,20 @@ fn tests_at_a_time(per_core: usize) -> usize {
     chosen.unwrap_or_else(|| per_core * thread::available_parallelism().map_or(1, usize::from))
 }
 
-/// Says how to start these tests, and what they add.
-fn describe_wide_run(tests: &[Test]) -> String {
+/// Prints how to run the omitted tests of one tier, and what they add.
+fn describe_tier(prefix: &str, omitted: &[Test]) {
     let mut counts = BTreeMap::<&str, usize>::new();
-    for what in tests.iter().filter_map(|test| test.wide.as_deref()) {
-        *counts.entry(what).or_default() += 1;
+    for test in omitted.iter().filter(|test| test.tier.prefix() == prefix) {
+        *counts.entry(test.tier.group()).or_default() += 1;
     }
-    let lines = counts.iter().map(|(what, count)| format!("{count:>6}  {what}"));
-    let heading = format!("The wide run, `cargo test {WIDE}`, adds these tests:");
-    [heading].into_iter().chain(lines).collect::<Vec<_>>().join("\n")
+    if counts.is_empty() {
+        return;
+    }
+    println!("`cargo test {prefix}` adds these tests:");
+    for (group, count) in counts {
+        println!("{count:>6}  {group}");
+    }
+    println!();
 }
 
 fn run_here(tests: Vec<Test>, name: &str) -> ExitCode {

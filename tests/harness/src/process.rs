@@ -13,7 +13,7 @@ use libtest_mimic::{Completion, Failed};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::room::{self, Room};
-use crate::{IN_THIS_PROCESS, evidence};
+use crate::{IN_THIS_PROCESS, evidence, excuses};
 
 /// How many seconds a test may take without progress, on a machine that may be busy. `$ZHIT_TEST_SECONDS` replaces both limits.
 const SECONDS_MAX: u32 = 180;
@@ -45,8 +45,7 @@ const FOREIGN: [&str; 9] = [
 ];
 
 /// Variables that are meant for the tests.
-pub(crate) const FOR_TESTS: [&str; 9] = [
-    "SKIP_SLOW_TESTS",
+pub(crate) const FOR_TESTS: [&str; 8] = [
     "ZHIT_GENERATE",
     "ZHIT_LAYOUTS_WRITE",
     "ZHIT_SCALE",
@@ -87,9 +86,10 @@ pub(crate) fn run(name: &str, is_alone: bool, captures: bool) -> Result<Completi
     };
     kill_all(&room);
     let Some(failure) = failure else {
-        return Ok(room
-            .why_ignored()
-            .map_or(Completion::Completed, Completion::ignored_with));
+        return match room.why_ignored() {
+            Some(reason) => excuses::judge(name, &reason),
+            None => Ok(Completion::Completed),
+        };
     };
     let output = fs::read(output).unwrap_or_default();
     let report = format!("{}{failure}", String::from_utf8_lossy(&output));

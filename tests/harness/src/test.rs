@@ -1,7 +1,8 @@
 //! One test, and when it runs.
 
-/// The names of tests have these prefixes, so filters can select them. `.config/nextest.toml` knows them, too.
-pub(crate) const WIDE: &str = "wide::";
+use crate::tier::{RELEASE, Tier, WIDE};
+
+/// Follows the tier in the name of a test that runs alone. `.config/nextest.toml` knows it, too.
 const ALONE: &str = "alone::";
 
 /// A test.
@@ -9,18 +10,25 @@ pub struct Test {
     path: String,
     pub(crate) run: Box<dyn FnOnce() -> Result<(), String>>,
     pub(crate) is_alone: bool,
-    /// What the test adds to the wide run; `None`: `cargo test` runs it.
-    pub(crate) wide: Option<String>,
+    pub(crate) tier: Tier,
 }
 
 impl Test {
     /// A test that fails if `run` panics. If `run` returns an error, the test counts as ignored for this reason.
+    ///
+    /// # Panics
+    /// If the filter for a tier would select the test by its name alone.
     pub fn new(name: impl Into<String>, run: impl FnOnce() -> Result<(), String> + 'static) -> Self {
+        let path: String = name.into();
+        assert!(
+            !path.contains(WIDE) && !path.contains(RELEASE),
+            "cannot declare the test {path}: its name contains that of a tier; rename it"
+        );
         Self {
-            path: name.into(),
+            path,
             run: Box::new(run),
             is_alone: false,
-            wide: None,
+            tier: Tier::Default,
         }
     }
 
@@ -41,16 +49,29 @@ impl Test {
         self
     }
 
-    /// Moves the test to the wide run, because it is slow, needs accurate timing, or depends on other programs. `what` names its group.
+    /// Lets every `cargo test` run the test. It must be quick, download nothing, and pass on a busy machine.
     #[must_use]
-    pub fn wide(mut self, what: &str) -> Self {
-        self.wide = Some(what.to_owned());
+    pub fn default_tier(mut self) -> Self {
+        self.tier = Tier::Default;
+        self
+    }
+
+    /// Moves the test to the wide tier, because it is slow, needs accurate timing, or depends on other programs.
+    #[must_use]
+    pub fn wide(mut self, group: &str) -> Self {
+        self.tier = Tier::Wide(group.to_owned());
+        self
+    }
+
+    /// Moves the test to the release tier. Another test must cover its feature in the default or wide tier.
+    #[must_use]
+    pub fn release(mut self, group: &str) -> Self {
+        self.tier = Tier::Release(group.to_owned());
         self
     }
 
     pub(crate) fn name(&self) -> String {
-        let wide = if self.wide.is_some() { WIDE } else { "" };
         let alone = if self.is_alone { ALONE } else { "" };
-        format!("{wide}{alone}{}", self.path)
+        format!("{}{alone}{}", self.tier.prefix(), self.path)
     }
 }

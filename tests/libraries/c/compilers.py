@@ -1,6 +1,6 @@
 """The headers compile without a warning, also for old servers. Unsafe bindings do not compile, and the only errors say what to write."""
 # needs: gcc g++
-# again with clang clang++ -fsanitize=address,undefined: other compilers
+# release: other compilers, again with clang clang++ -fsanitize=address,undefined
 
 import re
 import sys

@@ -1,7 +1,7 @@
 """The client and the server of zhit.h serve a hundred Hits at once."""
 # needs: cc
-# again with -fsanitize=address,undefined: sanitizers
-# again with -fsanitize=thread: sanitizers
+# release: other compilers, again with -fsanitize=address,undefined
+# release: other compilers, again with -fsanitize=thread
 
 import socket
 

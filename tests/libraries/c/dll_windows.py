@@ -1,6 +1,6 @@
 """The example for a DLL runs under wine. For other compilers than GCC and Clang, the headers have no extension of GCC."""
 # needs: x86_64-w64-mingw32-g++ clang++ wine wineserver
-# slow: wine
+# release: other platforms
 
 import contextlib
 import re

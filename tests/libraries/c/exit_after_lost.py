@@ -1,6 +1,6 @@
 """With `exit_after_lost_ms`, a server of `--connect` exits if a call outlives its page, and serves again after a restart."""
 # needs: cc
-# again with wine wineserver x86_64-w64-mingw32-gcc: wine
+# release: other platforms, again with wine wineserver x86_64-w64-mingw32-gcc
 
 from __future__ import annotations
 

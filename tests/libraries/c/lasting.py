@@ -1,7 +1,7 @@
 """The threads of a server with `setup` live on, and SIGTERM stops each server in order."""
 # needs: cc
-# again with -fsanitize=address,undefined: sanitizers
-# again with -fsanitize=thread: sanitizers
+# release: other compilers, again with -fsanitize=address,undefined
+# release: other compilers, again with -fsanitize=thread
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The headers compile for Windows without a warning, and work under wine: in the conformance tests, and with a real worker and listener."""
 # needs: x86_64-w64-mingw32-gcc wine wineserver
-# slow: wine
+# release: other platforms
 
 import re
 import socket

@@ -1,6 +1,7 @@
 """The suite for calls finds faults: the client for Node and the class of the server fail it if one line is changed."""
 
 # needs: node
+# release: tests of the test tools
 
 import shutil
 import sys

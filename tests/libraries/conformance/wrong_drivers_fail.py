@@ -1,6 +1,7 @@
 """The suite finds faults: a small client and a small server pass some conversations, and fail them if one line is changed."""
 
 # needs: openssl
+# release: tests of the test tools
 
 import subprocess
 import sys

@@ -1,6 +1,6 @@
 """The command line reports each outcome, and Basics.cs passes."""
 # needs: dotnet cc
-# again with mono: mono
+# release: other platforms, again with mono
 
 import fixtures
 from common import again_with, command_reports_each_outcome, passes_with_mock, stop

@@ -2,7 +2,7 @@
 
 $STREAM_BYTES sets the size of the large stream."""
 # needs: dotnet cc
-# again with mono: mono
+# release: other platforms, again with mono
 
 import os
 

@@ -1,6 +1,5 @@
 """A page on mono connects with the certificates that the commands of docs/security.md make."""
 # needs: mono mcs openssl
-# slow: mono
 
 import re
 

@@ -1,6 +1,6 @@
 """The client compiles beside types of the application with any name but Zhit and System. For an error, extend libraries/dotnet/qualify."""
 # needs: dotnet
-# again with mono: mono
+# release: other platforms, again with mono
 
 import re
 

@@ -3,7 +3,7 @@
 Both name their host, because .NET 8 and 9 refuse a host name on a socket that already has options for keepalive.
 The test runs alone, with the longer time limit, because it starts an SDK that no other test has read from the disk, and may install it."""
 # needs: mono mcs micromamba
-# slow: packages
+# release: packages
 # alone
 
 from pathlib import Path

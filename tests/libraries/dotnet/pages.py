@@ -1,6 +1,6 @@
 """Sessions, streams that throw, busy listeners, tasks and deadlines."""
 # needs: dotnet
-# again with mono: mono
+# release: other platforms, again with mono
 
 import fixtures
 from common import again_with, tcp_listener

@@ -1,6 +1,6 @@
 """A call lets go of the caller's streams, and a request that exceeds the TCP limit names it: Uploads.cs passes."""
 # needs: dotnet cc
-# again with mono: mono
+# release: other platforms, again with mono
 
 import fixtures
 from common import again_with

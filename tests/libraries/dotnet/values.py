@@ -1,6 +1,6 @@
 """Columns give a page the same records and errors as JSON, and large arrays survive frames of any size."""
 # needs: dotnet c++
-# again with mono: mono
+# release: other platforms, again with mono
 
 import fixtures
 from common import again_with, tcp_listener

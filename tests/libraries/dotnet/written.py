@@ -1,6 +1,6 @@
 """The command line writes the interfaces of a C++ server and of a Python class. A page uses them."""
 # needs: dotnet c++ -fsanitize=address,undefined
-# again with mono: mono
+# release: other platforms, again with mono
 
 import fixtures
 from common import again_with, class_worker, tcp_listener

@@ -1,6 +1,6 @@
 """examples/office: the web page and the command convert documents in the same servers, and a bad upload costs only its own page."""
 # needs: landlock /usr/lib/libreoffice/program/libswlo.so pdftotext curl
-# slow: LibreOffice
+# release: large programs
 
 import shutil
 import socket

@@ -1,6 +1,5 @@
 """examples/poppler, started as its README says: slow visitors hold no slot, and /health fails if no page can get one."""
 # needs: bash c++ pkg-config micromamba /usr/include/poppler/cpp/poppler-document.h
-# slow: packages
 
 import contextlib
 import http.client

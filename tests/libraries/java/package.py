@@ -1,6 +1,6 @@
 """An empty project with a package of its own imports the jar, and serves a page. Java also starts the source, here at its old path."""
 # needs: javac jar
-# slow: packages
+# release: packages
 
 from fixtures import JVM
 from support import LIBRARIES, ROOT, Site, equal

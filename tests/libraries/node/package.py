@@ -1,6 +1,6 @@
 """npm installs the package from its file into an empty project, and the page of the README works."""
 # needs: node npm
-# slow: packages
+# release: packages
 
 import contextlib
 import http.client

@@ -1,6 +1,6 @@
 """Composer installs the package from its file into an empty project, and the page of the README works."""
 # needs: php composer
-# slow: packages
+# release: packages
 
 import json
 import re

@@ -1,7 +1,6 @@
 """Changes each key of a layout under `zhit worker` and `zhit serve`. Either a reload has the same effect as a restart, or `zhit check`,
 `zhit reload` and `zhit ping` all ask for a restart. Arguments select rows by their key."""
 # needs: landlock
-# slow: starts a worker twice for each reloadable key
 
 from __future__ import annotations
 

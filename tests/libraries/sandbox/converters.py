@@ -1,6 +1,5 @@
 """The recipes of docs/sandbox.md: real programs give the same bytes in a sandbox as without it."""
 # needs: landlock pdftoppm /usr/bin/convert gs unzip javac dotnet
-# slow: real converters in a sandbox
 
 import shutil
 import zipfile

@@ -1,6 +1,5 @@
 """Uploads and downloads through ASP.NET Core harm neither Kestrel nor the pool."""
 # needs: micromamba
-# slow: a web server
 
 import os
 import shutil

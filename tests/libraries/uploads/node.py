@@ -1,6 +1,5 @@
 """Uploads and downloads through Node's `http` harm neither the web server nor the pool."""
 # needs: node
-# slow: a web server
 
 from matrix import FOLDER, cells
 from support import Site

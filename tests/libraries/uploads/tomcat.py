@@ -1,6 +1,5 @@
 """Uploads and downloads through a servlet harm neither Tomcat nor the pool."""
 # needs: javac /usr/share/java/tomcat10-embed-core.jar /usr/share/java/tomcat10-annotations-api.jar
-# slow: a web server
 
 import fixtures
 from matrix import FOLDER, cells

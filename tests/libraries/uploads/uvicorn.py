@@ -1,5 +1,4 @@
 """Uploads and downloads through an ASGI application harm neither uvicorn nor the pool."""
-# slow: a web server
 
 import sys
 

@@ -59,7 +59,7 @@ fn assert_noticed(cheat: &str, act: Act, message: &str) {
     }
 }
 
-#[test(wide("long storms"))]
+#[test(release("tests of the test tools"))]
 fn a_cut_request_that_runs_is_noticed() {
     assert_noticed(
         "cut",
@@ -68,12 +68,12 @@ fn a_cut_request_that_runs_is_noticed() {
     );
 }
 
-#[test(wide("long storms"))]
+#[test(release("tests of the test tools"))]
 fn a_request_that_runs_twice_is_noticed() {
     assert_noticed("twice", Act::Ask, "request 0.0.0.1 ran twice");
 }
 
-#[test(wide("long storms"))]
+#[test(release("tests of the test tools"))]
 fn a_wrong_reply_is_noticed() {
     assert_noticed("wrong", Act::Ask, "wrong reply to request 1");
 }

@@ -1,0 +1,77 @@
+//! The harness selects tests by their tier, and lets CI notice a test that cannot run.
+
+use std::env;
+use std::fs;
+
+use harness::Test;
+use support::host::{Ended, Host};
+
+use crate::test;
+
+/// A quick test that needs PHP.
+const EXAMINED: &str = "libraries::php::end_to_end";
+
+pub(crate) fn trials() -> Vec<Test> {
+    vec![
+        test(&[], a_missing_tool_is_only_reported_outside_ci),
+        test(&[], a_missing_tool_fails_ci_unless_it_is_excused),
+        test(&[], the_tiers_divide_all_tests_between_them),
+    ]
+}
+
+/// Runs [`EXAMINED`] with a PATH that lacks PHP. `excuses` is the content of CI's list, if there is one.
+fn run_without_php(excuses: Option<&str>) -> Ended {
+    let host = Host::new();
+    let list = excuses.map(|text| {
+        fs::write(host.room().join("excuses"), text).expect("cannot write the list");
+        "ZHIT_TEST_MAY_IGNORE=$ROOM/excuses"
+    });
+    let script = format!(
+        r#"mkdir "$ROOM/tools" && ln -s "$(command -v env)" "$(command -v sh)" "$ROOM/tools" &&
+        PATH=$ROOM/tools {} "$0" --exact {EXAMINED}"#,
+        list.unwrap_or_default()
+    );
+    let program = env::current_exe().expect("cannot find this program");
+    host.run_program("sh", &["-c", &script]).arg(program).run()
+}
+
+fn a_missing_tool_is_only_reported_outside_ci() {
+    let output = run_without_php(None).code(0).text();
+    assert!(output.contains("1 ignored") && output.contains("needs PHP"), "{output}");
+}
+
+fn a_missing_tool_fails_ci_unless_it_is_excused() {
+    for list in ["", "# * needs PHP", "* needs a kernel", "libraries::node:: needs PHP"] {
+        let output = run_without_php(Some(list)).code(101).text();
+        let error = format!("cannot run {EXAMINED}: needs PHP");
+        assert!(output.contains(&error), "{list}: {output}");
+    }
+    for list in ["*  needs PHP", "libraries::php::  needs PHP"] {
+        let output = run_without_php(Some(list)).code(0).text();
+        assert!(output.contains("1 ignored"), "{list}: {output}");
+    }
+}
+
+fn the_tiers_divide_all_tests_between_them() {
+    let host = Host::new();
+    let program = env::current_exe().expect("cannot find this program");
+    let list = |filters: &[&str]| {
+        let start = host.run_program(&program.to_string_lossy(), &[&["--list"], filters].concat());
+        let text = start.run().code(0).text();
+        text.lines().map(str::to_owned).collect::<Vec<_>>()
+    };
+    let default = list(&["--skip=wide::", "--skip=release::"]);
+    let (wide, release) = (list(&["wide::"]), list(&["release::"]));
+    assert_eq!(default.len() + wide.len() + release.len(), list(&[]).len());
+    for (tier, name) in [
+        (&default, "manual::readme::in_the_shell"),
+        (&wide, "wide::python::storms"),
+        (&release, "release::python::storms"),
+        (&wide, "wide::libraries::dotnet::basics"),
+        (&release, "release::libraries::dotnet::basics::mono"),
+        (&release, "release::libraries::c::windows"),
+        (&release, "release::manual::uploads::convert_a_video_with_ffmpeg"),
+    ] {
+        assert!(tier.contains(&format!("{name}: test")), "{name} is missing");
+    }
+}
