@@ -38,7 +38,7 @@ pub mod watched;
 mod watched_thread;
 
 pub use about::{is_dumping_core, number_in_its_container, program_name, resident_bytes, user_name, user_of};
-pub use archive::{Archive, ArchiveLimits};
+pub use archive::{Archive, ArchiveLimits, Inventory};
 pub use cgroup::kills_for_memory;
 pub use debugger::{Debugged, thread_named};
 pub(crate) use descriptors::original_limit;

@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use rustix::fs::{Access, OFlags, access};
@@ -31,6 +31,34 @@ pub struct Archive {
     /// The suffix of the file names, which begin with a worker's number. Other files in the directory are never removed.
     suffix: &'static str,
     limits: ArchiveLimits,
+}
+
+/// What an archive contained when it was last listed, plus this process's changes since then.
+#[derive(Debug, Default)]
+pub struct Inventory {
+    /// The modification time and path of each listed file, newest first.
+    listed: Vec<(SystemTime, PathBuf)>,
+    files: usize,
+    bytes: u64,
+}
+
+impl Inventory {
+    /// Counts new files and bytes.
+    pub const fn add(&mut self, files: usize, bytes: u64) {
+        self.files += files;
+        self.bytes += bytes;
+    }
+
+    /// Removes a file. If it is already gone, the totals stay: another worker that shares the directory has used its
+    /// room for a new file.
+    pub fn remove(&mut self, path: &Path) {
+        if let Ok(found) = fs::symlink_metadata(path)
+            && fs::remove_file(path).is_ok()
+        {
+            self.files = self.files.saturating_sub(1);
+            self.bytes = self.bytes.saturating_sub(found.len());
+        }
+    }
 }
 
 impl Archive {
@@ -59,8 +87,9 @@ impl Archive {
         options.open(self.path_of(name))
     }
 
-    /// Removes the files that exceed the limits, oldest first, except those in `open`.
-    pub fn prune(&self, open: &BTreeSet<PathBuf>) {
+    /// Removes the files that exceed the limits, oldest first, except those in `open`. This examines every file.
+    pub fn prune(&self, open: &BTreeSet<PathBuf>) -> Inventory {
+        let mut inventory = Inventory::default();
         let now = clock::system_time();
         let (mut count, mut bytes) = (0, 0);
         for (changed, size, path) in self.files() {
@@ -70,8 +99,27 @@ impl Archive {
             let is_too_much = count > self.limits.files || bytes > self.limits.bytes || age > self.limits.age;
             if is_too_much && !open.contains(&path) {
                 let _ = fs::remove_file(path);
+            } else {
+                inventory.add(1, size);
+                inventory.listed.push((changed, path));
             }
         }
+        inventory
+    }
+
+    /// Like [`prune`](Self::prune), but examines only the oldest files of `inventory`, and ignores the age limit.
+    /// Returns false if removing these was not enough.
+    pub fn make_room(&self, inventory: &mut Inventory, open: &BTreeSet<PathBuf>) -> bool {
+        while inventory.files > self.limits.files || inventory.bytes > self.limits.bytes {
+            let Some((changed, path)) = inventory.listed.pop() else {
+                return false;
+            };
+            let modified = fs::symlink_metadata(&path).and_then(|found| found.modified());
+            if modified.is_ok_and(|modified| modified == changed) && !open.contains(&path) {
+                inventory.remove(&path);
+            }
+        }
+        true
     }
 
     /// The modification time, size and path of each file, newest first.
@@ -95,7 +143,6 @@ impl Archive {
 mod tests {
     use std::io::Write as _;
     use std::os::unix::fs::PermissionsExt as _;
-    use std::path::Path;
 
     use super::*;
 
@@ -136,6 +183,33 @@ mod tests {
             let archive = archive(dir.path(), limits, &[1, 4, 2, 8]);
             archive.prune(&[archive.path_of("w8")].into());
             assert_eq!(names(&archive), ["w1.txt", "w2.txt", "w8.txt"], "{limits:?}");
+        }
+    }
+
+    #[test]
+    fn workers_that_share_a_full_directory_make_room_without_listing_it() {
+        let all = ArchiveLimits {
+            files: 9,
+            bytes: 90,
+            age: DAY * 9,
+        };
+        for limits in [ArchiveLimits { files: 4, ..all }, ArchiveLimits { bytes: 40, ..all }] {
+            let dir = tempfile::tempdir().unwrap();
+            let shared = archive(dir.path(), limits, &[5, 6, 7, 8]);
+            let none = BTreeSet::new();
+            let (mut one, mut other) = (shared.prune(&none), shared.prune(&none));
+            let add = |inventory: &mut Inventory, age: u32| {
+                archive(dir.path(), limits, &[age]);
+                inventory.add(1, 10);
+                shared.make_room(inventory, &none)
+            };
+            assert!(add(&mut one, 4) && add(&mut other, 3));
+            assert_eq!(names(&shared), ["w3.txt", "w4.txt", "w5.txt", "w6.txt"]);
+            // A file that has changed since the listing is no longer the oldest.
+            shared.append("w6").unwrap().set_modified(clock::system_time()).unwrap();
+            assert!(add(&mut one, 2));
+            assert_eq!(names(&shared), ["w2.txt", "w3.txt", "w4.txt", "w6.txt"]);
+            assert!(!add(&mut one, 1), "the listed files are used up");
         }
     }
 

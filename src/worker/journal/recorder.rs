@@ -3,7 +3,6 @@
 //! Each slot collects its Hit on a tape (`tape.rs`), and one thread writes the files.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::sync::Arc;
@@ -18,7 +17,7 @@ use zhit_core::text::one_line;
 use super::background::{Background, Queue};
 use super::gaps::{Gap, Gaps};
 use crate::layout::Recording;
-use crate::os::{Archive, ArchiveLimits, clock, flood};
+use crate::os::{Archive, ArchiveLimits, Inventory, clock, flood};
 use crate::runtime::state::SlotFile;
 use crate::worker::FixedOptions;
 
@@ -36,6 +35,10 @@ const LARGEST_HITS_KEPT: u64 = 4;
 /// the file limit is enforced as well.
 const PRUNE_AFTER_BYTES: u64 = LIMITS.bytes / 100;
 const FILE_BYTES: u64 = LIMITS.bytes / LIMITS.files as u64;
+
+/// Listing a full directory costs a system call for each file, so only one check in this many does that. The others
+/// rely on the last listing, and do not see what other workers have added.
+const CHECKS_PER_LISTING: u32 = 10;
 
 /// How often the age limit is checked.
 const PRUNE_EVERY: Duration = Duration::from_secs(600);
@@ -90,6 +93,8 @@ impl Recorder {
             archive: archive.clone(),
             gaps: Arc::clone(&gaps),
             files: BTreeMap::new(),
+            inventory: Inventory::default(),
+            checks: 0,
             unpruned: 0,
             prune_at: clock::now(),
         };
@@ -146,9 +151,12 @@ struct Writer {
     gaps: Arc<Gaps>,
     /// The name and file of each slot's current recording. The file is `None` if it cannot be written.
     files: BTreeMap<u32, (String, Option<File>)>,
+    inventory: Inventory,
+    /// The number of checks since the directory was last listed.
+    checks: u32,
     /// The number of bytes written since the limits were last checked, plus [`FILE_BYTES`] for each new file.
     unpruned: u64,
-    /// The deadline for the next check of the limits.
+    /// The deadline for the next listing.
     prune_at: Moment,
 }
 
@@ -157,14 +165,7 @@ impl Writer {
         loop {
             let now = clock::now();
             if self.unpruned >= PRUNE_AFTER_BYTES || now >= self.prune_at {
-                self.unpruned = 0;
-                self.prune_at = now + PRUNE_EVERY;
-                let open: BTreeSet<_> = self
-                    .files
-                    .values()
-                    .map(|(name, _)| self.archive.path_of(name))
-                    .collect();
-                self.archive.prune(&open);
+                self.check_limits(now);
             }
             let Some(jobs) = queue.take(self.prune_at.since(now), Duration::ZERO) else {
                 return;
@@ -178,11 +179,24 @@ impl Writer {
                     Job::End { slot, keep } => {
                         let ended = self.files.remove(&slot);
                         if !keep && let Some((name, Some(_))) = ended {
-                            let _ = fs::remove_file(self.archive.path_of(&name));
+                            self.inventory.remove(&self.archive.path_of(&name));
                         }
                     }
                 }
             }
+        }
+    }
+
+    fn check_limits(&mut self, now: Moment) {
+        self.unpruned = 0;
+        self.checks += 1;
+        let names = self.files.values().map(|(name, _)| name);
+        let open: BTreeSet<_> = names.map(|name| self.archive.path_of(name)).collect();
+        let is_stale = self.checks == CHECKS_PER_LISTING || now >= self.prune_at;
+        if is_stale || !self.archive.make_room(&mut self.inventory, &open) {
+            self.inventory = self.archive.prune(&open);
+            self.checks = 0;
+            self.prune_at = now + PRUNE_EVERY;
         }
     }
 
@@ -192,15 +206,21 @@ impl Writer {
             self.unpruned += FILE_BYTES;
             let file = self.archive.append(&name);
             let file = file.inspect_err(|error| self.give_up(&name, error)).ok();
+            self.inventory.add(usize::from(file.is_some()), 0);
             self.files.insert(slot, (name, file));
         }
-        if let Some((name, file)) = self.files.get_mut(&slot)
-            && let Some(Err(error)) = file.as_mut().map(|file| file.write_all(frames))
-        {
-            *file = None;
-            let _ = fs::remove_file(self.archive.path_of(name));
-            let name = name.clone();
-            self.give_up(&name, &error);
+        let Some((name, file)) = self.files.get_mut(&slot) else {
+            return;
+        };
+        match file.as_mut().map(|file| file.write_all(frames)) {
+            None => {}
+            Some(Ok(())) => self.inventory.add(0, frames.len() as u64),
+            Some(Err(error)) => {
+                *file = None;
+                self.inventory.remove(&self.archive.path_of(name));
+                let name = name.clone();
+                self.give_up(&name, &error);
+            }
         }
     }
 
