@@ -40,6 +40,7 @@ mod reuse_doubts;
 mod scalars;
 mod settings;
 mod tracker;
+mod weight;
 
 #[cfg(test)]
 mod tests;

@@ -31,7 +31,7 @@ impl<'de> Visitor<'de> for DocumentVisitor {
 }
 
 /// A mapping without its `x-` keys.
-struct WithoutExtensions<A>(A);
+pub(super) struct WithoutExtensions<A>(pub(super) A);
 
 impl<'de, A: MapAccess<'de>> MapAccess<'de> for WithoutExtensions<A> {
     type Error = A::Error;

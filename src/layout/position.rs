@@ -1,130 +1,167 @@
-//! Finds the position of a value in a layout's text, and the memory that the layout's aliases need.
+//! Finds the positions of values in a layout's text, any number of them in one pass.
 //!
-//! `serde_yaml` reports positions only in errors, so these functions parse the text again and deliberately fail at the value.
+//! `serde_yaml` reports positions only in errors, and only one error leaves the parser where it was, so that it can
+//! continue: the one for too deep a recursion. [`Locate`] provokes it in front of each value that is wanted.
 
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{
-    DeserializeSeed, Deserializer, EnumAccess, Error as _, IgnoredAny, MapAccess, SeqAccess, VariantAccess as _,
+    Deserialize as _, DeserializeSeed, Deserializer, EnumAccess, IgnoredAny, MapAccess, SeqAccess, VariantAccess as _,
     Visitor,
 };
 
 use super::kind::visit_scalars;
 
-/// The line and column, from 1, of the value under these keys in one document of the text, or `None` if there is no such document. If the
-/// last keys are missing because the entry inherits them through a merge key, returns the entry's position.
-pub(super) fn of_value(text: &str, document: usize, keys: &[String]) -> Option<(usize, usize)> {
-    let document = serde_yaml::Deserializer::from_str(text).nth(document)?;
-    let error = Seek(keys).deserialize(document).err()?;
-    error.location().map(|place| (place.line(), place.column()))
+/// A line and a column, from 1.
+type Position = (usize, usize);
+
+/// The position of the value under each path of keys. If a path's last keys are missing because the entry inherits them
+/// through a merge key, its position is the entry's.
+pub(super) fn of_values(document: serde_yaml::Deserializer<'_>, paths: &[&[String]]) -> Vec<Option<Position>> {
+    let mut root = Wanted::default();
+    for path in paths {
+        path.iter()
+            .fold(&mut root, |wanted, key| wanted.children.entry(key).or_default());
+    }
+    // The document has been read before, so this cannot fail.
+    let _ = document.deserialize_any(&mut root);
+    paths.iter().map(|path| root.position_of(path)).collect()
 }
 
-/// A visitor that deliberately fails when it reaches the value under these keys.
-struct Seek<'a>(&'a [String]);
-
-impl<'de> DeserializeSeed<'de> for Seek<'_> {
-    type Value = ();
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        deserializer.deserialize_any(self)
-    }
+/// A value on one of the paths.
+#[derive(Default)]
+struct Wanted<'k> {
+    position: Option<Position>,
+    /// By key, or by index in a list.
+    children: BTreeMap<&'k str, Self>,
 }
 
-// Scalars have no keys, so any scalar is the value we want. Serde's default methods for them already fail.
-impl<'de> Visitor<'de> for Seek<'_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("keys")
+impl<'k> Wanted<'k> {
+    fn position_of(&self, path: &[String]) -> Option<Position> {
+        let inner = path
+            .split_first()
+            .and_then(|(key, rest)| self.children.get(key.as_str())?.position_of(rest));
+        inner.or(self.position)
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        if let Some((key, rest)) = self.0.split_first() {
-            while let Some(found) = map.next_key::<String>()? {
-                if found == *key {
-                    map.next_value_seed(Seek(rest))?;
-                }
-                map.next_value::<IgnoredAny>()?;
-            }
+    /// Passes the parser's next value, which has this key. `run` applies a step to that value, and returns `None` if a
+    /// list has ended.
+    fn pass<E>(
+        &mut self,
+        key: &str,
+        mut run: impl FnMut(Step<'_, 'k>) -> Result<Option<Option<Position>>, E>,
+    ) -> Result<Option<()>, E> {
+        let Some(child) = self.children.get_mut(key) else {
+            return Ok(run(Step::Skip)?.map(drop));
+        };
+        let Some(position) = run(Step::Locate)? else {
+            return Ok(None);
+        };
+        child.position = position;
+        if !child.children.is_empty() {
+            return Ok(run(Step::Enter(child))?.map(drop));
         }
-        Err(A::Error::custom("found"))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
-        if let Some((index, rest)) = self.0.split_first() {
-            for _ in 0..index.parse().unwrap_or(0) {
-                list.next_element::<IgnoredAny>()?;
-            }
-            list.next_element_seed(Seek(rest))?;
+        let target = run(Step::LocateTarget)?.flatten();
+        if target == position {
+            run(Step::Skip)?;
         }
-        Err(A::Error::custom("found"))
+        child.position = target.or(position);
+        Ok(Some(()))
     }
 }
 
-/// The memory that a value needs in addition to its text.
-const VALUE_BYTES: usize = 60;
-
-/// Whether the values in a text need more than `bytes_max` once all aliases are expanded. Stops at the limit, and keeps nothing in memory.
-pub(super) fn needs_more_than(text: &str, bytes_max: usize) -> bool {
-    let mut bytes_left = bytes_max;
-    // The first error ends the loop, because the parser would repeat it forever. It appears again when the layout is read.
-    let _ =
-        serde_yaml::Deserializer::from_str(text).try_for_each(|document| Weigh(&mut bytes_left).deserialize(document));
-    bytes_left == 0
-}
-
-/// A visitor that subtracts each value's memory from the remaining budget.
-struct Weigh<'a>(&'a mut usize);
-
-impl Weigh<'_> {
-    fn spend<E: serde::de::Error>(self, bytes: usize) -> Result<(), E> {
-        *self.0 = self.0.saturating_sub(VALUE_BYTES + bytes);
-        if *self.0 == 0 {
-            Err(E::custom("too large"))
-        } else {
-            Ok(())
-        }
-    }
-}
-
-impl<'de> DeserializeSeed<'de> for Weigh<'_> {
-    type Value = ();
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        deserializer.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Weigh<'_> {
+impl<'de> Visitor<'de> for &mut Wanted<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a value")
     }
 
-    fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<(), E> {
-        self.spend(text.len())
-    }
-
-    visit_scalars!(self, _value => self.spend(0));
+    visit_scalars!(self, _value => Ok(()));
+    visit_scalars!(self, _value => Ok(()), visit_str &str, visit_i128 i128);
 
     fn visit_unit<E: serde::de::Error>(self) -> Result<(), E> {
-        self.spend(0)
+        Ok(())
     }
 
     /// A value with a tag.
     fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<(), A::Error> {
         let (IgnoredAny, value) = tagged.variant()?;
-        value.newtype_variant_seed(self)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
-        while list.next_element_seed(Weigh(&mut *self.0))?.is_some() {}
-        self.spend(0)
+        value.newtype_variant_seed(Step::Enter(self)).map(drop)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        while map.next_key_seed(Weigh(&mut *self.0))?.is_some() {
-            map.next_value_seed(Weigh(&mut *self.0))?;
+        while let Some(key) = map.next_key::<String>()? {
+            self.pass(&key, |step| map.next_value_seed(step).map(Some))?;
         }
-        self.spend(0)
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        let mut index = 0_usize;
+        while self
+            .pass(&index.to_string(), |step| list.next_element_seed(step))?
+            .is_some()
+        {
+            index += 1;
+        }
+        Ok(())
+    }
+}
+
+/// What to do with the parser's next value.
+enum Step<'a, 'k> {
+    /// Return its position, and stay in front of it.
+    Locate,
+    /// Like `Locate`, but pass an alias and return the position of its anchor. Pass a null too, and return `None`.
+    LocateTarget,
+    /// Pass it, and locate its children.
+    Enter(&'a mut Wanted<'k>),
+    /// Pass it.
+    Skip,
+}
+
+impl<'de> DeserializeSeed<'de> for Step<'_, '_> {
+    type Value = Option<Position>;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
+        match self {
+            Self::Locate => Locate.visit_some(deserializer),
+            Self::LocateTarget => deserializer.deserialize_option(Locate),
+            Self::Enter(wanted) => deserializer.deserialize_any(wanted).map(|()| None),
+            Self::Skip => IgnoredAny::deserialize(deserializer).map(|_| None),
+        }
+    }
+}
+
+/// Asks for one newtype inside another until the parser refuses, and returns the position from that error.
+struct Locate;
+
+impl<'de> Visitor<'de> for Locate {
+    type Value = Option<Position>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a value")
+    }
+
+    fn visit_none<E: serde::de::Error>(self) -> Result<Self::Value, E> {
+        Ok(None)
+    }
+
+    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
+        let refusal = self.visit_newtype_struct(deserializer).err();
+        Ok(refusal.and_then(|error| {
+            let text = error.to_string();
+            let (line, column) = text.rsplit_once(" at line ")?.1.split_once(" column ")?;
+            Some((line.parse().ok()?, column.parse().ok()?))
+        }))
+    }
+
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
+        deserializer.deserialize_newtype_struct("", self)
     }
 }

@@ -7,10 +7,7 @@ use serde::Deserialize as _;
 use super::check::{Misplaced, check};
 use super::error::Source;
 use super::extensions::Document;
-use super::{LAYOUT_BYTES_MAX, Layout, kind, position};
-
-/// The memory limit for a layout's values once all aliases are expanded. A file without aliases always needs less.
-const VALUES_BYTES_MAX: usize = 32 * LAYOUT_BYTES_MAX;
+use super::{LAYOUT_BYTES_MAX, Layout, kind, position, weight};
 
 /// The maximum number of times that the parser may revisit an open bracket. At this limit, parsing takes less than a second.
 const BRACKETS_MAX: usize = 32 * LAYOUT_BYTES_MAX;
@@ -63,21 +60,33 @@ pub fn parse_checked(
         return Err(source.error(None, "the brackets are nested too deeply: close each of them"));
     }
     // Only aliases can make a layout much larger than its text.
-    if text.contains('*') && position::needs_more_than(text, VALUES_BYTES_MAX) {
-        let cause = "the aliases expand to more than 32 MiB, the limit for a layout: use fewer of them";
-        return Err(source.error(None, cause));
+    if text.contains('*') {
+        weight::check(source)?;
     }
+    // Only messages need a second pass over a document. This parser follows the first one, so it reads each at most once.
+    let mut second_pass = serde_yaml::Deserializer::from_str(text).enumerate();
     for (number, document) in serde_yaml::Deserializer::from_str(text).enumerate() {
         // An empty document, such as after a `---` at the end of the file, is not a layout.
         let layout = Option::<Document>::deserialize(document).map_err(|error| source.yaml_error(&error))?;
         let Some(Document(mut layout)) = layout else { continue };
-        let misplaced = |(keys, cause): Misplaced| source.error(position::of_value(text, number, &keys), &cause);
-        check(&layout).map_err(misplaced)?;
-        doubts.extend(check_more(&layout).map_err(misplaced)?.into_iter().map(misplaced));
+        let mut describe = |all: &[Misplaced]| -> Vec<String> {
+            let paths: Vec<_> = all.iter().map(|(keys, _)| keys.as_slice()).collect();
+            let document = second_pass.find(|(again, _)| *again == number);
+            let positions = document.map(|(_, document)| position::of_values(document, &paths));
+            let mut positions = positions.into_iter().flatten();
+            all.iter()
+                .map(|(_, cause)| source.error(positions.next().flatten(), cause))
+                .collect()
+        };
+        let warnings = check(&layout).and_then(|()| check_more(&layout));
+        let warnings = warnings.map_err(|error| describe(&[error]).concat())?;
         let cluster = layout.cluster.clone();
         if layouts.contains_key(&cluster) {
             let cause = format!("there are two layouts of the cluster {cluster}: remove or rename one");
-            return Err(misplaced((vec!["cluster".to_owned()], cause)));
+            return Err(describe(&[(vec!["cluster".to_owned()], cause)]).concat());
+        }
+        if !warnings.is_empty() {
+            doubts.extend(describe(&warnings));
         }
         layout.listings = layout.hosts.extract_if(.., |_, host| host.srv.is_some()).collect();
         layouts.insert(cluster, layout);
