@@ -230,3 +230,30 @@ def test_a_program_that_refuses_the_stop_causes_an_error(lib, monkeypatch):
         finally:
             Path("job.go").touch()
         equal(future.result(PATIENCE), begun("job"))
+
+
+def test_stopping_a_queued_job_takes_no_more_steps_in_a_long_queue(lib):
+    def steps(future):
+        events = []
+
+        def trace(_frame, event, _argument):
+            events.append(event)
+            return trace
+
+        before = sys.gettrace()
+        sys.settrace(trace)
+        try:
+            executor.stop_job(future)
+        finally:
+            sys.settrace(before)
+        assert future.cancelled()
+        return len(events)
+
+    with zhit.Executor(1) as executor:
+        executor.submit(lib.work, "first", "wait")
+        begun("first")
+        futures = [executor.submit(abs, number) for number in range(2000)]
+        at_front, at_back = steps(futures[0]), steps(futures[-1])
+        Path("first.go").touch()
+        executor.shutdown(cancel_futures=True)
+    assert at_back < 2 * at_front

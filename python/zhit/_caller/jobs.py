@@ -22,7 +22,7 @@ import sys
 import threading
 import time
 import traceback
-from collections import deque
+from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import CancelledError, Future
 from typing import Any
@@ -97,7 +97,7 @@ class Jobs(PerProcess):
         super().__init__()
 
     def _reset(self) -> None:
-        self.waiting: deque[_Job] = deque()
+        self.waiting: OrderedDict[Future[Any], _Job] = OrderedDict()  # Oldest first. `stop` looks jobs up by their futures.
         self._threads: dict[threading.Thread, _Job | None] = {}  # Maps each thread to its current job.
         self._dropping = 0  # The number of threads that have dequeued jobs to cancel or fail them.
         self._idle = self._finishers = 0  # Counts of threads waiting for a new job, and for all jobs to finish.
@@ -135,7 +135,7 @@ class Jobs(PerProcess):
                 if Exit.prepared_pid != self._pid:
                     Exit.prepared_pid = self._pid
                     at_exit_of_child(finish, CHILD_EXIT_PRIORITY)
-            self.waiting.append(job)
+            self.waiting[job.future] = job
         if is_alone:
             self._work(0)
         return job.future
@@ -147,7 +147,7 @@ class Jobs(PerProcess):
             with self._lock:
                 if pid != self._pid:  # Unlike a thread, a greenlet keeps running in a forked child.
                     return
-                job = self.waiting.popleft() if self.waiting else None
+                job = self.waiting.popitem(last=False)[1] if self.waiting else None
                 self._threads[thread] = job
                 if not job and not runner.caller:
                     if self._finishers or not may_wait:
@@ -173,9 +173,9 @@ class Jobs(PerProcess):
         """Fails the jobs that were queued throughout an attempt that found no working server, so that each need not repeat the attempt."""
         while True:
             with self._changed:
-                if not self.waiting or self.waiting[0].submitted_at > before:
+                if not self.waiting or next(iter(self.waiting.values())).submitted_at > before:
                     return
-                job = self.waiting.popleft()
+                _, job = self.waiting.popitem(last=False)
                 self._dropping += 1
             with self._dropped():
                 job.args, job.kwargs = (), None
@@ -198,8 +198,7 @@ class Jobs(PerProcess):
             if future.done():
                 return False
             thread, job = next(((thread, job) for thread, job in self._threads.items() if job and job.future is future), (None, None))
-            if not job and (job := next((job for job in self.waiting if job.future is future), None)):
-                self.waiting.remove(job)
+            if not job and (job := self.waiting.pop(future, None)):
                 self._dropping += 1
             elif not job and not self._dropping:
                 raise ValueError("cannot stop the job: its future belongs to another pool or process; call stop_job where you submitted it")
@@ -229,7 +228,7 @@ class Jobs(PerProcess):
     def cancel(self) -> None:
         """Cancels the jobs that have not started."""
         with self._own():
-            jobs, self.waiting = self.waiting, deque()
+            jobs, self.waiting = self.waiting.values(), OrderedDict()
             taken = list(filter(None, self._threads.values()))
             self._unread.clear()
             self._note_idle()
