@@ -1602,10 +1602,12 @@ typedef struct zhitm_numeric_ {
 
 /** Describes a kind of number. */
 static inline const zhitm_numeric_ *zhitm_numeric_of_(zhitm_kind_ kind) {
-    static const zhitm_numeric_ numerics[] = {
-        {'i', 2, INT16_MIN, INT16_MAX, "within 16 bits"}, {'u', 1, 0, UINT8_MAX, "between 0 and 255"},
-        {'f', 4, 0, 0, "within the range of float"},      {'i', sizeof(int), INT_MIN, INT_MAX, "within 32 bits"},
-        {'i', 8, INT64_MIN, INT64_MAX, "within 64 bits"}, {'f', 8, 0, 0, "within the range of double"}};
+    static const zhitm_numeric_ numerics[] = {{'i', 2, INT16_MIN, INT16_MAX, "within 16 bits"},
+                                              {'u', 1, 0, UINT8_MAX, "between 0 and 255"},
+                                              {'f', 4, 0, 0, "within the range of float"},
+                                              {'i', sizeof(int), INT_MIN, INT_MAX, "within 32 bits"},
+                                              {'i', 8, INT64_MIN, INT64_MAX, "within 64 bits with a sign (below 2^63)"},
+                                              {'f', 8, 0, 0, "within the range of double"}};
     return &numerics[kind];
 }
 
@@ -3065,6 +3067,7 @@ ZHIT_NORETURN_ static inline void zhitm_abort_(const zhit_call *call, const char
 
 /* Reads the line and the buffers of a request. */
 
+#define ZHITM_USE_CALL_ "; from the shell, use zhit client --call"
 #define ZHITM_LINE_STEP_ 4096 /* the line is read in steps of this size, so few bytes of buffers are copied twice */
 
 /** Reads up to `size` bytes, which must not be 0. Returns 0 at the end of the request, and -1 if it is cut. */
@@ -3101,7 +3104,8 @@ static inline int zhitm_extend_line_(zhit_call *call) {
     }
     ssize_t count = zhitm_read_(call, line->bytes + line->length, step);
     if (count <= 0) {
-        return zhitm_invalid_request_(call, "it has no line feed; this server takes calls of methods (docs/calls.md)");
+        return zhitm_invalid_request_(
+            call, "it has no line feed; this server takes calls of methods (docs/calls.md)" ZHITM_USE_CALL_);
     }
     line->length += (size_t)count;
     return 1;
@@ -3135,7 +3139,8 @@ static inline int zhitm_read_keys_(zhit_call *call) {
     const char *object = zhitm_skip_spaces_(call->page->line.bytes);
     const char *end = *object == '{' ? zhitm_skip_value_(object, ZHIT_DEPTH_MAX) : NULL;
     if (!end || zhitm_skip_spaces_(end) != line_end) {
-        return zhitm_invalid_request_(call, "its line must be one object of JSON, nested at most ZHIT_DEPTH_MAX deep");
+        return zhitm_invalid_request_(
+            call, "its line must be one object of JSON, nested at most ZHIT_DEPTH_MAX deep" ZHITM_USE_CALL_);
     }
     zhitm_find_members_(object, keys, call->request, ZHITM_KEYS_);
     for (size_t i = 0; i < sizeof arrays / sizeof *arrays; i++) {
@@ -3613,6 +3618,14 @@ static inline void zhit_return_int64(zhit_call *call, int64_t value) {
     if (!zhitm_put_cell_(call, ZHITM_INT64_, &value)) {
         zhitm_add_integer_(zhitm_begin_result_(call), value);
     }
+}
+
+/** Returns a number from 2^63 on, for zhit.hpp. Columns and arrays have no room for it, so it must stand alone. */
+static inline void zhitm_return_above_int64_(zhit_call *call, uint64_t value) {
+    zhitm_buffer_ *line = zhitm_begin_result_(call);
+    zhitm_add_plain_(line, "{\"$\":\"int\",\"v\":\"");
+    zhitm_add_digits_(line, value, 16);
+    zhitm_add_plain_(line, "\"}");
 }
 
 static inline void zhit_return_double(zhit_call *call, double value) {

@@ -24,7 +24,7 @@ from zhit._wire import arrays, classes, pickles, plain
 from zhit._wire.factories import Target, label
 from zhit._wire.failures import only_builtin, pack_error, rebuild
 from zhit._wire.keys import Fields, Reply, Request
-from zhit._wire.messages import ANY_KEY, Buffers, Packed, Reader, decode, joined, marked, pack, read, to_base64
+from zhit._wire.messages import ANY_KEY, NOT_A_MESSAGE, Buffers, Packed, Reader, decode, joined, marked, pack, read, to_base64
 from zhit._wire.operations import OPERATIONS
 from zhit._wire.values import SCALARS, Encoder, LimitError, Refer, are_plain
 from zhit.client import Lost
@@ -110,6 +110,8 @@ class Session:
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 - sent to the caller
+            if request is None and isinstance(error, ValueError) and str(error).endswith(NOT_A_MESSAGE):
+                error.args = (f"{error}; from the shell, use zhit client --call",)
             reply = self._error_reply(error, request)
         if not isinstance(reply, (bytes, list)):
             return _parts(reply)

@@ -19,6 +19,10 @@ ANY_KEY = ""  # As a server's key, this enables pickles for any caller that asks
 INSTANCE = 0  # The handle number of the Hit's own instance.
 NATIVE_FORMS = ("ndarray", "columns")  # The forms that a pool without a class accepts in its replies.
 
+_SEND_JSON = "send one line of JSON, as docs/calls.md describes"
+_NO_OBJECT = "its line must be a JSON object without the key $"
+NOT_A_MESSAGE = (_SEND_JSON, _NO_OBJECT)  # The endings of the errors for input in an entirely different format.
+
 _ONE_PICKLE = {"$": "pickle", "v": [{"$": "bytes", "v": 0}]}  # The marker for a pickle that is its message's only buffer.
 
 Packed = Union[bytes, list[Union[bytes, memoryview]]]  # A short message, or the parts of a long one.
@@ -154,9 +158,9 @@ def parse(line: bytes) -> Fields:
         if end < len(text):
             raise ValueError("the line goes on after its JSON")
     except ValueError as error:
-        raise ValueError(f"cannot read the message: {error}; send one line of JSON, as docs/calls.md describes") from None
+        raise ValueError(f"cannot read the message: {error}; {_SEND_JSON}") from None
     if type(message) is not dict or "$" in message:
-        raise ValueError("cannot read the message: its line must be a JSON object without the key $")
+        raise ValueError(f"cannot read the message: {_NO_OBJECT}")
     return message
 
 
@@ -192,7 +196,7 @@ class Reader:
         if self._problem:
             raise self._problem
         if self._message is None:
-            raise ValueError("cannot read the message: it has no line feed; send one line of JSON, as docs/calls.md describes")
+            raise ValueError(f"cannot read the message: it has no line feed; {_SEND_JSON}")
         if self._missing or self._sizes:
             raise ValueError("cannot read the message: it is shorter than its buffers")
         return self._message, self._buffers if self._has_markers else None

@@ -69,6 +69,22 @@ def check_hit_options(client: Client) -> None:
     client.fails("--timeout", "50ms", "--call", "hang", code=124)
 
 
+def check_plain_requests(client: Client) -> None:
+    for words, stdin in (["say"], b""), ([], b"say\n"), ([], b"42\n"):
+        message = json.loads(client.run(*words, stdin=stdin)[0])["error"]["message"]
+        assert message.endswith("; from the shell, use zhit client --call"), message
+
+
+def check_unsigned_integers(client: Client) -> None:
+    assert b"invert(int64 bits) -> int64\n" in client.run("--methods")[0]
+    for bits in 0, 2**63 - 1:
+        equal(int(client.call("invert", f":={bits}")), 2**64 - 1 - bits)
+    client.fails("--call", "invert", f":={2**63}", says=("below 2^63",))
+    client.fails("--call", "invert", ":=-1", says=(f"between 0 and {2**63 - 1}",))
+    for method in "invert_in_list", "invert_in_pair":
+        client.fails("--call", method, ":=0", says=("exceeds int64", "single uint64_t result"))
+
+
 def check_usage_errors(client: Client) -> None:
     client.fails("--call", "say", "tea", code=2, says=("tea", "=TEXT", ":=JSON", "@FILE", "@-"))
     client.fails("--call", "say", "to:=tea", code=2, says=("JSON",))
@@ -101,5 +117,7 @@ with Site() as site:
         check_exceptions(client)
         check_handles(client)
         check_hit_options(client)
+        check_plain_requests(client)
+    check_unsigned_integers(Client(site, "--pool", "cpp"))
     check_usage_errors(client)
     check_invalid_replies(site)

@@ -1,5 +1,6 @@
 /* Reads the line and the buffers of a request. */
 
+#define ZHITM_USE_CALL_ "; from the shell, use zhit client --call"
 #define ZHITM_LINE_STEP_ 4096 /* the line is read in steps of this size, so few bytes of buffers are copied twice */
 
 /** Reads up to `size` bytes, which must not be 0. Returns 0 at the end of the request, and -1 if it is cut. */
@@ -36,7 +37,8 @@ static inline int zhitm_extend_line_(zhit_call *call) {
     }
     ssize_t count = zhitm_read_(call, line->bytes + line->length, step);
     if (count <= 0) {
-        return zhitm_invalid_request_(call, "it has no line feed; this server takes calls of methods (docs/calls.md)");
+        return zhitm_invalid_request_(
+            call, "it has no line feed; this server takes calls of methods (docs/calls.md)" ZHITM_USE_CALL_);
     }
     line->length += (size_t)count;
     return 1;
@@ -70,7 +72,8 @@ static inline int zhitm_read_keys_(zhit_call *call) {
     const char *object = zhitm_skip_spaces_(call->page->line.bytes);
     const char *end = *object == '{' ? zhitm_skip_value_(object, ZHIT_DEPTH_MAX) : NULL;
     if (!end || zhitm_skip_spaces_(end) != line_end) {
-        return zhitm_invalid_request_(call, "its line must be one object of JSON, nested at most ZHIT_DEPTH_MAX deep");
+        return zhitm_invalid_request_(
+            call, "its line must be one object of JSON, nested at most ZHIT_DEPTH_MAX deep" ZHITM_USE_CALL_);
     }
     zhitm_find_members_(object, keys, call->request, ZHITM_KEYS_);
     for (size_t i = 0; i < sizeof arrays / sizeof *arrays; i++) {

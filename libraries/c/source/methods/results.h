@@ -33,6 +33,14 @@ static inline void zhit_return_int64(zhit_call *call, int64_t value) {
     }
 }
 
+/** Returns a number from 2^63 on, for zhit.hpp. Columns and arrays have no room for it, so it must stand alone. */
+static inline void zhitm_return_above_int64_(zhit_call *call, uint64_t value) {
+    zhitm_buffer_ *line = zhitm_begin_result_(call);
+    zhitm_add_plain_(line, "{\"$\":\"int\",\"v\":\"");
+    zhitm_add_digits_(line, value, 16);
+    zhitm_add_plain_(line, "\"}");
+}
+
 static inline void zhit_return_double(zhit_call *call, double value) {
     int is_nan = (zhitm_bits_of_(value) & ~ZHITM_SIGN_) > ZHITM_INFINITY_; /* JSON has only one */
     uint64_t bits = is_nan ? ZHITM_NAN_ : zhitm_bits_of_(value);

@@ -49,10 +49,12 @@ typedef struct zhitm_numeric_ {
 
 /** Describes a kind of number. */
 static inline const zhitm_numeric_ *zhitm_numeric_of_(zhitm_kind_ kind) {
-    static const zhitm_numeric_ numerics[] = {
-        {'i', 2, INT16_MIN, INT16_MAX, "within 16 bits"}, {'u', 1, 0, UINT8_MAX, "between 0 and 255"},
-        {'f', 4, 0, 0, "within the range of float"},      {'i', sizeof(int), INT_MIN, INT_MAX, "within 32 bits"},
-        {'i', 8, INT64_MIN, INT64_MAX, "within 64 bits"}, {'f', 8, 0, 0, "within the range of double"}};
+    static const zhitm_numeric_ numerics[] = {{'i', 2, INT16_MIN, INT16_MAX, "within 16 bits"},
+                                              {'u', 1, 0, UINT8_MAX, "between 0 and 255"},
+                                              {'f', 4, 0, 0, "within the range of float"},
+                                              {'i', sizeof(int), INT_MIN, INT_MAX, "within 32 bits"},
+                                              {'i', 8, INT64_MIN, INT64_MAX, "within 64 bits with a sign (below 2^63)"},
+                                              {'f', 8, 0, 0, "within the range of double"}};
     return &numerics[kind];
 }
 

@@ -39,6 +39,10 @@ int main() {
     zhit::server server;
     server.type<Counter>("Counter").method("add(number)", &Counter::add);
     server.function("subtract(a, b)", [](int64_t a, int64_t b) { return a - b; });
+    server.function("price()", [] { return 19.99; });
+    server.function("invert(bits)", [](uint64_t bits) { return ~bits; });
+    server.function("invert_in_list(bits)", [](uint64_t bits) { return std::vector<uint64_t>{~bits}; });
+    server.function("invert_in_pair(bits)", [](uint64_t bits) { return std::pair(0, ~bits); });
     server.function("say(to)", [](const std::string &to) { return to; });
     server.function("raw(data)", [](const std::vector<char> &data) { return data; });
     server.function("nothing()", [] {});

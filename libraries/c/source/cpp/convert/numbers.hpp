@@ -32,22 +32,29 @@ template <class T> constexpr auto numeric_of() {
     }
 }
 
+template <class T> constexpr bool exceeds_int64([[maybe_unused]] T value) {
+    if constexpr (std::is_unsigned_v<T> && sizeof(T) == sizeof(int64_t)) {
+        return value > static_cast<T>(INT64_MAX);
+    } else {
+        return false;
+    }
+}
+
 template <class T, class Wide> T narrow(zhit_call *call, int index, Wide value) {
     if constexpr (!std::is_same_v<T, Wide>) {
         using limits = std::numeric_limits<T>;
         if (value < static_cast<Wide>((limits::min)()) || static_cast<Wide>(static_cast<T>(value)) != value) {
-            refuse_argument(call, index,
-                            "between " + std::to_string((limits::min)()) + " and " + std::to_string((limits::max)()));
+            int64_t most = exceeds_int64((limits::max)()) ? INT64_MAX : static_cast<int64_t>((limits::max)());
+            refuse_argument(call, index, "between " + std::to_string((limits::min)()) + " and " + std::to_string(most));
         }
     }
     return static_cast<T>(value);
 }
 
 template <class T> auto widen(T value) {
-    if constexpr (std::is_unsigned_v<T> && sizeof(T) == sizeof(int64_t)) {
-        if (value > static_cast<T>(INT64_MAX)) {
-            throw error("Overflow", "cannot return " + std::to_string(value) + ": it exceeds int64; return it as text");
-        }
+    if (exceeds_int64(value)) {
+        throw error("Overflow", "cannot return " + std::to_string(value) +
+                                    ": it exceeds int64; return it as text, or as a single uint64_t result");
     }
     return static_cast<typename decltype(numeric_of<T>())::type>(value);
 }
@@ -74,6 +81,8 @@ template <class T> struct shipped<T, std::enable_if_t<is_number<T>>> : traits {
     template <class How> static void write(zhit_call *call, T value) {
         if constexpr (std::is_floating_point_v<T>) {
             zhit_return_double(call, static_cast<double>(value));
+        } else if (exceeds_int64(value) && call->depth == 0) {
+            zhitm_return_above_int64_(call, static_cast<uint64_t>(value));
         } else {
             zhit_return_int64(call, widen(value));
         }
