@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-/// How the names of glibc's libraries begin. The kernel itself provides `linux-vdso`.
+/// Name prefixes of glibc's libraries, and of `linux-vdso`, which the kernel provides.
 const GLIBC: [&str; 7] = [
     "libc.so.",
     "libm.so.",
@@ -33,7 +33,7 @@ fn zhit_needs_no_library_but_glibc() {
 
 #[test]
 fn zhit_is_position_independent_with_full_relro() {
-    // The linker's package has this program.
+    // `readelf` is installed together with the linker.
     let read = Command::new("readelf")
         .args(["--segments", "--dynamic", env!("CARGO_BIN_EXE_zhit")])
         .output()

@@ -1,4 +1,4 @@
-//! Broadcasts on one host. If a worker does not answer, the command names it with the reason.
+//! Broadcasts on one host. If a worker does not answer, `zhit broadcast` reports which one and why.
 
 mod long_commands;
 
@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use support::cluster::{LONG_SILENCE, short_silence};
 use support::host::{AMPLE, Host, NEVER, Process, Start, eventually, signal};
 
-/// For the tests that wait until a worker counts as hung.
+/// A short silence limit, for tests that wait for a worker to be reported as hung.
 const SHORT_SILENCE: [&str; 4] = short_silence("1s");
 
 /// Starts a worker that runs `script` for a broadcast.
@@ -17,7 +17,7 @@ fn worker(host: &Host, timing: &[&str], script: &str) -> Process {
     host.zhit(&all).start()
 }
 
-/// Starts this many workers one after another, so that they get their names in order: w1, w2 …
+/// Starts `count` workers one at a time, so that they are named in order: w1, w2 and so on.
 fn workers(host: &Host, count: u32, script: &str) -> Vec<Process> {
     workers_with(host, &LONG_SILENCE, count, script)
 }
@@ -39,7 +39,7 @@ fn broadcast_with(host: &Host, timing: &[&str], arguments: &[&str]) -> Start {
     host.zhit(&[&["broadcast"], timing, arguments].concat())
 }
 
-/// A broadcast with endless patience: it ends only when it knows the result of each worker for certain.
+/// Builds a broadcast that never gives up on a worker: it ends only when every result is certain.
 fn patient_broadcast(host: &Host, arguments: &[&str]) -> Start {
     broadcast(host, &[&["--patience", NEVER], arguments].concat())
 }
@@ -109,7 +109,8 @@ fn workers_without_a_program_answer_with_statistics() {
     host.stop();
 }
 
-/// In one broadcast, workers answer, fail, hang, die and leave. Each is named with the evidence, and the counts add up.
+/// During a single broadcast, different workers answer, fail, hang, die and leave. The report says what happened to
+/// each, and its totals add up.
 #[test]
 fn a_broadcast_names_the_result_of_each_worker_with_evidence() {
     let host = Host::new();
@@ -128,7 +129,7 @@ fn a_broadcast_names_the_result_of_each_worker_with_evidence() {
     let late = worker(&host, &[], script);
     host.wait_for("the late worker", |pong| pong.workers.len() == 7);
     all.remove(2).end_by(Signal::KILL);
-    // This worker has no grace. On SIGTERM, it ends its handler and leaves.
+    // This worker has no grace period, so on SIGTERM it stops its handler and exits right away.
     all.remove(2).end_by(Signal::TERM).code(0);
     let pid = eventually("the handler's pid", || fs::read_to_string(host.room().join("w4")).ok());
     assert!(
@@ -136,7 +137,7 @@ fn a_broadcast_names_the_result_of_each_worker_with_evidence() {
         "the handler still runs"
     );
     command.wait_for_stderr("alpha/w5 hung: ");
-    // A slow worker still answers in time.
+    // A worker that is merely slow is not given up on.
     host.make_file("go");
     let ended = command.wait().code(3).says("alpha/w2 failed: exit 3: no disk\n");
     let ended = ended
@@ -155,7 +156,8 @@ fn a_broadcast_names_the_result_of_each_worker_with_evidence() {
     host.stop();
 }
 
-/// Rules B1, B2: the command asks the same workers through the next broker, and no worker runs the broadcast twice.
+/// Rules B1, B2: after the broker dies, the command asks the same workers through the new broker, and no worker runs
+/// the broadcast twice.
 #[test]
 fn a_broadcast_survives_its_broker() {
     let host = Host::new();
@@ -274,7 +276,7 @@ fn a_rolling_broadcast_stops_after_failures_and_logs_each_job() {
     host.stop();
 }
 
-/// As in `zhit broadcast --joblog log x | head -1`. Each format writes at another time.
+/// This happens in `zhit broadcast --joblog log x | head -1`. The formats differ in when they first write to stdout.
 #[test]
 fn the_job_log_is_complete_though_the_reader_of_the_replies_has_gone() {
     let host = Host::new();
@@ -307,7 +309,7 @@ fn the_job_log_is_complete_though_the_reader_of_the_replies_has_gone() {
     host.stop();
 }
 
-/// Nothing reads the results any more.
+/// There is no reason to keep waiting, because nothing would receive the results.
 #[test]
 fn without_a_job_log_a_broadcast_ends_with_the_reader_of_its_replies() {
     let host = Host::new();
@@ -382,7 +384,8 @@ fn a_new_broker_lists_all_workers_of_the_last_one() {
     host.stop();
 }
 
-/// Rules B2, O9: the broker reads from the state file of a killed worker what it has run, and ends its handlers.
+/// Rules B2, O9: the broker learns from a killed worker's state file whether the broadcast had started, and kills the
+/// handlers that the worker left behind.
 #[test]
 fn a_broadcast_reports_whether_a_killed_worker_had_begun() {
     let host = Host::new();
@@ -408,7 +411,8 @@ fn a_broadcast_reports_whether_a_killed_worker_had_begun() {
     host.stop();
 }
 
-/// Rule A2: a broadcast that waits behind a stopped handler counts as hung, too. Otherwise the command would wait forever.
+/// Rule A2: a broadcast that is queued behind a stopped handler also counts as hung. Otherwise the command would wait
+/// forever.
 #[test(wide("real time"))]
 fn a_broadcast_behind_a_stopped_handler_counts_as_hung() {
     let host = Host::new();
@@ -422,7 +426,7 @@ fn a_broadcast_behind_a_stopped_handler_counts_as_hung() {
     host.stop();
 }
 
-/// The broker goes on, and creates its socket again.
+/// The same broker keeps running and recreates the socket.
 #[test]
 fn a_broker_replaces_its_removed_socket() {
     let host = Host::new();
@@ -436,7 +440,7 @@ fn a_broker_replaces_its_removed_socket() {
     host.stop();
 }
 
-/// If the handler of a broadcast could send another one, this could go on forever.
+/// Nested broadcasts are refused because they could trigger each other forever.
 #[test]
 fn the_error_of_a_nested_broadcast_names_the_reason() {
     let mut host = Host::new();

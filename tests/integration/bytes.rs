@@ -1,4 +1,5 @@
-//! The output of `zhit client`: the exact reply to stdin, one line for each argument or line, or JSON objects.
+//! The output of `zhit client`: the unmodified reply when stdin is the request, one line per argument or input line, or
+//! JSON objects.
 
 use std::ffi::OsStr;
 use std::fmt::Write as _;
@@ -44,7 +45,7 @@ fn replies_to_arguments_end_with_one_newline() {
     host.stop();
 }
 
-/// Node and some CI runners give such a pipe to their child processes.
+/// Node and some CI runners give their child processes a non-blocking pipe as stdout.
 #[test]
 fn a_non_blocking_stdout_gets_every_byte() {
     const BYTES: usize = 30_000_000;
@@ -55,7 +56,7 @@ fn a_non_blocking_stdout_gets_every_byte() {
     client.wait().code(0).quiet();
 }
 
-/// If a standard stream is closed, the next socket would get its number, and then all that the client prints.
+/// If a standard stream is closed, a new socket could reuse its file descriptor and receive the client's output.
 #[test]
 fn sockets_do_not_replace_closed_standard_streams() {
     let host = Host::serving(1, &[]);
@@ -124,7 +125,7 @@ fn a_line_is_answered_before_the_next_one_arrives() {
     host.stop();
 }
 
-/// Parses the output of a client, which has one JSON object on each line.
+/// Parses a client's output as one JSON object per line.
 fn objects(text: &str) -> Vec<Value> {
     text.lines()
         .map(|line| serde_json::from_str(line).expect("a JSON object on each line"))

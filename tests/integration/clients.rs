@@ -1,4 +1,4 @@
-//! Clients that wait in a queue, that another host refuses, or that still print a reply after slot and broker have exited.
+//! Clients that wait in a queue, are refused by another host, or print a reply after their slot and broker have exited.
 
 use std::fs;
 use std::time::Duration;
@@ -11,8 +11,10 @@ const SECOND: Duration = Duration::from_secs(1);
 
 const WAITS_FOR_GO: &str = "echo started > $ROOM/started; until [ -e $ROOM/go ]; do sleep 0.01; done; cat";
 
-/// Fails unless a queued client exits after its `--wait 2s`. Three other clients with `--wait 1s`, one after the other, are the upper
-/// limit. If the machine stalls, that delays them, too. A single one with `--wait 3s` would end together with the client.
+/// Checks that a queued client gives up once its `--wait 2s` has expired.
+///
+/// The upper bound is the time that three consecutive clients with `--wait 1s` take, so it stretches if the machine
+/// stalls. A single client with `--wait 3s` would not do: after a long stall, it would expire together with `client`.
 #[track_caller]
 fn exits_after_two_seconds(mut client: Process) -> Ended {
     let empty_host = Host::new();
@@ -41,7 +43,7 @@ fn a_client_with_a_short_ttl_keeps_its_place_in_the_queue() {
     host.wait_for_file("started");
     let hasty = host.client(&["--ttl", "500ms", "--wait", "20s", "b"]).start();
     host.wait_for("a client in the queue", |pong| pong.queued == 1);
-    // This client leaves the queue after its `--wait`, not after its ttl.
+    // This client leaves the queue when its `--wait` expires, not when its shorter `--ttl` does.
     let last = host.client(&["--ttl", "500ms", "--wait", "2s", "c"]).start();
     host.wait_for("both clients in the queue", |pong| pong.queued == 2);
     exits_after_two_seconds(last).code(5).says("1 of 1 are leased");
@@ -57,8 +59,8 @@ fn a_queued_client_reports_that_nothing_ran_if_its_broker_exits() {
     host.start_broker(&[]);
     let mut client = host.client(&["--wait", "2s", "x"]).start();
     host.wait_for("the client in the queue", |pong| pong.queued == 1);
-    // Without the broker's answer to an OPEN, the client cannot know that nothing ran. So it must read the answer to its first
-    // one, and must send no further one to a broker that exits.
+    // The client only knows that nothing ran if the broker has answered every OPEN. So let it read the answer to its
+    // first OPEN, then stop it, so that it cannot send another while the broker is exiting.
     let broker = host.take_broker();
     wait_until_asleep(&[broker.pid(), client.pid()]);
     client.signal(Signal::STOP);
@@ -82,14 +84,14 @@ fn a_client_prints_a_received_reply_after_its_slot_and_broker_have_exited() {
     host.wait_for_slots(1);
     host.take_worker().end_by(Signal::TERM).code(0);
     host.take_broker().end_by(Signal::TERM).code(0);
-    // No broker runs for longer than the ttl of the first client.
+    // Leave the host without a broker for longer than the first client's `--ttl`.
     host.client(&["--wait", "3s", "y"]).run().code(4);
     host.make_file("read");
     reader.wait().code(0).wrote("3000001\n").quiet().within(5 * SECOND);
     host.stop();
 }
 
-/// Ann works on alpha. On beta, her own key may use another pool only.
+/// Ann's client runs on alpha. On beta, her key only grants access to a different pool.
 #[test]
 fn a_client_that_another_host_refuses_waits_for_a_slot_on_its_own_host() {
     let mut cluster = Cluster::with_keys(&["alpha", "beta"]);

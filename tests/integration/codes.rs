@@ -48,7 +48,7 @@ fn wrong_arguments_give_exit_code_2_and_a_hint() {
     assert!(!host.runtime_base().exists(), "a wrong command line creates no files");
 }
 
-/// `--hold` exits with the same codes as env(1) and shells.
+/// `--hold` uses the same exit codes as env(1) and shells.
 #[test]
 fn a_missing_command_gives_exit_code_127_and_a_file_that_is_not_executable_126() {
     let host = Host::serving(1, &[]);
@@ -68,7 +68,7 @@ fn a_missing_command_gives_exit_code_127_and_a_file_that_is_not_executable_126()
 #[test]
 fn a_client_does_not_read_its_request_from_a_terminal() {
     let host = Host::new();
-    // `script` gives its command a terminal.
+    // `script` runs its command in a terminal.
     let command = format!("{} client --local", env!("CARGO_BIN_EXE_zhit"));
     let ended = Start::new("script", &["-qec", &command, "/dev/null"])
         .stdin("")
@@ -112,7 +112,7 @@ fn a_second_broker_exits_and_names_the_first() {
 #[test]
 fn a_client_ends_silently_if_the_reader_of_its_output_exits() {
     let host = Host::serving(1, &["--builtin", "echo"]);
-    // As in `zhit client x | head -c0`, where SIGPIPE ends any program.
+    // As in `zhit client x | head -c0`, the client dies of SIGPIPE like any other program.
     host.client(&["x"]).close_stdout().run().died_by(Signal::PIPE).quiet();
     host.wait_for_slots(1);
     let endless = host

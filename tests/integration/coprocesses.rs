@@ -1,10 +1,10 @@
-//! `--framing`: a program that serves all requests of one Hit (a co-process).
+//! Co-processes (`--framing`), where one process serves all requests of a Hit.
 
 use std::io::Write as _;
 
 use support::host::{AMPLE, Host};
 
-/// Answers each line with the line itself, its number, and the pid of this process.
+/// A script that answers each line with the line itself, its line number and the script's pid.
 const COUNTER: &str = "n=0; while read -r line; do n=$((n+1)); echo \"$line $n $$\"; done";
 
 fn host_with_framing(slots: u32, options: &[&str], framing: &str, script: &str) -> Host {
@@ -12,7 +12,7 @@ fn host_with_framing(slots: u32, options: &[&str], framing: &str, script: &str) 
     Host::with_script(slots, &[options, &framing].concat(), script)
 }
 
-/// The line, number and pid in a reply of [`COUNTER`].
+/// Splits a reply from [`COUNTER`] into line, number and pid.
 fn words(line: &str) -> (&str, &str, &str) {
     let mut words = line.split(' ');
     let mut next = || words.next().unwrap_or_default();
@@ -27,7 +27,7 @@ fn resident_kib(pid: u32) -> u64 {
     number.expect("a number of KiB")
 }
 
-/// If the worker kept the memory, each handler would start more slowly, because a fork copies the page tables.
+/// If the worker held on to the memory, handlers would start more slowly, because fork copies the page tables.
 #[test(wide("floods"))]
 fn a_worker_returns_the_memory_of_large_bodies() {
     const BODY_BYTES: usize = 20_000_000;
@@ -140,7 +140,7 @@ fn unrequested_output_ends_the_hit_and_is_part_of_the_error() {
         .says("wrote \"more\" without a request")
         .says("request 1 was answered");
     host.wait_for_handlers_to_end();
-    // The same if the output comes before the first request.
+    // Output before the first request is reported in the same way.
     let early = host_with_framing(1, &["--warm", "0"], "lines", "echo ready; exec sleep 1000");
     early
         .client(&["a"])
@@ -221,7 +221,7 @@ fn the_end_of_a_hit_closes_the_stdin_of_its_process() {
     );
     host.client(&["a"]).run().code(0);
     assert_eq!(host.wait_for_file("bye"), "bye");
-    // A process that ignores this and SIGTERM is killed. Then the slot serves the next Hit.
+    // A process that ignores both end of file and SIGTERM is killed, which frees the slot for the next Hit.
     let deaf = host_with_framing(
         1,
         &["--grace", "100ms"],
@@ -265,7 +265,7 @@ fn each_spare_process_serves_one_hit() {
     host.stop();
 }
 
-/// The worker starts this process before a broker has answered.
+/// The worker starts its first spare process before it has heard from a broker.
 #[test]
 fn the_first_spare_process_knows_its_host() {
     let script = "echo $ZHIT_HOST > $ROOM/host; exec cat";

@@ -1,4 +1,4 @@
-//! Commands reach the living hosts, however many others are down, and their diagnoses stay current.
+//! Commands reach the live hosts no matter how many others are down, and do not report stale errors.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use support::cluster::{Cluster, addresses, layout};
 use support::host::{Host, eventually};
 
-/// Waiting half a second for each of these would take far longer than any command does.
+/// Enough hosts that waiting half a second for each would make any of the commands time out.
 const DEAD_HOSTS: usize = 199;
 
 /// A layout with many hosts, of which only the last has a worker.
@@ -51,7 +51,7 @@ impl MostlyDead {
     }
 }
 
-/// A port that ignores new connections, because its queue is full.
+/// Opens a port whose accept queue is full, so that the kernel drops new connection attempts.
 fn dropping_port(address: &str) -> (TcpListener, TcpStream) {
     let port = TcpListener::bind(address).unwrap();
     rustix::net::listen(&port, 0).unwrap();
@@ -70,7 +70,7 @@ fn commands_find_one_living_host_behind_many_that_refuse_connections() {
 fn commands_find_one_living_host_behind_many_that_drop_packets() {
     let site = MostlyDead::new();
     let mut ports = Vec::new();
-    // The living broker must not take the places in the queues.
+    // Stop the live broker meanwhile, so that its own connections do not fill the accept queues first.
     site.living.while_stopped(|| {
         let dead = &site.addresses[..DEAD_HOSTS];
         ports.extend(dead.iter().map(|address| dropping_port(address)));

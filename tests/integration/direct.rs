@@ -1,5 +1,5 @@
-//! The direct route from a client to its slot. It works without the broker. If it fails, the client continues through the broker, at the
-//! same byte.
+//! The direct route from a client to its slot, which bypasses the broker. If it fails, the client falls back to the
+//! broker and resumes at the same byte.
 
 use std::fs;
 use std::io::Write as _;
@@ -26,13 +26,13 @@ use zhit_core::protocol::message::{
 };
 use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Status, Term, mesh};
 
-/// Within this time a broker or slot answers, even on a busy machine.
+/// How long to wait for a broker or slot to answer. Generous enough for a busy machine.
 const ANSWER_WAIT: Duration = Duration::from_secs(20);
 
-/// A body that is many windows long.
+/// Many times the size of the flow control window.
 const BODY_BYTES: usize = 64 * 1024 * 1024;
 
-/// The route fails when this much of the body has passed.
+/// How much of the body is transferred before the test breaks the route.
 const SOME_BYTES: u64 = 6 * 1024 * 1024;
 
 fn echo_host() -> Host {
@@ -43,7 +43,8 @@ fn slot_socket(host: &Host) -> PathBuf {
     host.runtime_dir().join("members/w1.1")
 }
 
-/// Puts a relay in front of the slot's socket, which exists from the first lease on.
+/// Puts a relay in front of the slot's socket. Runs one Hit first, because the slot creates the socket on its first
+/// lease.
 fn start_relay(host: &Host) -> Relay {
     host.client(&["x"]).run().code(0).wrote("x\n");
     host.wait_for_slots(1);
@@ -59,16 +60,16 @@ fn body() -> Vec<u8> {
     words.take(BODY_BYTES / 8).collect::<Vec<_>>().into_flattened()
 }
 
-/// Longer than everything else that passes the relay in a round, so its counters show whether the line did.
+/// Longer than all other traffic of one round trip, so the relay's byte counters show whether the line went through it.
 const LONG_LINE: usize = 2000;
 
-/// Starts a client, and sends lines until requests and replies take the direct route. Returns the client, and how many bytes it has
-/// written.
+/// Starts a client and sends lines until both requests and replies take the direct route. Returns the client and the
+/// number of bytes that it has written to stdout.
 fn client_on_direct_route(host: &Host, relay: &Relay) -> (Process, usize) {
     client_on_direct_route_with(host, relay, &[])
 }
 
-/// The same, with these flags.
+/// Like `client_on_direct_route`, with extra flags for the client.
 fn client_on_direct_route_with(host: &Host, relay: &Relay, flags: &[&str]) -> (Process, usize) {
     let mut client = host.client(&[&["--lines"], flags].concat()).hold_stdin().start();
     let mut output_bytes = 0;
@@ -96,7 +97,7 @@ fn numbers(from: usize, to: usize) -> String {
 
 #[test]
 fn replies_arrive_while_the_broker_is_stopped() {
-    // With this interval, the worker does not replace the broker during the test.
+    // The long interval keeps the worker from replacing the stopped broker during the test.
     let mut host = Host::serving(1, &["--interval", "5s", "--builtin", "echo"]);
     let relay = start_relay(&host);
     let (mut client, output_bytes) = client_on_direct_route(&host, &relay);
@@ -143,7 +144,8 @@ fn killing_the_broker_does_not_disturb_the_direct_route() {
     host.stop();
 }
 
-/// The client's socket connects again by itself. The slot ignores the new connection until the client resumes its Hit.
+/// The client's socket reconnects automatically, but the slot ignores the new connection until the client resumes its
+/// Hit.
 #[test]
 fn a_client_resumes_its_hit_after_its_socket_has_reconnected() {
     let host = echo_host();
@@ -185,7 +187,7 @@ fn a_client_returns_to_a_repaired_direct_route() {
         (after.0 - before.0 >= long && after.1 - before.1 >= long).then_some(())
     });
     assert_eq!(relay.connections(), 2);
-    // The client has slept between its attempts. A client that polls would use most of a processor.
+    // Check that the client slept between attempts. Busy polling would have used most of a CPU.
     let (took, used) = (clock::now().since(began).as_millis(), processor_ms() - used_before);
     assert!(u128::from(used) < took / 4, "{used} ms of processor time in {took} ms");
     drop(client.stdin.take());
@@ -198,7 +200,8 @@ fn a_client_returns_to_a_repaired_direct_route() {
 fn a_client_that_the_next_broker_does_not_know_learns_of_its_workers_death() {
     let mut host = echo_host();
     let relay = start_relay(&host);
-    // With this interval, the client does not notice silence during the test. It asks because its connection has ended.
+    // The interval is too long for a silence timeout, so only the closed connection can prompt the client to ask the
+    // broker.
     let (client, _) = client_on_direct_route_with(&host, &relay, &["--interval", "1m", "--patience", NEVER]);
     host.take_broker().end_by(Signal::KILL);
     host.wait_for("the Hit at the next broker", |pong| {
@@ -210,12 +213,13 @@ fn a_client_that_the_next_broker_does_not_know_learns_of_its_workers_death() {
     host.stop();
 }
 
-/// Sends a large body to the slot and back, and makes the direct route fail meanwhile. Fails unless the whole body returns.
+/// Echoes a large body through the slot, calls `fails` to break the direct route midway, and checks that the whole body
+/// comes back.
 fn large_body_survives(fails: impl FnOnce(&Relay)) {
     large_body_survives_with(&LONG_SILENCE, fails);
 }
 
-/// The same, with these flags. With `--hit`, another client has opened the Hit.
+/// Like `large_body_survives`, with extra flags for the client. With `--hit`, another client opens the Hit first.
 fn large_body_survives_with(flags: &[&str], fails: impl FnOnce(&Relay)) {
     let host = echo_host();
     let relay = start_relay(&host);
@@ -228,7 +232,7 @@ fn large_body_survives_with(flags: &[&str], fails: impl FnOnce(&Relay)) {
     let arguments = [flags, &name[..]].concat();
     let mut client = host.client(&arguments).hold_stdin().digest_stdout().start();
     let mut stdin = client.stdin.take().expect("stdin is a pipe");
-    // The second half is held back, so the body cannot end before the route fails.
+    // Hold back the second half, so that the transfer cannot finish before the route fails.
     let (failed, failure) = mpsc::channel();
     let writer = thread::spawn(move || {
         let (first, second) = body.split_at(BODY_BYTES / 2);
@@ -259,7 +263,7 @@ fn large_body_survives_with(flags: &[&str], fails: impl FnOnce(&Relay)) {
     host.stop();
 }
 
-/// Waits until a client has written a whole body and has exited. Returns the length and the digest of its output.
+/// Waits for a client to write the whole body and exit. Returns the length and digest of its output, and how it ended.
 fn finish(mut client: Process) -> ((usize, u64), Ended) {
     eventually("the client's end", || (!client.is_running()).then_some(()));
     client.wait_for_stdout(BODY_BYTES);
@@ -370,7 +374,7 @@ fn the_route_flag_forces_a_route() {
     host.stop();
 }
 
-// Single messages to the broker and to the slot's own socket.
+// The tests below send individual protocol messages to the broker and to the slot's own socket.
 
 fn connect(context: &Context, path: &std::path::Path) -> Dealer {
     let mut dealer = Dealer::new(context).expect("a socket");
@@ -461,7 +465,7 @@ fn close(hit: HitKey, attach: u32) -> Message {
     })
 }
 
-/// The Hit's connection is lent to the server, and another process closes the Hit.
+/// Another process closes the Hit while the slot has lent the caller's connection to the server.
 #[test]
 fn a_slot_goes_on_after_a_lent_hit_was_closed() {
     let site = SocketHost::new(1, &[], &[]);
@@ -481,7 +485,7 @@ fn a_slot_goes_on_after_a_lent_hit_was_closed() {
     site.stop();
 }
 
-/// Rule R2.
+/// Checks protocol rule R2.
 #[test]
 fn a_slot_ignores_messages_without_its_key_and_attach_number() {
     let host = Host::with_script(1, &[], "echo ran >> $ROOM/ran; cat");
@@ -520,7 +524,7 @@ fn a_slot_ignores_messages_without_its_key_and_attach_number() {
         keep_alive(key, 2),
         close(key, 0),
         keep_alive(key, 0),
-        // Messages that only a broker may send, and OPEN, which must pass the broker.
+        // Messages that only a broker may send, and OPEN, which must go through the broker.
         Message::Open(lease),
         Message::Released(Released { hit: key }),
         Message::Disconnect(Disconnect::NotRegistered),
@@ -530,7 +534,7 @@ fn a_slot_ignores_messages_without_its_key_and_attach_number() {
     ] {
         send(&mut direct, &message);
     }
-    // The slot reads its messages in order. The first answer belongs to this one, so the slot has ignored all others.
+    // The slot handles messages in order. If its first answer is to this message, it ignored all the earlier ones.
     let Message::Open(first) = open(key) else {
         unreachable!()
     };
@@ -584,7 +588,7 @@ fn messages_of_newer_releases_are_dropped_and_logged() {
     };
     let ping = || Message::Ping(Ping { nonce: 1 });
     for frames in [
-        // The first two are for the broker. It forwards the third one to the slot. The last one is inside RELAY.
+        // The first two are for the broker, the third is forwarded to the slot, and the last is wrapped in a RELAY.
         with_command(ping(), 0x4f),
         with_command(ping(), 0xff),
         with_command(keep_alive(key, 1), 0x3f),
@@ -607,7 +611,7 @@ fn messages_of_newer_releases_are_dropped_and_logged() {
     host.stop();
 }
 
-/// The broker reads only the heads of these messages and forwards them. The slot cannot decode them.
+/// The broker forwards these messages after reading only their heads, so it is the slot that fails to decode them.
 #[test(wide("floods"))]
 fn a_flood_of_invalid_messages_gives_a_few_log_lines_and_a_count() {
     const FLOOD: usize = 20_000;
@@ -624,7 +628,7 @@ fn a_flood_of_invalid_messages_gives_a_few_log_lines_and_a_count() {
             (client.send(broken.clone()).expect("a socket") == Sent::Done).then_some(())
         });
     }
-    // The slot reads its messages in order, so it has read the flood when it answers.
+    // The slot handles messages in order, so its answer proves that it has read the whole flood.
     send(&mut client, &request(key, 1));
     assert!(matches!(receive(&mut client), Message::Data(_)));
     host.worker().wait_for_stderr("similar log lines");

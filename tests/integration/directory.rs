@@ -1,4 +1,4 @@
-//! Runtime directories that zhit refuses. Broker, worker and client name the cause and the fix.
+//! Unusable runtime directories. The broker, worker and client each report the cause and the fix.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, symlink};
@@ -8,8 +8,8 @@ use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::Signal;
 use support::host::Host;
 
-/// Fails unless broker, worker and client refuse this directory with code 2 and these texts. If the client waited for a broker first,
-/// the test would time out.
+/// Checks that the broker, worker and client all reject `directory` with exit code 2 and print `texts`. The client must
+/// do so before it waits for a broker, or the test times out.
 #[track_caller]
 fn assert_refused(host: &Host, directory: &Path, texts: &[&str]) {
     for arguments in [&["broker"][..], &["worker"], &["client", "--wait", "1h", "x"]] {

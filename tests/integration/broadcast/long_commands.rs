@@ -5,7 +5,7 @@ use support::host::{Host, eventually, signal};
 
 use super::{end, patient_broadcast, workers};
 
-/// Runs the request as a script.
+/// A broadcast handler that runs the request as a shell script.
 const SHELL: &str = r#"cd $ROOM; eval "$(cat)""#;
 
 const HANG: &str = "echo $ZHIT_BROADCAST >id; exec sleep 1000";
@@ -61,7 +61,8 @@ fn a_stopped_worker_does_not_start_a_command_after_its_deadline() {
         .run()
         .code(124)
         .says("may still run on alpha/w2");
-    // The worker's deadline is later than the issuer's by the time that the request took to reach the broker.
+    // The worker's deadline is slightly later than the sender's, because the request took time to reach the broker.
+    // This second timeout lets it pass.
     patient_broadcast(&host, &["--timeout", "1s", "true"]).run().code(124);
     all[1].signal(Signal::CONT);
     patient_broadcast(&host, &["test -e w1 -a ! -e w2"]).run().code(0);
