@@ -186,7 +186,7 @@ fn a_broadcast_survives_its_broker() {
 }
 
 #[test]
-fn handlers_of_hits_may_send_broadcasts_and_those_of_broadcasts_may_not() {
+fn a_hit_handler_may_broadcast_but_a_broadcast_handler_may_not() {
     let host = Host::new();
     let program = env!("CARGO_BIN_EXE_zhit");
     let again = format!("{program} broadcast x 2>&1; echo $?");
@@ -278,7 +278,7 @@ fn a_rolling_broadcast_stops_after_failures_and_logs_each_job() {
 
 /// This happens in `zhit broadcast --joblog log x | head -1`. The formats differ in when they first write to stdout.
 #[test]
-fn the_job_log_is_complete_though_the_reader_of_the_replies_has_gone() {
+fn the_job_log_is_complete_even_if_stdout_is_closed() {
     let host = Host::new();
     let script = "echo $ZHIT_WORKER; [ $ZHIT_WORKER != w2 ] || exit 3; [ $ZHIT_WORKER != w3 ] || sleep 0.3";
     let all = workers(&host, 4, script);
@@ -311,7 +311,7 @@ fn the_job_log_is_complete_though_the_reader_of_the_replies_has_gone() {
 
 /// There is no reason to keep waiting, because nothing would receive the results.
 #[test]
-fn without_a_job_log_a_broadcast_ends_with_the_reader_of_its_replies() {
+fn without_a_job_log_a_broadcast_ends_when_stdout_is_closed() {
     let host = Host::new();
     let all = workers(&host, 2, "[ $ZHIT_WORKER = w1 ] || exec sleep 1000; echo fine");
     let ended = patient_broadcast(&host, &["x"]).close_stdout().run();
@@ -359,7 +359,7 @@ fn impossible_broadcasts_fail_with_the_reason() {
 
 /// Rule B1: a new broker also lists workers that hang, or have not registered with it yet.
 #[test(wide("real time"))]
-fn a_new_broker_lists_all_workers_of_the_last_one() {
+fn a_new_broker_lists_all_workers_of_its_predecessor() {
     let host = Host::new();
     let mut all = workers_with(&host, &SHORT_SILENCE, 6, "cat");
     for _ in 0..3 {

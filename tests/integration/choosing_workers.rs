@@ -69,7 +69,7 @@ fn a_dry_run_lists_the_workers_and_runs_nothing() {
 }
 
 #[test]
-fn an_idle_exception_is_reported_before_the_command_has_run() {
+fn an_except_that_matches_nothing_is_reported_before_the_command_finishes() {
     let host = Host::serving(1, &["--on-broadcast", "sh"]);
     let script = format!("until test -e {}/go; do sleep 0.05; done", host.room().display());
     let mut running = host.zhit(&["broadcast", "--except", "alfa*,alpha/w9", &script]).start();

@@ -29,7 +29,7 @@ fn resident_kib(pid: u32) -> u64 {
 
 /// If the worker held on to the memory, handlers would start more slowly, because fork copies the page tables.
 #[test(wide("floods"))]
-fn a_worker_returns_the_memory_of_large_bodies() {
+fn a_worker_frees_its_memory_after_large_bodies() {
     const BODY_BYTES: usize = 20_000_000;
     const RESIDENT_KIB_MAX: u64 = 32 * 1024;
     let mut host = Host::new();

@@ -60,14 +60,14 @@ fn dropping_port(address: &str) -> (TcpListener, TcpStream) {
 }
 
 #[test(wide("real time"))]
-fn commands_find_one_living_host_behind_many_that_refuse_connections() {
+fn commands_find_one_live_host_among_many_that_refuse_connections() {
     let site = MostlyDead::new();
     site.assert_is_found();
     site.living.stop();
 }
 
 #[test(wide("real time"))]
-fn commands_find_one_living_host_behind_many_that_drop_packets() {
+fn commands_find_one_live_host_among_many_that_drop_packets() {
     let site = MostlyDead::new();
     let mut ports = Vec::new();
     // Stop the live broker meanwhile, so that its own connections do not fill the accept queues first.
@@ -83,7 +83,7 @@ fn commands_find_one_living_host_behind_many_that_drop_packets() {
 }
 
 #[test(wide("real time"))]
-fn commands_find_one_living_host_behind_many_that_are_frozen() {
+fn commands_find_one_live_host_among_many_that_are_frozen() {
     let site = MostlyDead::new();
     let bind = |address| TcpListener::bind(address).unwrap();
     let _ports: Vec<TcpListener> = site.addresses[..DEAD_HOSTS].iter().map(bind).collect();
@@ -132,7 +132,7 @@ fn a_broadcast_reaches_named_hosts_through_the_only_one_that_knows_its_key() {
 }
 
 #[test]
-fn a_command_for_a_living_host_dials_no_other() {
+fn a_command_for_a_live_host_connects_to_no_other_host() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     cluster.hosts[1].start_worker(&["--on-broadcast", "echo done", "--", "cat"]);
     cluster.hosts[1].wait_for_slots(1);
@@ -150,7 +150,7 @@ fn a_command_for_a_living_host_dials_no_other() {
 }
 
 #[test(wide("real time"))]
-fn a_host_that_has_stopped_is_no_longer_said_to_answer_with_another_key() {
+fn the_wrong_key_diagnosis_is_dropped_once_the_host_stops() {
     let mut cluster = Cluster::with_keys(&["alpha", "beta"]).with_short_silence();
     let other = Cluster::with_keys(&["beta"]);
     let key_of = |cluster: &Cluster| cluster.hosts.last().unwrap().zhit(&["keygen", "-y"]).run().text();

@@ -197,7 +197,7 @@ fn a_client_returns_to_a_repaired_direct_route() {
 }
 
 #[test]
-fn a_client_that_the_next_broker_does_not_know_learns_of_its_workers_death() {
+fn a_client_learns_that_its_worker_died_even_if_the_new_broker_does_not_know_the_client() {
     let mut host = echo_host();
     let relay = start_relay(&host);
     // The interval is too long for a silence timeout, so only the closed connection can prompt the client to ask the
@@ -307,7 +307,7 @@ fn a_slow_connection_carries_a_body_once() {
 }
 
 #[test(wide("real time"))]
-fn an_interrupt_passes_a_body_on_a_slow_connection() {
+fn an_interrupt_overtakes_a_body_on_a_slow_connection() {
     const BYTES_PER_SECOND: u64 = 500_000;
     let script = "read -r line; [ \"$line\" = x ] && echo x && exit; exec 3<&0; trap 'echo > $ROOM/ended; exit' TERM; cat <&3 > /dev/null & wait";
     let host = Host::with_script(1, &[], script);
@@ -328,7 +328,7 @@ fn an_interrupt_passes_a_body_on_a_slow_connection() {
 }
 
 #[test(wide("slow repetitions"))]
-fn a_client_reaches_a_slot_without_its_socket_through_the_broker() {
+fn a_client_goes_through_the_broker_if_the_slots_socket_is_missing() {
     let host = echo_host();
     host.client(&["x"]).run().code(0);
     host.wait_for_slots(1);
@@ -467,7 +467,7 @@ fn close(hit: HitKey, attach: u32) -> Message {
 
 /// Another process closes the Hit while the slot has lent the caller's connection to the server.
 #[test]
-fn a_slot_goes_on_after_a_lent_hit_was_closed() {
+fn a_slot_keeps_serving_after_a_lent_hit_is_closed() {
     let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));

@@ -113,7 +113,7 @@ fn only_a_stream_may_be_longer_than_a_reply() {
 }
 
 #[test(wide("real time"))]
-fn a_command_finishes_without_its_reader_which_then_reports_the_gap() {
+fn a_command_finishes_while_its_reader_is_stopped_and_the_gap_is_reported() {
     let host = Host::new();
     let all = workers(&host, 1, SHELL);
     let script = "echo >began; until [ -e go ]; do sleep 0.01; done; seq 1000000; echo >finished";
@@ -176,7 +176,7 @@ fn an_endless_command_is_stopped_once_the_pipe_is_closed() {
 }
 
 #[test]
-fn nobody_is_asked_if_too_few_workers_match_or_the_flags_are_wrong() {
+fn no_worker_is_asked_if_too_few_match_or_the_flags_are_wrong() {
     let host = Host::new();
     let all = workers(&host, 2, SHELL);
     let run = |arguments: &[&str]| patient_broadcast(&host, arguments).run();
