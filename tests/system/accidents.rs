@@ -1,4 +1,5 @@
-//! Ordinary accidents. After each one, what `zhit ping` and `/healthz` say must match what a real caller gets.
+//! Stages everyday accidents, such as a deleted socket or a full disk. After each one, `zhit ping` and `/healthz` must
+//! agree with what a real caller experiences.
 
 use harness::Test;
 use support::cluster::addresses;
@@ -9,7 +10,7 @@ use crate::{name_of, named};
 
 const NEEDS: [&str; 6] = ["root", "nsenter", "python3", "openssl", "curl", "cc"];
 
-/// Creates the files that the rows use. `certify NAME SECONDS` issues a certificate that expires after that time.
+/// Creates the files that the accidents use. `certify NAME SECONDS` issues a certificate that expires after that time.
 const PREPARE: &str = r#"
 printf '#!/bin/sh\n. ./library\ncat >"$ZHIT_DIR/in" && cat "$ZHIT_DIR/in"\n' >program && chmod +x program && touch library index
 cp /bin/cat cat
@@ -55,15 +56,16 @@ const BACKEND: &[&str] = &[
 enum Effect {
     /// Callers are served, and `ping` exits with 0.
     None,
-    /// The same, and `ping` says this.
+    /// Callers are served, and `ping` exits with 0 but prints this warning.
     Warning(&'static str),
-    /// Every request fails, which may be the callers' fault. `ping` says this, but exits with 0.
+    /// Every request fails, which may be the callers' fault. `ping` prints this message but exits with 0.
     Failures(&'static str),
-    /// No caller is served. `ping` says this and exits with 3, and `/healthz` returns this status.
+    /// No caller is served. `ping` prints the message and exits with 3, and `/healthz` returns the HTTP status.
     Outage(&'static str, &'static str),
 }
 
-/// A name, the processes to start, a script with the accident, its effect, and any script that repairs it. `$LAST` is the last process.
+/// The name, the processes to start, a script that causes the accident, its effect, and an optional script that undoes
+/// it. In the scripts, `$LAST` is the pid of the process that was started last.
 type Accident = (
     &'static str,
     &'static [&'static str],
@@ -111,7 +113,7 @@ pub(crate) fn trials() -> Vec<Test> {
 /// A host whose runtime directory is a small tmpfs, as under systemd.
 struct Stage {
     host: Host,
-    /// A process in the mount namespace.
+    /// A process that keeps the mount namespace alive.
     holder: Process,
     /// The addresses for TLS, the backend and the metrics.
     addresses: Vec<String>,

@@ -1,4 +1,4 @@
-//! The completions know the names of the running cluster, in each shell.
+//! Checks that each shell completes the names of the running cluster's pools, workers and Hits.
 
 use harness::Test;
 use support::host::Host;
@@ -6,7 +6,8 @@ use support::host::Host;
 use crate::documents::bash;
 use crate::test;
 
-/// A shell waits only 0.3 s for names, and zhit 0.1 s for answers. That is too short on a busy machine, so this `timeout` polls for names.
+/// Replaces `timeout` with a script that retries until zhit prints some names. The completions normally wait only 0.3 s
+/// for zhit, which waits 0.1 s for the cluster, and that is too short on a busy machine.
 const PATIENT: &str = r#"
     mkdir bin; PATH=$PWD/bin:$PATH
     printf '%s\n' '#!/bin/sh' 'shift 3' 'for try in $(seq 100); do "$@" | grep . && break; done' >bin/timeout; chmod +x bin/timeout"#;
@@ -27,7 +28,7 @@ const FISH: &str = r#"
             complete -C "zhit $line" | string replace -r "\t.*" ""
         end'"#;
 
-/// Types into a terminal, because completion needs the line editor of zsh. Ctrl-X prints the line.
+/// Types into a pseudo-terminal, because completion needs zsh's line editor. Ctrl-X prints the completed line.
 const ZSH: &str = r#"
     cat > try.zsh <<'END'
     zmodload zsh/zpty
@@ -52,12 +53,13 @@ pub(crate) fn trials() -> Vec<Test> {
     ]
 }
 
-/// Completes lines on a host with one pool, one worker and one Hit. Returns what the shell printed, and the id of the Hit.
+/// Runs a completion script on a host with one pool, one worker and one Hit. Returns the shell's output and the Hit's
+/// id.
 fn complete(script: &str) -> (String, String) {
     let mut host = Host::new();
     host.start_worker(&["--pool", "pages"]);
     host.wait_for_slots(1);
-    // Its label must stay a text.
+    // The shell must not execute the commands in this label.
     let hit = host.client(&["--pool", "pages", "--open", "--label", "$(touch ran) `touch ran`"]);
     let key = hit.run().code(0).text();
     let slot = host.zhit(&["ping", "alpha/w1/1", "--format", "json"]).run().text();

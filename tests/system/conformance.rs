@@ -10,9 +10,10 @@ use crate::named;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/libraries/conformance");
 
-/// The name of the test, the role, the driver with its arguments, what the driver must be able to do, and what it needs.
+/// The columns are the test's name, the role, the driver and its arguments, the abilities that the driver must have,
+/// and the tools that it needs.
 ///
-/// With the need `german`, the driver runs in a locale that writes 1.5 as 1,5, if the machine has its sources.
+/// `german` runs the driver in a locale that writes 1.5 as 1,5, provided that the locale's sources are installed.
 const TABLE: &str = "
     c::client           | client         | c                  |                                                               | cc
     c::server           | server         | c-server           |                                                               | cc
@@ -34,10 +35,10 @@ const TABLE: &str = "
     python::class       | calls-server   | python-class       |                                                               | german
 ";
 
-/// These slow conversations repeat others over TLS, and form a test of their own.
+/// Slow conversations that repeat other ones over TLS. They run as a separate test.
 const OVER_TLS: [&str; 2] = ["tls: A reply that is cut", "tls: The client reads"];
 
-/// With these variables, short programs on the JVM and on .NET, and their compilers, need less time.
+/// Options that speed up short-lived programs, including the compilers, on the JVM and .NET.
 const QUICK_JVM: &str = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
 const QUICK_DOTNET: [(&str, &str); 2] = [("DOTNET_gcServer", "0"), ("DOTNET_TieredPGO", "0")];
 

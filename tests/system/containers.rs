@@ -1,4 +1,4 @@
-//! Workers and clients in a container, where they may be process 1.
+//! Runs workers and clients in containers, where they may have pid 1.
 
 use harness::Test;
 use rustix::process::Signal;
@@ -40,7 +40,8 @@ fn start_inside(host: &Host, script: &str) -> Start {
         .env("ZHIT", env!("CARGO_BIN_EXE_zhit"))
 }
 
-/// The broker can only see by their locks whether these workers live. Their process numbers belong to other processes here.
+/// The workers' pids mean nothing outside their containers, so the broker must rely on their locks to tell whether they
+/// are alive.
 fn workers_in_containers_serve_beside_a_broker_that_does_not_see_them() {
     let mut host = Host::new();
     host.start_broker(&[]);
@@ -69,7 +70,7 @@ fn workers_in_containers_serve_beside_a_broker_that_does_not_see_them() {
     host.stop();
 }
 
-/// The lock and the state file have different numbers for the process of that broker.
+/// The elected broker's lock and its state file report different pids, because it runs in another PID namespace.
 fn a_broker_replaces_the_elected_one_of_a_container() {
     let mut host = Host::new();
     let script = "$ZHIT worker & until [ -e $ROOM/stop ]; do sleep 0.05; done; kill $!; wait $!";
@@ -82,7 +83,7 @@ fn a_broker_replaces_the_elected_one_of_a_container() {
     host.stop();
 }
 
-/// The worker gets the client's connection, but the kernel does not tell it the client's process number.
+/// The worker receives the client's connection, but the kernel hides the client's pid from it.
 fn ping_names_the_user_of_a_client_outside_the_container() {
     let mut host = Host::new();
     host.start_broker(&[]);
@@ -113,7 +114,7 @@ fn ping_names_the_user_of_a_client_outside_the_container() {
     host.stop();
 }
 
-/// The listener cannot watch the worker, and no broker is left that could report its death.
+/// The listener cannot watch the worker's process, and no broker is left to report that the worker died.
 fn clients_notice_the_end_of_a_container_with_the_only_broker() {
     let host = Host::new();
     let script = "exec $ZHIT worker -- sh -c 'echo >$ROOM/runs; exec sleep 1000'";
@@ -130,14 +131,15 @@ fn clients_notice_the_end_of_a_container_with_the_only_broker() {
 
 fn worker_and_client_find_each_other_in_a_container() {
     let host = Host::new();
-    // The first processes of a container belong to a session from outside, whose number the kernel shows as 0.
+    // A container's first processes belong to a session that began outside it, so the kernel shows their session id as
+    // 0.
     inside(&host, "cut -d' ' -f6 /proc/self/stat").code(0).wrote("0\n");
     let ran = inside(&host, "$ZHIT worker & $ZHIT client a; kill $!; wait $!");
     ran.code(0).wrote("World\n");
-    // The broker ends with its container.
+    // There is no need to stop the broker, because it dies with its container.
 }
 
-/// Process 1 is killed only by signals that it handles, even if it sends them to itself.
+/// Process 1 receives only the signals that it handles, so it cannot terminate itself by re-raising one.
 fn a_client_that_is_process_1_exits_with_the_code_of_the_signal() {
     let host = Host::new();
     let script = "(while kill -TERM 1; do sleep 0.01; done) & exec $ZHIT client --wait 1m x";

@@ -10,7 +10,7 @@ use support::site::{SocketHost, server, text};
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {
-    // Ordinary users may not trace processes that they have not started (/proc/sys/kernel/yama/ptrace_scope).
+    // Attaching needs root: ordinary users may trace only their own children (/proc/sys/kernel/yama/ptrace_scope).
     vec![
         test(&["gdb", "root"], a_caller_at_a_breakpoint_keeps_its_server),
         test(&["gdb", "root"], a_broadcast_names_a_server_that_a_debugger_holds),
@@ -18,7 +18,7 @@ pub(crate) fn trials() -> Vec<Test> {
     ]
 }
 
-/// The Hit runs on a thread of its own, or with `ALONE` on the main thread.
+/// Covers both a Hit on its own thread and, with `ALONE`, a Hit on the main thread.
 fn a_server_that_gdb_has_started_shows_where_it_hangs() {
     for variable in ["", "ALONE=1"] {
         let gdb = format!("exec env DEBUGINFOD_URLS= {variable} gdb -nx -batch -ex run -ex backtrace \"$0\"");
@@ -48,7 +48,7 @@ fn a_server_that_gdb_has_started_shows_where_it_hangs() {
     }
 }
 
-/// The caller waits longer than its deadline, if it has one, and the grace of the server.
+/// The server stays at the breakpoint for longer than the caller's deadline, if any, plus the grace period.
 fn a_caller_at_a_breakpoint_keeps_its_server() {
     for listener in [&["--timeout", AMPLE][..], &[]] {
         stop_at_a_breakpoint(listener);

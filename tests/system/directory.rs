@@ -1,4 +1,4 @@
-//! A runtime directory that belongs to another user, and the one of this machine's services.
+//! Runtime directories that belong to another user, including `/run/zhit`, which the machine's services use.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, chown};
@@ -10,7 +10,7 @@ use zhit::runtime::{RuntimeDir, RuntimeError, RuntimePath};
 
 use crate::test;
 
-/// A user without files.
+/// A user that owns no files (`nobody`).
 const OTHER: u32 = 65_534;
 
 pub(crate) fn trials() -> Vec<Test> {
@@ -62,11 +62,11 @@ fn root_may_run_clients_but_not_workers_in_the_directory_of_another_user() {
     for asked in [&["client", "Hello"][..], &["ping"], &["broadcast", "stats"]] {
         host.zhit(asked).env("ZHIT_RUNTIME_DIR", &theirs).run().code(0);
     }
-    // The worker could not end if root had left files there that the other user cannot remove.
+    // The worker could not exit cleanly if root had left files in its directory that it cannot remove.
     worker.end_by(Signal::TERM).code(0);
 }
 
-/// The services of this machine run in `/run/zhit`, as user 12345. The script has a private `/run`.
+/// The machine's services run in `/run/zhit` as user 12345. The script mounts a private `/run` for them.
 fn members_of_the_group_use_the_services_without_a_setting() {
     let script = r#"
         mount -t tmpfs tmpfs /run && mkdir -m 710 /run/zhit && chown 12345:12345 /run/zhit && cp "$0" /run/program &&

@@ -1,7 +1,9 @@
-//! Runs the scripts in the documentation, and compares their output. A script is a block `sh`, and its output is the next block `text`.
+//! Runs the scripts in the documentation and checks their output. A script is an `sh` block, and the `text` block after
+//! it is the expected output.
 //!
-//! The words after `sh` name what the script needs, except for `tier=default`, `tier=release` and `alone`, which say
-//! when it runs. The release tier repeats a script that needs `python3` with the oldest supported Python.
+//! The words after `sh` list the tools that the script needs, except for `tier=default`, `tier=release` and `alone`,
+//! which control when it runs. The release tier reruns every script that needs `python3` with the oldest supported
+//! Python.
 
 use std::fs;
 use std::path::Path;
@@ -18,16 +20,16 @@ const DEPLOY: &str = include_str!("../../docs/deploy.md");
 const SHELL: &str = include_str!("../../docs/shell.md");
 const RECIPES: &str = include_str!("recipes.md");
 
-/// The words after `sh` that are not needs.
+/// Words after `sh` that control when a script runs, instead of naming a tool.
 const DEFAULT_TIER: &str = "tier=default";
 const RELEASE_TIER: &str = "tier=release";
 const ALONE: &str = "alone";
 
 /// A fenced block of a document.
 struct Block {
-    /// The last heading before it.
+    /// The closest heading above the block.
     heading: &'static str,
-    /// The words behind its fence.
+    /// The info string after the opening fence, such as `sh python3`.
     kind: &'static str,
     text: String,
 }
@@ -36,7 +38,7 @@ struct Block {
 struct Script {
     name: String,
     needs: Vec<&'static str>,
-    /// Says when the script runs.
+    /// The words that control when the script runs, such as `alone`.
     marks: Vec<&'static str>,
     text: String,
     wanted: String,
@@ -59,7 +61,7 @@ impl Script {
         trials
     }
 
-    /// `python` replaces the need `python3`.
+    /// Creates a test in which the requirement `python3` is replaced with `python`.
     fn trial(&self, name: &str, python: &'static str) -> Test {
         let replace = |&need| if need == "python3" { python } else { need };
         let needs: Vec<&str> = self.needs.iter().map(replace).collect();
@@ -93,7 +95,7 @@ pub(crate) fn trials() -> Vec<Test> {
         .collect()
 }
 
-/// The name and the text of each page in `docs/`, so that a new page needs no entry here.
+/// Returns the name and text of each page in `docs/`, so that new pages are tested automatically.
 fn manual() -> Vec<(String, &'static str)> {
     let mut pages = Vec::new();
     for entry in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/docs")).expect("the manual") {
@@ -168,7 +170,7 @@ fn prints(script: &str, wanted: &str) {
     host.stop();
 }
 
-/// Runs a script of bash in the room of a host. `examples` and `libraries` link to these folders of the repository.
+/// Runs a bash script in the host's room, where `examples` and `libraries` are links to the repository's folders.
 pub(crate) fn bash(host: &Host, script: &str) -> Ended {
     for name in ["examples", "libraries"] {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
@@ -194,7 +196,7 @@ fn every_recipe_is_tested() {
     assert_eq!(scripts("recipes", RECIPES).len(), headings);
 }
 
-/// The example needs keys, as `docs/hosts.md` says.
+/// Generates the cluster's keys first, as `docs/hosts.md` tells users to.
 fn the_example_for_kubernetes_has_only_known_keys() {
     let script =
         "cd \"$ROOM\" && cp -r \"$EXAMPLE\" new && cd new && for key in key web-key; do zhit keygen --out $key; done &&

@@ -1,4 +1,4 @@
-//! One short test of each library for the default tier: a caller adds 20 and 22 to a total that its server keeps.
+//! One short test per library for the default tier: a caller adds 20 and 22 to a running total on its server.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,10 +17,10 @@ const LIBRARIES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/libraries");
 /// A caller or a server. It is built and run in a folder with copies of the library's files and of [`SOURCES`].
 struct Program {
     library: &'static str,
-    /// Prints something that changes with the compiler.
+    /// A command that prints the compiler's version, so that a new compiler triggers a rebuild.
     version: &'static str,
     build: &'static str,
-    /// The command; a caller gets the address as a further argument.
+    /// The command that starts the program. A caller receives the address as an extra argument.
     run: &'static str,
 }
 
@@ -63,7 +63,7 @@ impl Program {
         }
     }
 
-    /// Returns the folder of the program, and builds it there if a source or the compiler has changed.
+    /// Returns the program's folder, after rebuilding the program if a source file or the compiler has changed.
     fn built(&self) -> PathBuf {
         let mut files = [
             entries(&Path::new(LIBRARIES).join(self.library)),
@@ -140,7 +140,8 @@ fn adds(caller: &Program, server: &Program) {
     host.stop();
 }
 
-/// Returns the output of a script. It has no time limit, because a compiler can be silent for long on a busy machine.
+/// Runs a script and returns its output. There is no timeout, because a compiler can be silent for a long time on a
+/// busy machine.
 fn shell(script: &str, folder: &Path) -> Vec<u8> {
     let mut sh = Command::new("sh");
     sh.args(["-c", script])

@@ -1,4 +1,4 @@
-//! The Python environments that `tests/environment` installs. Only tests of the wide tier use them.
+//! The Python environments that `tests/environment` installs. The default tier does not use them.
 
 use std::env;
 use std::os::unix::process::CommandExt as _;
@@ -7,10 +7,10 @@ use std::process::Command;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/environment");
 
-/// Set once the PATH begins with an environment.
+/// Set in the restarted test, whose PATH begins with the environment.
 const ENTERED: &str = "PYTHON_OF_TESTS";
 
-/// Enters the environment of the machine's Python, which has all packages of the tests.
+/// Enters the environment for the machine's Python, which contains every package that the tests need.
 pub(crate) fn enter() -> Result<(), String> {
     restart_in(Command::new("python3").arg(SCRIPT), "Python")
 }
@@ -26,7 +26,8 @@ pub(crate) fn enter_oldest() -> Result<(), String> {
     )
 }
 
-/// Restarts this test in the environment that `install` prints. Returns only if the test is already there, or must be ignored.
+/// Runs `install`, which prints the path of an environment, and restarts this test in that environment. Returns only if
+/// the test has already been restarted or must be ignored.
 fn restart_in(install: &mut Command, python: &str) -> Result<(), String> {
     if env::var_os(ENTERED).is_some() {
         return Ok(());

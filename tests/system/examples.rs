@@ -1,4 +1,4 @@
-//! Runs the examples of the help and man pages, and asks the pools of examples.yaml.
+//! Runs the examples in the help and man pages, and sends requests to the pools in examples.yaml.
 
 use std::collections::BTreeSet;
 
@@ -29,14 +29,14 @@ const COMMANDS: [&str; 16] = [
     "completions",
 ];
 
-/// An example, with scripts of bash that run before and after it.
+/// An example, with the bash scripts that run before and after it.
 struct Case {
     line: &'static str,
     before: &'static str,
-    /// Runs after the example ends, or while it serves.
+    /// Runs after the example exits or, if `serves` is set, while the example is running.
     then: &'static str,
     serves: bool,
-    /// A part of what all of this prints.
+    /// Text that the combined output must contain.
     prints: &'static str,
 }
 
@@ -63,27 +63,27 @@ const fn serves(line: &'static str, before: &'static str, then: &'static str, pr
 }
 
 const ECHO: &str = "zhit worker --builtin echo & zhit ping --wait-ready 20s >/dev/null";
-/// The example then writes to a file, so that the script can wait for its output and print that.
+/// Like `ECHO`, but redirects the example's output to a file, so that the script can wait for it.
 const ECHO_TO_FILE: &str = "zhit worker --builtin echo & zhit ping --wait-ready 20s >/dev/null; exec 3>&1 >shown";
 const SORT: &str = "zhit worker -- sort & zhit ping --wait-ready 20s >/dev/null; printf 'b\\na\\n' > names.txt";
 const WEB: &str = "for i in 1 2 3; do zhit worker --pool web --on-broadcast 'echo done' & done; zhit worker &
     until [ \"$(zhit ping --format json 2>/dev/null | grep -o '\"worker\":' | wc -l)\" = 4 ]; do :; done";
 const BROKER: &str = "zhit broker & until zhit ping >/dev/null 2>&1; do :; done";
 
-/// Waits until the broker that was started last serves.
+/// Waits until the most recently started broker answers.
 const WAIT_FOR_NEW_BROKER: &str = "until zhit ping 2>/dev/null | grep \"broker pid $! \"; do :; done";
 const READ_HEALTH: &str = "until exec 3<>/dev/tcp/127.0.0.1/9420; do :; done 2>/dev/null
     printf 'GET /healthz HTTP/1.1\\r\\n\\r\\n' >&3; cat <&3";
-/// Opens a Hit. The id in the examples stands for it.
+/// Opens a Hit, and substitutes its id for the one in the examples.
 const OPEN_HIT: &str =
     "zhit worker --builtin echo & zhit ping --wait-ready 20s >/dev/null; zhit client --open >/dev/null
     hit=$(zhit ping --hits | awk 'NR == 2 {print $1}'); zhit() { command zhit \"${@/1933f5b764407117/$hit}\"; }";
-/// Prints the first line of the view before and after another worker has started.
+/// Prints the first line of the `zhit top` view, both before and after a second worker starts.
 const WATCH_NEW_WORKER: &str = "until grep -m1 '1 slot:' shown >&3; do :; done
     zhit worker --slots 2 --builtin echo &
     until grep -m1 '3 slots: 3 idle' shown >&3; do :; done";
 const FOUR_SLOTS: &str = "until zhit ping 2>/dev/null | grep '4 slots'; do :; done; printf 'b\\na\\n' | zhit client";
-/// A server that adds numbers, under both names that the examples use, a caller for it, and a layout.
+/// Creates a server that adds numbers (under both names that the examples use), a caller and a layout.
 const PROJECT: &str = "cp examples/server.py app.py; cp app.py pdf-server; cp examples/clients/zhit.py client.py
     echo 'import sys, client\nwith client.Hit(sys.argv[-1] if sys.argv[1:] else \"app.sock\") as hit: hit.ask(b\"20\"); print(hit.ask(b\"22\"))' > web.py
     echo '{cluster: default, pools: {pdf: {handler: {server: [./pdf-server]}, listen: pdf.sock}}}' > new.yaml";
@@ -103,7 +103,7 @@ const GAMMA_IS_DOWN: &str =
     export ZHIT_LAYOUT=two.yaml ZHIT_HOST=alpha
     zhit broker & until zhit ping alpha 2>/dev/null | grep -q 'pid '; do :; done";
 
-/// Two hosts with a worker each. Commands run on alpha. The test replaces the addresses.
+/// Starts two hosts with a worker for each pool. Commands run on alpha. The test fills in the addresses.
 const TWO_HOSTS: &str = "echo '{cluster: default, insecure: true, hosts: {alpha: \"ADDRESS_1\", beta: \"ADDRESS_2\"},
         pools: {default: {handler: [cat]}, pdf: {handler: [cat]}}}' > two.yaml
     export ZHIT_LAYOUT=two.yaml ZHIT_HOST=alpha
@@ -305,7 +305,7 @@ const CASES: &[Case] = &[
     ),
 ];
 
-/// The pools of examples.yaml: what a client asks, as words of bash, and a part of the replies.
+/// For each pool in examples.yaml: the client's requests as bash words, and text that the replies must contain.
 const POOLS: [(&str, &str, &str); 10] = [
     ("desk/render", "$'10\\n9\\n'", "9\n10\n"),
     ("desk/count", "'one two one'", "2\n"),
@@ -323,7 +323,7 @@ const POOLS: [(&str, &str, &str); 10] = [
     ("attic/default", "hello", "hello\n"),
 ];
 
-/// This pool needs a database at a fixed path. postgres.rs tests a similar one.
+/// This pool is skipped because it needs a database at a fixed path. postgres.rs tests a similar one.
 const DATABASE: &str = "desk/sql";
 
 const LAYOUTS: &str = include_str!("../../examples.yaml");
@@ -354,7 +354,7 @@ pub(crate) fn trials() -> Vec<Test> {
     examples.chain(pools).chain(others).collect()
 }
 
-/// The programs in an example that may be missing.
+/// Returns the programs that an example needs but that may not be installed.
 fn needs(line: &str) -> Vec<&'static str> {
     let has_listener = line.starts_with("zhit serve") || line.starts_with("zhit listen") || line.contains(".sock");
     ["python3", "jq", "sqlite3"]
@@ -372,7 +372,7 @@ fn does_what_it_says(line: &str) {
         prints,
         ..
     } = case.unwrap_or_else(|| panic!("no case for the example: {line}"));
-    // No test writes to /etc.
+    // Tests must not write to /etc.
     let line = line.trim_end_matches(" &").replace("/etc/", "etc/");
     let end = if *serves { " &" } else { "" };
     let [first, second] = &addresses(&["alpha", "beta"])[..] else {
@@ -382,7 +382,7 @@ fn does_what_it_says(line: &str) {
     run_script(&format!("{PROJECT}\n{before}\n{line}{end}\n{then}"), prints);
 }
 
-/// Runs a script, then ends what it has started.
+/// Runs a script, checks that its output contains `prints`, and stops its background jobs.
 fn run_script(script: &str, prints: &str) {
     let host = Host::new();
     let ended = bash(&host, &format!("trap 'kill $(jobs -p); wait' EXIT\n{script}"));
@@ -425,7 +425,7 @@ fn serves_as_its_layout_says(pool: &str) {
     let case = POOLS.iter().find(|(name, ..)| *name == pool);
     let (_, requests, prints) = case.unwrap_or_else(|| panic!("no case for the pool {pool} of examples.yaml"));
     let (cluster, pool) = pool.split_once('/').expect("a cluster and a pool");
-    // All hosts get loopback addresses, and alpha gets the key of this test.
+    // Give all hosts loopback addresses, and replace alpha's key with a newly generated one.
     let address = addresses(&["alpha"]).remove(0);
     let network = address.split_inclusive('.').take(3).collect::<String>();
     let layouts = concat!(env!("CARGO_MANIFEST_DIR"), "/examples.yaml");

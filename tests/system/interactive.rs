@@ -10,7 +10,8 @@ use crate::{name_of, named, test};
 
 const MANUAL: &str = include_str!("../../docs/programs.md");
 
-/// A program; requests with an empty reply, with an error, with several lines that need the first request, and without an end; the lines.
+/// A program, four requests, and the expected reply to the third request. The first request has an empty reply, the
+/// second fails, the third prints several lines using what the first one defined, and the fourth never finishes.
 type Case = (&'static str, [&'static str; 4], &'static str);
 
 const CASES: [Case; 10] = [
@@ -69,7 +70,7 @@ const CASES: [Case; 10] = [
     ),
 ];
 
-/// A program, the tool that it needs, the requests of a Hit, and a part of the reply to each.
+/// A program, the tool that it needs, and the requests of one Hit, each with text that its reply must contain.
 type Session = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
 
 /// The programs that report errors in their replies or keep no variables.
@@ -126,7 +127,8 @@ const SESSIONS: [Session; 8] = [
     ),
 ];
 
-/// A program that survives `--interrupt`, and requests that set a variable, never end, and print 42.
+/// Programs that survive `--interrupt`, each with three requests: one sets a variable, one never finishes, and one
+/// prints 42.
 const INTERRUPTS: [(&str, [&str; 3]); 4] = [
     ("python3", ["x = 42", "while True: pass", "x"]),
     ("gdb", ["set $x = 42", "while 1\nset $y = 1\nend", "output $x"]),
@@ -141,7 +143,7 @@ const INTERRUPTS: [(&str, [&str; 3]); 4] = [
     ("bash", ["x=42", "sleep 1000", "echo $x"]),
 ];
 
-/// These programs take long to install. The others cover the same flags.
+/// These programs take a long time to install, and the other programs cover the same flags.
 const LARGE_PROGRAMS: [&str; 3] = ["R", "plantuml", "/usr/games/stockfish"];
 
 fn in_tier_of(program: &str, test: Test) -> Test {
@@ -192,7 +194,7 @@ pub(crate) fn trials() -> Vec<Test> {
         .collect()
 }
 
-/// A host whose worker runs this program of the table.
+/// Starts a host whose worker runs this program with the flags from the manual's table.
 fn serving(program: &str, variables: &str) -> Host {
     serving_with(program, variables, "--grace 100ms --fail-on-stderr")
 }

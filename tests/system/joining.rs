@@ -1,4 +1,4 @@
-//! Hosts that join and leave while the layout stays the same, because a name server lists them.
+//! Hosts join and leave the cluster as a name server's records change, without any change to the layout.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -41,14 +41,14 @@ pub(crate) fn trials() -> Vec<Test> {
 type Zone = BTreeMap<&'static str, Ipv4Addr>;
 
 struct NameServer {
-    /// `None`: it answers with errors.
+    /// While this is `None`, the server answers every query with an error.
     zone: Arc<Mutex<Option<Zone>>>,
     is_over: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl NameServer {
-    /// Starts in the network namespace of this process.
+    /// Starts the server in the network namespace of process `pid`.
     fn start(pid: u32) -> Self {
         let (zone, is_over) = (Arc::new(Mutex::new(None)), Arc::new(AtomicBool::new(false)));
         let (answers, stop) = (Arc::clone(&zone), Arc::clone(&is_over));
@@ -125,13 +125,14 @@ fn answer(question: &[u8], zone: Option<&Zone>) -> Vec<u8> {
     packet.build_bytes_vec().expect("an answer")
 }
 
-/// Starts `zhit` on a host that uses the name server and the key of all hosts.
+/// Prepares a `zhit` command that resolves names through the test's name server.
 fn zhit(host: &Host, arguments: &[&str]) -> Start {
     let text = format!("nameserver {SERVER}\nsearch test\n");
     with_file(host, "/etc/resolv.conf", &text, arguments)
 }
 
-/// Starts a name server, and writes a layout with its records. Also returns the file with the key of all hosts.
+/// Starts a name server, and writes a layout that looks up its hosts there. Also returns the path of the key that all
+/// hosts share.
 fn list_by_name_server(network: &Network) -> (NameServer, String) {
     inside(network.switch.pid(), &format!("ip addr add {SERVER}/24 dev br0"));
     let (server, layout) = (NameServer::start(network.switch.pid()), network.layout());
@@ -147,7 +148,7 @@ fn list_by_name_server(network: &Network) -> (NameServer, String) {
     (server, key.to_owned())
 }
 
-/// As after `kubectl apply`, everything starts before the name server lists a host.
+/// All processes start before the name server lists any host, as they do after `kubectl apply`.
 fn waiting_clients_find_a_host_that_is_listed_later_by_its_whole_hostname() {
     let network = Network::new(&NAMES[..2], "");
     let (server, key) = list_by_name_server(&network);
@@ -220,7 +221,7 @@ fn hosts_join_and_leave_as_the_name_server_lists_them() {
     ask(2);
     ping(&["shop-1", "shop-2"]);
 
-    // Hosts that answer stay, whatever the name server says.
+    // A host that still responds stays in the cluster, whatever the name server says.
     let ask_all = || {
         zhit(0, &["broadcast", "--all", "x"])
             .run()

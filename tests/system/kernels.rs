@@ -1,5 +1,5 @@
-//! zhit on old kernels, and in containers whose seccomp profile does not know new system calls. A filter refuses these
-//! calls here. Also the kernel's scheduling policies.
+//! Runs zhit as if on an old kernel, or in a container whose seccomp profile predates newer system calls, by blocking
+//! those calls with a filter. Also covers the kernel's scheduling policies.
 
 use std::fs;
 
@@ -25,8 +25,8 @@ pub(crate) fn trials() -> Vec<Test> {
     ]
 }
 
-/// Runs a command without the system calls from FIRST to LAST. They fail with ERROR. All architectures of Linux have the
-/// same numbers from 424 on.
+/// A script that runs a command with the system calls numbered FIRST to LAST failing with ERROR. From 424 on, the
+/// numbers are the same on all Linux architectures.
 const WITHOUT: &str = r#"
 import ctypes, os, struct, sys
 first, last, error = map(int, sys.argv[1:4])
@@ -39,7 +39,7 @@ assert prctl(38, 1, 0, 0, 0) == 0 and prctl(22, 2, program, 0, 0) == 0, "cannot 
 os.execvp(sys.argv[4], sys.argv[4:])
 "#;
 
-/// Starts a worker and a client under this filter. The worker starts a broker, which the filter affects, too.
+/// Runs a worker and clients under this filter. The broker that the worker starts inherits the filter.
 #[track_caller]
 fn serve_without(filter: [&str; 3]) {
     let mut host = Host::new();
@@ -53,13 +53,13 @@ fn serve_without(filter: [&str; 3]) {
     host.add_worker(worker);
     let ask = |words: &[&str]| filtered(&host, &[&["client", "--wait", "30s"], words].concat()).run();
     ask(&["x"]).code(0).wrote("served\n");
-    // The slot notices that the handler ends, and serves the next client.
+    // The slot notices when the handler exits, and serves the next client.
     ask(&["--timeout", "100ms", "hang"]).code(124);
     ask(&["x"]).code(0).wrote("served\n");
     let broker = host.elected_broker().expect("a broker");
     assert!(host.commands().len() >= 2, "the worker and its broker {broker}");
     host.take_worker().end_by(Signal::TERM).code(0);
-    // The broker ends the processes of a dead worker.
+    // The broker kills the processes that a dead worker left behind.
     let script = "sh -c 'echo $$ > $ROOM/child; sleep 1000; :'; :";
     let worker = filtered(&host, &["worker", "--pool", "b", "--", "sh", "-c", script]).start();
     host.add_worker(worker);
@@ -76,7 +76,7 @@ fn a_host_serves_without_the_system_calls_after_linux_4_18() {
     serve_without(["424", "1000", "38"]);
 }
 
-/// `pidfd_open` has the number 434.
+/// System call 434 is `pidfd_open`.
 fn a_host_serves_if_a_container_forbids_pidfds() {
     serve_without(["434", "434", "1"]);
 }

@@ -1,12 +1,14 @@
-//! The libraries in libraries/. Each script `tests/libraries/FOLDER/NAME.py` is the test `libraries::FOLDER::NAME`.
+//! Tests the libraries in libraries/. Each script `tests/libraries/FOLDER/NAME.py` becomes the test
+//! `libraries::FOLDER::NAME`.
 //!
-//! Lines of a script describe its test:
+//! Comments in the script configure its test:
 //!
-//! - `# needs: NEED...` names what it needs besides Python: see [`crate::needs::check`].
+//! - `# needs: NEED...` lists what it needs besides Python: see [`crate::needs::check`].
 //! - `# release: GROUP` moves it from the wide tier to the release tier.
-//! - `# again with NEED...: WHAT` adds a test with these further needs. The script gets the first one as its argument.
+//! - `# again with NEED...: WHAT` runs it again as a separate test with these extra needs, the first of which becomes
+//!   the script's argument.
 //! - `# release: GROUP, again with NEED...` adds such a test to the release tier.
-//! - With `# alone`, no other test runs at the same time.
+//! - `# alone` keeps other tests from running at the same time.
 
 use std::fs;
 use std::path::{Path, PathBuf};
