@@ -17,13 +17,16 @@ pub(crate) fn trials() -> Vec<Test> {
         test(&["containers"], a_worker_that_is_process_1_reaps_orphans),
         test(
             &["containers"],
-            workers_in_containers_serve_beside_a_broker_that_does_not_see_them,
+            workers_in_containers_serve_through_a_broker_that_cannot_see_their_pids,
         ),
-        test(&["containers"], a_broker_replaces_the_elected_one_of_a_container),
+        test(
+            &["containers"],
+            a_broker_replaces_an_elected_broker_that_runs_in_a_container,
+        ),
         test(&["containers"], ping_names_the_user_of_a_client_outside_the_container),
         test(
             &["containers"],
-            clients_notice_the_end_of_a_container_with_the_only_broker,
+            clients_notice_when_the_container_with_the_only_broker_dies,
         ),
     ]
 }
@@ -42,7 +45,7 @@ fn start_inside(host: &Host, script: &str) -> Start {
 
 /// The workers' pids mean nothing outside their containers, so the broker must rely on their locks to tell whether they
 /// are alive.
-fn workers_in_containers_serve_beside_a_broker_that_does_not_see_them() {
+fn workers_in_containers_serve_through_a_broker_that_cannot_see_their_pids() {
     let mut host = Host::new();
     host.start_broker(&[]);
     let start = |pool: &str| {
@@ -71,7 +74,7 @@ fn workers_in_containers_serve_beside_a_broker_that_does_not_see_them() {
 }
 
 /// The elected broker's lock and its state file report different pids, because it runs in another PID namespace.
-fn a_broker_replaces_the_elected_one_of_a_container() {
+fn a_broker_replaces_an_elected_broker_that_runs_in_a_container() {
     let mut host = Host::new();
     let script = "$ZHIT worker & until [ -e $ROOM/stop ]; do sleep 0.05; done; kill $!; wait $!";
     let container = start_inside(&host, script).start();
@@ -115,7 +118,7 @@ fn ping_names_the_user_of_a_client_outside_the_container() {
 }
 
 /// The listener cannot watch the worker's process, and no broker is left to report that the worker died.
-fn clients_notice_the_end_of_a_container_with_the_only_broker() {
+fn clients_notice_when_the_container_with_the_only_broker_dies() {
     let host = Host::new();
     let script = "exec $ZHIT worker -- sh -c 'echo >$ROOM/runs; exec sleep 1000'";
     let container = start_inside(&host, script).start();

@@ -12,14 +12,17 @@ use crate::test;
 pub(crate) fn trials() -> Vec<Test> {
     // Attaching needs root: ordinary users may trace only their own children (/proc/sys/kernel/yama/ptrace_scope).
     vec![
-        test(&["gdb", "root"], a_caller_at_a_breakpoint_keeps_its_server),
+        test(
+            &["gdb", "root"],
+            a_caller_keeps_its_server_while_the_server_is_at_a_breakpoint,
+        ),
         test(&["gdb", "root"], a_broadcast_names_a_server_that_a_debugger_holds),
-        test(&["gdb"], a_server_that_gdb_has_started_shows_where_it_hangs),
+        test(&["gdb"], a_server_started_by_gdb_shows_where_it_hangs),
     ]
 }
 
 /// Covers both a Hit on its own thread and, with `ALONE`, a Hit on the main thread.
-fn a_server_that_gdb_has_started_shows_where_it_hangs() {
+fn a_server_started_by_gdb_shows_where_it_hangs() {
     for variable in ["", "ALONE=1"] {
         let gdb = format!("exec env DEBUGINFOD_URLS= {variable} gdb -nx -batch -ex run -ex backtrace \"$0\"");
         let worker = [
@@ -49,7 +52,7 @@ fn a_server_that_gdb_has_started_shows_where_it_hangs() {
 }
 
 /// The server stays at the breakpoint for longer than the caller's deadline, if any, plus the grace period.
-fn a_caller_at_a_breakpoint_keeps_its_server() {
+fn a_caller_keeps_its_server_while_the_server_is_at_a_breakpoint() {
     for listener in [&["--timeout", AMPLE][..], &[]] {
         stop_at_a_breakpoint(listener);
     }

@@ -22,7 +22,7 @@ pub(crate) fn trials() -> Vec<Test> {
         ),
         test(
             &["root", "setpriv"],
-            members_of_the_group_use_the_services_without_a_setting,
+            group_members_can_use_the_services_without_configuration,
         ),
         test(&["root", "setpriv"], a_listener_says_that_it_may_not_create_its_socket),
     ]
@@ -67,7 +67,7 @@ fn root_may_run_clients_but_not_workers_in_the_directory_of_another_user() {
 }
 
 /// The machine's services run in `/run/zhit` as user 12345. The script mounts a private `/run` for them.
-fn members_of_the_group_use_the_services_without_a_setting() {
+fn group_members_can_use_the_services_without_configuration() {
     let script = r#"
         mount -t tmpfs tmpfs /run && mkdir -m 710 /run/zhit && chown 12345:12345 /run/zhit && cp "$0" /run/program &&
             mount -t tmpfs -o mode=1777 tmpfs /tmp || exit 1

@@ -83,10 +83,10 @@ pub(crate) fn trials() -> Vec<Test> {
     let scripts = documents.into_iter().flat_map(|(name, text)| scripts(&name, text));
     let others = [
         test(&[], every_recipe_is_tested).default_tier(),
-        test(&["php"], the_page_in_php_answers_503_if_no_listener_runs),
+        test(&["php"], the_php_example_answers_503_if_no_listener_runs),
         test(
             &["python3", "kubectl", "kubernetes-validate"],
-            the_example_for_kubernetes_has_only_known_keys,
+            the_kubernetes_example_passes_strict_validation,
         ),
     ];
     others
@@ -180,7 +180,7 @@ pub(crate) fn bash(host: &Host, script: &str) -> Ended {
     host.run_program("bash", &["-c", &script]).run()
 }
 
-fn the_page_in_php_answers_503_if_no_listener_runs() {
+fn the_php_example_answers_503_if_no_listener_runs() {
     let page = blocks(DEPLOY).into_iter().find(|block| block.kind == "php");
     let page = page.expect("a page").text.replace("/run/zhit-pages.sock", "none.sock");
     let script = format!(
@@ -197,7 +197,7 @@ fn every_recipe_is_tested() {
 }
 
 /// Generates the cluster's keys first, as `docs/hosts.md` tells users to.
-fn the_example_for_kubernetes_has_only_known_keys() {
+fn the_kubernetes_example_passes_strict_validation() {
     let script =
         "cd \"$ROOM\" && cp -r \"$EXAMPLE\" new && cd new && for key in key web-key; do zhit keygen --out $key; done &&
         zhit check layout.yaml && kubectl kustomize . > all.yaml && kubernetes-validate --strict all.yaml";

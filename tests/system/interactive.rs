@@ -178,7 +178,7 @@ pub(crate) fn trials() -> Vec<Test> {
     });
     let others = [
         test(&["exiftool"], exiftool_reports_a_missing_file_by_its_status),
-        test(&["node"], a_function_of_several_lines_brings_no_prompts),
+        test(&["node"], a_multiline_function_adds_no_prompts_to_the_reply),
         test(&["postgres", "psql"], an_open_transaction_does_not_reach_the_next_hit),
         test(&["gnuplot"], a_png_arrives_unchanged),
         test(&["sqlite3"], an_echo_does_not_end_the_reply),
@@ -292,7 +292,7 @@ fn exiftool_reports_a_missing_file_by_its_status() {
     host.stop();
 }
 
-fn a_function_of_several_lines_brings_no_prompts() {
+fn a_multiline_function_adds_no_prompts_to_the_reply() {
     let host = serving("Node", "");
     let request = "function answer() {\n  return 42\n}\nanswer()";
     host.patient_client(&[request]).run().code(0).wrote("42\n");

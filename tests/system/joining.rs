@@ -32,7 +32,7 @@ pub(crate) fn trials() -> Vec<Test> {
         test(&needs, hosts_join_and_leave_as_the_name_server_lists_them),
         test(
             &needs,
-            waiting_clients_find_a_host_that_is_listed_later_by_its_whole_hostname,
+            waiting_clients_find_a_host_that_is_listed_later_under_its_full_hostname,
         ),
     ]
 }
@@ -149,7 +149,7 @@ fn list_by_name_server(network: &Network) -> (NameServer, String) {
 }
 
 /// All processes start before the name server lists any host, as they do after `kubectl apply`.
-fn waiting_clients_find_a_host_that_is_listed_later_by_its_whole_hostname() {
+fn waiting_clients_find_a_host_that_is_listed_later_under_its_full_hostname() {
     let network = Network::new(&NAMES[..2], "");
     let (server, key) = list_by_name_server(&network);
     server.list(&[]);

@@ -12,7 +12,7 @@ use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {
     vec![
-        test(&["python3"], a_host_serves_without_the_system_calls_after_linux_4_18),
+        test(&["python3"], a_host_serves_without_system_calls_newer_than_linux_4_18),
         test(&["python3"], a_host_serves_if_a_container_forbids_pidfds),
         test(
             &["root", "setpriv", "chrt"],
@@ -72,7 +72,7 @@ fn serve_without(filter: [&str; 3]) {
     host.stop();
 }
 
-fn a_host_serves_without_the_system_calls_after_linux_4_18() {
+fn a_host_serves_without_system_calls_newer_than_linux_4_18() {
     serve_without(["424", "1000", "38"]);
 }
 
