@@ -1,5 +1,5 @@
-//! Tests that need more than a compiler: other programs, root, or the history of git. If something is missing, the test counts as
-//! ignored, and the runner prints what it needs. Most results depend on the versions of other programs, so these tests
+//! Tests that need more than a compiler: other programs, root, or the git history. If something is missing, the test is
+//! ignored and the runner prints what it needs. Most results depend on the versions of other programs, so these tests
 //! are in the wide tier unless they declare another one.
 
 mod accidents;
@@ -36,13 +36,13 @@ use std::process::ExitCode;
 
 use harness::Test;
 
-/// These tests compile and start interpreters, so two of them keep a core busy. More would only make each one slower.
+/// These tests run compilers and interpreters, so two of them keep a core busy. More would only slow each other down.
 const TESTS_PER_CORE: usize = 2;
 
 fn main() -> ExitCode {
     let mut upgrades = upgrade::trials();
     let trials = [
-        // The longest tests begin first. This one compiles the previous release.
+        // Start the longest tests first. This one compiles the previous release.
         vec![upgrades.remove(0)],
         python::trials(),
         libraries::trials(),
@@ -73,7 +73,7 @@ fn main() -> ExitCode {
     harness::run(trials.into_iter().flatten().collect(), TESTS_PER_CORE)
 }
 
-/// A test that has the name of its function. For `needs` see [`needs::check`].
+/// Creates a test that is named after its function. For `needs`, see [`needs::check`].
 fn test<F: FnOnce() + Send + 'static>(needs: &[&'static str], run: F) -> Test {
     named(path_of::<F>(), needs, run)
 }
@@ -83,7 +83,8 @@ fn named(name: impl Into<String>, needs: &[&'static str], run: impl FnOnce() + S
     prepared(name, move || needs.into_iter().try_for_each(needs::check), |()| run())
 }
 
-/// A test that runs with what `prepare` returns. An error there is the reason to ignore the test.
+/// Creates a test that passes the result of `prepare` to `run`. If `prepare` fails, the test is ignored with that
+/// reason.
 fn prepared<T>(
     name: impl Into<String>,
     prepare: impl FnOnce() -> Result<T, String> + Send + 'static,
@@ -92,7 +93,8 @@ fn prepared<T>(
     ignorable(&name.into(), move || prepare().map(run))
 }
 
-/// A test that is ignored if `run` returns a reason. Every test is made here, in the wide tier.
+/// Creates a test that is ignored if `run` returns a reason. Every system test is created here, and starts out in the
+/// wide tier.
 fn ignorable(name: &str, run: impl FnOnce() -> Result<(), String> + 'static) -> Test {
     Test::new(name, run).wide(name.split_once("::").map_or(name, |(module, _)| module))
 }
@@ -103,7 +105,7 @@ fn path_of<F>() -> &'static str {
     path.split_once("::").map_or(path, |(_, rest)| rest)
 }
 
-/// A text as the name of a test: `The first, and the second` becomes `the_first_and_the_second`.
+/// Turns text into a test name: `The first, and the second` becomes `the_first_and_the_second`.
 fn name_of(text: &str) -> String {
     let words: Vec<&str> = text
         .split(|letter: char| !letter.is_alphanumeric())

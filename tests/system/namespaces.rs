@@ -59,7 +59,7 @@ pub(crate) struct Network {
     pub(crate) switch: Process,
     /// A process in the namespace of each host.
     pub(crate) holders: Vec<Process>,
-    /// Has the layout. Removed when this is dropped.
+    /// Contains the layout, and is removed on drop.
     dir: TempDir,
 }
 
@@ -72,7 +72,7 @@ fn namespace() -> Process {
     holder
 }
 
-/// Runs a command in the namespace of this process.
+/// Runs a command in the network namespace of process `pid`.
 #[track_caller]
 pub(crate) fn inside(pid: u32, command: &str) {
     let pid = pid.to_string();
@@ -81,7 +81,7 @@ pub(crate) fn inside(pid: u32, command: &str) {
 }
 
 impl Network {
-    /// Makes hosts of these names, each with these further keys in the layout.
+    /// Creates hosts with these names. `keys` is appended to each host's entry in the layout.
     pub(crate) fn new(names: &[&str], keys: &str) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let layout = dir.path().join("layout.yaml");
@@ -157,7 +157,7 @@ fn wait_until_connected(hosts: &[Host]) {
     }
 }
 
-/// The process of a worker.
+/// Returns the pid of the worker with this number.
 fn worker(host: &Host, number: u32) -> Pid {
     let pid = Cell::new(0);
     host.wait_for("the worker", |pong| {
@@ -171,8 +171,9 @@ fn worker(host: &Host, number: u32) -> Pid {
         .expect("a process id")
 }
 
-/// During one broadcast, workers answer, fail, hang, die, leave and lose their network. The command names each with the evidence, the
-/// counts add up, and the command ends after the patience (rules B1, B3 to B5).
+/// During one broadcast, workers answer, fail, hang, die, leave or lose their network. The command must report each
+/// outcome with its evidence, the counts must add up, and the command must exit once its patience runs out (rules B1,
+/// B3 to B5).
 fn a_broadcast_names_the_result_of_each_of_a_hundred_workers() {
     let mut network = Network::new(&NAMES, "");
     let script = "[ $(cat) = x ] || { echo well; exit 0; }
@@ -217,16 +218,16 @@ fn a_broadcast_names_the_result_of_each_of_a_hundred_workers() {
 
 const THREE: [&str; 3] = ["alpha", "beta", "gamma"];
 
-/// Where slots listen for clients of other hosts.
+/// The ports on which slots listen for clients from other hosts.
 const PORTS: &str = ", direct_ports: 7430-7449";
 
-/// Many times longer than a window.
+/// Many times larger than the flow-control window.
 const BODY_BYTES: usize = 256 * 1024 * 1024;
 
-/// How much of the body has come back before something fails.
+/// How much of the body must have been echoed before a test injects its fault.
 const SOME_BYTES: usize = 8 * 1024 * 1024;
 
-/// Makes three hosts and opens a Hit that fills the first, so that its clients go to the others.
+/// Creates three hosts and opens a Hit that occupies alpha's only slot, so that alpha's clients go to the other hosts.
 fn network_with_full_alpha() -> (Network, String) {
     let mut network = Network::new(&THREE, PORTS);
     for host in &mut network.hosts {
@@ -240,8 +241,8 @@ fn network_with_full_alpha() -> (Network, String) {
     (network, key)
 }
 
-/// Sends a large body from alpha to another host, and waits until a part of it has come back. Returns the client, the digest of the
-/// body and the number of the other host.
+/// Sends a large body from alpha to another host, and waits until part of it has been echoed. Returns the client, the
+/// body's digest and the other host's index.
 fn send_large_body(network: &Network, flags: &[&str]) -> (Process, u64, usize) {
     let body = large_body();
     let digest = xxh3_64(&body);
@@ -293,7 +294,7 @@ fn received_bytes(holder: u32) -> u64 {
 fn a_body_goes_on_through_the_broker_when_a_firewall_closes_the_port_of_its_slot() {
     let (network, key) = network_with_full_alpha();
     for holder in &network.holders {
-        // A rule without a target only counts.
+        // A rule without a target just counts the traffic.
         inside(holder.pid(), "iptables -A INPUT -p tcp --dport 7430:7449");
     }
     let (client, digest, at) = send_large_body(&network, &[]);
@@ -311,7 +312,7 @@ fn a_body_goes_on_when_the_only_link_comes_back() {
     let (network, _) = network_with_full_alpha();
     let (client, digest, at) = send_large_body(&network, &[]);
     network.cut(0);
-    // The broker of the other host notices it, too.
+    // The other host's broker also notices the outage.
     eventually("a log line about alpha", || {
         broker_log(&network.hosts[at])
             .contains("host alpha is unreachable")
@@ -322,7 +323,8 @@ fn a_body_goes_on_when_the_only_link_comes_back() {
     network.hosts[at].wait_for_slots(1);
 }
 
-/// The last message of the client must pass the data that is on the way. Otherwise the slot would be busy for the ttl.
+/// The client's final message must overtake the data in transit. Otherwise the slot would stay busy until the ttl
+/// expires.
 fn ctrl_c_ends_a_request_on_a_slow_link() {
     let mut network = Network::new(&["alpha", "beta"], "");
     network.hosts[1].start_worker(&["--pool", "far", "--builtin", "echo"]);
@@ -360,7 +362,7 @@ fn a_host_finds_its_own_name_even_if_it_can_bind_every_address() {
     let network = Network::new(&["alpha", "beta"], "");
     let beta = network.holders[1].pid();
     inside(beta, "sysctl -qw net.ipv4.ip_nonlocal_bind=1");
-    // The address in the layout becomes the second one of the interface, from which it does not send.
+    // Make the layout's address the interface's secondary address, which outgoing packets do not use.
     inside(beta, "ip addr del 10.77.0.2/24 dev eth0");
     inside(beta, "ip addr add 10.77.0.9/24 dev eth0");
     inside(beta, "ip addr add 10.77.0.2/24 dev eth0");
@@ -371,7 +373,7 @@ fn a_host_finds_its_own_name_even_if_it_can_bind_every_address() {
     command.code(4).says("default/beta/broker.sock");
 }
 
-/// Starts `zhit` on a host with its own `/etc/hosts`.
+/// Prepares a `zhit` command that sees these entries in `/etc/hosts`.
 fn with_names(host: &Host, names: &str, arguments: &[&str]) -> Start {
     with_file(
         host,
@@ -381,7 +383,7 @@ fn with_names(host: &Host, names: &str, arguments: &[&str]) -> Start {
     )
 }
 
-/// Starts `zhit` on a host where this file has another text.
+/// Prepares a `zhit` command that sees `text` as the contents of the file at `path`.
 pub(crate) fn with_file(host: &Host, path: &str, text: &str, arguments: &[&str]) -> Start {
     fs::write(host.room().join("file"), text).expect("a file");
     let script = "mount --bind \"$ROOM/file\" $FILE && exec \"$0\" \"$@\"";
@@ -390,7 +392,7 @@ pub(crate) fn with_file(host: &Host, path: &str, text: &str, arguments: &[&str])
         .env("FILE", path)
 }
 
-/// Replaces the address of beta in the layout by a name.
+/// Replaces beta's IP address in the layout with a DNS name, and returns the new layout.
 fn name_beta(network: &Network) -> String {
     let file = network.layout();
     let layout = fs::read_to_string(&file).expect("the layout");
@@ -399,8 +401,8 @@ fn name_beta(network: &Network) -> String {
     layout
 }
 
-/// Debian gives the machine's own name the address 127.0.1.1. On the other host, the name has a second address, where
-/// nothing answers.
+/// Debian resolves a machine's own name to 127.0.1.1. On the other host, the same name also resolves to a second
+/// address where nothing answers.
 fn a_host_that_the_layout_names_is_reached_although_its_own_name_means_loopback() {
     let network = Network::new(&["alpha", "beta"], "");
     let mut layout = name_beta(&network).replace("insecure: true\n", "");
@@ -435,11 +437,11 @@ fn without_keys_a_host_asks_for_its_address_in_digits() {
     worker.end_by(Signal::TERM).code(0);
 }
 
-/// As with `PrivateTmp=yes`.
+/// Imitates systemd's `PrivateTmp=yes`.
 fn a_worker_with_a_private_tmp_is_named() {
     let host = Host::new();
     let cluster = format!("private{}", std::process::id());
-    // The program itself may be below /tmp.
+    // The zhit binary may itself be under /tmp, so open it before the mount hides it.
     let private = "exec 9<\"$0\" && mount -t tmpfs none /tmp && install /dev/fd/9 /tmp/zhit && cd / && \
                    exec /tmp/zhit --cluster \"$1\" worker -- cat 9<&-";
     let words = ["-m", "sh", "-c", private, env!("CARGO_BIN_EXE_zhit"), &cluster];
@@ -470,7 +472,7 @@ fn a_worker_is_found_after_the_machine_was_renamed() {
     host.wait_for_elected_broker_to_exit();
 }
 
-/// The machine gets its name after `ping --serve` has started.
+/// The machine is renamed after `ping --serve` has started.
 fn the_health_of_a_host_follows_its_name() {
     let host = Host::new();
     let script = r#"
@@ -485,8 +487,8 @@ fn the_health_of_a_host_follows_its_name() {
     host.wait_for_elected_broker_to_exit();
 }
 
-/// The network comes up after the worker and the listener have started, and later it is away for a while. The listener has
-/// callers all the time.
+/// The network comes up after the worker and the listener have started, and later goes down for a while. The listener
+/// must serve callers throughout.
 fn processes_agree_which_host_they_are_when_its_address_comes_and_goes() {
     let network = Network::new(&["alpha", "beta"], "");
     let (alpha, beta) = (&network.hosts[0], &network.hosts[1]);
@@ -543,11 +545,11 @@ fn caller(socket: &Path) -> String {
     reply
 }
 
-/// A bridge drops packets that are too large for the next link, without a message.
+/// A bridge silently drops packets that are too large for the next link.
 fn a_client_says_that_only_large_packets_get_lost() {
     let mut network = Network::new(&["alpha", "beta"], "");
     inside(network.switch.pid(), "ip link set v2 mtu 1280");
-    // Otherwise, the kernel would hand over many packets as a large one, which no link checks.
+    // Otherwise the kernel would pass many packets along as one large one, which bypasses the MTU check.
     inside(network.holders[0].pid(), "ip link set eth0 gso_max_segs 1");
     for (host, pool) in network.hosts.iter_mut().zip(["a", "b"]) {
         host.start_worker(&["--pool", pool, "--", "wc", "-c"]);

@@ -1,18 +1,20 @@
-//! Checks what tests need. This also finds programs that are installed only in part, such as Java without its compiler.
+//! Checks that a test's requirements (its *needs*) are met. The checks also detect partial installations, such as Java
+//! without its compiler.
 //!
-//! No probe uses a file of zhit. So a fault in zhit or its examples still fails a test.
+//! No check uses any of zhit's files, so a bug in zhit or its examples makes a test fail instead of being ignored.
 
 use std::process::Command;
 
 use crate::environment;
 
-/// The machine's own Python, without packages. In contrast, the need `python3` installs and enters the environment of the tests.
+/// The machine's own Python, without extra packages. By contrast, `python3` installs and enters the tests' environment.
 pub(crate) const PLAIN_PYTHON: &str = "plain python3";
 pub(crate) const OLDEST_PYTHON: &str = "oldest python3";
 
 pub(crate) const TCL: &str = "/usr/include/tcl/tcl.h";
 
-/// A need, what the tests use of it, and a script that fails without that. The script runs in an empty directory.
+/// Each entry has a need's name, its description, and a script that fails if the need is not met. The script runs in an
+/// empty directory.
 const PROBES: [(&str, &str, &str); 20] = [
     (
         "landlock",
@@ -129,8 +131,8 @@ pub(crate) fn check(need: &str) -> Result<(), String> {
     Err(format!("needs {what}{}", cause.unwrap_or_default()))
 }
 
-/// The reason if a need is not met: `root`, `containers`, `bridges`, `cgroups`, `core files` in the working directory, a flag of the C
-/// compiler, a program, or a file by its whole path.
+/// Returns the reason if a need is not met. Accepts `root`, `containers`, `bridges`, `cgroups`, `core files` (written
+/// to the working directory), a C compiler flag, a program, or a file's absolute path.
 fn missing(need: &str) -> Option<String> {
     let check = match need {
         "root" => "[ $(id -u) = 0 ]".to_owned(),

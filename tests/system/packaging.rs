@@ -1,4 +1,4 @@
-//! The files of the Debian package.
+//! Checks the systemd units and the scripts of the Debian package.
 
 use std::fs;
 use std::path::Path;
@@ -31,12 +31,13 @@ fn the_units_of_servers_keep_crash_reports() {
         ] {
             assert!(unit.lines().any(|found| found == line), "{name} lacks {line}");
         }
-        // With a limit of the unit, zhit would neither rename core files nor limit their size.
+        // If the unit set this limit, zhit would neither rename core files nor limit their size.
         assert!(!unit.contains("LimitCORE="), "{name}");
     }
 }
 
-/// Otherwise a service keeps the old version after an upgrade, or still runs after the package is removed.
+/// A service that the scripts omit would keep running the old version after an upgrade, and keep running after the
+/// package is removed.
 fn the_scripts_of_the_package_name_each_service() {
     let units = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd");
     for entry in fs::read_dir(units).expect("the units") {
@@ -63,7 +64,7 @@ fn systemd_accepts_the_units_for_python() {
     }
 }
 
-/// Also checks that zhit accepts their commands, with `pages` as the name of the pool.
+/// Also checks that zhit accepts the units' commands, with `pages` as the pool's name.
 fn systemd_accepts_the_units() {
     let host = Host::new();
     let packaged = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd");
@@ -76,7 +77,7 @@ fn systemd_accepts_the_units() {
             let command = command.replace("%i", "pages") + " --help";
             host.zhit(&command.split(' ').collect::<Vec<_>>()).run().code(0);
         }
-        // The program `kill` is in procps, which a minimal Debian lacks.
+        // Units must use the shell's `kill`: the program comes from procps, which a minimal Debian lacks.
         let mut reloads = text.lines().filter_map(|line| line.strip_prefix("ExecReload="));
         assert!(reloads.all(|command| command.starts_with("/bin/sh ")), "{name}");
         // systemd looks for zhit where packages install it.

@@ -1,4 +1,4 @@
-//! `psql` connects to `PostgreSQL` through zhit. Both are unchanged, and each session is a Hit.
+//! Connects an unmodified `psql` to an unmodified `PostgreSQL` through zhit. Each database session is a Hit.
 
 use std::fs;
 use std::os::unix::fs::chown;
@@ -27,7 +27,7 @@ fn programs() -> PathBuf {
         .expect("PostgreSQL")
 }
 
-/// A program of `PostgreSQL`. Root runs it as the user `postgres`, because it refuses root.
+/// Prepares one of `PostgreSQL`'s programs. They refuse to run as root, so root runs them as the user `postgres`.
 fn command(program: &Path) -> Command {
     if !geteuid().is_root() {
         return Command::new(program);
@@ -42,7 +42,7 @@ fn command(program: &Path) -> Command {
 pub(crate) struct Server(Child);
 
 impl Server {
-    /// Starts a server with a new database, which listens in `room`.
+    /// Creates a database and starts a server for it, with its socket in `room`.
     pub(crate) fn start(room: &Path) -> Self {
         let programs = programs();
         let data = room.join("data");
@@ -70,7 +70,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // The processes of its sessions end with the server.
+        // The session processes exit when the server dies.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

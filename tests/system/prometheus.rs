@@ -1,4 +1,4 @@
-//! Prometheus' own tool reads the metrics, and tests the alerts of `examples/prometheus/`.
+//! Uses `promtool` to check zhit's metrics and to test the alerts in `examples/prometheus/`.
 
 use harness::Test;
 use support::host::Host;
@@ -16,7 +16,7 @@ pub(crate) fn trials() -> Vec<Test> {
 fn metrics_follow_the_conventions() {
     let host = Host::serving(2, &[]);
     host.client(&["a", "b"]).run().code(0);
-    // It prints what it does not like.
+    // promtool prints nothing unless it finds a problem.
     let script = "set -o pipefail; zhit ping --format prometheus | promtool check metrics 2>&1";
     bash(&host, script).code(0).wrote("");
     host.stop();

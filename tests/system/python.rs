@@ -1,7 +1,7 @@
-//! The tests under pytest (tests/python).
+//! Runs the pytest suite in tests/python.
 //!
-//! The cases of `test_NAME.py` form the test `wide::python::NAME`, and those with `pytest.mark.release` the test
-//! `release::python::NAME`. Repetitions in one of the [`MODES`] form one release test for all files.
+//! The cases in `test_NAME.py` form the test `wide::python::NAME`, except for those marked `pytest.mark.release`, which
+//! form `release::python::NAME`. Each of the [`MODES`] is one more release test, which covers all files.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -21,7 +21,7 @@ const MODES: [&str; 5] = ["children", "gevent", "eventlet", "python39", "python3
 /// pytest's exit code if no case has been selected.
 const NO_CASES: i32 = 5;
 
-/// Python with the variables that a test needs.
+/// Prepares a Python command with the environment variables that the tests need.
 pub(crate) fn command() -> Command {
     let mut python = Command::new("python3");
     python
@@ -68,7 +68,7 @@ fn trial(name: &str, path: &Path, marks: String) -> Test {
     ignorable(&format!("python::{name}"), move || run(&path, &marks))
 }
 
-/// Runs the cases with these marks. An error is the reason why pytest has skipped one.
+/// Runs the cases that match `marks`. If pytest skipped a case, returns its reason as the error.
 fn run(path: &Path, marks: &str) -> Result<(), String> {
     needs::check("python3")?;
     let mut pytest = command();
@@ -83,7 +83,7 @@ fn run(path: &Path, marks: &str) -> Result<(), String> {
         }
     }
     let status = pytest.wait().expect("cannot wait for pytest");
-    // All cases of a file may belong to modes. But each mode has cases in the folder.
+    // A single file may select nothing, because all its cases belong to modes. A mode must always select something.
     let is_empty = status.code() == Some(NO_CASES) && path.is_file();
     assert!(status.success() || is_empty, "pytest has failed");
     result

@@ -31,7 +31,7 @@ pub(crate) fn previous_sources() -> Result<&'static Path, &'static str> {
     place.as_deref().map_err(String::as_str)
 }
 
-/// Returns the directory with the sources of release 0.2.0, whose servers must go on working.
+/// Returns the directory with the sources of release 0.2.0, whose servers must keep working.
 pub(crate) fn sources_of_0_2_0() -> Result<PathBuf, String> {
     sources("0ccccbfa1d776d9bdedeefe96e2fe5cf8d3176af")
 }
@@ -66,7 +66,7 @@ fn sources(commit: &str) -> Result<PathBuf, String> {
         Start::new("tar", &["-x", "-C"]).arg(tree).stdin(archive).run().code(0);
         fs::write(tree.join("Cargo.toml"), &manifest).expect("cannot write the release's manifest");
         if shares_libzmq {
-            // Cargo compares modification times, so it could rebuild an identical copy.
+            // Cargo compares modification times, so it might rebuild even an identical copy. Link to ours instead.
             fs::remove_dir_all(tree.join("libzmq")).expect("cannot remove the release's libzmq");
             symlink(Path::new(TOP).join("libzmq"), tree.join("libzmq")).expect("cannot link libzmq");
         }
@@ -117,7 +117,7 @@ fn build(sources: &Path) -> Result<String, String> {
     // Only the simulators need an optimised core, and these sources never change.
     cargo.args(["--config", "profile.dev.package.zhit-core.opt-level=0"]);
     cargo.args(["--config", "profile.dev.package.zhit.incremental=false"]);
-    // Cargo sets these for our tests. The build scripts of some libraries would notice that, and run again.
+    // Cargo sets these variables for our tests. Some build scripts would see them as a change and run again.
     let set_by_cargo =
         |name: &str| name == "OUT_DIR" || name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in std::env::vars().filter(|(name, _)| set_by_cargo(name)) {

@@ -1,5 +1,5 @@
-//! The clients in examples/ at listeners on other machines: TCP, TLS, and listeners that are dead, busy or false. Here, all of them are on
-//! this machine.
+//! Runs the clients in examples/ against listeners that they reach over TCP or TLS, including listeners that are dead,
+//! busy or impostors. All listeners are on this machine.
 
 mod programs;
 
@@ -20,12 +20,13 @@ use support::site::{compile, server};
 use self::programs::{CLIENTS, assert_reports, command, example};
 use crate::{named, test};
 
-/// Makes the keys. All tests share them, because this takes seconds.
+/// Generates the keys. That takes seconds, so all tests share them.
 const KEYS: &str =
     "for name in ca impostor other host beta false web1 web2; do openssl genrsa -out $name.key 2048 || exit; done";
 
-/// Makes CAs, two of which differ only in their keys, and certificates of version 3. Each `.pem` file has a certificate and its key. The
-/// `.pfx` files have an old encryption, because mono and old versions of Windows know no other.
+/// Creates three CAs, two of which differ only in their keys, and X.509 v3 certificates. Each certificate's `.pem` file
+/// includes its key. The `.pfx` files use legacy encryption, because mono and old versions of Windows support nothing
+/// newer.
 const CERTIFICATES: &str = r#"
 set -e
 ca() {
@@ -71,7 +72,7 @@ pub(crate) fn trials() -> Vec<Test> {
         .collect()
 }
 
-/// Returns the path of a file with a certificate. Makes all of them at the first call.
+/// Returns the path of a certificate file. The first call creates all of them.
 fn certificate(name: &str) -> String {
     static DIRECTORY: OnceLock<String> = OnceLock::new();
     let make = || {
@@ -126,8 +127,8 @@ impl Remote {
     }
 }
 
-/// Reserves a port of 127.0.0.1 until this process exits. The kernel gives it to no other program, but a server that names it can
-/// listen there with `SO_REUSEADDR`.
+/// Reserves a port on 127.0.0.1 until this process exits. The kernel will not assign the port to another program, but a
+/// server can still bind it explicitly with `SO_REUSEADDR`.
 fn reserve_port() -> u16 {
     let socket = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None).expect("a socket");
     set_socket_reuseaddr(&socket, true).expect("an option");
@@ -153,7 +154,7 @@ fn client_finds_a_listener_that_works(program: &str, source: &str) {
     let plain = format!("tcp://127.0.0.1:{}", remote.listen(&[]));
     let working = remote.listen_as("host", &["--wait", "30s"]);
     let busy = remote.listen_as("host", &["--pool", "none", "--wait", "100ms"]);
-    // mono does not compare names if its own list lacks the CA.
+    // mono does not check the host name if the CA is missing from its own trust store.
     let names: &[&str] = if program == "mono" {
         &["false"]
     } else {
@@ -161,7 +162,7 @@ fn client_finds_a_listener_that_works(program: &str, source: &str) {
     };
     let untrusted: Vec<String> = names.iter().map(|name| remote.listen_as(name, &[])).collect();
     let (_socket, dead) = dead();
-    // It accepts connections, and never answers.
+    // This listener accepts connections but never answers.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let silent = format!("tls://localhost:{}", silent.local_addr().expect("an address").port());
 
@@ -191,14 +192,14 @@ fn client_finds_a_listener_that_works(program: &str, source: &str) {
         assert_eq!(first, second, "the thread");
     };
     assert_answers(ask(&[&plain], "web1", &["t", "t"]));
-    // The client begins with any of them. It is unlikely that it begins with the one that works.
+    // The client starts at a random address, so it will probably have to skip some that do not work.
     let all = [&dead, &dead, &busy, &busy, &dead, &busy, &silent, &working];
     assert_answers(ask(&all, "web1", &["t", "t"]));
     assert_reports(&ask(&[&dead, &busy], "web1", &["t"]), "busy", "pool none");
     assert_reports(&ask(&[&working], "web2", &["t"]), "lost", "another CA");
     assert_reports(&ask(&[&working], "", &["t"]), "lost", "no certificate");
 
-    // Without this check, requests could reach everybody who can change the network.
+    // A client that trusted these listeners would send its requests to anyone who can intercept the traffic.
     for (address, name) in untrusted.iter().zip(names) {
         let ended = ask(&[address], "web1", &["t"]);
         assert_ne!(ended.code, 0, "{program} trusts the listener {name}");
@@ -207,7 +208,8 @@ fn client_finds_a_listener_that_works(program: &str, source: &str) {
     remote.stop();
 }
 
-/// Each caller prints the reply and the key of its Hit. They get the directory of the clients, the address, and the options.
+/// Each caller prints the reply and its Hit's key. Its arguments are the clients' directory, the address and the
+/// options.
 const CALLERS: [(&str, &str, &str); 3] = [
     (
         "python3",
@@ -278,7 +280,7 @@ fn a_caller_in_iis_streams_its_body_to_a_method() {
         let settings = settings.replace("tls://alpha:7000,tls://beta:7000", addresses);
         fs::write(site.join("web.config"), settings).expect("the settings are written");
         let words = [caller, site.to_str().expect("a path"), "count.ashx", "one twö\nthree"];
-        // ASP.NET compiles the page into the directory for temporary files.
+        // ASP.NET compiles count.ashx into the temporary directory.
         let start = remote
             .host
             .run_program("mono", &words)

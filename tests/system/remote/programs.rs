@@ -1,4 +1,4 @@
-//! The clients as programs. They start at their old paths in examples/, which must still work.
+//! Runs the client libraries as programs, from their old paths in examples/, which must keep working.
 
 use std::fs;
 use std::path::Path;
@@ -20,19 +20,19 @@ pub(super) fn example(name: &str) -> String {
     format!("{}/examples/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The words that start a client. Compiles it if necessary.
+/// Returns the command line that starts a client, after compiling the client if necessary.
 pub(super) fn command(program: &str, source: &str) -> Vec<String> {
     match program {
         "dotnet" => vec![program.to_owned(), dotnet(source)],
         "javac" => {
-            // `java Zhit.java` would compile the client at each start.
+            // `java Zhit.java` would recompile the client on every run.
             let classes = std::env::temp_dir().display().to_string();
             Start::new(program, &["-d", &classes, &example(source)]).run().code(0);
             ["java", "-cp", &classes, "Zhit"].map(str::to_owned).into()
         }
         "mono" => {
             let compiled = format!("{}/client.exe", std::env::temp_dir().display());
-            // The C# of .NET Framework.
+            // C# 5 is the version that ships with .NET Framework.
             let words = ["-langversion:5", &format!("-out:{compiled}"), &example(source)];
             Start::new("mcs", &words).run().code(0).quiet();
             vec![program.to_owned(), compiled]
@@ -55,7 +55,7 @@ fn dotnet(source: &str) -> String {
             .args(["build", "--disable-build-servers", &example(source), "-o"])
             .arg(directory)
             .args(options.map(|option| format!("--property:{option}")))
-            // The compiler writes into the home directory, and would send statistics to its makers.
+            // By default, the compiler writes to the home directory and sends telemetry.
             .env("HOME", env!("CARGO_TARGET_TMPDIR"))
             .env("DOTNET_CLI_TELEMETRY_OPTOUT", "1")
             .env("DOTNET_GENERATE_ASPNET_CERTIFICATE", "false");
@@ -68,7 +68,7 @@ fn dotnet(source: &str) -> String {
     format!("{}/Zhit.dll", directory.display())
 }
 
-/// Fails if a client reports another outcome.
+/// Asserts that the client's output mentions this outcome and this reason.
 #[track_caller]
 pub(super) fn assert_reports(ended: &Ended, outcome: &str, reason: &str) {
     let output = ended.text() + &ended.stderr;
