@@ -27,9 +27,9 @@ pub(crate) fn trials() -> Vec<Test> {
         test(&needs, a_broadcast_names_the_result_of_each_of_a_hundred_workers).alone(),
         test(
             &["root", "nsenter", "bridges", "iptables"],
-            a_body_goes_on_through_the_broker_when_a_firewall_closes_the_port_of_its_slot,
+            a_transfer_continues_through_the_broker_when_a_firewall_blocks_the_slots_port,
         ),
-        test(&needs, a_body_goes_on_when_the_only_link_comes_back),
+        test(&needs, a_transfer_resumes_when_the_only_link_comes_back),
         test(
             &["root", "nsenter", "bridges", "tc"],
             ctrl_c_ends_a_request_on_a_slow_link,
@@ -38,12 +38,12 @@ pub(crate) fn trials() -> Vec<Test> {
         test(&needs, a_host_finds_its_own_name_even_if_it_can_bind_every_address),
         test(
             &needs,
-            a_host_that_the_layout_names_is_reached_although_its_own_name_means_loopback,
+            a_host_is_reachable_by_a_name_that_it_resolves_to_loopback_itself,
         ),
-        test(&needs, without_keys_a_host_asks_for_its_address_in_digits),
-        test(&["root"], a_worker_with_a_private_tmp_is_named),
+        test(&needs, without_keys_a_host_requires_a_numeric_address),
+        test(&["root"], a_client_explains_how_to_reach_a_worker_with_a_private_tmp),
         test(&needs, a_worker_is_found_after_the_machine_was_renamed),
-        test(&needs, the_health_of_a_host_follows_its_name),
+        test(&needs, the_health_check_follows_a_change_of_hostname),
         test(
             &needs,
             processes_agree_which_host_they_are_when_its_address_comes_and_goes,
@@ -291,7 +291,7 @@ fn received_bytes(holder: u32) -> u64 {
     bytes.expect("a counter")
 }
 
-fn a_body_goes_on_through_the_broker_when_a_firewall_closes_the_port_of_its_slot() {
+fn a_transfer_continues_through_the_broker_when_a_firewall_blocks_the_slots_port() {
     let (network, key) = network_with_full_alpha();
     for holder in &network.holders {
         // A rule without a target just counts the traffic.
@@ -308,7 +308,7 @@ fn a_body_goes_on_through_the_broker_when_a_firewall_closes_the_port_of_its_slot
     network.hosts[0].client(&["--close", &key]).run().code(0);
 }
 
-fn a_body_goes_on_when_the_only_link_comes_back() {
+fn a_transfer_resumes_when_the_only_link_comes_back() {
     let (network, _) = network_with_full_alpha();
     let (client, digest, at) = send_large_body(&network, &[]);
     network.cut(0);
@@ -403,7 +403,7 @@ fn name_beta(network: &Network) -> String {
 
 /// Debian resolves a machine's own name to 127.0.1.1. On the other host, the same name also resolves to a second
 /// address where nothing answers.
-fn a_host_that_the_layout_names_is_reached_although_its_own_name_means_loopback() {
+fn a_host_is_reachable_by_a_name_that_it_resolves_to_loopback_itself() {
     let network = Network::new(&["alpha", "beta"], "");
     let mut layout = name_beta(&network).replace("insecure: true\n", "");
     for (name, host) in ["alpha", "beta"].iter().zip(&network.hosts) {
@@ -426,7 +426,7 @@ fn a_host_that_the_layout_names_is_reached_although_its_own_name_means_loopback(
     worker.end_by(Signal::TERM).code(0);
 }
 
-fn without_keys_a_host_asks_for_its_address_in_digits() {
+fn without_keys_a_host_requires_a_numeric_address() {
     let network = Network::new(&["alpha", "beta"], "");
     name_beta(&network);
     let beta = &network.hosts[1];
@@ -438,7 +438,7 @@ fn without_keys_a_host_asks_for_its_address_in_digits() {
 }
 
 /// Imitates systemd's `PrivateTmp=yes`.
-fn a_worker_with_a_private_tmp_is_named() {
+fn a_client_explains_how_to_reach_a_worker_with_a_private_tmp() {
     let host = Host::new();
     let cluster = format!("private{}", std::process::id());
     // The zhit binary may itself be under /tmp, so open it before the mount hides it.
@@ -473,7 +473,7 @@ fn a_worker_is_found_after_the_machine_was_renamed() {
 }
 
 /// The machine is renamed after `ping --serve` has started.
-fn the_health_of_a_host_follows_its_name() {
+fn the_health_check_follows_a_change_of_hostname() {
     let host = Host::new();
     let script = r#"
         ip link set lo up; hostname before; : >$ROOM/log; "$0" ping --serve 9420 2>$ROOM/log & server=$!

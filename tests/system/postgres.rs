@@ -14,7 +14,7 @@ use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {
     let needs = ["postgres", "psql"];
-    vec![test(&needs, a_session_of_postgresql_passes_raw)]
+    vec![test(&needs, a_postgresql_session_works_with_raw_framing)]
 }
 
 /// The directory of the newest version's programs.
@@ -76,7 +76,7 @@ impl Drop for Server {
     }
 }
 
-fn a_session_of_postgresql_passes_raw() {
+fn a_postgresql_session_works_with_raw_framing() {
     let room = tempfile::tempdir().expect("a directory");
     let _server = Server::start(room.path());
     let socket = room.path().join(".s.PGSQL.5432");
