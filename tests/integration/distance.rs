@@ -7,15 +7,15 @@ use support::cluster::{Cluster, addresses};
 use support::host::{Host, NEVER};
 use support::relay::delay_tcp;
 
-/// Starts the hosts, and returns them with an operator's machine at this round trip. The operator's layout also lists an
-/// outdated key for alpha, as it does while keys are being changed.
+/// Starts a cluster, and an operator's machine that is `round_trip_ms` away from it. The operator's layout also lists
+/// an outdated key for alpha, as it would during a key rotation.
 fn site(names: &[&str], round_trip_ms: u64) -> (Cluster, Host) {
     let mut cluster = Cluster::with_keys(names).with_default_timing();
     let far_layout = cluster.layout.with_file_name("far.yaml");
     let laptop = Host::of_cluster("laptop", &far_layout, None);
     let [key, outdated] = [&laptop, &Host::new()].map(|host| host.zhit(&["keygen"]).run().code(0).text());
     let text = fs::read_to_string(&cluster.layout).unwrap();
-    // The slots' own ports would bypass the delay.
+    // Remove the slots' direct ports, which would bypass the delay.
     let text = text.replace(", direct_ports: 7430-7449", "");
     let mut text = format!("{text}access:\n  laptop: {{key: {}, operator: true}}\n", key.trim_end());
     fs::write(&cluster.layout, &text).unwrap();
@@ -50,7 +50,8 @@ fn a_distant_operator_can_ping_and_send_requests() {
     cluster.stop();
 }
 
-/// Runs each command that connects to other hosts. `wait` is added to those that have the flag.
+/// Runs every command that connects to other hosts. `wait` is a `--wait` flag or empty, and is appended to the commands
+/// that accept it.
 fn all_commands_work(round_trip_ms: u64, wait: &str) {
     let (cluster, laptop) = site(&["alpha", "beta"], round_trip_ms);
     let start = |host: &Host, line: &str| host.zhit(&line.split_whitespace().collect::<Vec<_>>()).start();

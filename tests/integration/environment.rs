@@ -1,4 +1,4 @@
-//! The environment of handlers and servers is the worker's own: variables and limits.
+//! Handlers and servers inherit the worker's environment variables and resource limits.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -25,7 +25,8 @@ fn servers_get_all_variables_and_their_own_number() {
     let mut host = Host::new();
     let copy = host.room().join("environ");
     let copy = copy.to_str().expect("a path");
-    // This server copies its environment, and exits. A shell would drop the first variable.
+    // This "server" copies its environment to a file and exits. It cannot be a shell script, because a shell would drop
+    // `app.mode`.
     let server = ["worker", "--server", "--", "cp", "/proc/self/environ", copy];
     let worker = host.zhit(&server).env("app.mode", "live").start();
     host.add_worker(worker);

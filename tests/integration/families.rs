@@ -1,11 +1,11 @@
-//! Processes that a handler has started end with it, also if they have left its process group.
+//! Processes that a handler started are killed with it, even if they left its process group.
 
 use std::fs;
 
 use rustix::process::Signal;
 use support::host::{Host, eventually, while_changing};
 
-/// Whether the process whose number is in this file has ended.
+/// Waits for the process whose pid is in `file` to exit.
 #[track_caller]
 fn wait_for_end(host: &Host, file: &str) {
     let pid = host.wait_for_file(file);
@@ -17,7 +17,7 @@ fn wait_for_end(host: &Host, file: &str) {
 
 #[test]
 fn a_stopped_request_ends_all_that_it_has_started() {
-    // timeout(1) and setsid(1) leave the process group. The last process has also lost its parent.
+    // timeout(1) and setsid(1) both leave the process group. The third process is also orphaned.
     let script = "timeout 60 sh -c 'echo $$ > $ROOM/timeout; sleep 1000; :' &
                   setsid sh -c 'echo $$ > $ROOM/session; sleep 1000; :' &
                   (setsid sh -c 'echo $$ > $ROOM/daemon; sleep 1000; :' &)
@@ -53,7 +53,8 @@ fn a_finished_request_leaves_only_the_processes_that_it_keeps() {
     host.stop();
 }
 
-/// A sandbox has this limit, too, and keeps no processes.
+/// zhit recognises sandboxed processes by this limit, and ignores `ZHIT_KEEP` for them. The limit alone must not have
+/// that effect.
 #[test]
 fn a_limit_of_no_file_locks_does_not_end_kept_processes() {
     let script = "prlimit --pid $$ --locks=0
@@ -85,7 +86,7 @@ fn a_limit_of_no_file_locks_does_not_end_kept_processes() {
     }
 }
 
-/// A handler may move its files to a larger disk.
+/// A handler may replace its scratch directory with a symlink to use a larger disk.
 #[test]
 fn a_link_in_the_place_of_the_scratch_directory_ends_with_its_hit() {
     let script =
@@ -99,7 +100,8 @@ fn a_link_in_the_place_of_the_scratch_directory_ends_with_its_hit() {
     host.stop();
 }
 
-/// For a moment, each job is in the process group of its request: setsid(1) leaves the group after the fork.
+/// Every background job is briefly in its request's process group, because setsid(1) only leaves the group after the
+/// fork.
 #[test]
 fn a_finished_request_leaves_a_job_that_is_still_in_its_process_group() {
     let script = "sh -c 'echo $$ > $ROOM/left; sleep 1000; :' >/dev/null 2>&1 &
@@ -116,7 +118,7 @@ fn a_finished_request_leaves_a_job_that_is_still_in_its_process_group() {
     host.stop();
 }
 
-/// The job's child has an empty environment, so only its parent shows that it belongs to the job.
+/// The child has an empty environment, so only its parent pid links it to the kept job.
 #[test]
 fn a_stopped_request_leaves_the_children_of_a_job_that_it_keeps() {
     let child = "echo $$ > $0/child; until [ -e $0/go ]; do sleep 0.01; done; echo done > $0/result";
@@ -155,8 +157,8 @@ fn a_request_does_not_end_the_daemons_of_another_one() {
     host.stop();
 }
 
-/// As sudo(8) and servers with a title of their own do. Another request runs meanwhile, so only the pipes tell to whom the
-/// process belongs.
+/// sudo(8) clears the environment, and servers that set their process title overwrite it. Since a second request is
+/// running, only the inherited pipes show which request the process belongs to.
 #[test]
 fn a_finished_request_ends_processes_without_its_environment() {
     let script = "read -r name; [ $name = short ] || { echo x > $ROOM/runs; exec sleep 1000; }
@@ -189,7 +191,7 @@ fn a_process_without_traces_ends_with_the_last_request_that_can_have_started_it(
     host.stop();
 }
 
-/// The slot finds one generation after the other, and needs several attempts for so many.
+/// The slot discovers descendants one generation at a time, so a chain this long takes several attempts.
 #[test(wide("floods"))]
 fn a_finished_request_ends_a_long_chain_of_processes() {
     let link = "if [ $1 = 0 ]; then echo $$ > $ROOM/last; exec sleep 1000; fi; sh -c \"$0\" \"$0\" $(($1 - 1)); :";
@@ -199,7 +201,8 @@ fn a_finished_request_ends_a_long_chain_of_processes() {
     );
     let host = Host::with_script(1, &[], &script);
     let mut client = host.patient_client(&["x"]).start();
-    // The worker kills one process after the other. On a busy machine, each waits for a processor, and the worker pauses in between.
+    // The worker kills the processes one by one, with pauses. That can take long on a busy machine, so wait as long as
+    // there is progress.
     let is_over = || {
         let has_chain = host.commands().iter().any(|command| command.starts_with("sleep 1000"));
         (!client.is_running() && !has_chain).then_some(())

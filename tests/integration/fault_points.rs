@@ -1,7 +1,7 @@
-//! Stops or kills real processes at exact moments of the protocol. No request may run twice, each loss must be
+//! Stops or kills real processes at exact points in the protocol. No request may run twice, every loss must be
 //! reported, and a new broker must take over.
 //!
-//! `src/os/fault.rs` defines the moments. The environment variable `ZHIT_FAULT` selects one for a process.
+//! The points are defined in `src/os/fault.rs`. The `ZHIT_FAULT` environment variable selects one for a process.
 
 use std::fs;
 
@@ -12,17 +12,17 @@ use support::site::{Client, listen, text};
 
 use zhit::os::Stat;
 
-/// A handler that writes the number of its request into a file, and then returns the request.
+/// A handler that appends the request's sequence number to the file `notes`, then echoes the request.
 const LOGS_REQUEST: &str = "echo $ZHIT_SEQ >> $ROOM/notes; cat";
 
-/// For the tests that wait until the workers vote against a stopped broker.
+/// A short silence limit, for tests that wait for the workers to vote out a stopped broker.
 const SHORT_SILENCE: [&str; 4] = short_silence("500ms");
 
 fn is_stopped(pid: u32) -> bool {
     Stat::of(pid).is_some_and(|stat| stat.state == 'T')
 }
 
-/// Starts a process that stops or dies (`fault`) the first time that it reaches a point.
+/// Starts a process that stops or dies, depending on `fault`, the first time it reaches `point`.
 fn start_with_fault(host: &Host, start: Start, point: &str, fault: &str) -> Process {
     start
         .env("ZHIT_FAULT", format!("{point}={fault}"))
@@ -30,8 +30,8 @@ fn start_with_fault(host: &Host, start: Start, point: &str, fault: &str) -> Proc
         .start()
 }
 
-/// Returns a host with two workers. The second worker serves requests, and stops or dies at a point. The first one only
-/// starts brokers.
+/// Starts a host with two workers. The first is only there to start brokers. The second, which is returned too, serves
+/// requests and stops or dies at `point`.
 fn host_with_faulty_worker(point: &str, fault: &str) -> (Host, Process) {
     let mut host = Host::new();
     host.start_worker(&[&LONG_SILENCE[..], &["--pool", "others"]].concat());
@@ -47,7 +47,7 @@ fn logged_requests(host: &Host) -> Vec<String> {
     notes.lines().map(str::to_owned).collect()
 }
 
-/// The slot has the caller's request, but no program has got a byte of it.
+/// The worker dies after the slot has received the request, but before any of it has reached the handler.
 #[test]
 fn a_caller_whose_worker_dies_before_its_request_begins_gets_another_slot() {
     let (mut host, worker) = host_with_faulty_worker("Started", "kill");
@@ -63,7 +63,7 @@ fn a_caller_whose_worker_dies_before_its_request_begins_gets_another_slot() {
     host.stop();
 }
 
-/// The next broker finds the slot's record, and waits for the slot.
+/// The new broker finds the Hit in the worker's state file and waits for the slot.
 #[test]
 fn a_hit_survives_a_broker_that_dies_while_its_slot_is_stopped() {
     for point in ["Leased", "Started", "Answered"] {
@@ -88,7 +88,8 @@ fn a_hit_survives_a_broker_that_dies_while_its_slot_is_stopped() {
 /// The broker reads the worker's state file, and the client reports which requests have run.
 #[test]
 fn a_client_learns_which_requests_a_dead_worker_has_run() {
-    // The handler's output is sent at once. Without its end, it is not a complete answer.
+    // The handler's output is streamed, so the client may print it. Without its end marker, it is still not a complete
+    // answer.
     for (point, message, logged, output_max) in [
         ("Started", "request 1 ran without a complete answer", &[][..], ""),
         ("Answered", "request 1 ran without a complete answer", &["1"], "a"),
@@ -103,7 +104,7 @@ fn a_client_learns_which_requests_a_dead_worker_has_run() {
     }
 }
 
-/// The broker knows from the worker's state file that nothing has run.
+/// The worker's state file tells the broker that nothing ran, so it is safe to move the Hit.
 #[test]
 fn a_hit_that_has_not_begun_goes_to_the_next_worker() {
     let (mut host, worker) = host_with_faulty_worker("Leased", "kill");
@@ -159,7 +160,8 @@ fn a_broker_that_stops_or_dies_after_taking_the_lock_is_replaced() {
     }
 }
 
-/// If an exiting broker stops before it releases its lock, the workers kill it. If it dies, they replace it at once.
+/// If an exiting broker is stopped before it releases its lock, the workers kill it. If it dies there, they replace it
+/// immediately.
 #[test(wide("real time"))]
 fn a_broker_that_stops_or_dies_before_releasing_the_lock_is_replaced() {
     for fault in ["stop", "kill"] {
@@ -182,7 +184,7 @@ fn a_broker_that_stops_or_dies_before_releasing_the_lock_is_replaced() {
     }
 }
 
-/// The state file still describes the first broker, because the second one stops before it writes there.
+/// The second broker is stopped before it writes the state file, which therefore still describes the first.
 #[test]
 fn a_takeover_also_ends_a_second_broker_that_stops_at_its_start() {
     let mut host = Host::new();
@@ -209,8 +211,8 @@ fn a_takeover_also_ends_a_second_broker_that_stops_at_its_start() {
     host.stop();
 }
 
-/// While a broker starts, the state file is missing or describes the broker before it. A broker that is started by hand then must
-/// wait for the truth: it replaces an elected broker, and leaves another one alone.
+/// While a broker is starting, its state file is missing or describes its predecessor. A manually started broker must
+/// wait for the new file, because it may replace an elected broker but not another manually started one.
 #[test]
 fn a_broker_waits_to_learn_how_a_starting_broker_was_started() {
     let [by_hand, elected]: [&[&str]; 2] = [&["broker"], &["broker", "--elected"]];
@@ -241,7 +243,7 @@ fn a_broker_waits_to_learn_how_a_starting_broker_was_started() {
     }
 }
 
-/// Rule L14: workers do not kill a broker that has started to serve shortly before.
+/// Rule L14: a worker checks again just before the kill, and spares a broker that has started serving in the meantime.
 #[test(wide("real time"))]
 fn a_slow_broker_that_starts_to_serve_is_not_killed() {
     let host = Host::new();
@@ -273,7 +275,7 @@ fn a_slow_broker_that_starts_to_serve_is_not_killed() {
     host.stop();
 }
 
-/// A broadcast handler that writes the name of its worker into a file, and then returns the request.
+/// A broadcast handler that appends its worker's name to the file `notes`, then echoes the request.
 const LOGS_WORKER: &str = "echo $ZHIT_WORKER >> $ROOM/notes; cat";
 
 fn logged_workers(host: &Host) -> Vec<String> {
@@ -287,7 +289,7 @@ fn logged_workers(host: &Host) -> Vec<String> {
 fn a_broadcast_survives_a_broker_that_dies_at_any_point() {
     for point in ["Roster", "Ask", "Running", "Answer"] {
         let mut host = Host::new();
-        // This broker dies, and then a worker starts the next one.
+        // This broker dies at `point`, and a worker starts its successor.
         let broker = start_with_fault(
             &host,
             host.zhit(&[&["broker"], &LONG_SILENCE[..]].concat()),
@@ -310,8 +312,7 @@ fn a_broadcast_survives_a_broker_that_dies_at_any_point() {
     }
 }
 
-/// Rule B2: the worker dies just before its handler starts, or just after the handler has ended. Its state file tells
-/// which.
+/// Rule B2: the worker dies either just before its handler starts or just after it ends. Its state file shows which.
 #[test]
 fn a_broadcast_reports_whether_a_dead_worker_has_run_it() {
     for (point, message, logged) in [
@@ -328,7 +329,7 @@ fn a_broadcast_reports_whether_a_dead_worker_has_run_it() {
         host.wait_for_slots(1);
         let worker = start_with_fault(&host, host.zhit(&[&["worker"], &arguments[..]].concat()), point, "kill");
         host.wait_for_slots(2);
-        // Only w2 gets the request, because each fault happens once, in the first process that reaches the point.
+        // Send the request only to w2, the worker with the fault.
         let arguments = [&["broadcast", "--to", "alpha/w2", "x"], &LONG_SILENCE[..]].concat();
         let ended = host.zhit(&arguments).run().code(3);
         ended.says("expected 1 = 0 ok + 1 dead in ").says(message);

@@ -1,4 +1,4 @@
-//! SIGINT and SIGTERM end a client at once, whatever it waits for.
+//! SIGINT and SIGTERM end a client immediately, whatever it is waiting for.
 
 use std::io::Write as _;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use zhit_core::protocol::limits::GRACE;
 
 use super::{END_SIGNALS, WAITS_FOR_GO};
 
-/// Fails unless each signal ends a client, its handler and its Hit before any timeout.
+/// Checks that each signal ends the client, its handler and its Hit without waiting for a timeout.
 #[track_caller]
 fn signals_end(host: Host, start: impl Fn(&Host) -> Process) {
     for (signal, _) in END_SIGNALS {
@@ -74,7 +74,8 @@ fn a_client_whose_output_is_not_read_ends() {
             let client = host.patient_client(&["x"]).leave_stdout_unread().start();
             let pid = host.wait_for_file("started");
             std::fs::remove_file(host.room().join("started")).expect("the file was seen");
-            // The handler always has more to write. So all four processes sleep only when the credit is used up.
+            // The handler never runs out of output, so all four processes sleep only once flow control has blocked the
+            // reply.
             let pong = eventually("an answer of the broker", || host.pong_now());
             wait_until_asleep(&[client.pid(), pong.pid, pong.workers[0].pid, pid.parse().expect("a pid")]);
             client
@@ -119,7 +120,7 @@ fn end_local_client(limit: Duration) {
     }
 }
 
-/// Whether a process has a handler for SIGTERM.
+/// Whether the process has installed a SIGTERM handler.
 fn handles_sigterm(process: &Process) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{}/status", process.pid())).unwrap_or_default();
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
@@ -127,7 +128,7 @@ fn handles_sigterm(process: &Process) -> bool {
     caught.is_some_and(|caught| caught >> 14 & 1 == 1)
 }
 
-/// At this time, the client does not handle signals yet.
+/// The client reads its layout before it installs its signal handlers.
 #[test]
 fn a_client_that_reads_its_layout_ends() {
     for (signal, _) in END_SIGNALS {
@@ -145,7 +146,7 @@ fn a_client_that_reads_its_layout_ends() {
     }
 }
 
-/// After ^C, a shell ends its loop only if SIGINT has also killed the command.
+/// After Ctrl-C, a shell only breaks out of a loop if the command itself died of SIGINT.
 #[test]
 fn ctrl_c_ends_the_loop_of_a_shell() {
     let host = Host::with_script(1, &[], "echo $$ > $ROOM/started; exec sleep 1000");
@@ -157,7 +158,7 @@ fn ctrl_c_ends_the_loop_of_a_shell() {
             .start();
         host.wait_for_file("started");
         std::fs::remove_file(host.room().join("started")).expect("the file was seen");
-        // As a terminal does, this signals the whole process group.
+        // Signal the whole process group, like a terminal.
         let group = i32::try_from(shell.pid()).ok().and_then(Pid::from_raw);
         kill_process_group(group.expect("a pid"), Signal::INT).expect("the group runs");
         shell.wait().died_by(Signal::INT).wrote("1\n");

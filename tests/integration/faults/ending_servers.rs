@@ -1,5 +1,5 @@
-//! SIGINT and SIGTERM to broker and worker. After the first signal, running requests may finish within the grace. A second one ends
-//! them.
+//! How brokers and workers handle SIGINT and SIGTERM. After the first signal, running requests may finish within the
+//! grace period. A second signal aborts them.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use zhit_core::protocol::limits::GRACE;
 
 use super::{END_SIGNALS, IGNORES_SIGTERM, WAITS_FOR_GO};
 
-/// A host with a grace longer than any test. If broker or worker ends, it has not waited for the grace.
+/// Starts a host whose grace period outlasts any test. A broker or worker that exits therefore did not wait for it to
+/// expire.
 fn with_endless_grace(worker: &[&str]) -> Host {
     let mut host = Host::new();
     host.start_broker(&["--grace", NEVER]);
@@ -54,7 +55,7 @@ fn a_worker_does_not_wait_for_the_broker_that_it_has_started() {
             .wait_for_stderr("started a broker");
         host.wait_for_slots(1);
         host.take_worker().end_by(signal).code(0);
-        // The broker exits by itself, because no worker and no client needs it.
+        // The broker exits by itself once no worker or client needs it.
         host.wait_for_elected_broker_to_exit();
         host.assert_nothing_left();
     }
@@ -64,7 +65,7 @@ fn a_worker_does_not_wait_for_the_broker_that_it_has_started() {
 fn a_worker_without_a_broker_ends_at_once() {
     for (signal, _) in END_SIGNALS {
         let mut host = Host::serving(2, &["--grace", NEVER]);
-        // The broker may know the slots before it knows the worker.
+        // The slots can register with the broker before their worker does, so wait for the worker too.
         host.worker().wait_for_stderr("serves pool");
         host.take_broker().end_by(Signal::KILL);
         host.worker().wait_for_stderr("the broker has exited");
@@ -112,7 +113,7 @@ fn end_worker_during_request(limit: Duration) {
     }
 }
 
-/// The handler has had the whole grace to finish. After SIGTERM it does not get the same time again.
+/// The handler already had the whole grace period to finish. It does not get as long again between SIGTERM and SIGKILL.
 #[test(wide("real time"))]
 fn a_handler_that_ignores_sigterm_gets_no_second_grace() {
     let mut host = Host::with_script(1, &["--grace", "5s"], IGNORES_SIGTERM);
@@ -174,14 +175,15 @@ fn a_broker_ends_at_once_and_its_hits_continue_with_the_next() {
 #[test]
 fn a_second_signal_ends_a_worker_and_its_handlers_at_once() {
     for (signal, code) in END_SIGNALS {
-        // The process group of this handler has several processes.
+        // The pipeline puts several processes in the handler's process group.
         let script = "trap '' TERM; echo $$ > $ROOM/started; sleep 1000 | cat";
         let mut host = Host::with_script(1, &["--grace", NEVER], script);
         let client = host.client(&["x"]).start();
         host.wait_for_file("started");
         host.worker().signal(signal);
         host.worker().wait_for_stderr("to finish");
-        // zhit counts signals in quick succession as one, because timeout(1) sends two. So the test repeats the second signal.
+        // zhit treats signals in quick succession as one, because timeout(1) sends two. So keep signalling until one
+        // counts as the second.
         let mut worker = host.take_worker();
         eventually("its end", || {
             worker.signal(signal);

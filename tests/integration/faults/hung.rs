@@ -1,4 +1,4 @@
-//! If a broker hangs, the workers vote, kill it and start the next one. If they cannot, they report why.
+//! When a broker hangs, the workers vote, kill it and start a new one. If they cannot, they report why.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use zhit_core::state::Step;
 
 use super::{SECOND, SHORT_SILENCE, WAITS_FOR_GO};
 
-/// A host with this many workers, which have started the broker. The first worker runs `script` for each request.
+/// Starts `workers` workers, which start the broker themselves. The first worker runs `script` for each request.
 fn host_with_workers(workers: usize, script: &str) -> Host {
     host_with_workers_and_times(&[], workers, script)
 }
@@ -26,14 +26,14 @@ fn host_with_workers_and_times(timing: &[&str], workers: usize, script: &str) ->
     host
 }
 
-/// Waits until another broker serves, and knows this many workers.
+/// Waits until a broker other than pid `before` is serving and knows at least `workers` workers.
 fn wait_for_next_broker(host: &Host, before: u32, workers: usize) {
     host.wait_for("the next broker", |pong| {
         pong.pid != before && pong.workers.len() >= workers
     });
 }
 
-/// Waits until the host's last incident contains this text, and returns the incident.
+/// Waits until the host's latest incident report contains `text`, and returns the report.
 fn wait_for_incident(host: &Host, text: &str) -> String {
     eventually(text, || host.incident().filter(|incident| incident.contains(text)))
 }
@@ -65,7 +65,7 @@ fn eight_workers_replace_a_stopped_broker_and_lose_no_hit() {
     host.stop();
 }
 
-/// One command uses the Hit while its broker hangs, and another one afterwards.
+/// The first command uses the Hit while the broker hangs, and the second after it has been replaced.
 #[test(wide("real time"))]
 fn a_held_hit_survives_a_hung_broker() {
     let script = "echo $$ > $ROOM/started; until [ -e $ROOM/go ]; do sleep 0.01; done; echo $ZHIT_SEQ";
@@ -94,7 +94,8 @@ fn stopped_workers_delay_the_kill_of_a_hung_broker() {
         worker.signal(Signal::STOP);
     }
     signal(broker, Signal::STOP);
-    // Three votes of eight do not suffice. After twice the patience, workers whose loops have stopped no longer count (rule L13).
+    // Three votes out of eight are not a majority. After twice the patience, the stopped workers no longer count (rule
+    // L13).
     let why = wait_for_incident(&host, "no majority");
     assert!(
         why.contains("of 8 workers") && why.contains("5 votes are needed"),
@@ -126,10 +127,10 @@ fn one_worker_replaces_a_hung_broker_if_the_other_worker_is_stopped() {
     host.stop();
 }
 
-/// On a busy machine, a client can take so long that the stop is no longer brief.
+/// Runs alone, because on a busy machine the client could take so long that the stop would no longer be brief.
 #[test(alone, wide("real time"))]
 fn a_broker_that_is_stopped_briefly_is_not_killed() {
-    // Each stop lasts a quarter of a second, which is how long the client waits. Together the stops exceed the silence limit of 2.4 s.
+    // Each stop lasts as long as the client waits, 250 ms. Only their sum exceeds the silence limit of 2.4 s.
     let host = host_with_workers_and_times(&["--interval", "800ms"], 3, "cat");
     let broker = host.elected_broker().expect("a broker");
     for _ in 0..10 {
@@ -179,7 +180,7 @@ fn a_client_learns_of_a_killed_worker_after_all_handler_processes_have_ended() {
         }
         let lost = client.wait().code(6);
         lost.says("request 1 ran without a complete answer");
-        // Rule O9.
+        // Rule O9: the client is only told once all of the handler's processes are dead.
         let left: Vec<_> = host
             .commands()
             .into_iter()
@@ -190,16 +191,17 @@ fn a_client_learns_of_a_killed_worker_after_all_handler_processes_have_ended() {
     }
 }
 
-/// The broker reads the directory and the list of processes once for all dead workers. Meanwhile its loop still turns.
+/// The broker scans the directory and the process list once for all dead workers, and its loop stays responsive
+/// meanwhile.
 #[test(wide("floods"))]
 fn the_files_of_a_thousand_dead_workers_do_not_block_the_next_broker() {
     const BUSY_SLOTS: u32 = 500;
-    /// Higher than the number of any process (`PID_MAX_LIMIT`).
+    /// Higher than any real pid (`PID_MAX_LIMIT`).
     const MISSING_PID: u32 = 1 << 22;
     let mut host = Host::new();
     let dir = host.open_dir();
     let file = state_files::file(Incarnation(1), BUSY_SLOTS);
-    // The words for the boot of the machine and for the worker's process.
+    // Words 4 and 5 of the state file hold the boot id and the worker's pid.
     file.words().store(4, dir.boot().expect("the number of this boot"));
     file.words().store(5, MISSING_PID.into());
     for number in 1..=BUSY_SLOTS {
@@ -245,7 +247,7 @@ fn ping_shows_the_votes() {
     );
     let broker = host.elected_broker().expect("a broker");
     signal(broker, Signal::STOP);
-    // The votes exist only until the workers have replaced the broker.
+    // The votes disappear once the workers have replaced the broker, so the test may miss them.
     eventually("a vote, or the next broker", || {
         let shown = host.zhit(&["ping", "--vote", "--wait", "50ms"]).run();
         (shown.text().contains("hangs\n") || host.elected_broker() != Some(broker)).then_some(())

@@ -17,7 +17,7 @@ fn a_killed_handler_fails_only_its_request() {
     );
     let client = host.patient_client(&["a", "b", "c"]).start();
     kill_pid(&host.wait_for_file("pid"));
-    // The Hit goes on with the next request.
+    // The Hit continues with the next request.
     let ended = client.wait().code(1).wrote("a\nc\n");
     ended.says("request 2").says("killed by SIGKILL (signal 9)");
     host.stop();
@@ -40,7 +40,7 @@ fn a_killed_worker_loses_its_running_request() {
         .says("request 3 and later never ran");
     host.wait_for_handlers_to_end();
     host.wait_for_slots(0);
-    // The next worker gets the number of the dead one, and removes its files.
+    // The next worker reuses the dead worker's number and removes its files.
     host.start_worker(&["--builtin", "whoami"]);
     host.wait_for_slots(1);
     let next = host.client(&["x"]).run().code(0);
@@ -48,7 +48,8 @@ fn a_killed_worker_loses_its_running_request() {
     host.stop();
 }
 
-/// With the worker, the kernel kills only the processes that it has started. The broker finds their children by their group (rule O9).
+/// When a worker dies, the kernel kills only its direct children. The broker finds their descendants by process group
+/// (rule O9).
 #[test]
 fn children_of_idle_handlers_end_with_a_killed_worker() {
     for options in [&["--server"][..], &["--warm", "2", "--framing", "lines"]] {
@@ -74,14 +75,14 @@ fn a_killed_client_ends_its_hit() {
     waiting.signal(Signal::KILL);
     waiting.wait().code(137);
     client.end_by(Signal::KILL);
-    // The ttl is longer than the test, so the end of the client's process ends the Hit. Then the slot serves the next Hit.
+    // The ttl outlasts the test, so only the death of the client can have ended the Hit and freed the slot.
     host.wait_for_handlers_to_end();
     host.wait_for_slots(1);
     host.client(&["x"]).run().code(0).wrote("x\n");
     host.stop();
 }
 
-/// The client's CLOSE is lost with the broker.
+/// The broker dies before it can forward the client's CLOSE.
 #[test]
 fn a_client_that_ends_together_with_its_broker_frees_its_slot() {
     let mut host = Host::with_script(1, &[], WAITS_FOR_GO);
@@ -151,7 +152,7 @@ fn a_client_without_broker_and_worker_reports_what_ran() {
     let mut client = host.client(&arguments).start();
     client.wait_for_stdout(2);
     host.wait_for_file("hangs");
-    // The worker is stopped first, so that it does not start another broker.
+    // Stop the worker first, so that it cannot start another broker.
     let mut worker = host.take_worker();
     worker.signal(Signal::STOP);
     host.take_broker().end_by(Signal::KILL);

@@ -1,4 +1,4 @@
-//! A host has one broker at a time. Others take over or replace it, and a broker without work exits.
+//! A host has one broker at a time. These tests cover takeovers, replacing a dead broker, and the exit of an idle one.
 
 use std::fs;
 use std::os::unix::fs::FileExt as _;
@@ -14,7 +14,7 @@ fn term(host: &Host) -> Term {
     host.broker_state().term
 }
 
-/// A host whose worker has started its broker.
+/// Starts a host whose broker is elected, that is, started by a worker.
 fn host_with_elected_broker(script: &str) -> Host {
     let mut host = Host::new();
     host.start_worker(&["--slots", "2", "--", "sh", "-c", script]);
@@ -76,8 +76,8 @@ fn only_force_replaces_a_stopped_broker() {
     host.stop();
 }
 
-/// Rule L6: otherwise workers would start a broker a few milliseconds after the kill. Each round has a new host, because workers pause
-/// after several deaths.
+/// Rule L6 keeps the workers from starting their own broker a few milliseconds after the kill. Each round uses a new
+/// host, because workers back off after several brokers have died.
 #[test(wide("real time"))]
 fn a_forced_takeover_leaves_no_time_for_another_broker() {
     for _ in 0..5 {
@@ -95,7 +95,7 @@ fn a_forced_takeover_leaves_no_time_for_another_broker() {
     }
 }
 
-/// By rule L4, a worker does not wait for a takeover that is slow.
+/// If a takeover is slow, a worker starts another broker instead of waiting (rule L4).
 #[test]
 fn a_takeover_also_ends_a_broker_that_has_started_meanwhile() {
     let host = host_with_elected_broker("cat");
@@ -115,7 +115,7 @@ fn a_takeover_also_ends_a_broker_that_has_started_meanwhile() {
     host.stop();
 }
 
-/// Rule L10: if the broker's state file is missing, the slots still know the last term.
+/// Rule L10: if the broker's state file is missing, the slots still remember the last term.
 #[test]
 fn terms_grow_even_if_the_brokers_state_file_is_removed() {
     const FAR: u64 = 1 << 40;
@@ -170,13 +170,14 @@ fn workers_replace_a_killed_broker_and_lose_no_hit() {
     host.stop();
 }
 
-/// It would cost a process every few milliseconds.
+/// Without the pause, the worker would spawn a process every few milliseconds.
 #[test(wide("real time"))]
 fn a_broker_that_dies_each_time_it_serves_is_started_after_a_pause_that_is_logged() {
     let mut host = host_with_elected_broker("cat");
     let log = host.runtime_dir().join("broker.log");
     let note = format!("the reason may be in {}", log.display());
-    // For the worker, a broker has served only if the worker has reached it. On a busy machine, some brokers live too long to count.
+    // A death only counts if the worker had reached that broker, so wait for it to register before each kill. On a busy
+    // machine, some brokers also live too long to count.
     let mut last = 0;
     eventually("the note on the pause", || {
         if host.worker().has_said(&note) {
@@ -199,7 +200,7 @@ fn a_broker_survives_the_worker_that_started_it() {
     let pid = host.elected_broker().expect("a broker");
     host.start_worker(&["--pool", "other"]);
     host.wait_for_slots(3);
-    // The first worker has started the broker.
+    // It was the first worker that started the broker.
     host.take_first_worker().end_by(Signal::KILL);
     host.wait_for_slots(1);
     assert_eq!(host.elected_broker(), Some(pid));

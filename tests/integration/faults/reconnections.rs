@@ -1,4 +1,5 @@
-//! Nothing dies, but a connection breaks or is late, or a worker is stopped. `tests/simulation/hits/hosts.rs` has the combinations.
+//! A connection breaks or is delayed, or a worker is stopped, but no process dies. `tests/simulation/hits/hosts.rs`
+//! covers combinations of these faults.
 
 use std::fs;
 use std::io::{self, Read as _, Write as _};
@@ -13,25 +14,25 @@ use support::host::{Host, NEVER, eventually};
 
 use super::{SHORT_SILENCE, WAITS_FOR_GO};
 
-/// A connection that the proxy has handed to the test, with the bytes that it has not forwarded.
+/// A connection that the proxy intercepted, with the bytes that it held back.
 struct Caught {
     client: TcpStream,
     broker: TcpStream,
     bytes: Vec<u8>,
-    /// Ends when the broker closes the connection.
+    /// The thread that forwards the broker's answers. Exits when the broker closes the connection.
     answers: JoinHandle<()>,
 }
 
 impl Caught {
-    /// Delivers the bytes. The client gets no answer.
+    /// Delivers the held-back bytes to the broker, and disconnects the client so that it gets no answer.
     fn deliver(&mut self) {
-        // The client may have closed it already.
+        // The client may have closed the connection already.
         let _ = self.client.shutdown(Shutdown::Both);
-        // If the machine has stalled, the broker has given up this connection.
+        // This can fail if the machine stalled and the broker dropped the connection.
         let _ = self.broker.write_all(&self.bytes);
     }
 
-    /// Ends the connection, and waits until the broker has done so, too.
+    /// Closes the connection and waits for the broker to close its side.
     fn close(self) {
         let _ = self.broker.shutdown(Shutdown::Write);
         self.answers.join().expect("the proxy does not panic");
@@ -47,11 +48,12 @@ struct ProxiedHost {
 }
 
 impl ProxiedHost {
-    /// The proxy catches the first connection on which `web` sends `marker`. Later ones wait for [`reopen`](Self::reopen).
+    /// The proxy intercepts the first connection on which `web` sends `marker`. Later connections block until
+    /// [`reopen`](Self::reopen) is called.
     fn new(script: &str, marker: &'static str) -> Self {
         let mut cluster = Cluster::new(&["alpha"]);
         let text = fs::read_to_string(&cluster.layout).unwrap();
-        // The slot's own port would bypass the proxy.
+        // Remove the slot's direct port, which would bypass the proxy.
         let text = text.replace(", direct_ports: 7430-7449", "");
         let behind = text.split('"').nth(1).expect("the address of alpha").to_owned();
         let (proxy, layout) = (
@@ -139,7 +141,8 @@ fn forward(
     broker.shutdown(Shutdown::Write)
 }
 
-/// Rule N1.
+/// Rule N1: a client that gives up on a host sends a farewell (WITHDRAW and CLOSE), which may arrive after the client
+/// has reconnected.
 #[test]
 fn a_late_farewell_does_not_end_the_request_of_a_client_that_has_returned() {
     let site = ProxiedHost::new(WAITS_FOR_GO, "invoice");
@@ -149,14 +152,14 @@ fn a_late_farewell_does_not_end_the_request_of_a_client_that_has_returned() {
         .hold_stdin()
         .start();
     let mut first = site.catch();
-    // The client gets no answer, says farewell, and closes the connection.
+    // The client gets no answer, so it sends its farewell and closes the connection.
     let _ = first.client.read_to_end(&mut first.bytes);
     site.reopen();
     client.stdin.take().expect("stdin is a pipe").write_all(b"x\n").unwrap();
     site.alpha().wait_for_file("started");
     first.deliver();
     first.close();
-    // This question reaches the slot after the farewell.
+    // This ping reaches the slot after the farewell, so its answer proves that the farewell was handled.
     site.alpha()
         .zhit(&["ping", "alpha/w1/1", "--wait", NEVER])
         .run()
@@ -166,7 +169,8 @@ fn a_late_farewell_does_not_end_the_request_of_a_client_that_has_returned() {
     site.cluster.stop();
 }
 
-/// Rule N3.
+/// Rule N3: the client is disconnected while its lease begins and ends, but the broker remembers that no request
+/// started.
 #[test]
 fn a_queued_client_that_misses_its_slot_gets_another_one() {
     let site = ProxiedHost::new("cat", "invoice");
@@ -184,10 +188,10 @@ fn a_queued_client_that_misses_its_slot_gets_another_one() {
     site.cluster.stop();
 }
 
-/// Rule H2.
+/// Rule H2: `--close` repeats CLOSE until the end of the Hit is confirmed.
 #[test]
 fn close_ends_the_hit_even_if_its_first_order_is_lost() {
-    // The start of CLOSE: the magic, the version and the command.
+    // The marker is the first bytes of a CLOSE message: magic, version and command.
     let site = ProxiedHost::new("cat", "ZH\x02\x37");
     let name = site.alpha().client(&["--open", "--ttl", NEVER]).run().code(0).text();
     let command = site.web.client(&["--close", name.trim_end(), "--wait", NEVER]).start();
@@ -198,7 +202,7 @@ fn close_ends_the_hit_even_if_its_first_order_is_lost() {
     site.cluster.stop();
 }
 
-/// Rule N5.
+/// Rule N5: the broker recognises a repeated `--close` and sends the same answer again.
 #[test]
 fn close_succeeds_if_its_first_answer_is_lost() {
     let site = ProxiedHost::new("cat", " on web");
@@ -215,7 +219,7 @@ fn close_succeeds_if_its_first_answer_is_lost() {
     site.cluster.stop();
 }
 
-/// Rule N6.
+/// Rule N6: the broker tells the client that the slot's worker is silent.
 #[test]
 fn a_client_names_the_stopped_worker_of_its_hit_and_waits_until_its_deadline() {
     const CAUSE: &str = "worker alpha/w1 has the Hit, but is suspended or hung";

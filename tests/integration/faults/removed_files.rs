@@ -1,4 +1,5 @@
-//! Files of the runtime directory are removed while workers serve. The workers register anew, and no Hit ends (rule L22).
+//! Files are deleted from the runtime directory while workers are serving. The workers register again, and no Hit is
+//! lost (rule L22).
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -12,10 +13,11 @@ use support::host::{AMPLE, Host, eventually, signal};
 
 use super::WAITS_FOR_GO;
 
-/// Appends each request to the file `ran`, then answers with it.
+/// A handler that appends each request to the file `ran`, then echoes it.
 const NOTES_REQUESTS: &str = "read n; echo $n >>$ROOM/ran; echo $n";
 
-/// Removes a directory or a worker's state file. The path begins at the host's runtime directory, which an empty path removes.
+/// Removes a directory or a worker's state file. `path` is relative to the host's runtime directory, so an empty path
+/// removes all of it.
 fn remove(host: &Host, path: &str) {
     let removed = host.runtime_dir().join(path);
     if removed.is_dir() {
@@ -32,8 +34,8 @@ fn remove(host: &Host, path: &str) {
     }
 }
 
-/// Removes files while a Hit runs, and starts a second worker. Then each worker has a Hit while the first one notices the removal and
-/// registers anew.
+/// Deletes `removed` while a Hit is running, then starts a second worker. Both workers are serving a Hit when the first
+/// notices the deletion and registers again, and both Hits must survive.
 #[track_caller]
 fn a_hit_outlives_the_removal_of(removed: &str) {
     let mut host = Host::new();
@@ -71,13 +73,14 @@ fn a_hit_outlives_the_removal_of_the_members_directory() {
     a_hit_outlives_the_removal_of("members");
 }
 
-/// In this case, both workers get the same number.
+/// With the directory gone, both workers get the same number.
 #[test]
 fn a_hit_outlives_the_removal_of_the_whole_directory() {
     a_hit_outlives_the_removal_of("");
 }
 
-/// The worker registers its idle slot anew. Together with the running Hit, it still has no more slots than `--slots` allows.
+/// Only the idle slot is registered again. Counting the running Hit, the worker never has more slots than `--slots`
+/// allows.
 #[test]
 fn a_worker_offers_its_idle_slots_again_after_the_removal_of_its_directory() {
     let mut host = Host::new();
@@ -103,7 +106,8 @@ fn a_worker_offers_its_idle_slots_again_after_the_removal_of_its_directory() {
     host.stop();
 }
 
-/// A broker stays for some seconds after the last worker has ended. It may clean up after the directory was emptied.
+/// A broker lingers for a few seconds after its last worker exits, so its cleanup may run after the directory has been
+/// emptied and reused.
 #[test]
 fn a_broker_leaves_the_files_of_the_workers_alone_that_come_after_its_directory_was_emptied() {
     for emptied in ["", "default/alpha"] {
@@ -173,7 +177,7 @@ fn a_worker_that_has_registered_anew_still_reaps_its_broker() {
     host.stop();
 }
 
-/// The worker does not tell its service manager that it stops, and SIGHUP still reloads its layout.
+/// Also checks that the worker does not tell its service manager that it is stopping.
 #[test]
 fn a_worker_that_has_registered_anew_still_reloads_its_layout() {
     let mut host = Host::new();
@@ -207,7 +211,8 @@ fn a_worker_that_has_registered_anew_still_reloads_its_layout() {
     host.stop();
 }
 
-/// The next broker learns from the state files which workers live, and ends the handlers of the others.
+/// The new broker uses the state files to tell which workers are alive, and kills the handlers of the rest. It must not
+/// mistake this worker for a dead one.
 #[test]
 fn a_hit_outlives_its_broker_and_the_removal_of_its_workers_files() {
     for removed in ["members/w1", "members"] {
@@ -219,7 +224,7 @@ fn a_hit_outlives_its_broker_and_the_removal_of_its_workers_files() {
         remove(&host, removed);
         let first = host.elected_broker().expect("a broker");
         signal(first, Signal::KILL);
-        // The worker soon registers anew, and then appears twice.
+        // The worker soon registers again and is then listed twice.
         host.wait_for("the Hit at the next broker", |pong| {
             pong.pid != first && pong.workers.iter().any(|worker| worker.busy == 1)
         });
@@ -261,7 +266,8 @@ fn hits_outlive_the_removal_of_the_lock_file() {
     host.stop();
 }
 
-/// An unfinished `rm -r` takes both locks that show a worker's life, and leaves the state file that names its handlers.
+/// A worker holds two locks that prove it is alive. An interrupted `rm -r` can remove both but leave the state file
+/// that lists its handlers.
 #[test]
 fn a_hit_outlives_the_removal_of_both_locks_of_its_worker() {
     let mut host = Host::new();
@@ -274,7 +280,7 @@ fn a_hit_outlives_the_removal_of_both_locks_of_its_worker() {
     host.wait_for_elected_broker_to_exit();
     fs::remove_dir_all(host.runtime_dir().join("scratch")).expect("the directory");
     fs::remove_file(host.runtime_dir().join("host.lock")).expect("the file");
-    // A broker cleans up after dead workers before it exits, at the latest.
+    // Start and stop a broker, which forces it to clean up after any worker that it considers dead.
     host.start_broker(&["--grace", "1ms"]);
     host.take_broker().end_by(Signal::TERM).code(0);
     host.worker().signal(Signal::CONT);
@@ -285,7 +291,8 @@ fn a_hit_outlives_the_removal_of_both_locks_of_its_worker() {
     host.stop();
 }
 
-/// Removes files as systemd-tmpfiles does, but of any age: a locked file or directory stays, with its content.
+/// Removes files like systemd-tmpfiles, but regardless of their age. Skips locked files, and locked directories with
+/// their contents.
 fn clean(path: &Path) {
     let Ok(file) = File::open(path) else { return };
     if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
@@ -313,7 +320,7 @@ fn systemd_tmpfiles_removes_no_files_of_a_running_host() {
     ];
     let count = || levels.map(|level| fs::read_dir(base.join(level)).map_or(0, Iterator::count));
     let before = count();
-    // The configuration of systemd-tmpfiles may name any of these directories.
+    // systemd-tmpfiles could be configured to clean any of these directories.
     for level in levels {
         clean(&base.join(level));
     }
