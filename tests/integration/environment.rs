@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use support::host::{AMPLE, Host, eventually};
 
 #[test]
-fn handlers_get_the_original_limit_of_open_files() {
+fn handlers_get_the_original_open_file_limit() {
     let mut host = Host::new();
     let script = "ulimit -Sn 300; exec \"$0\" worker -- sh -c 'ulimit -Sn; ulimit -Hn'";
     let worker = host
@@ -21,7 +21,7 @@ fn handlers_get_the_original_limit_of_open_files() {
 }
 
 #[test]
-fn servers_get_all_variables_and_their_own_number() {
+fn servers_get_all_variables_and_listen_pid() {
     let mut host = Host::new();
     let copy = host.room().join("environ");
     let copy = copy.to_str().expect("a path");

@@ -16,7 +16,7 @@ fn wait_for_end(host: &Host, file: &str) {
 }
 
 #[test]
-fn a_stopped_request_ends_all_that_it_has_started() {
+fn stopping_a_request_kills_every_process_that_it_started() {
     // timeout(1) and setsid(1) both leave the process group. The third process is also orphaned.
     let script = "timeout 60 sh -c 'echo $$ > $ROOM/timeout; sleep 1000; :' &
                   setsid sh -c 'echo $$ > $ROOM/session; sleep 1000; :' &
@@ -38,7 +38,7 @@ fn a_stopped_request_ends_all_that_it_has_started() {
 }
 
 #[test]
-fn a_finished_request_leaves_only_the_processes_that_it_keeps() {
+fn only_processes_with_zhit_keep_outlive_a_finished_request() {
     let script = "setsid sh -c 'echo $$ > $ROOM/left; exec sleep 1000' >/dev/null 2>&1 &
                   ZHIT_KEEP=1 setsid --fork sh -c 'echo $$ > $ROOM/kept; until [ -e $ROOM/go ]; do sleep 0.01; done; \
                       echo done > $ROOM/result' >/dev/null 2>&1
@@ -56,7 +56,7 @@ fn a_finished_request_leaves_only_the_processes_that_it_keeps() {
 /// zhit recognises sandboxed processes by this limit, and ignores `ZHIT_KEEP` for them. The limit alone must not have
 /// that effect.
 #[test]
-fn a_limit_of_no_file_locks_does_not_end_kept_processes() {
+fn a_file_lock_limit_of_zero_does_not_kill_kept_processes() {
     let script = "prlimit --pid $$ --locks=0
                   ZHIT_KEEP=1 setsid --fork sh -c 'echo $$ > $ROOM/kept; until [ -e $ROOM/go ]; do sleep 0.01; done; \
                       echo done > $ROOM/result' >/dev/null 2>&1
@@ -88,7 +88,7 @@ fn a_limit_of_no_file_locks_does_not_end_kept_processes() {
 
 /// A handler may replace its scratch directory with a symlink to use a larger disk.
 #[test]
-fn a_link_in_the_place_of_the_scratch_directory_ends_with_its_hit() {
+fn a_symlink_that_replaces_the_scratch_directory_is_removed_with_its_hit() {
     let script =
         "mkdir $ROOM/disk; rmdir $ZHIT_DIR; ln -s $ROOM/disk $ZHIT_DIR; echo x > $ZHIT_DIR/file; echo $ZHIT_DIR";
     let host = Host::with_script(1, &[], script);
@@ -103,7 +103,7 @@ fn a_link_in_the_place_of_the_scratch_directory_ends_with_its_hit() {
 /// Every background job is briefly in its request's process group, because setsid(1) only leaves the group after the
 /// fork.
 #[test]
-fn a_finished_request_leaves_a_job_that_is_still_in_its_process_group() {
+fn a_finished_request_spares_a_kept_job_that_is_still_in_its_process_group() {
     let script = "sh -c 'echo $$ > $ROOM/left; sleep 1000; :' >/dev/null 2>&1 &
                   ZHIT_KEEP=1 sh -c 'echo $$ > $ROOM/kept; until [ -e $ROOM/go ]; do sleep 0.01; done; \
                       echo done > $ROOM/result' >/dev/null 2>&1 &
@@ -120,7 +120,7 @@ fn a_finished_request_leaves_a_job_that_is_still_in_its_process_group() {
 
 /// The child has an empty environment, so only its parent pid links it to the kept job.
 #[test]
-fn a_stopped_request_leaves_the_children_of_a_job_that_it_keeps() {
+fn stopping_a_request_spares_the_children_of_a_kept_job() {
     let child = "echo $$ > $0/child; until [ -e $0/go ]; do sleep 0.01; done; echo done > $0/result";
     let script = format!(
         "ZHIT_KEEP=1 setsid sh -c 'env -i sh -c \"$0\" $ROOM; :' '{child}' >/dev/null 2>&1 &
@@ -174,7 +174,7 @@ fn a_finished_request_ends_processes_without_its_environment() {
 }
 
 #[test]
-fn a_process_without_traces_ends_with_the_last_request_that_can_have_started_it() {
+fn an_untraceable_process_is_killed_with_the_last_request_that_could_have_started_it() {
     let script = "read -r name; [ $name = first ] || exit 0
                   env -i setsid --fork sh -c 'echo $$ > $0; exec sleep 1000' $ROOM/first >/dev/null 2>&1 3>&-
                   exec sleep 1000";

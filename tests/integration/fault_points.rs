@@ -87,7 +87,7 @@ fn a_hit_survives_a_broker_that_dies_while_its_slot_is_stopped() {
 
 /// The broker reads the worker's state file, and the client reports which requests have run.
 #[test]
-fn a_client_learns_which_requests_a_dead_worker_has_run() {
+fn a_client_learns_which_requests_a_dead_worker_ran() {
     // The handler's output is streamed, so the client may print it. Without its end marker, it is still not a complete
     // answer.
     for (point, message, logged, output_max) in [
@@ -118,7 +118,7 @@ fn a_hit_that_has_not_begun_goes_to_the_next_worker() {
 
 /// The next broker reads the state file of the dead worker.
 #[test]
-fn a_client_learns_the_truth_if_worker_and_broker_die_together() {
+fn a_client_learns_what_ran_if_worker_and_broker_die_together() {
     for point in ["Started", "Answered"] {
         let (host, mut worker) = host_with_faulty_worker(point, "stop");
         let client = host.client(&["--wait", "1m", "a", "b"]).start();
@@ -314,7 +314,7 @@ fn a_broadcast_survives_a_broker_that_dies_at_any_point() {
 
 /// Rule B2: the worker dies either just before its handler starts or just after it ends. Its state file shows which.
 #[test]
-fn a_broadcast_reports_whether_a_dead_worker_has_run_it() {
+fn a_broadcast_reports_whether_a_dead_worker_ran_it() {
     for (point, message, logged) in [
         ("BroadcastBegun", "; it had started the request\n", &["w1"][..]),
         (

@@ -148,7 +148,7 @@ fn a_client_that_reads_its_layout_ends() {
 
 /// After Ctrl-C, a shell only breaks out of a loop if the command itself died of SIGINT.
 #[test]
-fn ctrl_c_ends_the_loop_of_a_shell() {
+fn ctrl_c_breaks_out_of_a_shell_loop() {
     let host = Host::with_script(1, &[], "echo $$ > $ROOM/started; exec sleep 1000");
     for client in ["x", "--hold -- sh -c 'echo > $ROOM/started; exec sleep 1000'"] {
         let script = format!("for i in 1 2 3; do echo $i; $ZHIT client {client}; done; echo went on");

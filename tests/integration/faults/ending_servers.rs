@@ -33,7 +33,7 @@ fn idle_workers_and_brokers_end_at_once() {
 }
 
 #[test(wide("long waits"))]
-fn workers_and_brokers_end_although_their_log_is_not_read() {
+fn workers_and_brokers_exit_even_if_their_log_is_not_read() {
     for (signal, _) in END_SIGNALS {
         let host = Host::new();
         let broker = host.zhit(&["broker", "--grace", NEVER]).fill_stderr().start();
@@ -48,7 +48,7 @@ fn workers_and_brokers_end_although_their_log_is_not_read() {
 }
 
 #[test(wide("long waits"))]
-fn a_worker_does_not_wait_for_the_broker_that_it_has_started() {
+fn a_worker_does_not_wait_for_the_broker_that_it_started() {
     for (signal, _) in END_SIGNALS {
         let mut host = Host::new();
         host.start_worker(&["--grace", NEVER])
@@ -136,7 +136,7 @@ fn a_handler_that_ignores_sigterm_gets_no_second_grace() {
 }
 
 #[test]
-fn a_worker_ends_although_its_client_does_not_read() {
+fn a_worker_exits_even_if_its_client_does_not_read() {
     end_worker_with_unread_reply(Duration::MAX);
 }
 

@@ -257,7 +257,7 @@ fn ping_shows_the_votes() {
 }
 
 #[test]
-fn the_vote_of_a_stopped_worker_counts_for_the_silence_that_the_layout_allows() {
+fn the_vote_of_a_stopped_worker_stays_valid_for_the_layouts_silence_limit() {
     let mut host = host_with_workers(1, "cat");
     host.signal_workers(Signal::STOP);
     eventually("an unknown vote", || {

@@ -97,7 +97,7 @@ fn a_forced_takeover_leaves_no_time_for_another_broker() {
 
 /// If a takeover is slow, a worker starts another broker instead of waiting (rule L4).
 #[test]
-fn a_takeover_also_ends_a_broker_that_has_started_meanwhile() {
+fn a_takeover_also_ends_a_broker_that_started_in_the_meantime() {
     let host = host_with_elected_broker("cat");
     let first = host.elected_broker().expect("a broker");
     stop_process(Pid::from_raw(first.cast_signed()).expect("a pid"));
@@ -172,7 +172,7 @@ fn workers_replace_a_killed_broker_and_lose_no_hit() {
 
 /// Without the pause, the worker would spawn a process every few milliseconds.
 #[test(wide("real time"))]
-fn a_broker_that_dies_each_time_it_serves_is_started_after_a_pause_that_is_logged() {
+fn a_worker_backs_off_and_logs_it_if_its_brokers_keep_dying() {
     let mut host = host_with_elected_broker("cat");
     let log = host.runtime_dir().join("broker.log");
     let note = format!("the reason may be in {}", log.display());

@@ -190,7 +190,7 @@ fn a_queued_client_that_misses_its_slot_gets_another_one() {
 
 /// Rule H2: `--close` repeats CLOSE until the end of the Hit is confirmed.
 #[test]
-fn close_ends_the_hit_even_if_its_first_order_is_lost() {
+fn close_ends_the_hit_even_if_its_first_message_is_lost() {
     // The marker is the first bytes of a CLOSE message: magic, version and command.
     let site = ProxiedHost::new("cat", "ZH\x02\x37");
     let name = site.alpha().client(&["--open", "--ttl", NEVER]).run().code(0).text();

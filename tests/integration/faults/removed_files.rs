@@ -109,7 +109,7 @@ fn a_worker_offers_its_idle_slots_again_after_the_removal_of_its_directory() {
 /// A broker lingers for a few seconds after its last worker exits, so its cleanup may run after the directory has been
 /// emptied and reused.
 #[test]
-fn a_broker_leaves_the_files_of_the_workers_alone_that_come_after_its_directory_was_emptied() {
+fn an_old_broker_spares_the_files_of_new_workers_after_its_directory_was_emptied() {
     for emptied in ["", "default/alpha"] {
         let mut host = Host::new();
         host.start_worker(&["--builtin", "echo"]);
@@ -144,7 +144,7 @@ fn a_broker_leaves_the_files_of_the_workers_alone_that_come_after_its_directory_
 }
 
 #[test]
-fn a_worker_that_cannot_register_anew_tries_again() {
+fn a_worker_retries_if_registering_again_fails() {
     let mut host = Host::new();
     host.start_worker(&["--builtin", "echo"]);
     host.wait_for_slots(1);
@@ -161,7 +161,7 @@ fn a_worker_that_cannot_register_anew_tries_again() {
 }
 
 #[test]
-fn a_worker_that_has_registered_anew_still_reaps_its_broker() {
+fn a_worker_still_reaps_its_broker_after_registering_again() {
     let mut host = Host::new();
     host.start_worker(&[]);
     host.wait_for_slots(1);
@@ -179,7 +179,7 @@ fn a_worker_that_has_registered_anew_still_reaps_its_broker() {
 
 /// Also checks that the worker does not tell its service manager that it is stopping.
 #[test]
-fn a_worker_that_has_registered_anew_still_reloads_its_layout() {
+fn a_worker_still_reloads_its_layout_after_registering_again() {
     let mut host = Host::new();
     let layout = host.room().join("layout.yaml");
     let write = |script: &str| {
