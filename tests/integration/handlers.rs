@@ -9,16 +9,16 @@ use xxhash_rust::xxh3::Xxh3;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The most data that a process may hold while a large body flows in one direction.
+/// The peak memory that a process may use while a large body flows in one direction.
 const PEAK_KIB_MAX: u64 = 12 * 1024;
 
-/// The same while it flows in both directions. It is a small multiple of the two windows of 4 MiB.
+/// The peak memory while a body flows in both directions: a small multiple of the two 4 MiB windows.
 const TWO_WAY_PEAK_KIB_MAX: u64 = 24 * 1024;
 
 #[test(alone, wide("floods"))]
 fn two_hundred_clients_on_four_slots_never_start_a_fifth_handler() {
-    // Each handler holds one of four locks until it exits, so a fifth one would find no free lock.
-    // The first handlers wait until the fourth has started.
+    // Each handler holds one of four locks until it exits, so a fifth would find them all taken. The first three wait
+    // until the fourth has started.
     let script = "for lock in 1 2 3 4; do
                       exec 9>> $ROOM/lock.$lock
                       if flock -n 9; then until [ -e $ROOM/lock.4 ]; do sleep 0.01; done; exec sort; fi
@@ -82,7 +82,7 @@ fn a_handler_may_answer_without_reading_its_request() {
         .code(0)
         .quiet()
         .wrote("unread\n");
-    // The same if the client's stdin never ends.
+    // This also works if the client's stdin is never closed.
     let mut endless = host.patient_client(&[]).hold_stdin().start();
     let stdin = endless.stdin.as_mut().expect("stdin is a pipe");
     stdin.write_all(b"x").expect("the client reads");
@@ -120,7 +120,7 @@ fn an_unread_reply_blocks_its_handler_and_does_not_fill_the_memory() {
     let host = Host::with_script(1, &[], "echo started > $ROOM/started; exec head -c 100000000 /dev/zero");
     let mut client = host.patient_client(&["x"]).leave_stdout_unread().start();
     host.wait_for_file("started");
-    // Broker, worker and client still work meanwhile.
+    // The broker, worker and client all keep running in the meantime.
     host.wait_for("a leased slot", |pong| {
         pong.workers.iter().any(|worker| worker.busy == 1)
     });
@@ -138,7 +138,7 @@ fn an_unread_reply_blocks_its_handler_and_does_not_fill_the_memory() {
 
 #[test]
 fn a_daemon_that_keeps_the_pipes_open_does_not_delay_the_reply() {
-    // One daemon is in the handler's process group, and the other one has left it.
+    // One daemon stays in the handler's process group and the other leaves it.
     let script = "sleep 1000 & setsid sleep 1000 & echo answer; exit 0";
     let host = Host::with_script(1, &[], script);
     host.patient_client(&["a", "b"])
@@ -279,7 +279,8 @@ fn a_large_body_needs_little_memory() {
         sent.update(&piece);
         stdin.write_all(&piece).expect("the client reads");
     }
-    // The client runs until its stdin ends, so the test can read its memory after the whole body has passed.
+    // Keep stdin open, so that the client is still running and its peak memory can be read after the whole body has
+    // passed.
     client.wait_for_stdout(usize::try_from(PIECES).expect("a small number") * 65_536);
     let peaks = [client.peak_kib(), host.broker().peak_kib(), host.worker().peak_kib()];
     assert!(
@@ -293,7 +294,7 @@ fn a_large_body_needs_little_memory() {
     host.stop();
 }
 
-/// Xorshift. The bytes only have to differ from place to place.
+/// Xorshift. Quality does not matter, as long as the body does not repeat itself.
 fn next_random(state: &mut u64) -> u64 {
     *state ^= *state << 13;
     *state ^= *state >> 7;

@@ -1,4 +1,4 @@
-//! The listener passes the connection of its client to the slot.
+//! The listener passes a caller's connection to the slot.
 
 use std::fs;
 
@@ -23,7 +23,7 @@ fn a_worker_without_a_free_descriptor_serves_its_next_client() {
     let is_free = |number: &u64| !fs::exists(format!("{files}/{number}")).expect("the worker runs");
     let limit = (0..u64::from(u32::MAX)).find(is_free);
     let number = Pid::from_raw(pid.cast_signed()).expect("a process");
-    // With this limit, the worker cannot open another file.
+    // Lower the limit so that the worker cannot open another file.
     let no_more = Rlimit {
         current: limit,
         ..getrlimit(Resource::Nofile)

@@ -1,14 +1,14 @@
-//! `zhit ping --hits` lists the Hits of a cluster, and `zhit client --close ID` ends one that a client uses.
+//! Listing a cluster's Hits with `zhit ping --hits`, and ending a Hit that is in use with `zhit client --close ID`.
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use support::host::{Host, NEVER, eventually};
 use support::site::SocketHost;
 
-/// Runs until the file `go` exists.
+/// A handler that runs until the file `go` exists.
 const WAITS: &str = "until [ -e $ROOM/go ]; do sleep 0.01; done; echo done";
 
-/// The Hits that this host lists, when there are so many.
+/// Waits until the host lists exactly `count` Hits, and returns them.
 #[track_caller]
 fn hits(host: &Host, count: usize) -> Vec<Value> {
     eventually(&format!("{count} Hits"), || {
@@ -81,7 +81,7 @@ fn close_hit_of_client(wait_of_next: &str) {
     let user = host.run_program("id", &["-un"]).run().code(0).text();
     let reason = format!("the Hit was lost: {} on alpha closed it; ", user.trim_end());
     client.wait().code(6).says(&reason);
-    // The command waits until the slot is free.
+    // `--close` only returns once the slot is free, so the next client gets it right away.
     let next = host.client(&["--wait", wait_of_next, "--timeout", "100ms", "x"]).run();
     next.code(124);
     let gone = host.client(&["--close", &format!("alpha/{hit}")]).run().code(6);
@@ -89,7 +89,7 @@ fn close_hit_of_client(wait_of_next: &str) {
     host.stop();
 }
 
-/// The server has the connection of this client.
+/// The caller's connection is lent to the server when the Hit is closed.
 #[test]
 fn a_caller_learns_who_has_ended_its_hit() {
     let site = SocketHost::new(1, &[], &[]);
@@ -105,7 +105,7 @@ fn a_caller_learns_who_has_ended_its_hit() {
     site.stop();
 }
 
-/// The worker of the Hit is stopped, so its slot cannot register with the next broker.
+/// The Hit's worker is stopped, so its slot cannot register with the new broker.
 #[test]
 fn a_new_broker_does_not_deny_hits_of_slots_that_have_not_registered() {
     let mut host = Host::new();

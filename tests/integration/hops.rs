@@ -1,10 +1,10 @@
-//! `zhit ping --hops`, which measures each part of a request's way.
+//! `zhit ping --hops`, which measures each leg of a request's path.
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use support::host::{AMPLE, Ended, Host, Process, Start, eventually};
 
-/// More rounds than fit into a test, so the command ends for another reason.
+/// More rounds than a test could ever finish, so the command runs until something interrupts it.
 const MANY: [&str; 4] = ["--count", "1000000", "--format", "json"];
 
 fn hops(host: &Host, arguments: &[&str]) -> Start {
@@ -17,14 +17,14 @@ fn object(ended: &Ended) -> Value {
     serde_json::from_str(&text).expect("JSON")
 }
 
-/// The row of a hop.
+/// Finds the row for the hop `name` in the JSON report.
 #[track_caller]
 fn hop<'a>(object: &'a Value, name: &str) -> &'a Value {
     let rows = object["hops"].as_array().expect("hops");
     rows.iter().find(|row| row["hop"] == name).expect(name)
 }
 
-/// Fails unless a hop was measured this many times, and its percentiles are in order.
+/// Checks that the hop `name` was measured `count` times and that its percentiles are in ascending order.
 #[track_caller]
 fn assert_measured(object: &Value, name: &str, count: u64) {
     let row = hop(object, name);
@@ -33,7 +33,7 @@ fn assert_measured(object: &Value, name: &str, count: u64) {
     assert!(figures.is_sorted(), "{row}");
 }
 
-/// Starts a measurement with requests, and waits until the first one has run: the handler then creates the file `ran`.
+/// Starts a measurement that sends requests, and waits for the handler to create the file `ran` on the first one.
 #[track_caller]
 fn start_measuring(host: &Host, arguments: &[&str]) -> Process {
     let process = hops(host, &[&MANY[..], &["--request", "x"], arguments].concat()).start();
@@ -80,7 +80,7 @@ fn requests_run_once_for_each_round_and_route_and_only_with_the_flag() {
     hops(&host, &["--count", "3"]).run().code(0);
     let runs = || std::fs::read_to_string(host.room().join("runs")).unwrap_or_default();
     assert_eq!(runs(), "");
-    // This request is longer than the credit that a Hit begins with.
+    // This request is larger than a Hit's initial flow control credit.
     let long = "x".repeat(100_000);
     let asked = hops(&host, &["--count", "3", "--request", &long, "--format", "json"]);
     let all = object(&asked.run().code(0).quiet());
@@ -180,14 +180,14 @@ fn a_stopped_worker_is_named_and_ends_the_measurement() {
     let all = object(&ended);
     assert!(hop(&all, "client-slot")["lost"].as_u64() > Some(0), "{all}");
     host.worker().signal(Signal::CONT);
-    // The worker now reads the CLOSE that has arrived meanwhile.
+    // The worker now reads the CLOSE that arrived while it was stopped.
     host.wait_for_slots(1);
     host.stop();
 }
 
 #[test(wide("real time"))]
 fn a_stopped_broker_is_named_and_the_slot_becomes_free() {
-    // With this interval, the worker does not replace the broker during the test.
+    // The long interval keeps the worker from replacing the stopped broker during the test.
     let mut host = Host::with_script(1, &["--interval", "5s"], "echo > $ROOM/ran; cat");
     let process = start_measuring(&host, &["--wait", "1s"]);
     host.broker().signal(Signal::STOP);
@@ -204,7 +204,8 @@ fn the_measurement_continues_with_the_next_broker() {
     let mut host = Host::new();
     host.start_worker(&["--", "sh", "-c", "echo > $ROOM/ran; cat"]);
     host.wait_for_slots(1);
-    // The command ends after three rounds without an answer. They must last longer than the silence limit: only then it resumes its Hit.
+    // The command gives up after three unanswered rounds, and only resumes its Hit after the silence limit. So `--wait`
+    // must make three rounds last longer than that limit.
     let process = start_measuring(&host, &["--wait", AMPLE]);
     let first = host.elected_broker().expect("a broker");
     let pid = i32::try_from(first).ok().and_then(Pid::from_raw).expect("a pid");
@@ -212,7 +213,7 @@ fn the_measurement_continues_with_the_next_broker() {
     let next = eventually("the next broker", || {
         host.elected_broker().filter(|next| *next != first)
     });
-    // Waits for two more requests.
+    // Wait for two more requests.
     for _ in 0..2 {
         std::fs::remove_file(host.room().join("ran")).expect("the file");
         host.wait_for_file("ran");

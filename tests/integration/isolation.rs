@@ -1,21 +1,22 @@
-//! The harness of the tests. Each test here starts this program again, for itself alone, and then plays the test that is examined.
+//! Tests of the test harness. Each test runs itself again in a child process, where it behaves like the kind of test
+//! being examined, and then checks what the harness did.
 
 use std::path::Path;
 use std::{env, fs};
 
 use support::host::{Host, Start, eventually};
 
-/// This variable tells a test that it is the examined one.
+/// The environment variable that tells a test that it is running as the child process.
 const EXAMINED: &str = "EXAMINED";
 
-/// The command that runs one test of this file. `shell` prepares its process.
+/// Builds the command that runs `test` from this file in a child process. The shell code in `shell` runs first.
 fn examine(shell: &str, test: &str) -> Start {
     let script = format!("{shell}; exec \"$0\" isolation::{test}");
     let program = env::current_exe().expect("this program");
     Start::new("sh", &["-c", &script]).arg(program).env(EXAMINED, "1")
 }
 
-/// The folder that the harness names in the output of a failed test.
+/// Extracts the folder with a failed test's logs from the harness's output.
 fn evidence(output: &str) -> &Path {
     let folder = output.lines().find_map(|line| line.strip_prefix("its logs are in "));
     Path::new(folder.unwrap_or_else(|| panic!("no evidence: {output}")))
@@ -75,7 +76,7 @@ fn a_test_that_hangs_is_named_described_and_ended() {
 #[test]
 fn a_test_inherits_no_settings_and_no_ignored_signals() {
     if env::var_os(EXAMINED).is_some() {
-        // Rust ignores SIGPIPE, which is signal 13.
+        // Only SIGPIPE (signal 13) may be ignored, because the Rust runtime ignores it.
         let status = fs::read_to_string("/proc/self/status").expect("the status");
         let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:\t"));
         let ignored = ignored.and_then(|mask| u64::from_str_radix(mask, 16).ok());

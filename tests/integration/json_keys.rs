@@ -8,7 +8,7 @@ use support::host::{Ended, Host, eventually, signal};
 use support::manual::json_objects;
 use zhit::cli;
 
-/// Replies with a text, with bytes that are not UTF-8, or with an error.
+/// A handler that replies with text, invalid UTF-8 or an error, depending on the request.
 const SCRIPT: &str = r"
     case $(cat) in
         text) echo hello;;
@@ -16,12 +16,13 @@ const SCRIPT: &str = r"
         *) echo 'fail 3 no such request' >&3;;
     esac";
 
-/// The command, and the key `kind` of the object. Replies of clients have no `kind`.
+/// Identifies a type of JSON object by the command that prints it and its `kind` field. A client's replies have no
+/// `kind`.
 type Kind = (&'static str, Option<String>);
 
 #[derive(Default)]
 struct Keys {
-    /// The documented keys of each kind, with their meaning.
+    /// The documented keys of each kind, with their descriptions.
     documented: BTreeMap<Kind, BTreeMap<&'static str, &'static str>>,
     printed: BTreeMap<Kind, BTreeSet<String>>,
 }
@@ -41,7 +42,7 @@ impl Keys {
         all
     }
 
-    /// Adds the keys of all objects that a command has printed.
+    /// Records the keys of every object that a command printed.
     fn add(&mut self, command: &'static str, ended: &Ended) {
         for line in ended.text().lines() {
             self.add_object(command, &serde_json::from_str(line).expect("JSON"));
@@ -55,8 +56,8 @@ impl Keys {
         self.printed.entry((command, kind)).or_default().extend(keys);
     }
 
-    /// Collects the keys of a value, such as `workers[].pid`. Objects in it that have a `kind` count as objects of
-    /// their own.
+    /// Collects the key paths in `value`, such as `workers[].pid`. Nested objects that have a `kind` are recorded
+    /// separately.
     fn add_keys(&mut self, command: &'static str, value: &Value, path: &str, keys: &mut BTreeSet<String>) {
         match value {
             Value::Object(_) if !path.is_empty() && value["kind"].is_string() => self.add_object(command, value),
@@ -88,7 +89,7 @@ impl Keys {
             let documented = self.documented.get(kind);
             let documented = documented.unwrap_or_else(|| panic!("no man page documents {kind:?}"));
             for key in printed {
-                // The text about an object may name the keys in it.
+                // A nested key also counts as documented if the description of its parent mentions it.
                 let is_in_text = key.rsplit_once('.').is_some_and(|(object, key)| {
                     let words = documented
                         .get(object)

@@ -1,4 +1,4 @@
-//! Kept programs that start slowly, share a pool with other slots, or have something to complain about.
+//! Long-running handler programs: slow starts, choosing among several slots, and how their errors are reported.
 
 use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt as _;

@@ -6,11 +6,11 @@ use std::fs;
 use rustix::process::{Pid, Signal, kill_process};
 use support::host::{Host, Process, eventually};
 
-/// Writes Hit, request, slot and client into the file `notes`, then answers with the request.
+/// A handler that appends the Hit id, request number, slot and client to the file `notes`, then echoes the request.
 const NOTES: &str = "read client number; echo $ZHIT_HIT_ID $ZHIT_SEQ $ZHIT_SLOT $client >> $ROOM/notes; sleep 0.03; \
                      echo $client $number";
 
-/// The size of a storm. `ZHIT_STORM=full` selects the large one.
+/// The size of a storm. Set `ZHIT_STORM=full` for a large one.
 struct Scale {
     hits: usize,
     requests: usize,
@@ -38,11 +38,11 @@ fn scale() -> Scale {
 
 fn kill(pid: u32) {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a pid");
-    // The process may have ended already.
+    // The process may have exited already.
     let _ = kill_process(pid, Signal::KILL);
 }
 
-/// Waits until this many requests have run in all, kills the broker, and waits for the next one.
+/// Waits until a total of `after` requests have run, kills the broker, and waits for its successor.
 fn kill_the_broker(host: &Host, after: usize) {
     eventually("requests that run", || (notes(host).len() >= after).then_some(()));
     let pid = eventually("a broker", || host.elected_broker());
@@ -50,7 +50,7 @@ fn kill_the_broker(host: &Host, after: usize) {
     eventually("the next broker", || host.elected_broker().filter(|next| *next != pid));
 }
 
-/// A request that a handler has begun.
+/// One line of the file `notes`: a request that a handler started.
 struct Note {
     hit: String,
     seq: u64,
@@ -72,8 +72,8 @@ fn notes(host: &Host) -> Vec<Note> {
     text.lines().filter_map(note).collect()
 }
 
-/// Fails unless each client has one Hit, whose requests ran once each, in order and on one slot. Returns the last request that ran for
-/// each client.
+/// Checks that each client had its own Hit, whose requests ran exactly once, in order and on one slot. Returns the
+/// number of the last request that ran for each client.
 #[track_caller]
 fn each_ran_once(notes: &[Note]) -> BTreeMap<usize, u64> {
     let mut last: BTreeMap<usize, &Note> = BTreeMap::new();
@@ -88,7 +88,8 @@ fn each_ran_once(notes: &[Note]) -> BTreeMap<usize, u64> {
     last.into_iter().map(|(client, note)| (client, note.seq)).collect()
 }
 
-/// Starts this many clients with this many requests each. A request is a line with the client's number and its own.
+/// Starts `clients` clients that send `requests` requests each. A request is a line with the client's number and the
+/// request's number.
 fn start_clients(host: &Host, clients: usize, requests: usize, flags: &[&str]) -> Vec<Process> {
     let start = |client| {
         let lines: Vec<String> = (1..=requests).map(|number| format!("{client} {number}\n")).collect();
@@ -99,7 +100,7 @@ fn start_clients(host: &Host, clients: usize, requests: usize, flags: &[&str]) -
     (0..clients).map(start).collect()
 }
 
-/// The replies to the first requests of a client.
+/// The expected replies to a client's first `count` requests.
 fn replies(client: usize, count: usize) -> String {
     (1..=count).fold(String::new(), |all, number| format!("{all}{client} {number}\n"))
 }
@@ -130,8 +131,8 @@ fn storm(route: &str) {
     }
     for (number, client) in clients.into_iter().enumerate() {
         let ended = client.wait().code(0).wrote(&replies(number, scale.requests));
-        // In the large storm, the last clients are in the queue for long enough to say so.
-        // The notice names what is missing at that moment: after a kill, the broker and then its workers.
+        // In the large storm, the last clients wait long enough to print a notice. It names what they are waiting for
+        // at that moment: usually a slot, but after a kill the broker and then its workers.
         let is_notice = |line: &str| {
             let missing = line.strip_prefix("zhit: client: still waiting for a ");
             missing.is_some_and(|rest| {
@@ -148,7 +149,7 @@ fn storm(route: &str) {
     host.stop();
 }
 
-/// The request that ran without a complete answer, as a client's error names it.
+/// Extracts the number of the request that "ran without a complete answer" from a client's error message.
 fn unanswered_request(error: &str) -> Option<u64> {
     let (before, _) = error.split_once(" ran without a complete answer")?;
     before.rsplit(' ').next()?.parse().ok()
@@ -156,7 +157,7 @@ fn unanswered_request(error: &str) -> Option<u64> {
 
 #[test(wide("long storms"))]
 fn clients_of_a_killed_worker_report_exactly_what_ran() {
-    // No Hit may end before the worker is killed.
+    // Block the last request, so that no Hit can finish before the worker is killed.
     let script = format!("[ $ZHIT_SEQ != 40 ] || until [ -e $ROOM/go ]; do sleep 0.01; done; {NOTES}");
     let mut host = Host::new();
     for _ in 0..2 {
@@ -169,7 +170,7 @@ fn clients_of_a_killed_worker_report_exactly_what_ran() {
         (begun.len() == 6).then_some(())
     });
     kill_the_broker(&host, 60);
-    // Kills the first worker and the broker at the same time.
+    // Kill the first worker and the broker at the same time.
     let broker = eventually("a broker", || host.elected_broker());
     let first = host.take_first_worker();
     first.end_by(Signal::KILL);
@@ -183,7 +184,8 @@ fn clients_of_a_killed_worker_report_exactly_what_ran() {
     for (client, ended) in failed {
         let answered = ended.text().lines().count();
         let ended = ended.code(6).says("its worker").wrote(&replies(client, answered));
-        // The client may have printed the last line without the end of that reply. Then the request does not count as answered.
+        // The client may have printed its last line before the end of that reply arrived. In that case the request does
+        // not count as answered.
         let answered_text = |count: usize| match count {
             0 => "no request was answered".to_owned(),
             1 => "request 1 was answered".to_owned(),
@@ -193,7 +195,8 @@ fn clients_of_a_killed_worker_report_exactly_what_ran() {
             .checked_sub(1)
             .filter(|whole| ended.stderr.contains(&answered_text(*whole)));
         let ended = ended.says(&answered_text(whole.unwrap_or(answered)));
-        // The notes must confirm the client's report. Only the last handler may have been killed before it wrote its note.
+        // The handlers' notes must match the client's report, except that the last handler may have been killed before
+        // it wrote its note.
         let started = unanswered_request(&ended.stderr).unwrap_or(answered as u64);
         let last = ran[&client];
         assert!(
