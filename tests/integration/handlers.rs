@@ -116,7 +116,7 @@ fn a_reply_of_a_hundred_megabytes_needs_little_memory() {
 }
 
 #[test]
-fn an_unread_reply_blocks_its_handler_and_does_not_fill_the_memory() {
+fn an_unread_reply_blocks_its_handler_instead_of_filling_memory() {
     let host = Host::with_script(1, &[], "echo started > $ROOM/started; exec head -c 100000000 /dev/zero");
     let mut client = host.patient_client(&["x"]).leave_stdout_unread().start();
     host.wait_for_file("started");
@@ -199,7 +199,7 @@ fn a_handler_that_ignores_sigterm_is_killed_after_the_grace() {
 }
 
 #[test]
-fn a_clients_stderr_has_the_stderr_of_its_handlers() {
+fn a_handlers_stderr_is_forwarded_to_the_clients_stderr() {
     let host = Host::with_script(1, &[], "echo one; echo two >&2; printf 'three' >&2; cat");
     let ended = host.client(&["x"]).run().code(0).wrote("one\nx\n");
     assert_eq!(ended.stderr_without_slow_notes(), "two\nthree");

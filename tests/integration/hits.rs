@@ -56,7 +56,7 @@ fn operators_see_who_holds_a_slot_and_for_how_long() {
 }
 
 #[test]
-fn a_client_learns_who_has_ended_its_hit() {
+fn a_client_learns_who_closed_its_hit() {
     close_hit_of_client(NEVER);
 }
 
@@ -91,7 +91,7 @@ fn close_hit_of_client(wait_of_next: &str) {
 
 /// The caller's connection is lent to the server when the Hit is closed.
 #[test]
-fn a_caller_learns_who_has_ended_its_hit() {
+fn a_caller_learns_who_closed_its_hit() {
     let site = SocketHost::new(1, &[], &[]);
     let mut caller = site.connect();
     caller.ask(b"t");
@@ -107,7 +107,7 @@ fn a_caller_learns_who_has_ended_its_hit() {
 
 /// The Hit's worker is stopped, so its slot cannot register with the new broker.
 #[test]
-fn a_new_broker_does_not_deny_hits_of_slots_that_have_not_registered() {
+fn a_new_broker_does_not_report_a_hit_as_gone_before_its_slot_registers() {
     let mut host = Host::new();
     host.start_worker(&["--pool", "other"]);
     host.wait_for_slots(1);

@@ -113,7 +113,7 @@ fn failed_requests_are_counted_and_the_first_error_is_shown() {
 }
 
 #[test]
-fn without_broker_worker_or_slot_the_errors_are_those_of_a_client() {
+fn a_missing_broker_worker_or_slot_gives_the_same_errors_as_for_a_client() {
     let host = Host::new();
     let without_broker = hops(&host, &["--wait", "300ms"]).run().code(4).wrote("");
     without_broker.says("no broker reached");

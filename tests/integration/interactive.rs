@@ -10,7 +10,7 @@ fn local(host: &Host, handler: &str, flags: &[&str], requests: &[&str]) -> Start
 }
 
 #[test]
-fn replies_have_any_length_and_failures_keep_the_state() {
+fn replies_can_have_any_length_and_state_survives_failures() {
     let flags = [&WITH_STATUS[..], &["--fail-on-stderr", "--warm", "1"]].concat();
     let host = Host::with_script(1, &flags, "echo banner; exec sh");
     let requests = [

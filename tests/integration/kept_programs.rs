@@ -55,7 +55,7 @@ fn a_deadline_ends_its_hit_but_spares_a_reused_program_that_is_starting() {
 }
 
 #[test]
-fn a_stuck_start_does_not_attract_hits_while_another_slot_is_free() {
+fn hits_avoid_a_slot_whose_program_is_stuck_starting_while_another_is_free() {
     let script = format!("if [ ! -e $ROOM/began ]; then echo >$ROOM/began; {UNTIL_GO}; fi; exec sh");
     let host = Host::with_script(2, &[&WITH_MARK[..], &["--reuse"]].concat(), &script);
     let client = host.patient_client(&["x"]).start();
@@ -185,7 +185,7 @@ fn an_error_never_quotes_output_that_an_earlier_hit_may_have_caused() {
 }
 
 #[test]
-fn the_log_has_the_stderr_of_init_and_reset_on_one_line() {
+fn the_stderr_of_init_and_reset_is_logged_on_one_line() {
     let host = shells(1, &["--init", r"printf 'one\n\033two' >&2", "--reset", "seq 9999 >&2"]);
     assert_eq!(ask(&host, "echo $$"), ask(&host, "echo $$"));
     let log = log_of(host);
@@ -225,7 +225,7 @@ fn the_stdout_of_a_program_that_exits_at_start_up_reaches_the_caller_and_the_log
 }
 
 #[test]
-fn the_log_has_the_stderr_of_a_spared_program_that_fails_to_start() {
+fn the_stderr_of_a_program_that_fails_to_start_is_logged_even_after_its_client_left() {
     let script = format!("echo >$ROOM/began; {UNTIL_GO}; cat $ROOM/why >&2; exit 7");
     let mut host = Host::with_script(1, &[&WITH_MARK[..], &["--reuse"]].concat(), &script);
     fs::write(host.room().join("why"), "no licence").unwrap();
@@ -253,7 +253,7 @@ fn ping_quotes_no_output_of_a_failed_init() {
 }
 
 #[test(wide("real time"))]
-fn an_idle_program_gives_back_its_wide_pipes_and_gets_them_again() {
+fn the_enlarged_pipes_of_a_program_shrink_while_it_is_idle_and_grow_again() {
     const USUAL_BYTES: usize = 64 * 1024;
     let host = shells(1, &["--reuse"]);
     let pid = ask(&host, "echo $$");
@@ -279,7 +279,7 @@ fn an_idle_program_gives_back_its_wide_pipes_and_gets_them_again() {
 }
 
 #[test(wide("real time"))]
-fn a_fixed_end_in_the_middle_of_a_line_gets_a_hint() {
+fn a_fixed_reply_end_in_the_middle_of_a_line_gets_a_hint() {
     let host = Host::new();
     let program = "read -r request; printf '<svg/>'; echo END; exec sleep 1000";
     let mut client = host
