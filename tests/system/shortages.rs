@@ -1,6 +1,8 @@
-//! One of two hosts runs out of a resource while both serve requests: every resource against every kind of handler.
+//! One of two hosts runs out of a resource while both are serving requests. Tests every combination of resource and
+//! handler kind.
 //!
-//! Alpha's processes run as an ordinary user, to whom limits apply, in a mount namespace with small file systems.
+//! Alpha's processes run as an ordinary user, so that limits apply to them, in a mount namespace with small file
+//! systems.
 
 use std::fs;
 use std::os::unix::fs::chown;
@@ -15,10 +17,11 @@ use zhit::os::clock;
 
 use crate::{name_of, named, test};
 
-/// The user of alpha. It needs no name.
+/// The uid of alpha's processes. It needs no account.
 const USER: u32 = 12345;
 
-/// A limit for waits that must succeed. A new broker can hold back a client that leaves for another host by its silence limit (rule O6).
+/// The timeout for waits that must succeed. It is long because a new broker can delay a client's move to another host
+/// by up to the silence limit (rule O6).
 const LONG: &str = "1m";
 
 /// The number of requests from each host during a shortage.
@@ -28,7 +31,7 @@ const NEEDS: [&str; 5] = ["root", "nsenter", "setpriv", "prlimit", "cc"];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Shortage {
-    /// A tmpfs without inodes refuses new directories, as a full ext4 does.
+    /// A tmpfs that has run out of inodes refuses new directories, just like a full ext4.
     Disk,
     ReadOnly,
     Quota,
@@ -40,7 +43,7 @@ enum Shortage {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
     Program,
-    /// Its disk is that of the sandbox, not the runtime directory.
+    /// For this kind, disk shortages affect the sandbox's directory instead of the runtime directory.
     Sandboxed,
     Coprocess,
     Server,
@@ -220,7 +223,7 @@ fn steps_back_and_recovers(shortage: Shortage, kind: Kind, cause: &str) {
     if kind == Kind::Server && shortage != Shortage::Descriptors {
         signal(server.expect("a server") as u32, Signal::KILL);
         if shortage == Shortage::Disk {
-            // Its socket has made room.
+            // Removing the dead server's socket freed an inode, so fill the disk again.
             eventually("a server that cannot start", || {
                 site.inside(&begin);
                 let worker = site.worker();

@@ -27,7 +27,7 @@ fn a_crashed_server_leaves_a_report_about_its_threads_and_hits() {
     let site = site("2", "");
     let (mut other, mut crashing) = (site.connect(), site.connect());
     let pid = text(other.ask(b"i")).parse().expect("a pid");
-    // A thread notes that it waits only after it has sent its reply.
+    // A thread records that it is waiting only after it has sent its reply.
     wait_until_asleep(&[pid]);
     crashing.send(b"k");
     let over = crashing.over();
@@ -52,7 +52,7 @@ fn a_crashed_server_leaves_a_report_about_its_threads_and_hits() {
         does("runs request 1 of Hit") && does("waits after request 1 of Hit"),
         "{text}"
     );
-    // gdb lists the thread that has crashed first.
+    // gdb calls the crashed thread "Thread 1".
     let mut threads = text
         .split(" on thread ")
         .skip(1)
@@ -80,7 +80,7 @@ fn a_crash_spares_a_file_or_folder_with_the_name_of_core_files() {
     }
 }
 
-/// The server is hung, and no Hit is left, so it would end at once.
+/// A hung server with no Hits left would normally be killed immediately.
 fn the_stacks_of_a_hung_server_are_read_before_it_ends() {
     let mut site = site("1", "");
     let pid = text(site.connect().ask(b"i"));
@@ -95,7 +95,7 @@ fn the_stacks_of_a_hung_server_are_read_before_it_ends() {
     let report = site.host.runtime_dir().join(format!("crashes/w1-{pid}.zhit.txt"));
     let text = fs::read_to_string(report).expect("a report");
     assert!(text.contains("hangs\nSlot w1/1 runs request 1 of Hit"), "{text}");
-    // On a busy machine, gdb may need too long.
+    // On a busy machine, gdb may time out.
     let is_read = text.contains("in call (") || text.contains("gdb took longer than 10s");
     assert!(is_read, "{text}");
     stop(site);

@@ -1,4 +1,4 @@
-//! The harness selects tests by their tier, and lets CI notice a test that cannot run.
+//! Checks that the harness selects tests by tier, and that CI notices a test that cannot run.
 
 use std::env;
 use std::fs;

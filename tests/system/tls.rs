@@ -1,4 +1,4 @@
-//! TCP clients with certificates. `openssl` makes them, and is the client.
+//! TLS clients with certificates. `openssl` creates the certificates and also acts as the client.
 
 use std::fs;
 use std::os::fd::OwnedFd;
@@ -30,7 +30,7 @@ pub(crate) fn trials() -> Vec<Test> {
     ]
 }
 
-/// Makes a CA, and certificates for these names in the host's room.
+/// Creates a CA and a certificate for each name, in the host's room.
 fn make_certificates(host: &Host, names: &[&str]) {
     let mut script = "cd $ROOM
 set -e
@@ -66,14 +66,14 @@ fn listener(host: &Host, options: &[&str]) -> (Process, String) {
     (listener, address)
 }
 
-/// A client, and the `openssl` that encrypts for it.
+/// A client, and the `openssl` process that encrypts its connection.
 struct Encrypted {
     client: Client,
     program: Child,
 }
 
 impl Encrypted {
-    /// Connects with the certificate of this name; empty: without one.
+    /// Connects with the named certificate, or without a certificate if `name` is empty.
     fn connect(host: &Host, address: &str, name: &str) -> Self {
         let (ours, theirs) = UnixStream::pair().expect("a pair");
         let theirs = OwnedFd::from(theirs);
@@ -99,14 +99,14 @@ impl Encrypted {
 }
 
 impl Drop for Encrypted {
-    /// Ends the connection. `openssl` does not close it at the end of its input.
+    /// Kills `openssl`, which would otherwise keep the connection open after its input ends.
     fn drop(&mut self) {
         let _ = self.program.kill();
         let _ = self.program.wait();
     }
 }
 
-/// What a client with this certificate gets for a request.
+/// Sends one request with the named certificate, and returns the reply.
 fn ask(host: &Host, address: &str, name: &str) -> Reply {
     Encrypted::connect(host, address, name).client.ask(b"x")
 }
@@ -124,7 +124,7 @@ fn a_certificate_decides_what_a_client_may_use() {
     let (listener, address) = listener(&host, &["--layout", &file(&host, "layout.yaml")]);
     let mut first = Encrypted::connect(&host, &address, "web1");
     assert!(text(first.client.ask(b"x")).ends_with("request 1"));
-    // The other clients of web1 wait for the first one.
+    // web1 may have only one Hit, so its other clients must wait for the first one.
     let mut impatient = Encrypted::connect(&host, &address, "web1");
     impatient.client.choose("wait=100ms");
     let over = impatient.client.ask(b"x");
@@ -180,7 +180,7 @@ fn a_reload_without_the_layout_admits_no_further_certificate() {
     host.stop();
 }
 
-/// Together, the names are longer than a label may be.
+/// Together, the names exceed the maximum length of a label.
 fn a_certificate_with_many_names_gets_a_slot() {
     let host = Host::serving(1, &["--builtin", "whoami"]);
     make_certificates(&host, &["lib", "web"]);
@@ -240,7 +240,7 @@ fn changed_certificates_are_read_again() {
     make_certificates(&host, &["lib", "web"]);
     let (mut listener, address) = listener(&host, &[]);
     assert!(text(ask(&host, &address, "web")).ends_with("request 1"));
-    // At first the new file is unusable. Its repair keeps the time of the last write, as `chown` does.
+    // The new file is unusable at first. Fixing it leaves its modification time unchanged, as `chown` would.
     let run = |script: &str| {
         host.run_program("sh", &["-c", &format!("cd $ROOM && {script}")])
             .run()
@@ -325,10 +325,10 @@ fn sessions_count_for_the_limit_of_a_guest() {
         caller
     };
     let [first, second] = [(); 2].map(|()| caller("ttl=1h").client.key());
-    // The listener notices in this time that the clients have left.
+    // This wait gives the listener time to notice that the first two clients have disconnected.
     let over = caller(&format!("wait={AMPLE}")).client.over();
     assert!(over.code == 5 && over.text.contains("(hits)"), "{over:?}");
-    // A guest at its limit can continue a session. Without a ttl, this caller ends it.
+    // A guest at its limit can still continue a session. This caller sets no ttl, so it ends the session.
     assert!(text(caller(&format!("hit={first}\nwait=1h")).client.ask(b"x")).ends_with("request 1"));
     caller("ttl=1h").client.key();
     // The listener also learns that another program has ended a session.

@@ -15,10 +15,10 @@ use crate::{path_of, prepared, release};
 /// This release.
 const NEW: &str = env!("CARGO_BIN_EXE_zhit");
 
-/// A handler that writes down which request runs, then returns the request.
+/// A handler that logs which request it is running, then echoes the request.
 const NOTES: &str = "echo $ZHIT_HIT_ID $ZHIT_SEQ >> $ROOM/notes; exec cat";
 
-/// The same, slow enough that the broker can be killed meanwhile.
+/// Like `NOTES`, but slow enough that the broker can be killed while requests are running.
 const NOTES_SLOWLY: &str = "echo $ZHIT_HIT_ID $ZHIT_SEQ >> $ROOM/notes; sleep 0.03; exec cat";
 
 const CLIENTS: usize = 4;
@@ -58,7 +58,8 @@ pub(crate) fn trials() -> Vec<Test> {
     ]
 }
 
-/// A test that gets the program of the previous release. It is ignored if git lacks those sources, as in a shallow clone.
+/// Creates a test that receives the path of the previous release's binary. The test is ignored if git lacks that
+/// release, as in a shallow clone.
 fn upgrade<F: FnOnce(&str) + Send + 'static>(run: F) -> Test {
     prepared(
         path_of::<F>(),
@@ -67,7 +68,7 @@ fn upgrade<F: FnOnce(&str) + Send + 'static>(run: F) -> Test {
     )
 }
 
-/// Four requests, one on each line: two small ones and two of some MB.
+/// Four requests, one per line: two small ones and two of a few MB.
 fn large() -> Vec<u8> {
     let line = |(letter, length)| [vec![letter; length], vec![b'\n']].concat();
     let lines = [(b'a', 1), (b'b', 3_000_000), (b'c', 10), (b'd', 2_000_001)].map(line);
@@ -79,7 +80,7 @@ fn many() -> Vec<u8> {
     (1..=30).flat_map(|number| format!("{number}\n").into_bytes()).collect()
 }
 
-/// Starts clients, which each open a Hit and send these requests.
+/// Starts several clients, each of which opens a Hit and sends these requests.
 fn clients(host: &Host, requests: &[u8]) -> Vec<Process> {
     let client = |_| host.client(&["--wait", "1m", "--lines"]).stdin(requests).start();
     (0..CLIENTS).map(client).collect()
@@ -100,7 +101,7 @@ fn notes(host: &Host) -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
-/// Fails unless each request of this many clients has run exactly once.
+/// Asserts that every request from every client ran exactly once.
 #[track_caller]
 fn assert_each_ran_once(notes: &[String], clients: usize, requests: &[u8]) {
     let lines = requests.split_inclusive(|byte| *byte == b'\n').count();
@@ -115,7 +116,7 @@ fn assert_broadcast_reaches_all(host: &Host, workers: usize) {
     ended.says(&format!("expected {workers} = {workers} ok"));
 }
 
-/// Starts workers of the release that is installed.
+/// Starts workers of whichever release is currently installed on the host.
 fn start_workers(host: &mut Host, count: u32, script: &str) {
     let slots = SLOTS.to_string();
     for _ in 0..count {
@@ -123,7 +124,7 @@ fn start_workers(host: &mut Host, count: u32, script: &str) {
     }
 }
 
-/// A broker of one release serves workers and clients of another.
+/// Checks that a broker of one release serves workers and clients of the other.
 fn serves(broker: &str, others: &str) {
     let mut host = Host::new();
     host.install(broker);
@@ -145,7 +146,8 @@ fn a_new_broker_serves_old_workers_and_clients(old: &str) {
     serves(NEW, old);
 }
 
-/// A broker is killed while Hits run. Workers of another release start the next broker, from their own program.
+/// Kills a broker while Hits are running. The workers, which belong to the other release, must start the next broker
+/// from their own binary.
 fn is_followed(broker: &str, next: &str) {
     let mut host = Host::new();
     host.install(broker);
@@ -155,7 +157,7 @@ fn is_followed(broker: &str, next: &str) {
     host.wait_for_slots(2 * SLOTS);
     let mut all = clients(&host, &many());
     host.install(broker);
-    // There are more clients than slots: these wait.
+    // There are more clients than slots, so these have to wait.
     all.extend(clients(&host, &many()));
     eventually("requests that run", || (notes(&host).len() >= 40).then_some(()));
     host.take_broker().end_by(Signal::KILL);
@@ -207,7 +209,7 @@ fn hosts_of_both_releases_are_one_cluster(old: &str) {
         host.install(program);
         host.start_broker(&[]);
     }
-    // The host of the clients has no worker, so the other host serves them.
+    // The clients' own host has no worker, so the other host serves them.
     for (serves, asks) in [(0, 1), (1, 0)] {
         start_workers(&mut cluster.hosts[serves], 1, NOTES);
         cluster.hosts[serves].wait_for_slots(SLOTS);
@@ -280,7 +282,7 @@ fn hits_of_an_old_host_are_listed_and_end_by_their_id(old: &str) {
     cluster.hosts.into_iter().for_each(Host::stop);
 }
 
-/// They were built with the header and the frames of their time.
+/// These servers are built with their own release's header, so they speak that release's frames.
 fn servers_of_the_previous_release_serve(sources: &Path) {
     let example = |name: &str| format!("{}/examples/{name}", sources.display());
     let zones = compile("cc", &example("c/zones.c"), &[]);
@@ -298,7 +300,7 @@ fn servers_of_the_previous_release_serve(sources: &Path) {
     host.stop();
 }
 
-/// Their `zhit.h` runs a request whose client has left within the head of a frame.
+/// The `zhit.h` of 0.2.0 would run a truncated request if its client disconnected in the middle of a frame header.
 fn servers_of_0_2_0_get_no_loans(sources: &Path) {
     let program = compile("cc", &format!("{}/tests/support/site/server.c", sources.display()), &[]);
     let mut site = SocketHost::of(Host::serving(1, &["--server", "--", &program]), &[]);

@@ -1,4 +1,4 @@
-//! Handlers that run as another user than their worker, who may not send signals to them.
+//! Handlers that run as a different user, so that their worker is not allowed to signal them.
 
 use std::fs;
 use std::os::unix::fs::chown;
@@ -28,10 +28,10 @@ pub(crate) fn trials() -> Vec<Test> {
     ]
 }
 
-/// The user of the worker. It needs no name.
+/// The worker's uid. It needs no account.
 const USER: u32 = 12345;
 
-/// A host of this user, with a program that becomes root, as sudo(8) does.
+/// Creates a host for `USER`, with a setuid program that becomes root like sudo(8).
 fn host() -> Host {
     let host = Host::new();
     let room = host.room();
@@ -42,7 +42,7 @@ fn host() -> Host {
     host
 }
 
-/// Prepares zhit as this user, in this control group.
+/// Prepares a zhit command that runs as `USER`, optionally in a control group.
 fn zhit(host: &Host, group: Option<&Path>, arguments: &str) -> Start {
     let enter = group.map_or_else(String::new, |group| {
         format!("echo $$ > {}/cgroup.procs; ", group.display())
@@ -51,7 +51,7 @@ fn zhit(host: &Host, group: Option<&Path>, arguments: &str) -> Start {
     host.run_program("sh", &["-c", &script, env!("CARGO_BIN_EXE_zhit")])
 }
 
-/// Starts a worker whose handler starts a process of root, and stops the request. Returns the process.
+/// Starts a worker whose handler spawns a process as root, then cancels the request. Returns the pid of that process.
 fn stop_request(host: &mut Host, group: Option<&Path>) -> Pid {
     let handler =
         "'$ROOM/as-root --reuid=0 --regid=0 --clear-groups sh -c \"echo \\$\\$ > $ROOM/pid; exec sleep 1000\"; :'";
@@ -87,7 +87,7 @@ fn a_slot_waits_for_a_process_that_cannot_be_killed() {
     host.stop();
 }
 
-/// Such a daemon has left the process group, and hides its environment and its pipes.
+/// The daemon has left the process group, and the worker cannot inspect its environment or its pipes.
 fn a_slot_waits_for_a_daemon_of_another_user() {
     let mut host = host();
     let daemon = "setsid --fork sh -c \"echo \\$\\$ > $ROOM/pid; exec sleep 1000\" >/dev/null 2>&1 </dev/null";
@@ -105,7 +105,7 @@ fn a_slot_waits_for_a_daemon_of_another_user() {
     host.stop();
 }
 
-/// A control group that belongs to the worker's user, as with `Delegate=yes` of systemd.
+/// A control group that belongs to the worker's user, as with systemd's `Delegate=yes`.
 struct Delegated(PathBuf);
 
 impl Delegated {
@@ -124,7 +124,7 @@ impl Delegated {
 
 impl Drop for Delegated {
     fn drop(&mut self) {
-        // It stays if the test has failed and left a process in it.
+        // Removal fails if a failed test has left a process in the group.
         let _ = fs::remove_dir(&self.0);
     }
 }

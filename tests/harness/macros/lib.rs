@@ -1,8 +1,8 @@
-//! The attribute `#[test]` of the crate `harness`.
+//! Implements the `#[test]` attribute of the `harness` crate.
 
 use proc_macro::{Delimiter, TokenStream, TokenTree};
 
-/// The attributes of Rust's own harness, which would have no effect here, and what to do instead.
+/// Attributes of Rust's built-in harness that would have no effect here, each with what to do instead.
 const UNSUPPORTED: [(&str, &str); 2] = [
     ("ignore", "move the test to the wide or release tier"),
     ("should_panic", "use std::panic::catch_unwind"),

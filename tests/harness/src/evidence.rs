@@ -48,7 +48,7 @@ fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)?.flatten() {
         let (from, to) = (entry.path(), to.join(entry.file_name()));
-        // Some tests make files unreadable on purpose, which must not cost us the others.
+        // Some tests make files unreadable on purpose. Skip those and save the rest.
         let _ = match entry.file_type() {
             Ok(kind) if kind.is_dir() => copy_folder(&from, &to),
             Ok(kind) if kind.is_file() => copy_end(&from, &to),

@@ -8,7 +8,7 @@ use libtest_mimic::{Completion, Failed};
 /// If this variable names a file, an ignored test fails unless a line of that file excuses it.
 const LIST: &str = "ZHIT_TEST_MAY_IGNORE";
 
-/// Returns the result of a test that did not run for this reason.
+/// Returns the result of a test that could not run: ignored if `reason` is excused, and failed otherwise.
 pub(crate) fn judge(test: &str, reason: &str) -> Result<Completion, Failed> {
     if let Some(list) = env::var_os(LIST).map(PathBuf::from)
         && !is_excused(&list, test, reason)?
@@ -20,7 +20,7 @@ pub(crate) fn judge(test: &str, reason: &str) -> Result<Completion, Failed> {
     Ok(Completion::ignored_with(reason))
 }
 
-/// Each line has the start of a test's name, or `*` for any test, and then a part of the reason.
+/// Each line of the list has a prefix of the test's name (or `*` for any test), followed by part of the reason.
 fn is_excused(list: &Path, test: &str, reason: &str) -> Result<bool, String> {
     let text = fs::read_to_string(list).map_err(|error| format!("cannot read {}: {error}", list.display()))?;
     let mut excuses = text

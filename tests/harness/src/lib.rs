@@ -1,7 +1,7 @@
 //! Runs each test in a process of its own, so that tests share no descriptors, children or signals.
 //!
-//! A test program has `harness = false`, imports this crate with `#[macro_use]`, and calls [`main`]. Its `#[test]` is then the attribute
-//! of this crate. The program takes the usual arguments, and starts itself once for each test, with `--in-this-process NAME`.
+//! A test program sets `harness = false`, imports this crate with `#[macro_use]` to replace the built-in `#[test]`, and
+//! calls [`main`]. It accepts the usual arguments, and re-executes itself with `--in-this-process NAME` for each test.
 
 mod evidence;
 mod excuses;
@@ -30,10 +30,10 @@ use self::tier::{RELEASE, Tier, WIDE};
 /// Runs one test directly, for example in a debugger.
 const IN_THIS_PROCESS: &str = "--in-this-process";
 
-/// Most functions with `#[test]` wait for other processes, so more of them than cores can run at a time.
+/// Most `#[test]` functions spend their time waiting for other processes, so several can share a core.
 const TESTS_PER_CORE: usize = 4;
 
-/// The options of test programs that have a value.
+/// The command-line options that take a value.
 const OPTIONS_WITH_VALUE: [&str; 6] = ["--color", "--format", "--logfile", "--skip", "--test-threads", "-Z"];
 
 /// A function with `#[test]`.
@@ -49,7 +49,8 @@ pub fn main() -> ExitCode {
     run(tests, TESTS_PER_CORE)
 }
 
-/// Runs these tests in their order. Tests that run alone come last. Without a filter, it runs only the default tier.
+/// Runs the tests in the given order, except that those marked `alone` come last. Without a filter, only the default
+/// tier runs.
 pub fn run(mut tests: Vec<Test>, tests_per_core: usize) -> ExitCode {
     let words: Vec<String> = env::args().collect();
     if let [_, option, name] = &words[..]
@@ -114,7 +115,7 @@ fn run_here(tests: Vec<Test>, name: &str) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// The options, and the filters. `libtest_mimic` itself accepts only one filter.
+/// Splits the command line into options and filters, because `libtest_mimic` accepts only one filter.
 fn parse(words: Vec<String>) -> (Arguments, Vec<String>) {
     let (mut options, mut filters) = (Vec::<String>::new(), Vec::new());
     for word in words {

@@ -1,4 +1,4 @@
-//! Builds something once for all tests that need it, also if they run at the same time.
+//! Builds something once for all the tests that need it, even if they run concurrently.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use crate::without_time_limit;
 
-/// Returns a directory below `parent` that `build` has filled. Later calls with the same name and `inputs` return it at once, also in
-/// later runs. So the inputs must contain everything that changes the result.
+/// Returns a directory under `parent` that `build` has filled. Later calls with the same name and `inputs` reuse the
+/// directory, even in later runs, so `inputs` must include everything that affects the result.
 ///
 /// # Panics
 /// If `parent` is not writable.

@@ -1,4 +1,5 @@
-//! The process of one test: its environment, its time limit, and the end of all processes that it has started.
+//! Runs one test in a child process: sets up its environment, enforces its time limit, and kills any processes that it
+//! leaves behind.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -15,23 +16,24 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::room::{self, Room};
 use crate::{IN_THIS_PROCESS, evidence, excuses};
 
-/// How many seconds a test may take without progress, on a machine that may be busy. `$ZHIT_TEST_SECONDS` replaces both limits.
+/// How many seconds a test may run without progress, allowing for a busy machine. `$ZHIT_TEST_SECONDS` overrides both
+/// limits.
 const SECONDS_MAX: u32 = 180;
 const SECONDS_ALONE_MAX: u32 = 900;
 
-/// How many seconds a test may take in all, including its builds.
+/// How many seconds a test may take in total, including its builds.
 const SECONDS_WITH_BUILDS_MAX: u32 = 1800;
 
-/// If this variable names a file, each test appends its time and its name.
+/// If this variable names a file, each test's duration and name are appended to it.
 const TIMES: &str = "ZHIT_TEST_TIMES";
 
-/// How often to kill the processes of a test, which may start others meanwhile.
+/// The maximum number of rounds of killing a test's processes, which may start new ones in the meantime.
 const KILLS_MAX: usize = 100;
 
-/// Most environments are shorter than this.
+/// A buffer of this size holds the environment of most processes.
 const ENVIRONMENT_BYTES: usize = 64 * 1024;
 
-/// Variables that begin like this change what zhit or the test server does.
+/// Prefixes of the variables that affect zhit or the test server. Tests do not inherit them.
 const FOREIGN: [&str; 9] = [
     "ZHIT_",
     "LISTEN_",
@@ -44,7 +46,7 @@ const FOREIGN: [&str; 9] = [
     "ALONE",
 ];
 
-/// Variables that are meant for the tests.
+/// Variables that configure the tests themselves, and are therefore passed on.
 pub(crate) const FOR_TESTS: [&str; 8] = [
     "ZHIT_GENERATE",
     "ZHIT_LAYOUTS_WRITE",
@@ -56,12 +58,12 @@ pub(crate) const FOR_TESTS: [&str; 8] = [
     "ZHIT_STORM_SEED",
 ];
 
-/// Runs a test in a new process of this program. `captures`: show its output only if it fails.
+/// Runs a test in a new process of this program. If `captures` is set, the output is shown only on failure.
 pub(crate) fn run(name: &str, is_alone: bool, captures: bool) -> Result<Completion, Failed> {
     let room = Room::new()?;
     let (mut command, output) = (command(name, &room)?, room.path().join("output"));
     if captures {
-        // Not a pipe, because processes that the test leaves would keep it open.
+        // Use a file, because any process that the test leaves behind would keep a pipe open.
         let file = File::options().append(true).create(true).open(&output)?;
         command.stdout(file.try_clone()?).stderr(file);
     }
@@ -96,9 +98,9 @@ pub(crate) fn run(name: &str, is_alone: bool, captures: bool) -> Result<Completi
     Err(evidence::keep(name, room.path(), &report)?.into())
 }
 
-/// The command for a test. Nothing that zhit reads comes from the user or the machine.
+/// Prepares a test's command, isolated from the user's and the machine's zhit configuration.
 fn command(name: &str, room: &Room) -> io::Result<Command> {
-    // A shell ignores SIGINT for commands in the background, and children inherit that.
+    // Reset the signal handlers: a shell starts background commands with SIGINT ignored, and children inherit that.
     let mut command = Command::new("env");
     command
         .arg("--default-signal")
@@ -117,7 +119,8 @@ fn command(name: &str, room: &Room) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Waits for the end of a test, or says which limit it has reached. Also returns its whole seconds, without builds.
+/// Waits for a test to finish, or reports which time limit it exceeded. Also returns its duration in seconds, excluding
+/// builds.
 fn wait<T>(end: &Receiver<T>, room: &Room, limit: u32) -> (Result<T, String>, u32) {
     let (mut seconds, mut progress_at) = (0, 0);
     let total_max = SECONDS_WITH_BUILDS_MAX.max(limit);
@@ -137,7 +140,7 @@ fn wait<T>(end: &Receiver<T>, room: &Room, limit: u32) -> (Result<T, String>, u3
     (Err(format!("has not ended within {total_max} s")), seconds)
 }
 
-/// The processes of a test, and what they have logged.
+/// Lists a test's processes and the end of their logs, for the report after a timeout.
 fn describe(room: &Room) -> io::Result<String> {
     let mut text = "--- its processes: pid, state, where it waits, command\n".to_owned();
     for pid in processes_of(room) {
@@ -153,7 +156,7 @@ fn describe(room: &Room) -> io::Result<String> {
 fn kill_all(room: &Room) {
     let rounds = std::iter::repeat_with(|| processes_of(room)).take_while(|left| !left.is_empty());
     for pid in rounds.take(KILLS_MAX).flatten() {
-        // The process may have ended since.
+        // The process may already have exited.
         let _ = kill_process(pid, Signal::KILL);
     }
 }
@@ -163,12 +166,13 @@ fn processes_of(room: &Room) -> Vec<Pid> {
     processes_with(room::VARIABLE, room.path())
 }
 
-/// The processes that have this variable with this path in their environment. Tests poll this, so this crate is optimised.
+/// Returns the processes whose environment sets `variable` to `path`. Tests poll this function, which is why this crate
+/// is built with optimisation.
 pub fn processes_with(variable: &str, path: &Path) -> Vec<Pid> {
     let wanted = format!("{variable}={}", path.display());
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
-    // With a large buffer, an environment needs few calls of the kernel.
+    // A large buffer reads each environment in few system calls.
     let mut environment = Vec::with_capacity(ENVIRONMENT_BYTES);
     let has_variable = |pid: &Pid| {
         environment.clear();

@@ -1,4 +1,5 @@
-//! The directory of one test. It holds the temporary files of the test, and what the test tells the harness.
+//! A test's private directory, called its *room*. It holds the test's temporary files and the files through which the
+//! test talks to the harness.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
@@ -8,28 +9,29 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-/// All processes of a test have the path of its room in this variable.
+/// Every process of a test inherits this variable, which holds the path of the room.
 pub(crate) const VARIABLE: &str = "ROOM_OF_TEST";
 
-/// Files of the room: why the test is ignored; that its time does not count now; the script for a timeout.
+/// Files in the room. `IGNORED` holds the reason for ignoring the test, `UNTIMED` pauses its time limit, and `SCRIPT`
+/// runs after a timeout.
 const IGNORED: &str = "ignored";
 const UNTIMED: &str = "untimed";
 const SCRIPT: &str = "describe.sh";
 
-/// A test creates this file when it begins a case or a step. Its time limit then counts anew.
+/// A test creates this file when it begins a new case or step, which restarts its time limit.
 const NEXT_CASE: &str = "next-case";
 
-/// How many of the last lines of each log to show after a timeout.
+/// How many lines to show from the end of each log after a timeout.
 const LOG_LINES_MAX: u32 = 40;
 
 /// The room, as the harness sees it. Dropping it removes the directory.
 pub(crate) struct Room(TempDir);
 
 impl Room {
-    /// The path is short, whatever `$TMPDIR` is, because paths of sockets have at most 107 bytes.
+    /// Ignores `$TMPDIR` to keep the path short, because socket paths are limited to 107 bytes.
     pub(crate) fn new() -> io::Result<Self> {
         let dir = tempfile::Builder::new().prefix("z").tempdir_in("/tmp")?;
-        // Some tests start processes of other users.
+        // Some tests start processes as other users.
         fs::set_permissions(dir.path(), Permissions::from_mode(0o755))?;
         Ok(Self(dir))
     }
@@ -50,7 +52,7 @@ impl Room {
         fs::remove_file(self.path().join(NEXT_CASE)).is_ok()
     }
 
-    /// Prints the logs of the test, and what its commands for a timeout print.
+    /// Returns a command that prints the test's logs and runs the commands registered with [`run_after_timeout`].
     pub(crate) fn describe(&self) -> Command {
         let mut shell = Command::new("sh");
         let script = format!(
@@ -61,7 +63,7 @@ impl Room {
     }
 }
 
-/// A file in the room of this process; `None`: the test was started without the harness.
+/// Returns the path of a file in this test's room, or `None` if the test was started without the harness.
 fn own(name: &str) -> Option<PathBuf> {
     Some(Path::new(&std::env::var_os(VARIABLE)?).join(name))
 }
@@ -73,7 +75,7 @@ pub(crate) fn ignore(why: &str) {
     }
 }
 
-/// Runs something whose time does not count for the test's limit, such as a build that many tests share.
+/// Pauses the test's time limit while `run` does something slow, such as a build that many tests share.
 ///
 /// # Panics
 /// If the room of the test is not writable.
@@ -86,18 +88,19 @@ pub fn without_time_limit<T>(run: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Tells the harness that the test has made progress. Its time limit then counts anew.
+/// Tells the harness that the test has made progress, which restarts its time limit.
 pub fn note_progress() {
-    // If this fails, the limit only counts from an earlier time.
+    // A failure is harmless: the time limit just is not restarted.
     let _ = own(NEXT_CASE).map(File::create);
 }
 
-/// A file whose end the harness prints if the test times out.
+/// Creates a log file whose last lines the harness prints if the test times out.
 pub fn log_for_timeout(name: &str) -> Option<File> {
     File::create(own(&format!("{name}.log"))?).ok()
 }
 
-/// Lets the harness run this command if the test times out. It prints the output before it ends the test's processes.
+/// Registers a command for the harness to run if the test times out. The harness prints the command's output and then
+/// kills the test's processes.
 pub fn run_after_timeout(command: &Command) {
     let quote = |word: &std::ffi::OsStr| format!("'{}'", word.to_string_lossy().replace('\'', r"'\''"));
     let variables = command
@@ -107,7 +110,7 @@ pub fn run_after_timeout(command: &Command) {
     let line: Vec<String> = variables.chain(["timeout 10".to_owned()]).chain(words).collect();
     let script = own(SCRIPT).and_then(|path| File::options().append(true).create(true).open(path).ok());
     if let Some(mut script) = script {
-        // If this fails, only a description is missing.
+        // A failure only makes the timeout report less detailed.
         let _ = writeln!(script, "{}", line.join(" "));
     }
 }

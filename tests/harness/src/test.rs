@@ -2,10 +2,10 @@
 
 use crate::tier::{RELEASE, Tier, WIDE};
 
-/// Follows the tier in the name of a test that runs alone. `.config/nextest.toml` knows it, too.
+/// Follows the tier's prefix in the name of a test that runs alone. `.config/nextest.toml` also relies on it.
 const ALONE: &str = "alone::";
 
-/// A test.
+/// A test's name, function and scheduling.
 pub struct Test {
     path: String,
     pub(crate) run: Box<dyn FnOnce() -> Result<(), String>>,
@@ -14,10 +14,10 @@ pub struct Test {
 }
 
 impl Test {
-    /// A test that fails if `run` panics. If `run` returns an error, the test counts as ignored for this reason.
+    /// Creates a test that fails if `run` panics. If `run` returns an error, the test is ignored with that reason.
     ///
     /// # Panics
-    /// If the filter for a tier would select the test by its name alone.
+    /// If the name contains a tier's prefix, which would make that tier's filter select the test.
     pub fn new(name: impl Into<String>, run: impl FnOnce() -> Result<(), String> + 'static) -> Self {
         let path: String = name.into();
         assert!(
@@ -32,7 +32,7 @@ impl Test {
         }
     }
 
-    /// A test that has the path of its function as its name, without the name of the program.
+    /// Creates a test that is named after its function's path, without the crate's name.
     #[doc(hidden)]
     pub fn of_function(path: &str, run: fn()) -> Self {
         let (_program, name) = path.split_once("::").unwrap_or_default();
@@ -42,14 +42,15 @@ impl Test {
         })
     }
 
-    /// Lets no other test run at the same time, because this one loads all cores or needs one.
+    /// Keeps other tests from running at the same time, because this one loads every core or needs an idle one.
     #[must_use]
     pub fn alone(mut self) -> Self {
         self.is_alone = true;
         self
     }
 
-    /// Lets every `cargo test` run the test. It must be quick, download nothing, and pass on a busy machine.
+    /// Moves the test to the default tier, which every `cargo test` runs. The test must be quick, download nothing, and
+    /// pass on a busy machine.
     #[must_use]
     pub fn default_tier(mut self) -> Self {
         self.tier = Tier::Default;

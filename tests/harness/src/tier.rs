@@ -1,6 +1,6 @@
-//! The tiers, which say when a test runs.
+//! The tiers, which determine when a test runs.
 
-/// When a test runs. The text names a group of tests, and says why they are not in an earlier tier.
+/// When a test runs. The string names the test's group, which explains why it is not in an earlier tier.
 #[derive(PartialEq, Eq)]
 pub(crate) enum Tier {
     /// In every `cargo test`.
@@ -11,7 +11,7 @@ pub(crate) enum Tier {
     Release(String),
 }
 
-/// The names of tests start with these, so that filters can select a tier. `.config/nextest.toml` knows them, too.
+/// Prefixes of test names, which let a filter select a tier. `.config/nextest.toml` also relies on them.
 pub(crate) const WIDE: &str = "wide::";
 pub(crate) const RELEASE: &str = "release::";
 
