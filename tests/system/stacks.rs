@@ -17,9 +17,9 @@ pub(crate) fn trials() -> Vec<Test> {
         ),
         test(
             &["core files"],
-            a_crash_spares_a_file_or_folder_with_the_name_of_core_files,
+            a_crash_does_not_overwrite_a_file_or_folder_named_like_a_core_file,
         ),
-        test(&["gdb"], the_stacks_of_a_hung_server_are_read_before_it_ends),
+        test(&["gdb"], the_stacks_of_a_hung_server_are_read_before_it_is_killed),
     ]
 }
 
@@ -64,7 +64,7 @@ fn a_crashed_server_leaves_a_report_about_its_threads_and_hits() {
     stop(site);
 }
 
-fn a_crash_spares_a_file_or_folder_with_the_name_of_core_files() {
+fn a_crash_does_not_overwrite_a_file_or_folder_named_like_a_core_file() {
     let pattern = fs::read_to_string("/proc/sys/kernel/core_pattern").expect("a pattern");
     let name = pattern.trim_end();
     for file in [name.to_owned(), format!("{name}/models.py")] {
@@ -81,7 +81,7 @@ fn a_crash_spares_a_file_or_folder_with_the_name_of_core_files() {
 }
 
 /// A hung server with no Hits left would normally be killed immediately.
-fn the_stacks_of_a_hung_server_are_read_before_it_ends() {
+fn the_stacks_of_a_hung_server_are_read_before_it_is_killed() {
     let mut site = site("1", "");
     let pid = text(site.connect().ask(b"i"));
     let mut stuck = site.connect();

@@ -16,14 +16,14 @@ use crate::test;
 pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&["openssl"], a_certificate_decides_what_a_client_may_use),
-        test(&["openssl"], a_reload_without_the_layout_admits_no_further_certificate),
-        test(&["openssl"], sessions_count_for_the_limit_of_a_guest),
+        test(&["openssl"], a_reload_with_a_missing_layout_admits_no_new_certificates),
+        test(&["openssl"], sessions_count_towards_a_guests_limit),
         test(&["openssl"], a_certificate_with_many_names_gets_a_slot),
-        test(&["openssl"], a_refused_client_reads_why),
+        test(&["openssl"], a_refused_client_is_told_why),
         test(&["openssl"], changed_certificates_are_read_again),
         test(
             &["openssl"],
-            the_first_caller_of_a_quiet_listener_meets_changed_certificates,
+            an_idle_listener_uses_changed_certificates_for_its_next_caller,
         ),
         test(&["openssl"], a_listener_names_the_file_that_it_cannot_use),
         test(&["openssl"], a_listener_warns_if_its_own_certificate_has_expired),
@@ -157,7 +157,7 @@ fn a_certificate_decides_what_a_client_may_use() {
     host.stop();
 }
 
-fn a_reload_without_the_layout_admits_no_further_certificate() {
+fn a_reload_with_a_missing_layout_admits_no_new_certificates() {
     let host = Host::serving(1, &["--builtin", "whoami"]);
     make_certificates(&host, &["lib", "former"]);
     // This is the user's layout, which zhit finds without a flag.
@@ -197,7 +197,7 @@ openssl x509 -req -CA ca.pem -CAkey ca.key -copy_extensions copy -out web.pem",
     host.stop();
 }
 
-fn a_refused_client_reads_why() {
+fn a_refused_client_is_told_why() {
     let host = Host::serving(1, &["--builtin", "whoami"]);
     make_certificates(&host, &["lib", "web", "old", "strange", "first", "sha512"]);
     let script = "cd $ROOM
@@ -261,7 +261,7 @@ fn changed_certificates_are_read_again() {
     host.stop();
 }
 
-fn the_first_caller_of_a_quiet_listener_meets_changed_certificates() {
+fn an_idle_listener_uses_changed_certificates_for_its_next_caller() {
     let host = Host::serving(1, &["--builtin", "whoami"]);
     make_certificates(&host, &["lib", "web"]);
     let (listener, address) = listener(&host, &[]);
@@ -305,7 +305,7 @@ fn a_listener_warns_if_its_own_certificate_has_expired() {
     assert!(!ended.stderr.contains("has expired"), "{}", ended.stderr);
 }
 
-fn sessions_count_for_the_limit_of_a_guest() {
+fn sessions_count_towards_a_guests_limit() {
     let host = Host::serving(4, &["--builtin", "whoami"]);
     make_certificates(&host, &["lib", "web"]);
     let key = host
