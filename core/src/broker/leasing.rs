@@ -10,8 +10,9 @@
 //! | [`recovery`](super::recovery) | may belong to a slot that has not registered yet |
 //!
 //! `opening.rs` leases slots, `waiting.rs` decides who is next, `routing.rs` forwards the messages of open Hits, and `slots.rs` learns from
-//! slots and workers. `waking.rs` wakes sleeping servers.
+//! slots and workers. `waking.rs` wakes sleeping servers, and `holds.rs` ends the wait for a healthy worker.
 
+mod holds;
 mod opening;
 mod routing;
 mod slots;

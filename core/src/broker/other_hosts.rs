@@ -68,6 +68,12 @@ impl OtherHosts {
         all.any(|slots| slots.server == ServerState::Working && !slots.is_failing)
     }
 
+    /// The other hosts on which all workers of this pool step back.
+    pub(super) fn failing(&self, pool: &str) -> impl Iterator<Item = &String> {
+        let failing = self.serving(pool).filter(|(.., slots)| slots.is_failing);
+        failing.map(|(host, ..)| host)
+    }
+
     /// Number of idle slots of a pool on all other hosts.
     pub(super) fn idle(&self, pool: &str) -> u64 {
         self.serving(pool).map(|(.., slots)| u64::from(slots.idle)).sum()

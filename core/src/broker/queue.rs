@@ -34,6 +34,10 @@ pub(super) struct PendingOpen {
     pub(super) may_run: bool,
     /// Set if the client withdrew the OPEN while it was with a slot. If that slot declines it, no other slot is tried.
     pub(super) is_withdrawn: bool,
+    /// Whether the client had time to [spare](Open::spare_ms) when it joined this queue.
+    pub(super) had_time: bool,
+    /// When that time runs out. `None` for clients of older releases.
+    urgent_at: Option<Moment>,
     received_at: Moment,
     ticket: Ticket,
 }
@@ -58,6 +62,8 @@ impl PendingOpen {
         Self {
             client,
             ticket: (now.before(Duration::from_millis(open.waited_ms.into())), 0),
+            had_time: open.spare_ms.is_some_and(|spare| spare > 0),
+            urgent_at: open.spare_ms.map(|spare| now + Duration::from_millis(spare.into())),
             open,
             may_run,
             is_withdrawn: false,
@@ -65,21 +71,42 @@ impl PendingOpen {
         }
     }
 
-    /// Inherits the queue position of an earlier OPEN from the same client.
+    /// Inherits the queue position of an earlier OPEN from the same client, and the time that it could spare.
     pub(super) fn with_ticket_of(self, before: &Self) -> Self {
-        let ticket = before.ticket;
-        Self { ticket, ..self }
+        Self {
+            ticket: before.ticket,
+            had_time: before.had_time,
+            urgent_at: before.urgent_at,
+            ..self
+        }
     }
 
     /// Returns the client, and the OPEN with the time that it has waited.
     pub(super) fn into_open(self, now: Moment) -> (Peer, Open) {
-        let waited_ms = milliseconds(now.since(self.ticket.0));
-        (self.client, Open { waited_ms, ..self.open })
+        let open = Open {
+            waited_ms: milliseconds(now.since(self.ticket.0)),
+            spare_ms: self.urgent_at.map(|at| milliseconds(at.since(now))),
+            ..self.open
+        };
+        (self.client, open)
     }
 
     /// How long the client has waited, including at other brokers.
     pub(super) fn waited(&self, now: Moment) -> Duration {
         Duration::from_millis(self.open.waited_ms.into()) + now.since(self.received_at)
+    }
+
+    /// Like [`waited`](Self::waited), but a guest's time does not start over whenever it repeats OPEN.
+    pub(super) fn queued_for(&self, now: Moment) -> Duration {
+        if is_off(Rule::RestartedHold) {
+            return self.waited(now);
+        }
+        self.waited(now).max(now.since(self.ticket.0))
+    }
+
+    /// Whether the client's wait is about to end.
+    pub(super) fn is_urgent(&self, now: Moment) -> bool {
+        self.urgent_at.is_some_and(|at| at <= now)
     }
 
     fn describe(&self, now: Moment) -> Waiting {
@@ -322,12 +349,15 @@ impl Queue {
 
     /// The pool's next client whose OPEN satisfies `fits`.
     pub(super) fn first_with(&self, pool: &str, fits: impl Fn(&PendingOpen) -> bool) -> Option<&PendingOpen> {
-        let lines = self.pools.get(pool)?;
-        let in_turn = lines.order.iter().filter_map(|(.., origin)| lines.all.get(origin));
-        let waiting = in_turn.flat_map(|line| &line.waiting);
-        waiting
-            .filter_map(|(_, key)| self.opens.get(key))
-            .find(|pending| fits(pending))
+        self.of_pool(pool).find(|pending| fits(pending))
+    }
+
+    /// The pool's clients, line by line, starting with the line whose turn it is.
+    pub(super) fn of_pool<'a>(&'a self, pool: &str) -> impl Iterator<Item = &'a PendingOpen> + use<'a> {
+        let in_turn = |lines: &'a Lines| lines.order.iter().filter_map(|(.., origin)| lines.all.get(origin));
+        let lines = self.pools.get(pool).into_iter().flat_map(in_turn);
+        let waiting = lines.flat_map(|line| &line.waiting);
+        waiting.filter_map(|(_, key)| self.opens.get(key))
     }
 
     /// Dequeues the next client that is willing to move to another host. This counts as its line's turn.

@@ -1,4 +1,4 @@
-//! Keeps Hits away from failing workers while a healthy slot is free (rule Q6).
+//! Keeps Hits away from failing workers while a healthy slot is free, or may be soon (rule Q6).
 //!
 //! NEWS is too old to prove that the other hosts are full, and it omits their sleeping servers. So the broker *holds* a client in the
 //! queue, where WANT and ROOM find it a healthy slot. If none turns up, the client gets the failing one.
@@ -12,55 +12,92 @@ use super::registry::{Among, SlotKey};
 use crate::protocol::message::Open;
 use crate::protocol::mutation::{Rule, is_off};
 
-/// How many times per interval the broker checks for expired holds.
-pub(super) const HOLD_CHECKS_PER_INTERVAL: u32 = 16;
+/// The most that a host's healthy workers can promise a client that finds none of their slots idle.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Healthy {
+    #[default]
+    Absent,
+    Busy,
+    /// A worker is waiting for its next server.
+    Starting,
+    /// A server is waking, or can be woken.
+    Asleep,
+}
 
-/// Which clients may not use the slots of failing workers.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Hold {
-    Nobody,
-    /// Clients that can move to another host, until they have waited this long.
-    Movers(Duration),
-    /// All clients without `--on`, until they have waited this long, because a healthy server on this host is starting.
-    ForStart(Duration),
-    /// All clients without `--on`, because a healthy server on this host can wake.
-    Everybody,
+/// Which clients may not use the slots of failing workers. The default holds nobody, and `--on` is always exempt.
+///
+/// | healthy workers | held | for |
+/// |---|---|---|
+/// | asleep on this host | all clients | as long as a server can wake |
+/// | starting on this host | all clients | an interval |
+/// | on another host | clients that can move | an interval |
+/// | busy on this host | clients whose wait is heeded | an interval |
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Hold {
+    interval: Duration,
+    here: Healthy,
+    is_healthy_elsewhere: bool,
+    /// Whether a client's interval ends early if it has no more time to [spare](Open::spare_ms). Not beside a refused
+    /// release, which is known to be at fault, whereas crashes may be due to bad input.
+    heeds_waits: bool,
 }
 
 impl Hold {
-    /// Whether a client that can move to another host is still held after waiting this long.
+    /// Whether a client on another host is still held after waiting this long.
     pub(super) fn outlasts(self, waited: Duration) -> bool {
-        match self {
-            Self::Nobody => false,
-            Self::Movers(limit) | Self::ForStart(limit) => waited < limit || is_off(Rule::EndlessHold),
-            Self::Everybody => true,
-        }
+        self.lasts(true, self.heeds_waits, waited)
     }
 
-    pub(super) fn applies_to(self, open: &Open, waited: Duration) -> bool {
-        let waited = if open.was_queued { waited } else { Duration::ZERO };
-        !open.is_pinned && (open.moves || !matches!(self, Self::Movers(_))) && self.outlasts(waited)
+    /// `is_urgent` is set if the client's wait is about to end.
+    pub(super) fn applies_to(self, open: &Open, waited: Duration, is_urgent: bool) -> bool {
+        // Needed by: clients up to 0.11.0, which do not tell their wait. A new hold could outlast it.
+        let is_heeded = self.heeds_waits && open.spare_ms.is_some();
+        let settles = is_heeded && is_urgent && self.here != Healthy::Asleep && !is_off(Rule::HoldOutlastsWait);
+        !open.is_pinned && !settles && self.lasts(open.moves, is_heeded, waited)
+    }
+
+    fn lasts(self, moves: bool, is_heeded: bool, waited: Duration) -> bool {
+        let has_hope_here = match self.here {
+            Healthy::Absent => false,
+            Healthy::Busy => is_heeded && !is_off(Rule::FeedsFailing),
+            Healthy::Starting => true,
+            Healthy::Asleep => return true,
+        };
+        let has_hope = has_hope_here || (moves && self.is_healthy_elsewhere);
+        has_hope && (waited < self.interval || is_off(Rule::EndlessHold))
     }
 }
 
 impl Shared {
     pub(super) fn hold(&self, pool: &str) -> Hold {
         if !self.registry.has_failing(pool) {
-            return Hold::Nobody;
+            return Hold::default();
         }
-        if self
-            .registry
-            .has_healthy_sleeper(self.now, pool, self.config.silence_max())
-        {
-            return Hold::Everybody;
-        }
-        if self.registry.has_healthy_starter(pool) {
-            Hold::ForStart(self.config.interval)
-        } else if self.is_new() || self.other_hosts.have_healthy(pool) {
-            Hold::Movers(self.config.interval)
+        let here = if self.has_healthy_sleeper(pool) {
+            Healthy::Asleep
+        } else if self.registry.has_healthy_starter(pool) {
+            Healthy::Starting
+        } else if self.registry.is_failing(pool) {
+            Healthy::Absent
         } else {
-            Hold::Nobody
+            Healthy::Busy
+        };
+        Hold {
+            interval: self.config.interval,
+            here,
+            is_healthy_elsewhere: self.is_new() || self.other_hosts.have_healthy(pool),
+            heeds_waits: !self.registry.has_refused(pool),
         }
+    }
+
+    /// Whether a failing worker, on any host, may have a slot that this pool's queue does not get yet.
+    pub(super) fn may_hold(&self, pool: &str) -> bool {
+        self.registry.has_failing(pool) || self.other_hosts.failing(pool).next().is_some()
+    }
+
+    pub(super) fn has_healthy_sleeper(&self, pool: &str) -> bool {
+        self.registry
+            .has_healthy_sleeper(self.now, pool, self.config.silence_max())
     }
 
     /// Takes an idle slot that any client may use. A failing worker that is due its next probing Hit comes first, followed by
@@ -77,8 +114,10 @@ impl Shared {
     pub(super) fn take_for(&mut self, open: &Open) -> Option<SlotKey> {
         if !open.is_pinned && self.registry.has_failing(&open.pool) {
             let slot = self.take_unrestricted(&open.pool);
-            let waited = Duration::from_millis(open.waited_ms.into());
-            if slot.is_some() || self.hold(&open.pool).applies_to(open, waited) {
+            let waited = Duration::from_millis(if open.was_queued { open.waited_ms.into() } else { 0 });
+            // However late it is, a client first tries the hosts that have idle slots.
+            let is_urgent = open.spare_ms == Some(0) && (open.was_queued || open.queue);
+            if slot.is_some() || self.hold(&open.pool).applies_to(open, waited, is_urgent) {
                 return slot;
             }
         }

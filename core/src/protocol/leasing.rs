@@ -142,6 +142,11 @@ pub struct Open {
         decode_with = "fields::text::<NAME_BYTES_MAX, _>"
     )]
     pub cluster: String,
+    /// How many more milliseconds the client can spare for a healthy slot: the rest of its `--wait`, less the time that
+    /// it needs to get a failing one (rule Q6). `u32::MAX` if it has no limit, and `None` up to release 0.11.0. Unlike
+    /// a total, this stays true when the broker resets a guest's `waited_ms`.
+    #[n(30)]
+    pub spare_ms: Option<u32>,
 }
 
 /// Identifies a process even if its pid is reused.

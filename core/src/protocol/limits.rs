@@ -92,6 +92,10 @@ pub const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 /// slot without a limit.
 pub const WAIT: Duration = Duration::from_secs(5);
 
+/// How long before the end of its `--wait` a client settles for the slot of a failing worker (rule Q6). This covers the
+/// broker's next check and a move to another host. A client with less than twice this wait settles halfway.
+pub const SETTLE_WITHIN: Duration = Duration::from_millis(250);
+
 /// The default of `--grace`: the time for running Hits after SIGTERM, from SIGTERM to SIGKILL for a handler, and for a server to end a Hit.
 pub const GRACE: Duration = Duration::from_secs(10);
 

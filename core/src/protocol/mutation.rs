@@ -52,6 +52,16 @@ pub enum Rule {
     Q6,
     /// Q6: a client never takes the slot of such a worker while another host is healthy, even if that host is full.
     EndlessHold,
+    /// Q6: a client gets a failing slot at once if the only healthy workers are on the same host, and busy.
+    FeedsFailing,
+    /// Q6: a client is held even if its wait ends first.
+    HoldOutlastsWait,
+    /// Q6: a guest's hold starts over whenever it repeats OPEN.
+    RestartedHold,
+    /// Q6: a client whose wait is about to end is not sent to a failing host.
+    UnsentUrgent,
+    /// Q6: such a client is sent there again each time it returns.
+    SentAgain,
     /// Q6: the pause between a failing worker's probes never grows.
     SteadyProbes,
     /// An issuer does not check a quiet relay, and mistakes it for a silent one.

@@ -1,7 +1,10 @@
 //! The messages that a client sends for its Hit.
 
+use std::time::Duration;
+
 use super::phase::{Phase, Sent, Step};
 use super::{Leave, Lost, NoSlot, Outbox, Outcome, Session};
+use crate::protocol::limits::SETTLE_WITHIN;
 use crate::protocol::message::{
     CloseReason, Direction, KeepAlive, Message, Open, Packet, Reattach, RefusalReason, TurnedAway, Withdraw,
 };
@@ -10,6 +13,14 @@ use crate::protocol::route::Route;
 use crate::protocol::stream::next_data;
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Moment};
+
+/// See [`Open::spare_ms`].
+fn spare_ms(wait: Option<Duration>, waited: Duration) -> u32 {
+    wait.map_or(u32::MAX, |wait| {
+        let needed = SETTLE_WITHIN.min(wait / 2);
+        milliseconds(wait.saturating_sub(needed).saturating_sub(waited))
+    })
+}
 
 impl Session {
     /// Sends whatever is due. Methods that take `out` flush by themselves. Call this after [`write`](Self::write) and
@@ -130,6 +141,7 @@ impl Session {
             wanted_host: wanted_host.unwrap_or_default().to_owned(),
             age_ms: milliseconds(now.since(sent_at)),
             waited_ms: milliseconds(now.since(began_at)),
+            spare_ms: Some(spare_ms(config.wait, now.since(began_at))),
             ttl_ms: milliseconds(config.ttl),
             timeout_ms: config.timeout_ms(),
             hold: config.leave == Leave::Hold,

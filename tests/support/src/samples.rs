@@ -260,6 +260,7 @@ fn opening() -> Vec<Sample> {
         needs_program: true,
         is_pinned: true,
         cluster: "shop".into(),
+        spare_ms: Some(450),
         ..one_shot.clone()
     };
     vec![

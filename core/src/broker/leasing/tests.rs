@@ -14,6 +14,7 @@ use crate::protocol::{Attempt, Incarnation, SlotId, Term, WorkerId};
 use crate::state::{LeaseRecord, SlotState, WorkerState};
 
 mod causes;
+mod holds;
 mod reconnections;
 mod waiting;
 mod waking;

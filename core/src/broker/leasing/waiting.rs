@@ -7,7 +7,6 @@ use crate::broker::Shared;
 use crate::broker::ended_hits::Outcome;
 use crate::broker::queue::PendingOpen;
 use crate::broker::registry::{Among, SlotKey};
-use crate::broker::stepping_back::HOLD_CHECKS_PER_INTERVAL;
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{LEADS_PER_INTERVAL, WAITING_PER_BROKER_MAX};
 use crate::protocol::mesh::{PoolNews, Room, Want};
@@ -131,14 +130,9 @@ impl Leasing {
             let waiting = (pending.waited(shared.now), self.wakes_enough(shared, pool));
             shared.other_hosts.want(shared.now, pool, waiting, &mut shared.actions);
         }
-        if shared.registry.has_failing(pool) {
+        if shared.may_hold(pool) {
             self.check_holds_soon(shared, pool.clone());
         }
-    }
-
-    fn check_holds_soon(&mut self, shared: &Shared, pool: String) {
-        let at = shared.now + shared.config.interval / HOLD_CHECKS_PER_INTERVAL;
-        self.hold_check_at.entry(pool).or_insert(at);
     }
 
     /// Handles a slot of this pool becoming idle. If the slot is not leased, it offers itself to `listener`, unless that is 0.
@@ -167,7 +161,7 @@ impl Leasing {
                 self.wants.invite(shared, pool);
             }
         }
-        if self.queue.has(pool) && shared.registry.has_failing(pool) {
+        if self.queue.has(pool) && shared.may_hold(pool) {
             self.check_holds_soon(shared, pool.to_owned());
         }
         for (slot, (_, hit)) in self.unconfirmed_ends.extract_if(.., |_, (of, _)| of == pool) {
@@ -190,8 +184,15 @@ impl Leasing {
             }
         }
         let hold = shared.hold(pool);
-        let fits =
-            |next: &PendingOpen| !shared.excludes(&next.open) && !hold.applies_to(&next.open, next.waited(shared.now));
+        let is_held = |next: &PendingOpen| {
+            let waited = if next.open.was_queued {
+                next.queued_for(shared.now)
+            } else {
+                Duration::ZERO
+            };
+            hold.applies_to(&next.open, waited, next.is_urgent(shared.now))
+        };
+        let fits = |next: &PendingOpen| !shared.excludes(&next.open) && !is_held(next);
         let hit = self.queue.first_with(pool, fits)?.open.hit;
         Some((shared.take_idle(pool, Among::All)?, self.queue.dequeue_key(pool, hit)?))
     }
@@ -272,18 +273,23 @@ impl Leasing {
             && let Some(pending) = self.queue.dequeue_mover(pool)
         {
             count += 1;
-            self.withdraw(shared, &pending);
-            let host = host.to_owned();
-            let placement = Placement {
-                hit: pending.open.hit,
-                attempt: pending.open.attempt,
-                refusal: Some(RefusalReason::Busy),
-                hints: vec![Hint { host, idle }],
-                ..Placement::default()
-            };
-            shared.send(pending.client, Message::Placement(placement));
+            self.redirect(shared, &pending, host, idle);
         }
         count
+    }
+
+    /// Sends a client that has left the queue to another host.
+    pub(super) fn redirect(&mut self, shared: &mut Shared, pending: &PendingOpen, host: &str, idle: u32) {
+        self.withdraw(shared, pending);
+        let host = host.to_owned();
+        let placement = Placement {
+            hit: pending.open.hit,
+            attempt: pending.open.attempt,
+            refusal: Some(RefusalReason::Busy),
+            hints: vec![Hint { host, idle }],
+            ..Placement::default()
+        };
+        shared.send(pending.client, Message::Placement(placement));
     }
 
     /// Refuses a client that has left the queue.
@@ -316,11 +322,10 @@ impl Leasing {
     pub(in crate::broker) fn end_waits(&mut self, shared: &mut Shared) {
         let mut pools = self.permits.expire(shared.now);
         pools.extend(self.wants.expire_promises(shared.now));
-        let held = self.hold_check_at.extract_if(.., |_, at| *at <= shared.now);
-        pools.extend(held.map(|(pool, _)| pool));
         for pool in pools {
             self.serve_queue(shared, &pool);
         }
+        self.check_holds(shared);
         let due = self.wake_at.extract_if(.., |_, at| *at <= shared.now);
         for (pool, _) in due.collect::<Vec<_>>() {
             self.wake(shared, &pool);

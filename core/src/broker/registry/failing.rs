@@ -58,6 +58,12 @@ impl Registry {
         self.pools.get(pool).is_some_and(Pool::is_failing)
     }
 
+    /// Whether a worker of this pool steps back only because its release was refused.
+    pub(in crate::broker) fn has_refused(&self, pool: &str) -> bool {
+        let mut failing = self.workers.values().filter(|worker| worker.is_failing());
+        failing.any(|worker| worker.pool == pool && worker.is_able() && worker.processes.setback.is_none())
+    }
+
     /// Whether a healthy worker of this pool is waiting for its next server to start.
     pub(in crate::broker) fn has_healthy_starter(&self, pool: &str) -> bool {
         let mut starting = self
