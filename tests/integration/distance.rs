@@ -1,4 +1,5 @@
-//! Operators who are far from their cluster. A handshake with keys takes several round trips.
+//! Commands that run far away from the cluster. Latency adds up, because an encrypted handshake takes several round
+//! trips.
 
 use std::fs;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Clusters with keys: what hosts and guests may do, and the errors if a key does not allow something.
+//! Clusters with keys: what hosts and guests may do, and the errors when access is denied.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -28,26 +28,26 @@ struct KeyedCluster {
 }
 
 impl KeyedCluster {
-    /// The hosts, without processes.
+    /// Creates the hosts, but starts no processes.
     fn new() -> Self {
         let cluster = Cluster::with_keys(&["alpha", "beta"]);
         Self { cluster }
     }
 
-    /// The same, for tests that wait for the silence limit.
+    /// Like `new`, but with a short silence limit, for tests that wait for it to expire.
     fn with_short_silence() -> Self {
         let cluster = Self::new().cluster.with_short_silence();
         Self { cluster }
     }
 
-    /// A machine outside the cluster, and its public key.
+    /// Creates a machine outside the cluster, and returns it with its public key.
     fn guest(&self, name: &str) -> (Host, String) {
         let host = Host::of_cluster(name, &self.cluster.layout, None);
         let key = host.zhit(&["keygen"]).run().code(0).text();
         (host, key.trim_end().to_owned())
     }
 
-    /// The address and keys of a host, as in the layout.
+    /// Looks up a host's address and keys in the layout.
     fn remote(&self, host: &str) -> Remote {
         let text = fs::read_to_string(&self.cluster.layout).expect("the layout");
         let layout = zhit::layout::parse("layout", &text, None).expect("a layout");
@@ -58,11 +58,12 @@ impl KeyedCluster {
         let layout = fs::read_to_string(&self.cluster.layout).expect("the layout");
         let new = self.cluster.layout.with_extension("new");
         fs::write(&new, change(layout)).expect("a layout");
-        // A process may be reading the layout, so a complete new one replaces it.
+        // Replace the layout atomically, because a process may be reading it.
         fs::rename(new, &self.cluster.layout).expect("a layout");
     }
 
-    /// Starts the pool `own` on alpha, and `render` and `cad` with two slots each on beta. Waits until the brokers know each other.
+    /// Starts the pool `own` on alpha, and `render` and `cad` with two slots each on beta. Waits until the brokers are
+    /// connected.
     fn serve(&mut self) {
         self.cluster.hosts[0].start_worker(&["--pool", "own"]);
         for pool in ["render", "cad"] {
@@ -74,7 +75,7 @@ impl KeyedCluster {
     }
 }
 
-/// The file with the secret key of a machine.
+/// The path of a machine's secret key file.
 fn key_of(host: &Host) -> PathBuf {
     host.runtime_base().with_file_name("zhit").join("key")
 }
@@ -96,9 +97,9 @@ fn guests_may_do_what_the_layout_allows_and_unknown_keys_nothing() {
     let cad = ["--pool", "cad", "--wait", AMPLE, "x"];
     web.client(&cad).run().code(7).says("your key may not use pool cad");
     assert!(ann.client(&cad).run().code(0).text().starts_with("beta/"));
-    // Web may have one Hit at a time.
+    // The guest `web` is limited to one Hit at a time.
     let opened = web.client(&["--pool", "render", "--open"]).run().code(0).text();
-    // A new broker checks this limit only after all slots had the time to report their Hits.
+    // A new broker only checks this limit once all slots have had time to report their Hits, hence the long `--wait`.
     let second = ["--pool", "render", "--wait", "5s", "x"];
     web.client(&second)
         .run()
@@ -131,7 +132,7 @@ fn guests_may_do_what_the_layout_allows_and_unknown_keys_nothing() {
     site.cluster.stop();
 }
 
-/// A web server with an entry under `access`. It has no worker, and so no broker.
+/// The guest is a web server that is listed under `access`. It runs no worker, and therefore has no broker.
 #[test(wide("real time"))]
 fn a_guest_needs_no_broker_and_uses_all_hosts() {
     let mut site = KeyedCluster::with_short_silence();
@@ -145,7 +146,7 @@ fn a_guest_needs_no_broker_and_uses_all_hosts() {
         let reply = web.client(&["x"]).run().code(0).text();
         reply.split('/').next().unwrap_or_default().to_owned()
     });
-    // Each host gets about half of the Hits.
+    // Each host gets about half of the Hits, so both must appear.
     assert_eq!(
         hosts.collect::<BTreeSet<_>>(),
         ["alpha", "beta"].map(str::to_owned).into()
@@ -179,7 +180,7 @@ fn keygen_y_prints_the_public_key_of_a_secret_key() {
         .wrote(&other);
 }
 
-/// People put the key itself where its file belongs. Then it must not get into a log.
+/// Users sometimes pass the key itself instead of the path to its file. It must not end up in a log.
 #[test]
 fn no_message_shows_a_secret_key() {
     const SECRET: &str = "zhit-secret-1y3amjdczwktuljz8u229vvn0mxtcpse5awgcsqyk6tsq62mu6jssme59wp";
@@ -241,7 +242,8 @@ fn only_those_who_may_broadcast_see_and_cancel_broadcasts() {
     site.cluster.stop();
 }
 
-/// Encryption makes a message longer. The longest answer must still be within the limit of the other host.
+/// Encryption adds overhead, and the longest allowed answer must still fit within the receiving host's message size
+/// limit.
 #[test]
 fn the_longest_answer_to_a_broadcast_passes_between_hosts() {
     let cluster = Cluster::with_keys(&["alpha", "beta"]);
@@ -260,7 +262,7 @@ fn the_longest_answer_to_a_broadcast_passes_between_hosts() {
     site.cluster.stop();
 }
 
-/// Frequent mistakes. Each error names the cause.
+/// Goes through common mistakes and checks that each error names the cause.
 #[test(wide("real time"))]
 fn errors_explain_why_access_is_refused() {
     let mut site = KeyedCluster::new();
@@ -278,7 +280,7 @@ fn errors_explain_why_access_is_refused() {
         path
     };
     let layout = fs::read_to_string(&site.cluster.layout).expect("the layout");
-    // No key.
+    // The client has no key.
     let keyless = Host::of_cluster("keyless", &site.cluster.layout, None);
     for command in [
         &["client", "--wait", "1s", "x"][..],
@@ -289,7 +291,7 @@ fn errors_explain_why_access_is_refused() {
         let refused = keyless.zhit(command).run().code(7);
         refused.says("the other hosts of default require a key, but there is none here");
     }
-    // A layout without keys, and one with a wrong port.
+    // The client's layout has no keys, or has the wrong port.
     let address = site.remote("alpha").address.to_string();
     let open = write(
         "open",
@@ -303,17 +305,17 @@ fn errors_explain_why_access_is_refused() {
     unreached.says(&format!("alpha at {elsewhere}"));
     let unreached = web.zhit(&["ping", "alpha"]).env("ZHIT_LAYOUT", &wrong).run().code(3);
     unreached.says(&format!("cannot reach alpha at {elsewhere}"));
-    // A pool and a command that the key does not allow.
+    // The key does not grant access to the pool or the command.
     web.client(&cad)
         .run()
         .code(7)
         .says("your key may not use pool cad on alpha");
     let refused = web.zhit(&["ping", "--wait", NEVER, "alpha/w1/1"]).run().code(3);
     refused.says("alpha does not allow your key to do that");
-    // A variable that is set and empty counts as not set.
+    // An empty `ZHIT_KEY` counts as unset.
     let own = ["--pool", "own", "--wait", "5s", "x"];
     web.client(&own).env("ZHIT_KEY", "").run().code(0);
-    // A link to a key that does not exist.
+    // The key file is a dangling symlink.
     let beta = &site.cluster.hosts[1];
     fs::remove_file(key_of(beta)).expect("the key of beta");
     std::os::unix::fs::symlink("/mnt/gone", key_of(beta)).expect("a link");
@@ -343,7 +345,7 @@ impl Peer {
         });
     }
 
-    /// Sends a message and then a ping. Returns the answers that arrive before the one to the ping.
+    /// Sends `message` followed by a ping, and returns everything that arrives before the pong.
     fn ask(&mut self, message: &Message, nonce: u64) -> Vec<Message> {
         self.send(message);
         self.send(&relay("alpha", &Message::Ping(Ping { nonce })));
@@ -371,7 +373,8 @@ fn is_pong(relayed: &Relay, nonce: u64) -> bool {
     matches!(message, Some(Ok(Message::Pong(pong))) if pong.nonce == nonce)
 }
 
-/// Sends every message with the key of every role, and compares the broker's answers with the table in `core/src/permissions.rs`.
+/// Sends every kind of message with the key of every role, and checks the broker's answers against the table in
+/// `core/src/permissions.rs`.
 #[test]
 fn brokers_refuse_every_message_that_a_role_may_not_send() {
     let mut site = KeyedCluster::new();
@@ -411,7 +414,7 @@ fn brokers_refuse_every_message_that_a_role_may_not_send() {
                 "{name} from a {role}: {answers:?}"
             );
         }
-        // Messages for other brokers need permission, too, and no key may greet as another host.
+        // Messages relayed to another broker also need permission, and no key may greet under another host's name.
         let check = samples()
             .into_iter()
             .map(|one| one.message)
@@ -443,7 +446,7 @@ fn brokers_refuse_every_message_that_a_role_may_not_send() {
     site.cluster.stop();
 }
 
-/// A guest can end only its own Hits. Operators and other hosts can end all.
+/// A guest can only end its own Hits. Operators and other hosts can end any Hit.
 #[test]
 fn keys_decide_which_hits_a_command_may_end() {
     let mut site = KeyedCluster::new();
@@ -479,7 +482,7 @@ fn keys_decide_which_hits_a_command_may_end() {
 }
 
 impl KeyedCluster {
-    /// Makes all brokers and workers read their layout again.
+    /// Makes all brokers and workers reload their layout.
     fn reload(&mut self) {
         for host in &mut self.cluster.hosts {
             for pid in host.elected_brokers() {
@@ -557,7 +560,7 @@ fn a_worker_whose_sandbox_has_changed_takes_the_new_keys() {
     });
     let reloaded = site.cluster.hosts[0].zhit(&["reload", "--wait", AMPLE]).run().text();
     assert!(reloaded.contains("the sandbox"), "{reloaded}");
-    // On this route the worker checks the key, not the broker.
+    // On the direct route it is the worker, not the broker, that checks the key.
     web.client(&["--route", "direct", "--wait", AMPLE, "x"]).run().code(0);
     site.cluster.stop();
 }
@@ -584,7 +587,7 @@ fn top_and_wait_ready_name_a_missing_key() {
         .run()
         .code(5)
         .says("on this host alone, because the other hosts");
-    // The workers of this host need no key.
+    // Querying this host's own workers requires no key.
     ping(AMPLE, "1").run().code(0);
     let keyless = Host::of_cluster("keyless", &site.cluster.layout, None);
     let outside = keyless.zhit(&["ping", "--wait-ready", "1s"]).run().code(4);
@@ -598,7 +601,8 @@ fn a_handshake_that_breaks_off_may_mean_an_empty_tunnel() {
     let site = KeyedCluster::new();
     let (web, _) = site.guest("web");
     let tunnel = TcpListener::bind(site.remote("alpha").address.to_string()).expect("the address of alpha");
-    // Like ssh -L, it closes each connection after a failed attempt to reach the other end. The thread ends with the test's process.
+    // Imitate `ssh -L`, which accepts each connection and closes it when it cannot reach the other end. The thread runs
+    // until the test process exits.
     thread::spawn(move || {
         for mut connection in tunnel.incoming().flatten() {
             let _ = connection.read(&mut [0]);
@@ -610,7 +614,8 @@ fn a_handshake_that_breaks_off_may_mean_an_empty_tunnel() {
         .says("a tunnel with no broker behind it");
 }
 
-/// The layout gets its hosts and keys while broker and worker run. At no time may a client without a key connect.
+/// Hosts and keys are added to the layout while the broker and worker are running. A client without a key must not be
+/// able to connect at any point.
 #[test]
 fn a_running_host_that_gets_a_key_refuses_clients_without_one() {
     let mut site = KeyedCluster::new();
@@ -626,9 +631,9 @@ fn a_running_host_that_gets_a_key_refuses_clients_without_one() {
     beta.start_broker(&[]);
     site.change(|_| format!("{closed}access:\n  web: {{key: {web_key}, pools: [default]}}\n"));
     site.reload();
-    // Alpha's worker has started its broker, and now starts a new one with the key.
+    // Alpha's broker was started by its worker, which now starts a new one that uses the key.
     web.client(&["--wait", "10s", "x"]).run().code(0);
-    // Beta's broker was started by hand, so it stays and reports the problem.
+    // Beta's broker was started by hand, so it keeps running and reports the problem.
     let beta = &mut site.cluster.hosts[1];
     beta.broker().signal(Signal::HUP);
     beta.wait_for("the missing key", |pong| pong.trouble.contains("without the key"));
@@ -643,7 +648,8 @@ fn a_running_host_that_gets_a_key_refuses_clients_without_one() {
     site.cluster.stop();
 }
 
-/// The layout lists both keys, then the host uses the new one, then the layout drops the old one. Clients run all the time.
+/// Rotates a key under constant load: first the layout lists both keys, then the host switches to the new one, and
+/// finally the layout drops the old one.
 #[test(wide("long storms"))]
 fn replacing_the_key_of_a_host_loses_no_hit() {
     let mut site = KeyedCluster::new();
@@ -658,7 +664,7 @@ fn replacing_the_key_of_a_host_loses_no_hit() {
             .start()
     });
     let served = || loops.map(|name| fs::read_to_string(room.join(name)).map_or(0, |replies| replies.lines().count()));
-    // Waits until each loop has clients that have started after the last change of the layout.
+    // Waits until both loops have run clients that started after the latest layout change.
     let wait_for_new_clients = |what: &str| {
         let [one, two] = served();
         eventually(what, || {
@@ -725,7 +731,7 @@ fn a_guest_that_never_reads_does_not_fill_the_brokers_memory() {
     site.cluster.stop();
 }
 
-/// The broker cannot keep all these small replies. It drops some, and the slot sends them again.
+/// There are too many small replies for the broker to buffer, so it drops some and the slot resends them.
 #[test(alone, wide("floods"))]
 fn a_stopped_guest_gets_all_replies_when_it_continues() {
     let mut site = KeyedCluster::new();
@@ -737,7 +743,7 @@ fn a_stopped_guest_gets_all_replies_when_it_continues() {
     let broker = alpha.elected_broker().expect("a broker");
     let lines: Vec<String> = (0..60_000).map(|number| number.to_string()).collect();
     let lines = lines.join("\n") + "\n";
-    // On a busy machine, the client stays stopped for longer than the usual ttl.
+    // Raise the ttl, because on a busy machine the client stays stopped for longer than the default.
     let flags = ["--lines", "--route", "broker", "--ttl", "2m"];
     let start = web.client(&flags).stdin(lines.clone());
     let mut client = start.start();
@@ -745,7 +751,7 @@ fn a_stopped_guest_gets_all_replies_when_it_continues() {
     client.signal(Signal::STOP);
     assert_sleeping(&[broker, worker]);
     client.signal(Signal::CONT);
-    // On a busy machine, this takes a minute. So only a pause is a failure.
+    // This can take a minute on a busy machine. Wait in steps, so that the test only fails if progress stops.
     for part in 1..=8 {
         client.wait_for_stdout(lines.len() * part / 8);
     }
@@ -753,8 +759,8 @@ fn a_stopped_guest_gets_all_replies_when_it_continues() {
     site.cluster.stop();
 }
 
-/// Invalid first bytes of a connection: a greeting of `ZeroMQ` without encryption, followed by an endless message; the same with a chosen
-/// routing id; half a greeting; zeros; and HTTP.
+/// Invalid ways to begin a connection: an unencrypted `ZeroMQ` greeting followed by an endless message, the same
+/// greeting with a chosen routing id, half a greeting, zeros, and an HTTP request.
 fn invalid_beginnings() -> Vec<Vec<u8>> {
     let greeting = [&b"\xff\0\0\0\0\0\0\0\x01\x7f\x03\0NULL"[..], &[0; 48]].concat();
     let ready = |id: &[u8]| {
@@ -776,7 +782,7 @@ fn invalid_beginnings() -> Vec<Vec<u8>> {
     ]
 }
 
-/// The broker may open few files, and connections without a key take as many as they can get.
+/// The broker has a low open file limit, and unauthenticated connections take every descriptor they can get.
 #[test]
 fn unknown_connections_do_not_block_clients_of_the_same_host() {
     let mut site = KeyedCluster::new();
@@ -824,7 +830,7 @@ fn four_thousand_invalid_connections_do_not_disturb_clients() {
             connection
                 .set_nonblocking(true)
                 .expect("a connection that does not block");
-            // The other end may have closed by now.
+            // The broker may have closed the connection already.
             let _ = connection.write(&kinds[number % kinds.len()]);
             connection
         })

@@ -1,4 +1,4 @@
-//! Broker, workers and clients do what their layout says.
+//! Brokers, workers and clients follow their layout.
 
 use std::fs;
 use std::path::Path;
@@ -9,13 +9,14 @@ use support::host::{Host, NEVER, Process, Start, eventually};
 /// The example layouts at the top of the repository.
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples.yaml");
 
-/// `zhit` with a cluster of examples.yaml, whose hosts get loopback addresses here. So no process connects to another machine.
+/// Builds a `zhit` command for one of the clusters in examples.yaml. The hosts' addresses are replaced with loopback
+/// ones, so that nothing connects to another machine.
 fn zhit_in_cluster(host: &Host, cluster: &str, arguments: &[&str]) -> Start {
     let text = fs::read_to_string(EXAMPLES).expect("the examples");
     assert!(text.contains(" 10.0.0.1:"), "their addresses have changed");
     let file = host.room().join("examples.yaml");
     let new = host.room().join("examples.new");
-    // A worker may be reading the file, so a complete new one replaces it.
+    // Replace the file atomically, because a worker may be reading it.
     fs::write(&new, text.replace(" 10.0.0.", " 127.77.0.")).expect("a layout");
     fs::rename(&new, &file).expect("a layout");
     let file = file.to_str().expect("a plain name");
@@ -23,7 +24,7 @@ fn zhit_in_cluster(host: &Host, cluster: &str, arguments: &[&str]) -> Start {
     host.zhit(&all)
 }
 
-/// Starts a worker of this pool, and returns its replies to these requests.
+/// Starts a worker for `pool`, sends it `requests`, and returns the replies.
 fn ask_pool(host: &Host, cluster: &str, pool: &str, requests: &[&str]) -> String {
     let mut worker = zhit_in_cluster(host, cluster, &["worker", "--pool", pool]).start();
     let arguments = [&["client", "--wait", "30s", "--pool", pool], requests].concat();
@@ -58,7 +59,7 @@ fn ping_check_compares_a_new_layout_with_the_current_one() {
         "cluster: shop\npools: {render: {slots: 2, handler: [sort]}}\n",
     );
     let check = |now: &str, next: &str| host.zhit(&["--layout", now, "ping", "--check", next]).run();
-    // The current layout is invalid. Its repaired version can be checked all the same.
+    // The current layout is invalid, but a corrected version can still be checked.
     let repaired = check(&now, &next)
         .code(0)
         .says("cannot compare with the current layout")
@@ -66,7 +67,7 @@ fn ping_check_compares_a_new_layout_with_the_current_one() {
     assert!(repaired.contains("next.yaml is valid: 0 hosts, 1 pool"), "{repaired}");
     check(&next, &now).code(2).says("now.yaml:2");
     assert!(check(&next, &next).code(0).text().contains("it is equivalent to"));
-    // To YAML, the second half of this command is a comment.
+    // YAML treats the second half of this command as a comment.
     let cut = write(
         "cut.yaml",
         "cluster: shop\npools: {render: {handler: grep \"a #b\"\n}}\n",
@@ -74,7 +75,7 @@ fn ping_check_compares_a_new_layout_with_the_current_one() {
     check(&next, &cut)
         .code(2)
         .says("cut.yaml:2:27: pools.render.handler: the shell cannot read the command");
-    // Other hosts may have these programs.
+    // These only get a warning, because the commands might work on other hosts.
     let file = host.room().join("next.yaml");
     let file = file.to_str().expect("a plain name");
     for (command, doubt) in [
@@ -128,7 +129,7 @@ fn flags_override_the_layout_and_the_layout_overrides_defaults() {
     let host = Host::new();
     let worker = ["worker", "--pool", "render", "--slots", "3", "--", "tr", "a", "b"];
     let mut worker = zhit_in_cluster(&host, "desk", &worker).start();
-    // The layout's client asks the pool render.
+    // The layout makes `render` the client's default pool.
     zhit_in_cluster(&host, "desk", &["client", "--wait", "30s", "a"])
         .run()
         .code(0)
@@ -164,7 +165,8 @@ fn the_layout_comes_from_zhit_layout_or_from_the_users_directory() {
         .run()
         .code(2)
         .says("there are: named");
-    // If the user's layout lacks the cluster, zhit works without a layout. If `$ZHIT_LAYOUT` lacks it, that is an error.
+    // If the cluster is missing from the user's default layout, zhit runs without a layout. If it is missing from
+    // `$ZHIT_LAYOUT`, that is an error.
     let other = ["--cluster", "other", "client", "--wait", "0s", "x"];
     host.zhit(&other).env("XDG_CONFIG_HOME", &config).run().code(4);
     let refused = host.zhit(&other).env("ZHIT_LAYOUT", &named).run().code(2);
@@ -190,7 +192,7 @@ fn errors_in_a_layout_name_file_line_and_column() {
     host.stop();
 }
 
-/// A worker without its layout would reply `World`, and nobody would notice.
+/// A worker that started without its layout would reply `World`, and the mistake could go unnoticed.
 #[test]
 fn a_layout_in_a_usual_place_is_used_or_the_worker_does_not_start() {
     let host = Host::new();
@@ -230,7 +232,7 @@ fn a_layout_in_a_usual_place_is_used_or_the_worker_does_not_start() {
     let mut worker = worker(&[]).start();
     let client = ["client", "--pool", "render", "--wait", "30s", "apple"];
     let ended = host.zhit(&client).env("XDG_CONFIG_HOME", &config).run().code(0);
-    // The value keeps the meaning that it had in earlier releases.
+    // `5M` gets a warning, but still means months, as in earlier releases.
     ended
         .wrote("APPLE\n")
         .says("grace: \"5M\" has the unit M, which means months");
@@ -240,7 +242,7 @@ fn a_layout_in_a_usual_place_is_used_or_the_worker_does_not_start() {
     host.stop();
 }
 
-/// The worker's broker gets the text of the pipe, too.
+/// A pipe can only be read once, so the worker passes the text on to the broker that it starts.
 #[test]
 fn a_layout_can_come_from_a_pipe() {
     let host = Host::new();
@@ -328,7 +330,7 @@ fn a_host_can_get_another_name_in_the_layout() {
         host.run_program(program, &words).env("ZHIT_HOST", "")
     };
     let zhit = env!("CARGO_BIN_EXE_zhit");
-    // The broker of the old name exits first.
+    // Retry, because the broker with the old name has to exit first.
     let ping = |name: &str| {
         eventually(&format!("a ping to {name}"), || {
             let text = start(zhit, &["ping"]).run().text();

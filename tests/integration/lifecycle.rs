@@ -1,4 +1,5 @@
-//! The life of a co-process: `--reuse`, `--reset`, `--init`, `--interrupt` and `--exit-wait`, with a shell as the program.
+//! The lifecycle of a co-process: `--reuse`, `--reset`, `--init`, `--interrupt` and `--exit-wait`, with a shell as the
+//! program.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -11,15 +12,15 @@ use zhit_core::frame;
 
 const WITH_STATUS: [&str; 4] = ["--request-end", "echo {mark} $?", "--reply-end", "{mark} {status}"];
 
-/// A request that lasts until the test creates the file `go`.
+/// A request that creates the file `began`, then runs until the test creates the file `go`.
 const UNTIL_GO: &str = "echo >$ROOM/began; until [ -e $ROOM/go ]; do sleep 0.02; done";
 
-/// A host with one slot, whose program is a shell. Each start adds a line to the file `starts`.
+/// Starts a host with one slot whose program is a shell. Every start of the shell appends a line to the file `starts`.
 fn shell(flags: &[&str]) -> Host {
     Host::with_script(1, &[&WITH_STATUS, flags].concat(), "echo >>$ROOM/starts; exec sh")
 }
 
-/// Runs a Hit with one request, which must succeed without any stderr.
+/// Runs a Hit with one request, checks that it succeeds with nothing on stderr, and returns the reply.
 #[track_caller]
 fn ask(host: &Host, request: &str) -> String {
     let ended = host.patient_client(&[request]).run().code(0).quiet();
@@ -110,7 +111,7 @@ fn a_client_that_leaves_during_a_request_costs_the_program() {
     host.stop();
 }
 
-/// In an open Hit, the request runs to its end without its client.
+/// In a Hit created with `--open`, the request runs to completion even though its client has left.
 #[test]
 fn a_client_that_leaves_an_open_hit_during_a_request_costs_the_program() {
     let host = shell(&["--reuse"]);
@@ -255,7 +256,7 @@ fn a_failed_init_is_a_failed_start() {
     host.stop();
 }
 
-/// The worker ignores SIGINT, as it does after `zhit worker &` in a script.
+/// The worker is started with SIGINT ignored, as it is by `zhit worker &` in a script.
 #[test]
 fn an_interrupt_fails_one_request_and_keeps_the_state_for_that_hit_only() {
     let mut host = Host::new();
@@ -401,7 +402,7 @@ fn the_hint_about_a_slow_start_stays_out_of_the_access_log() {
 #[test]
 fn a_program_that_is_stopped_while_it_starts_may_print_and_clean_up() {
     let mut host = Host::new();
-    // The output is larger than a pipe, so the worker has read some of it before the cleanup ends.
+    // The trap prints more than a pipe can hold, so the cleanup only finishes if the worker keeps reading.
     let program = "cd $ROOM; trap 'seq 300000; echo >cleaned; exit' TERM; echo >began; while :; do sleep 0.01; done";
     host.start_broker(&[]);
     host.start_worker(&[

@@ -1,4 +1,4 @@
-//! `zhit client --local`, and the directory in `$TMPDIR` that it has for itself.
+//! `zhit client --local` and its private directory in `$TMPDIR`.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use support::host::{Host, eventually};
 use zhit::os::Stat;
 
-/// The directories of such clients that are there.
+/// Lists the private directories of local clients that currently exist.
 fn left(host: &Host) -> Vec<PathBuf> {
     let entries = fs::read_dir(host.room()).expect("the room").flatten();
     let paths = entries.map(|entry| entry.path());
@@ -41,7 +41,8 @@ fn the_next_client_clears_away_what_a_killed_one_has_left() {
     assert_eq!(left(&host), [] as [PathBuf; 0]);
 }
 
-/// A process gets the number of one that was killed, and finds what that has left.
+/// The directory is named after the client's pid. A client that reuses the pid of a killed one finds the leftovers in
+/// its way.
 #[test]
 fn what_is_in_the_way_is_no_error_and_stays_if_somebody_may_need_it() {
     let host = Host::new();
@@ -65,7 +66,7 @@ fn what_is_in_the_way_is_no_error_and_stays_if_somebody_may_need_it() {
     assert_eq!(fs::read_to_string(&kept[0]).expect("the file"), "precious\n");
 }
 
-/// Users whose files their group may write, which is usual with groups of one user.
+/// A umask of 002 makes new files group-writable. It is common where each user has a private group.
 #[test]
 fn it_works_with_any_umask() {
     let host = Host::new();

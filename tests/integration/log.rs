@@ -1,4 +1,4 @@
-//! `broker.log`, the log of a broker that a worker has started.
+//! `broker.log`, the log of a broker that was started by a worker.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
@@ -6,10 +6,10 @@ use std::io::Write as _;
 use rustix::process::{Pid, Signal, kill_process};
 use support::host::{Host, eventually};
 
-/// When its log is longer than this, the broker renames it to `broker.log.1` and begins a new one.
+/// Once its log exceeds this size, the broker renames it to `broker.log.1` and starts a new one.
 const LOG_BYTES_MAX: usize = 1024 * 1024;
 
-/// More than the broker writes to a new log during this test.
+/// An upper bound on what the broker writes to a new log during this test.
 const LINES_BYTES_MAX: usize = 64 * 1024;
 
 #[test]
@@ -27,11 +27,11 @@ fn a_full_log_is_renamed_and_the_older_one_is_removed() {
             .collect::<Vec<_>>()
     };
     for round in 1..=3 {
-        // A broker needs months to write as much.
+        // Pad the log, because a broker would take months to write this much.
         let mut full = OpenOptions::new().append(true).open(&log).expect("broker.log");
         full.write_all(&vec![b'.'; LOG_BYTES_MAX]).expect("space on the disk");
         eventually("a new log", || {
-            // On SIGHUP, the broker reads its layout again and logs that.
+            // SIGHUP makes the broker reload its layout and write a log line.
             kill_process(broker, Signal::HUP).expect("the broker runs");
             let text = fs::read_to_string(&log).ok()?;
             (text.len() < LINES_BYTES_MAX && text.contains("the layout was read again")).then_some(())

@@ -1,4 +1,4 @@
-//! Tests with real processes, as users start them: what they print and how they exit.
+//! Integration tests. They start real processes as a user would, and check their output and exit codes.
 #![allow(
     clippy::unwrap_used,
     clippy::wildcard_imports,

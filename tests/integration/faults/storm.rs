@@ -1,4 +1,5 @@
-//! The broker is killed many times while Hits run. Every request must run once, on the slot of its Hit, and get its reply.
+//! Kills the broker repeatedly while Hits are running. Every request must run exactly once, on its Hit's slot, and get
+//! its reply.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
