@@ -81,7 +81,7 @@ fn key_of(host: &Host) -> PathBuf {
 }
 
 #[test]
-fn guests_may_do_what_the_layout_allows_and_unknown_keys_nothing() {
+fn guests_may_do_what_the_layout_allows_and_unknown_keys_are_refused() {
     let cluster = KeyedCluster::new().cluster.with_default_timing();
     let mut site = KeyedCluster { cluster };
     let [(web, web_key), (ann, ann_key), (eve, _)] = ["web", "ann", "eve"].map(|name| site.guest(name));
@@ -207,7 +207,7 @@ fn no_message_shows_a_secret_key() {
 }
 
 #[test]
-fn only_those_who_may_broadcast_see_and_cancel_broadcasts() {
+fn only_keys_that_may_broadcast_can_see_and_cancel_broadcasts() {
     let mut site = KeyedCluster::new();
     let ((web, web_key), (ann, ann_key)) = (site.guest("web"), site.guest("ann"));
     site.change(|layout| {
@@ -548,7 +548,7 @@ fn a_guest_that_is_revoked_while_it_waits_is_refused() {
 }
 
 #[test]
-fn a_worker_whose_sandbox_has_changed_takes_the_new_keys() {
+fn a_worker_applies_new_keys_even_if_its_sandbox_setting_changed() {
     let mut site = KeyedCluster::new();
     let (web, web_key) = site.guest("web");
     site.change(|layout| layout + "pools:\n  default: {handler: [cat]}\n");
@@ -597,7 +597,7 @@ fn top_and_wait_ready_name_a_missing_key() {
 }
 
 #[test]
-fn a_handshake_that_breaks_off_may_mean_an_empty_tunnel() {
+fn an_aborted_handshake_hints_at_a_tunnel_without_a_broker() {
     let site = KeyedCluster::new();
     let (web, _) = site.guest("web");
     let tunnel = TcpListener::bind(site.remote("alpha").address.to_string()).expect("the address of alpha");

@@ -194,7 +194,7 @@ fn errors_in_a_layout_name_file_line_and_column() {
 
 /// A worker that started without its layout would reply `World`, and the mistake could go unnoticed.
 #[test]
-fn a_layout_in_a_usual_place_is_used_or_the_worker_does_not_start() {
+fn a_worker_uses_a_layout_in_a_default_location_or_refuses_to_start() {
     let host = Host::new();
     let config = host.room().join("config");
     let place = config.join("zhit");
@@ -315,7 +315,7 @@ fn a_reload_gives_new_hits_the_new_handler_and_lets_old_ones_finish() {
 }
 
 #[test]
-fn a_host_can_get_another_name_in_the_layout() {
+fn a_host_can_be_renamed_in_the_layout() {
     let host = Host::new();
     let file = host.room().join("layout.yaml");
     let write = |name: &str| {

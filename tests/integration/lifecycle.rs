@@ -101,7 +101,7 @@ fn a_reload_lets_a_running_reset_finish() {
 }
 
 #[test]
-fn a_client_that_leaves_during_a_request_costs_the_program() {
+fn the_program_is_not_reused_if_a_client_leaves_during_a_request() {
     let host = shell(&["--reuse"]);
     let old = pid(&host);
     let client = host.patient_client(&[UNTIL_GO]).start();
@@ -113,7 +113,7 @@ fn a_client_that_leaves_during_a_request_costs_the_program() {
 
 /// In a Hit created with `--open`, the request runs to completion even though its client has left.
 #[test]
-fn a_client_that_leaves_an_open_hit_during_a_request_costs_the_program() {
+fn the_program_is_not_reused_if_a_client_leaves_an_open_hit_during_a_request() {
     let host = shell(&["--reuse"]);
     let old = pid(&host);
     let key = host.patient_client(&["--open"]).run().code(0).text();

@@ -19,7 +19,7 @@ fn left(host: &Host) -> Vec<PathBuf> {
 }
 
 #[test]
-fn the_next_client_clears_away_what_a_killed_one_has_left() {
+fn the_next_client_removes_the_directory_of_a_killed_client() {
     let host = Host::new();
     let start = |script: &str| {
         host.client(&["--local", "--handler", script, "x"])
@@ -44,7 +44,7 @@ fn the_next_client_clears_away_what_a_killed_one_has_left() {
 /// The directory is named after the client's pid. A client that reuses the pid of a killed one finds the leftovers in
 /// its way.
 #[test]
-fn what_is_in_the_way_is_no_error_and_stays_if_somebody_may_need_it() {
+fn a_stale_directory_is_replaced_but_an_unrelated_file_is_left_alone() {
     let host = Host::new();
     let zhit = env!("CARGO_BIN_EXE_zhit");
     let run = |prepare: &str| {
@@ -68,7 +68,7 @@ fn what_is_in_the_way_is_no_error_and_stays_if_somebody_may_need_it() {
 
 /// A umask of 002 makes new files group-writable. It is common where each user has a private group.
 #[test]
-fn it_works_with_any_umask() {
+fn a_local_client_works_with_any_umask() {
     let host = Host::new();
     let script = format!(
         "umask 002; exec {} client --local --handler cat x",
