@@ -30,14 +30,14 @@ pub(crate) fn trials() -> Vec<Test> {
     vec![
         upgrade(an_old_broker_serves_new_workers_and_clients),
         upgrade(a_new_broker_serves_old_workers_and_clients),
-        upgrade(a_new_broker_follows_an_old_one_that_is_killed),
-        upgrade(an_old_broker_follows_a_new_one_that_is_killed),
+        upgrade(a_new_broker_replaces_an_old_one_that_is_killed),
+        upgrade(an_old_broker_replaces_a_new_one_that_is_killed),
         upgrade(hosts_of_both_releases_are_one_cluster),
         upgrade(a_stream_between_releases_has_no_limit),
         upgrade(a_silent_success_adds_no_note_for_an_old_client),
         upgrade(both_releases_agree_that_a_layout_is_the_same),
         upgrade(an_old_host_reloads_its_layout_and_its_clients_avoid_a_drained_host),
-        upgrade(hits_of_an_old_host_are_listed_and_end_by_their_id),
+        upgrade(hits_on_an_old_host_can_be_listed_and_closed_by_id),
         prepared(
             "upgrade::servers_of_the_previous_release_serve",
             || release::previous_sources().map_err(str::to_owned),
@@ -171,11 +171,11 @@ fn is_followed(broker: &str, next: &str) {
     host.stop();
 }
 
-fn a_new_broker_follows_an_old_one_that_is_killed(old: &str) {
+fn a_new_broker_replaces_an_old_one_that_is_killed(old: &str) {
     is_followed(old, NEW);
 }
 
-fn an_old_broker_follows_a_new_one_that_is_killed(old: &str) {
+fn an_old_broker_replaces_a_new_one_that_is_killed(old: &str) {
     is_followed(NEW, old);
 }
 
@@ -262,7 +262,7 @@ fn both_releases_agree_that_a_layout_is_the_same(old: &str) {
     cluster.stop();
 }
 
-fn hits_of_an_old_host_are_listed_and_end_by_their_id(old: &str) {
+fn hits_on_an_old_host_can_be_listed_and_closed_by_id(old: &str) {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     for (host, program) in cluster.hosts.iter_mut().zip([NEW, old]) {
         host.install(program);
