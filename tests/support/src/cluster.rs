@@ -8,16 +8,17 @@ use std::path::PathBuf;
 
 use crate::host::{Host, eventually};
 
-/// The port of all brokers. Their addresses differ.
+/// All brokers use this port, each on its own address.
 const PORT: u16 = 7420;
 
-/// Number of networks 127.X.Y.0/24 for tests, with X and Y from 1 to 250.
+/// The number of 127.X.Y.0/24 networks available to tests, with X and Y from 1 to 250.
 const NETWORKS: u32 = 250 * 250;
 
-/// The timing of a layout. Heartbeats are frequent, so tests are quick. A busy machine may delay them for 4 s.
+/// The layout's usual timing in tests. Frequent heartbeats keep the tests quick, and the 4 s silence limit tolerates a
+/// busy machine.
 const LONG_TIMING: &str = "timing: {interval: 100ms, liveness: 40}\n";
 
-/// The timing of a layout for tests that wait until a silent host or broker is noticed.
+/// The layout's timing for tests that wait for a silent host or broker to be noticed.
 const SHORT_TIMING: &str = "timing: {interval: 100ms, patience: 1s}\n";
 
 /// Flags for frequent heartbeats, which a busy machine may delay for 4 s.
@@ -38,9 +39,9 @@ pub struct Cluster {
     pub layout: PathBuf,
 }
 
-/// Returns an address for each host that no other test uses, in any process.
+/// Returns an address for each host. No other test uses these addresses, not even in another process.
 pub fn addresses(names: &[&str]) -> Vec<String> {
-    // The search begins at the pid, so a test seldom gets the network of one that has just ended.
+    // Start the search at the pid, so that a test rarely reuses the network of one that has just finished.
     let first = std::process::id() % NETWORKS;
     let numbers = (first..NETWORKS).chain(0..first);
     let mut networks = numbers.map(|number| format!("127.{}.{}", 1 + number / 250, 1 + number % 250));
@@ -49,8 +50,8 @@ pub fn addresses(names: &[&str]) -> Vec<String> {
     (1..=names.len()).map(own).collect()
 }
 
-/// Reserves a network until this process exits. Returns false if a test has reserved it already. An abstract socket is the lock: all
-/// users and checkouts see it, and it leaves no file.
+/// Reserves a network until this process exits, or returns false if another test holds it. The lock is an abstract
+/// socket, which is visible to all users and checkouts and leaves no file behind.
 fn reserve(network: &str) -> bool {
     let name = SocketAddr::from_abstract_name(format!("zhit-test-{network}")).expect("a short name");
     match UnixDatagram::bind_addr(&name) {
@@ -63,7 +64,7 @@ fn reserve(network: &str) -> bool {
     }
 }
 
-/// Returns a layout for these hosts without keys. Each slot can have a port for clients of other hosts.
+/// Returns a layout for these hosts, without encryption keys. It gives the slots ports for clients from other hosts.
 pub fn layout(names: &[&str], addresses: &[String]) -> String {
     let hosts = names.iter().zip(addresses);
     let hosts: Vec<String> = hosts
@@ -73,12 +74,12 @@ pub fn layout(names: &[&str], addresses: &[String]) -> String {
     format!("cluster: default\ninsecure: true\nhosts:\n{hosts}{LONG_TIMING}")
 }
 
-/// Returns the log of a host's broker. Only a broker that workers have started writes this file.
+/// Returns the log of a host's broker. Only brokers started by a worker write this file.
 pub fn broker_log(host: &Host) -> String {
     fs::read_to_string(host.runtime_dir().join("broker.log")).unwrap_or_default()
 }
 
-/// Waits until the broker of each host has reached all others.
+/// Waits until every host's broker has connected to all the others.
 pub fn wait_until_connected(hosts: &[Host]) {
     for host in hosts {
         eventually("a connection between all hosts", || {
@@ -88,9 +89,9 @@ pub fn wait_until_connected(hosts: &[Host]) {
 }
 
 impl Cluster {
-    /// Creates hosts with these names. No process runs there yet.
+    /// Creates hosts with these names, without starting any processes.
     pub fn new(names: &[&str]) -> Self {
-        // The harness removes it with the test's room.
+        // The harness removes this directory along with the test's room.
         let dir = tempfile::tempdir().expect("cannot create a directory").keep();
         let path = dir.join("layout.yaml");
         fs::write(&path, layout(names, &addresses(names))).expect("cannot write the layout");
@@ -101,7 +102,7 @@ impl Cluster {
         }
     }
 
-    /// Creates the same hosts with keys, so other programs cannot connect.
+    /// Like `new`, but gives each host a key, so that other programs cannot connect.
     pub fn with_keys(names: &[&str]) -> Self {
         let cluster = Self::new(names);
         let mut text = fs::read_to_string(&cluster.layout).expect("cannot read the layout");
@@ -117,16 +118,16 @@ impl Cluster {
         cluster
     }
 
-    /// Shortens the silence limit to 300 ms, and the patience to 1 s. Call this before any process starts, and only if the test waits
-    /// for one of these times.
+    /// Shortens the silence limit to 300 ms and the patience to 1 s. Call this before starting any process, and only if
+    /// the test waits for one of them to expire.
     pub fn with_short_silence(self) -> Self {
         let text = fs::read_to_string(&self.layout).expect("cannot read the layout");
         fs::write(&self.layout, text.replace(LONG_TIMING, SHORT_TIMING)).expect("cannot write the layout");
         self
     }
 
-    /// Uses the default timing. With the short interval, a client soon gives up a slot that answers a deadline late. It also
-    /// asks another host if its own broker has to wait for a processor.
+    /// Switches to zhit's default timing. With the tests' short interval, a client gives up quickly on a slot that is
+    /// slow to react to a deadline, and turns to another host if its own broker is starved of CPU time.
     pub fn with_default_timing(self) -> Self {
         let text = fs::read_to_string(&self.layout).expect("cannot read the layout");
         fs::write(&self.layout, text.replace(LONG_TIMING, "")).expect("cannot write the layout");

@@ -1,4 +1,4 @@
-//! A host for a test: real processes with their own runtime directory. After the test, no process and no file is left.
+//! A test host: real processes with their own runtime directory. No process or file outlives the test.
 
 mod capture;
 mod ended;
@@ -50,8 +50,8 @@ impl Host {
         Self::at(HOST, None, None)
     }
 
-    /// Creates a host of a cluster, without processes. `namespace` is the pid of a process; the host's processes start
-    /// in its network namespace.
+    /// Creates a cluster's host without starting any processes. If `namespace` is a pid, the host's processes will run
+    /// in that process's network namespace.
     pub fn of_cluster(name: &str, layout: &Path, namespace: Option<u32>) -> Self {
         Self::at(name, Some(layout.to_owned()), namespace)
     }
@@ -116,18 +116,18 @@ impl Host {
         self.run_program(&self.program, arguments)
     }
 
-    /// Replaces the `zhit` that later processes run by another build of this release.
+    /// Makes processes that start from now on run another build of this release.
     pub fn use_build(&mut self, program: &str) {
         program.clone_into(&mut self.program);
     }
 
-    /// The same for any release.
+    /// Like `use_build`, but also works for earlier releases.
     pub fn install(&mut self, program: &str) {
         self.use_build(program);
-        // Release 0.2.0 does not know `$ZHIT_ETC`, but the user's layout comes before the machine's.
+        // Release 0.2.0 ignores `$ZHIT_ETC`, so hide the machine's layout behind a user layout, which takes precedence.
         let config = self.base.path().join("zhit");
         fs::create_dir_all(&config).expect("cannot create a directory");
-        // After an earlier call, processes may be reading it.
+        // Do not rewrite the file, because processes started after an earlier call may be reading it.
         if !config.join("layout.yaml").exists() {
             fs::write(config.join("layout.yaml"), "cluster: default\n").expect("cannot write a layout");
         }
@@ -152,11 +152,11 @@ impl Host {
         let path = std::env::join_paths([program.to_owned()].into_iter().chain(std::env::split_paths(&path)));
         start
             .env("PATH", path.expect("a path without a colon"))
-            // The Python module, as if its package were installed.
+            // Make the Python package importable, as if it were installed.
             .env("PYTHONPATH", paths::repository().join("python"))
             .env("ZHIT_RUNTIME_DIR", self.runtime_base())
             .env("ZHIT_HOST", &self.name)
-            // So zhit cannot find a layout of the user who runs the tests.
+            // Hide the layout of the user who runs the tests.
             .env("XDG_CONFIG_HOME", self.base.path())
             .env("ROOM", self.room())
             .env("ZHIT_LOG", "info")
@@ -168,7 +168,7 @@ impl Host {
         self.zhit(&all)
     }
 
-    /// Prepares `zhit client` with timeouts that are longer than any test. So it never ends because of a timeout.
+    /// Prepares `zhit client` with timeouts so long that they never expire during a test.
     pub fn patient_client(&self, arguments: &[&str]) -> Start {
         let timeouts = ["--wait", NEVER, "--ttl", NEVER, "--patience", NEVER];
         self.client(&[&timeouts, arguments].concat())
@@ -189,7 +189,7 @@ impl Host {
         self.add_worker(worker)
     }
 
-    /// Adds a worker that the test has started itself. `stop` ends it with the host.
+    /// Adds a worker that the test started itself, so that `stop` shuts it down too.
     pub fn add_worker(&mut self, worker: Process) -> &mut Process {
         self.workers.push(worker);
         self.worker()
@@ -222,8 +222,8 @@ impl Host {
         self.workers.remove(0)
     }
 
-    /// Waits until the broker has exactly this many slots, and all are idle. A new broker also lists the workers that it only expects.
-    /// Their slots do not count, because they cannot get a Hit yet.
+    /// Waits until the broker has exactly this many slots, all of them idle. Workers that a new broker merely expects
+    /// do not count, because they cannot take a Hit yet.
     #[track_caller]
     pub fn wait_for_slots(&self, slots: u32) {
         self.wait_for(&format!("{slots} idle slots"), |pong| {
@@ -263,7 +263,8 @@ impl Host {
         }
     }
 
-    /// Waits until a handler has written a line to this file in `room`. Returns the text without the last newline.
+    /// Waits until a handler has written a complete line to this file in `room`. Returns the text without the final
+    /// newline.
     #[track_caller]
     pub fn wait_for_file(&self, name: &str) -> String {
         let path = self.room().join(name);
@@ -278,7 +279,7 @@ impl Host {
         fs::write(self.room().join(name), "\n").expect("cannot write a file");
     }
 
-    /// Ends workers and brokers with SIGTERM. Checks that they exit with code 0 and leave nothing behind.
+    /// Shuts down the workers and brokers with SIGTERM, and checks that they exit with code 0 and leave nothing behind.
     #[track_caller]
     pub fn stop(mut self) {
         while let Some(worker) = self.workers.pop() {
@@ -305,7 +306,7 @@ impl Host {
         RuntimeDir::open(&place).expect("cannot open the runtime directory")
     }
 
-    /// Waits for a broker that serves, and returns its state file.
+    /// Waits until a broker is serving, and returns the contents of its state file.
     #[track_caller]
     pub fn broker_state(&self) -> BrokerState {
         eventually("a broker's state", || {
@@ -314,7 +315,7 @@ impl Host {
         })
     }
 
-    /// Returns the last incident of a broker that hung.
+    /// Returns the most recent record of a hung broker.
     pub fn incident(&self) -> Option<String> {
         Incident::last(&self.open_dir())
             .expect("cannot read the state files")
@@ -340,7 +341,8 @@ impl Host {
         self.workers.iter_mut().for_each(|worker| worker.signal(signal));
     }
 
-    /// Stops the workers and their brokers during `act`. Otherwise they could create files in a directory that is being removed.
+    /// Suspends the workers and their brokers while `act` runs, so that they cannot create files in a directory that is
+    /// being removed.
     #[track_caller]
     pub fn while_stopped(&self, act: impl FnOnce()) {
         let workers = self.workers.iter().map(Process::pid);
@@ -352,7 +354,7 @@ impl Host {
         pids.iter().rev().for_each(|pid| signal(*pid, Signal::CONT));
     }
 
-    /// Waits until the broker that a worker has started has exited by itself.
+    /// Waits until the broker that a worker started exits on its own.
     #[track_caller]
     pub fn wait_for_elected_broker_to_exit(&self) {
         eventually("the end of the elected broker", || {
@@ -365,12 +367,13 @@ impl Host {
         let pid = self
             .elected_broker()
             .and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
-        // The process may have ended since.
+        // The process may already have exited.
         let _ = pid.map(|pid| kill_process(pid, Signal::TERM));
         self.wait_for_elected_broker_to_exit();
     }
 
-    /// Fails if a process, a socket or a scratch directory of this host stays. A process that was killed needs some time to end.
+    /// Asserts that none of this host's processes, sockets or scratch directories remain. It polls, because a killed
+    /// process takes a moment to exit.
     #[track_caller]
     pub fn assert_nothing_left(&self) {
         let mut last = None;
@@ -389,7 +392,7 @@ impl Host {
         });
     }
 
-    /// Waits until only the broker and the workers run.
+    /// Waits until only the broker and the workers are left running.
     #[track_caller]
     pub fn wait_for_handlers_to_end(&self) {
         self.wait_for_handlers_to_end_except(0);
@@ -419,8 +422,8 @@ impl Host {
         self.processes().into_iter().map(|(_, command)| command).collect()
     }
 
-    /// Returns pid and command line of all processes of this host, including handlers and the processes that they have
-    /// left behind. They all have the host's runtime directory in their environment.
+    /// Returns the pid and command line of every process on this host, including handlers and any processes that they
+    /// left behind. They are recognised by the host's runtime directory in their environment.
     fn processes(&self) -> Vec<(u32, String)> {
         let pids = harness::processes_with("ZHIT_RUNTIME_DIR", &self.runtime_base());
         let command = |pid: u32| {
@@ -458,7 +461,8 @@ impl Drop for Host {
         }
         self.workers.clear();
         self.broker = None;
-        // Handlers end soon after their worker. Processes that have left the handler's group do not, so kill them here.
+        // Handlers exit soon after their worker, but processes that left a handler's process group do not, so kill them
+        // here.
         for (pid, _) in self.processes() {
             let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
             let _ = pid.map(|pid| kill_process(pid, Signal::KILL));
@@ -481,8 +485,8 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     entries.flat_map(below).collect()
 }
 
-/// Whether processes must remove this file when they exit. These are sockets and scratch directories. The lock and the
-/// state files stay; a new broker needs the workers' files for two ttls (rule O4).
+/// Whether a clean shutdown removes this file, which is true of sockets and scratch directories. The lock and the state
+/// files remain, because a new broker needs the workers' files for two ttls (rule O4).
 fn must_be_removed(path: &Path) -> bool {
     let kind = fs::symlink_metadata(path).map(|found| found.file_type());
     let parent = path.parent().and_then(Path::file_name).unwrap_or_default();

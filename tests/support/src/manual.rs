@@ -1,15 +1,16 @@
-//! Texts that only the man pages have, from `man/source/`. An empty line separates two parts of a file, and the first
-//! line of each part explains the others.
+//! Text from `man/source/` that appears only in the man pages. Each file consists of parts separated by blank lines,
+//! and a part's first line introduces the rest of it.
 
-/// The parts of a text: the explanation, and the lines below it.
+/// Splits a file into its parts, each as a pair of the first line and the lines below it.
 pub fn parts(text: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
     text.split("\n\n")
         .filter(|part| !part.is_empty())
         .map(|part| part.split_once('\n').unwrap_or((part, "")))
 }
 
-/// The objects that a command prints with `--format json` or `--access-log`: when, and their keys. Each key takes two lines, for its path
-/// and its meaning. Programs read these objects, so keys are added, and never renamed or removed.
+/// Describes the objects that a command prints with `--format json` or `--access-log`, as pairs of when the object is
+/// printed and which keys it has. Each key takes two lines, its path and its meaning. Programs parse these objects, so
+/// keys may be added but never renamed or removed.
 pub fn json_objects(command: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     parts(match command {
         "client" => include_str!("../../../man/source/json/client.txt"),

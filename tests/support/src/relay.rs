@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use zhit::os::clock;
 
-/// Most bytes of one read.
+/// The maximum number of bytes per read.
 const BUFFER_BYTES: usize = 64 * 1024;
 
 #[derive(Default)]
@@ -20,9 +20,9 @@ struct Shared {
     connections: AtomicUsize,
     to_slot: AtomicU64,
     to_client: AtomicU64,
-    /// The speed of each connection and direction; 0: no limit.
+    /// The speed limit for each connection and direction, or 0 for no limit.
     bytes_per_second: AtomicU64,
-    /// The relay discards all bytes that it reads.
+    /// While set, the relay drops everything that it reads.
     discards: AtomicBool,
     /// The connections to clients and to the slot.
     streams: Mutex<Vec<UnixStream>>,
@@ -36,8 +36,8 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Starts a relay at the path of a slot's socket. New clients connect to the relay; older connections to the slot
-    /// stay.
+    /// Starts a relay that takes over the path of a slot's socket. New clients connect to the relay, while existing
+    /// connections to the slot are unaffected.
     pub fn in_front_of(path: &Path) -> Self {
         let behind = path.with_extension("behind");
         fs::rename(path, &behind).expect("cannot move the slot's socket");
@@ -67,13 +67,13 @@ impl Relay {
         self.shared.connections.load(Ordering::Acquire)
     }
 
-    /// Returns the number of bytes from clients, and from the slot.
+    /// Returns the number of bytes received from clients and from the slot.
     pub fn forwarded_bytes(&self) -> (u64, u64) {
         let [to_slot, to_client] = [&self.shared.to_slot, &self.shared.to_client];
         (to_slot.load(Ordering::Acquire), to_client.load(Ordering::Acquire))
     }
 
-    /// Forwards at most so many bytes a second from now on.
+    /// Limits the speed from now on.
     pub fn slow_down(&self, bytes_per_second: u64) {
         self.shared.bytes_per_second.store(bytes_per_second, Ordering::Release);
     }
@@ -98,7 +98,7 @@ impl Relay {
 impl Drop for Relay {
     fn drop(&mut self) {
         self.shared.ended.store(true, Ordering::Release);
-        // The relay's thread waits for a connection, so make one.
+        // Wake the relay's thread, which is blocked in `accept`.
         let _ = UnixStream::connect(&self.path);
         let _ = fs::remove_file(&self.path);
         let _ = fs::remove_file(self.path.with_extension("behind"));
@@ -143,7 +143,8 @@ fn forward(shared: &Arc<Shared>, from: &UnixStream, to: &UnixStream, counter: fn
     });
 }
 
-/// Forwards connections from the address `front` to `behind` with this round trip, until the test's process exits.
+/// Forwards connections from the address `front` to `behind`, adding this round-trip time, until the test's process
+/// exits.
 pub fn delay_tcp(front: &str, behind: String, round_trip: Duration) {
     let listener = TcpListener::bind(front).expect("cannot listen in front of the host");
     std::thread::spawn(move || {
@@ -156,7 +157,7 @@ pub fn delay_tcp(front: &str, behind: String, round_trip: Duration) {
     });
 }
 
-/// Forwards all bytes after this delay, and then their end.
+/// Forwards all data, and finally the end of the stream, after this delay.
 fn forward_late(from: &TcpStream, to: &TcpStream, delay: Duration) {
     let [mut from, mut to] = [from, to].map(|end| end.try_clone().expect("cannot duplicate a descriptor"));
     to.set_nodelay(true).expect("a TCP socket");

@@ -1,4 +1,4 @@
-//! A site whose servers crash or hang, and the reports about them.
+//! Sets up hosts whose servers crash or hang, and reads the resulting reports.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,7 +7,8 @@ use crate::host::{Host, eventually};
 use crate::paths;
 use crate::site::{SocketHost, server};
 
-/// A site whose servers run in `room`, where the kernel puts their core files. `start` begins the shell command of the server.
+/// Starts a host whose servers run in `room`, so that the kernel writes their core files there. `start` is prepended to
+/// the server's shell command.
 pub fn site(slots: &str, start: &str) -> SocketHost {
     site_on(Host::new(), slots, start)
 }
@@ -22,7 +23,7 @@ pub fn site_on(mut host: Host, slots: &str, start: &str) -> SocketHost {
     SocketHost::of(host, &[])
 }
 
-/// The path that a message names.
+/// Extracts the report's path from an error message.
 pub fn report_in(message: &str) -> PathBuf {
     let (_, rest) = message.split_once("see the report ").expect(message);
     let path = rest.split([')', ';', '\n']).next().unwrap_or_default();
@@ -37,7 +38,7 @@ pub fn wait_for_text(report: &PathBuf, expected: &str) -> String {
     })
 }
 
-/// Stops a site when gdb has read everything for its reports.
+/// Stops the host once gdb has finished collecting the stacks for its reports.
 pub fn stop(site: SocketHost) {
     let has_gdb = || site.host.commands().iter().any(|command| command.starts_with("gdb "));
     eventually("the end of gdb", || (!has_gdb()).then_some(()));

@@ -1,6 +1,7 @@
-//! Random numbers from a seed, by splitmix64. A seed gives the same numbers on every machine and in every release.
+//! Seeded random numbers (splitmix64). A seed produces the same sequence on every machine and in every release.
 //!
-//! This crate is not optimised, so the functions are `#[inline]` to get compiled with the simulators, which are.
+//! This crate is built without optimisation, so the functions are `#[inline]` to have them compiled as part of the
+//! optimised simulators.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default)]
 pub struct Rng(u64);
 
-/// The last step of splitmix64: distributes the bits of `value`.
+/// Scrambles the bits of `value`. This is the last step of splitmix64.
 #[inline]
 pub const fn mix(value: u64) -> u64 {
     let mut z = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -23,7 +24,7 @@ impl Rng {
         Self(seed)
     }
 
-    /// Returns the generator for these numbers. Different numbers give independent generators.
+    /// Returns a generator seeded with these numbers. Different numbers give independent generators.
     #[inline]
     pub fn of(numbers: [u64; 3]) -> Self {
         Self(numbers.into_iter().fold(0, |all, number| mix(all ^ number)))
@@ -57,7 +58,7 @@ impl Rng {
         self.micros(range.start * 1000..range.end * 1000)
     }
 
-    /// Returns one of the items at random. Each item has a weight.
+    /// Picks a random item, with a probability proportional to its weight.
     #[inline]
     pub fn pick<T: Copy>(&mut self, items: &[(u64, T)]) -> T {
         let total = items.iter().map(|(weight, _)| weight).sum();

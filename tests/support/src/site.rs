@@ -1,4 +1,4 @@
-//! A host with a server in C (`--server`) and a listener for plain sockets.
+//! A host with a C server (`--server`) and a listener for plain sockets.
 
 mod client;
 
@@ -12,7 +12,7 @@ use crate::paths;
 
 pub use client::{Client, Reply};
 
-/// Compiles a C or C++ program, which includes no file of zhit but `zhit.h`. Returns its path.
+/// Compiles a C or C++ program that depends only on zhit's C headers, and returns its path.
 pub fn compile(compiler: &str, source: &str, flags: &[&str]) -> String {
     let top = paths::repository();
     let files = [source, "libraries/c/zhit.h", "libraries/c/zhit_methods.h"];
@@ -52,7 +52,7 @@ impl SocketHost {
         Self::of(Host::serving(slots, &all), listener)
     }
 
-    /// For tests that wait until the worker's grace is over.
+    /// For tests that wait for the worker's grace period to expire.
     pub fn with_short_grace(slots: u32, worker: &[&str], listener: &[&str]) -> Self {
         Self::new(slots, &[&["--grace", "1s"], worker].concat(), listener)
     }

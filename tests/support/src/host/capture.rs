@@ -1,4 +1,4 @@
-//! Writes the input and reads the output of a process on threads, so that the process never waits for the test.
+//! Feeds a process's input and drains its output on background threads, so that the process never blocks on the test.
 
 use std::fs::File;
 use std::io::{PipeReader, PipeWriter, Read, Write as _};
@@ -29,7 +29,7 @@ pub(super) fn closed_pipe() -> PipeWriter {
 /// How much to read or write at a time.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// Counts the bytes that have passed some pipes.
+/// Counts the bytes that have passed through a process's pipes.
 #[derive(Clone, Default)]
 pub(super) struct Moved(Arc<AtomicUsize>);
 
@@ -43,7 +43,7 @@ impl Moved {
     }
 }
 
-/// Writes these bytes, and then closes the pipe. If the process stops reading, it closes the pipe, and the thread ends.
+/// Writes these bytes on a new thread, then closes the pipe. The thread ends early if the process closes its end.
 pub(super) fn feed(mut stdin: ChildStdin, bytes: Vec<u8>, moved: Moved) {
     std::thread::spawn(move || {
         let mut pieces = bytes.chunks(PIECE_BYTES);
@@ -57,11 +57,11 @@ pub(super) struct Output {
     pub(super) bytes: Vec<u8>,
     pub(super) count: usize,
     pub(super) hash: Xxh3,
-    /// A copy for the harness.
+    /// A copy of the output, which the harness prints if the test times out.
     log: Option<File>,
 }
 
-/// The output of a process, which a thread reads.
+/// A process's output, collected by a background thread.
 pub(super) struct Captured {
     output: Arc<Mutex<Output>>,
     thread: Option<JoinHandle<()>>,

@@ -1,4 +1,4 @@
-//! The output and exit code of a process that has ended, and checks for tests.
+//! The output and exit code of a finished process, with assertions about them.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ pub struct Ended {
     pub(super) signal: Option<i32>,
     pub stdout: Vec<u8>,
     pub stderr: String,
-    /// Time since the start, or since the signal of [`end_by`](super::Process::end_by).
+    /// The time from the start, or from the signal sent by [`end_by`](super::Process::end_by), until the process
+    /// exited.
     pub took: Duration,
 }
 
@@ -25,7 +26,7 @@ impl Ended {
         String::from_utf8_lossy(&self.stdout).into_owned()
     }
 
-    /// Fails if the exit code is another one.
+    /// Asserts that the process exited with this code.
     #[track_caller]
     pub fn code(self, code: i32) -> Self {
         assert_eq!(
@@ -36,8 +37,8 @@ impl Ended {
         self
     }
 
-    /// Fails if the process was not killed by this signal. An exit with code 128 + n is not enough, because a shell
-    /// continues its loop after that.
+    /// Asserts that this signal killed the process. Exiting with code 128 + n is not enough, because a shell would then
+    /// carry on with its loop.
     #[track_caller]
     pub fn died_by(self, signal: Signal) -> Self {
         let (what, stderr) = (&self.what, &self.stderr);
@@ -50,7 +51,7 @@ impl Ended {
         self
     }
 
-    /// Fails if a signal killed the process, or if its exit code is another one.
+    /// Asserts that the process exited with this code, and was not killed by a signal.
     #[track_caller]
     pub fn exited(self, code: i32) -> Self {
         assert_eq!(
@@ -61,7 +62,7 @@ impl Ended {
         self.code(code)
     }
 
-    /// Fails if stderr does not contain this text.
+    /// Asserts that stderr contains this text.
     #[track_caller]
     pub fn says(self, text: &str) -> Self {
         assert!(
@@ -73,7 +74,7 @@ impl Ended {
         self
     }
 
-    /// Returns stderr without the client's notes on a slot that answers slowly. A busy machine can cause them in any test.
+    /// Returns stderr without the client's notices about a slow slot, which a busy machine can cause in any test.
     pub fn stderr_without_slow_notes(&self) -> String {
         let is_note = |line: &str| {
             line.starts_with("zhit: client: ")
@@ -86,21 +87,21 @@ impl Ended {
             .collect()
     }
 
-    /// Fails if stderr has anything but notes on slow answers.
+    /// Asserts that stderr is empty, apart from notices about a slow slot.
     #[track_caller]
     pub fn quiet(self) -> Self {
         assert_eq!(self.stderr_without_slow_notes(), "", "stderr of {}", self.what);
         self
     }
 
-    /// Fails if stderr is not empty. This is for tests about silence.
+    /// Asserts that stderr is completely empty, for tests in which even a notice about a slow slot would be a bug.
     #[track_caller]
     pub fn strictly_quiet(self) -> Self {
         assert_eq!(self.stderr, "", "stderr of {} is not empty", self.what);
         self
     }
 
-    /// Fails if stdout is another text.
+    /// Asserts that stdout is exactly this text.
     #[track_caller]
     pub fn wrote(self, text: &str) -> Self {
         assert_eq!(
@@ -113,8 +114,8 @@ impl Ended {
         self
     }
 
-    /// Fails if the process took longer than this. A busy machine can exceed any limit, so only the wide run may set one.
-    /// In the default run, set the timeout that must not expire to [`NEVER`](super::NEVER) instead.
+    /// Asserts that the process took less than `timeout`. A busy machine can exceed any limit, so use this only in the
+    /// wide tier. In the default tier, set the timeout that must not expire to [`NEVER`](super::NEVER) instead.
     #[track_caller]
     pub fn sooner_than(self, timeout: Duration) -> Self {
         let (what, took) = (&self.what, self.took);
@@ -126,7 +127,7 @@ impl Ended {
         self
     }
 
-    /// Fails if the process took longer than this plus [`SLACK`]. Only for the wide run.
+    /// Asserts that the process took less than `span` plus [`SLACK`]. Use this only in the wide tier.
     #[track_caller]
     pub fn within(self, span: Duration) -> Self {
         let (what, took) = (&self.what, self.took);

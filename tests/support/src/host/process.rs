@@ -13,20 +13,21 @@ use zhit_core::protocol::Moment;
 use super::capture::{Captured, Moved, closed_pipe, feed, full_pipe};
 use super::ended::Ended;
 
-/// Longest wait of a test without progress. A process that takes longer hangs.
+/// How long a test waits without progress before it assumes that a process hangs.
 pub(super) const LIMIT: Duration = Duration::from_secs(40);
 
-/// Tolerance of the tests that check whether something is quick, because the machine may be busy.
+/// Extra time that tests of speed allow, because the machine may be busy.
 pub(super) const SLACK: Duration = Duration::from_secs(4);
 
-/// A timeout for flags that is longer than any test. So if a process ends, it has another reason.
+/// A value for timeout flags that outlasts any test, so that a timeout cannot be the reason why a process exits.
 pub const NEVER: &str = "1h";
 
-/// A timeout for flags that passes in a test, but that healthy processes must meet, also on a busy machine.
+/// A value for timeout flags that is short enough for a test to wait out, but that a healthy process meets even on a
+/// busy machine.
 pub const AMPLE: &str = "2s";
 
-/// The pause between two checks of a condition is this part of the time waited so far, within these limits. So a long wait leaves the
-/// processors to other tests.
+/// Between checks, polling pauses for the time waited so far divided by this number, within the limits below. Long
+/// waits therefore leave the CPU to other tests.
 const CHECK_PAUSE_DIVISOR: u32 = 16;
 const CHECK_PAUSE_MIN: Duration = Duration::from_millis(4);
 const CHECK_PAUSE_MAX: Duration = Duration::from_millis(40);
@@ -44,7 +45,8 @@ pub fn try_signal(pid: u32, signal: Signal) -> bool {
     kill_process(pid, signal).is_ok()
 }
 
-/// Stops a process with all its threads. Until the last one stops, the process can still accept and answer something.
+/// Suspends a process and waits until all its threads have stopped. Until then, it could still accept and answer
+/// requests.
 #[track_caller]
 pub fn stop_process(process: Pid) {
     kill_process(process, Signal::STOP).expect("cannot stop a process");
@@ -68,7 +70,7 @@ pub fn eventually<T>(what: &str, check: impl FnMut() -> Option<T>) -> T {
     while_changing(what, || (), check)
 }
 
-/// Like [`eventually`], but [`LIMIT`] counts from the last change of what `progress` returns.
+/// Like [`eventually`], but the [`LIMIT`] restarts whenever `progress` returns a different value.
 #[track_caller]
 pub fn while_changing<T, P: PartialEq>(what: &str, progress: impl FnMut() -> P, check: impl FnMut() -> Option<T>) -> T {
     poll(what, CHECK_PAUSE_MAX, progress, check)
@@ -88,7 +90,7 @@ fn poll<T, P: PartialEq>(
     let began = clock::now();
     let (mut state, mut changed_at) = (None, began);
     loop {
-        // Read the clock first. Then a test that waits for a processor never fails because of an old check.
+        // Read the clock before checking, so that a test that is starved of CPU time never times out on a stale result.
         let now = clock::now();
         if let Some(value) = check() {
             harness::note_progress();
@@ -111,7 +113,7 @@ fn poll<T, P: PartialEq>(
 enum Input {
     Nothing,
     Bytes(Vec<u8>),
-    /// The test writes to a pipe, and closes it.
+    /// A pipe that the test writes to and closes itself.
     Held,
 }
 
@@ -124,7 +126,7 @@ enum Output {
     NonBlocking,
     /// The pipe stays open without a reader, and fills up.
     Unread,
-    /// The reader of the pipe is closed.
+    /// The pipe's reading end is closed.
     Closed,
 }
 
@@ -163,7 +165,7 @@ impl Start {
         self
     }
 
-    /// Adds an argument, which may be any bytes.
+    /// Adds an argument, which need not be valid UTF-8.
     pub fn arg(mut self, argument: impl AsRef<std::ffi::OsStr>) -> Self {
         self.command.arg(argument);
         self
@@ -175,7 +177,7 @@ impl Start {
         self
     }
 
-    /// Makes stdin a pipe for the test: [`Process::stdin`].
+    /// Makes stdin a pipe that the test writes to through [`Process::stdin`].
     pub fn hold_stdin(mut self) -> Self {
         self.input = Input::Held;
         self
@@ -193,13 +195,13 @@ impl Start {
         self
     }
 
-    /// Keeps only length and hash of the output: [`Process::digest`].
+    /// Keeps only the length and hash of the output; see [`Process::digest`].
     pub fn digest_stdout(mut self) -> Self {
         self.output = Output::Digested;
         self
     }
 
-    /// Makes stdout a non-blocking pipe, as Node does. Keeps only length and hash of the output.
+    /// Makes stdout a non-blocking pipe, as Node does. Keeps only the length and hash of the output.
     pub fn nonblocking_stdout(mut self) -> Self {
         self.output = Output::NonBlocking;
         self
@@ -292,7 +294,8 @@ pub struct Process {
     pub stdin: Option<ChildStdin>,
     stdout: Captured,
     stderr: Captured,
-    /// The progress on stdin and stdout. Stderr does not count, because a process that hangs may go on logging.
+    /// The bytes moved through stdin and stdout, as a measure of progress. Stderr does not count, because a hung
+    /// process may keep logging.
     moved: Moved,
     _unread: (Option<ChildStdout>, Option<PipeReader>),
     began: Moment,
@@ -311,7 +314,7 @@ impl Process {
         self.ended.is_none()
     }
 
-    /// Sends a signal if the process still runs. Later, its pid can belong to another process.
+    /// Sends a signal, unless the process has exited and its pid might have been reused.
     pub fn signal(&mut self, signal: Signal) {
         if self.is_running() {
             let pid = Pid::from_child(&self.child);
@@ -358,7 +361,7 @@ impl Process {
     fn wait_until(&mut self, what: &str, progress: Moved, holds: impl Fn(&Self) -> bool) {
         let awaited = format!("{}: {what}", self.what);
         let check = || {
-            // This comes first, so that `holds` sees all output of a process that has ended.
+            // Check this first, so that `holds` sees all the output of a process that has exited.
             let is_over = !self.is_running() && self.stdout.is_complete() && self.stderr.is_complete();
             let is_reached = holds(self);
             assert!(
@@ -408,8 +411,8 @@ impl Process {
         self.stdout.output().hash.digest()
     }
 
-    /// Returns the peak memory so far in KiB, without the program's code. A debug build has about 20 MiB of it resident, however much data
-    /// it holds.
+    /// Returns the peak memory so far in KiB, excluding the program's code. A debug build keeps about 20 MiB of code
+    /// resident, regardless of how much data it holds.
     pub fn peak_kib(&self) -> u64 {
         peak_kib(self.pid()).saturating_sub(status_kib(self.pid(), "RssFile:"))
     }
@@ -429,7 +432,8 @@ fn status_kib(pid: u32, label: &str) -> u64 {
         .expect("cannot read the memory of a running process")
 }
 
-/// Returns how often each thread of these processes has left a processor; `None`: a thread runs, or waits for a processor or a disk.
+/// Returns the context-switch counts of all threads in these processes, or `None` if any thread is running or waiting
+/// for the CPU or a disk.
 fn switches_if_asleep(pids: &[u32]) -> Option<Vec<String>> {
     let mut switches = Vec::new();
     for pid in pids {
@@ -445,24 +449,25 @@ fn switches_if_asleep(pids: &[u32]) -> Option<Vec<String>> {
     Some(switches)
 }
 
-/// Waits until no thread of these processes has woken up from one check to the next. Then they have handled all input that reached
-/// them before the call. A thread that waits for a processor does not sleep, so a busy machine only delays the result.
+/// Waits until every thread in these processes has slept from one check to the next, which proves that they have
+/// handled all input sent before the call. A thread that is waiting for the CPU does not count as asleep, so a busy
+/// machine only delays the result.
 #[track_caller]
 pub fn wait_until_asleep(pids: &[u32]) {
     wait_for_quiet_pauses(pids, 1);
 }
 
-/// Fails if one of these processes spins. They may wake up for their timers.
+/// Fails if any of these processes is busy-looping. Waking up for a timer is fine.
 #[track_caller]
 pub fn assert_sleeping(pids: &[u32]) {
     wait_for_quiet_pauses(pids, 20);
 }
 
-/// Waits until all threads have slept through this many pauses between two checks.
+/// Waits until there have been `count` pauses between checks in which no thread woke up.
 #[track_caller]
 fn wait_for_quiet_pauses(pids: &[u32], count: u32) {
     let (mut before, mut quiet) = (None, 0);
-    // Longer pauses would more often include a timer of the processes.
+    // Keep the pauses short, because longer ones would be interrupted more often by the processes' timers.
     poll(
         "sleeping processes",
         CHECK_PAUSE_MIN,

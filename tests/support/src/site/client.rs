@@ -41,7 +41,7 @@ impl Client {
     #[track_caller]
     pub fn connect_to(address: &str) -> Self {
         let stream = eventually("a connection", || TcpStream::connect(address).ok());
-        // The type only names the family. All calls work with every connected socket.
+        // `UnixStream` is only a wrapper here: every call that we make works on any connected socket.
         Self::on(OwnedFd::from(stream).into())
     }
 
@@ -87,7 +87,7 @@ impl Client {
         self.write_raw(&frame::options(options));
     }
 
-    /// Returns whether the connection has taken the bytes.
+    /// Returns whether the write succeeded.
     pub fn write_raw(&mut self, bytes: &[u8]) -> bool {
         self.stream.write_all(bytes).is_ok()
     }
@@ -127,7 +127,7 @@ impl Client {
         }
     }
 
-    /// Reads the next frame, which must be the name of the Hit.
+    /// Reads the next frame, which must contain the Hit's key.
     #[track_caller]
     pub fn key(&mut self) -> String {
         match self.next() {
@@ -160,14 +160,14 @@ impl Client {
             match self.stream.read(&mut bytes) {
                 Ok(0) => return None,
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => return None,
-                // With a timeout, the kernel does not repeat the call after a signal.
+                // On a socket with a timeout, the kernel does not restart a read that a signal interrupted.
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 read => self.input = Bytes::copy_from_slice(&bytes[..read.expect("cannot read from the socket")]),
             }
         }
     }
 
-    /// Reads the message that the Hit has ended.
+    /// Reads the next reply, which must report that the Hit is over.
     #[track_caller]
     pub fn over(&mut self) -> Over {
         match self.reply() {
