@@ -1,5 +1,6 @@
-//! Tests that completions, man pages and docs/troubleshoot.md fit the program, and that generated files say so.
-//! `ZHIT_GENERATE=1 cargo test --test repository` writes completions, man pages and docs/reference/.
+//! Checks that the completions, man pages and docs/troubleshoot.md match the program, and that generated files are
+//! marked as such. `ZHIT_GENERATE=1 cargo test --test repository` regenerates the completions, man pages and
+//! docs/reference/.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,7 +8,7 @@ use std::path::Path;
 
 use crate::texts::{self, WRITE};
 
-/// A generated file names its generator within so many lines.
+/// A generated file must name its generator within this many lines.
 const NOTICE_LINES_MAX: usize = 5;
 
 /// The paths of the files that `libraries/join` writes.
@@ -16,7 +17,8 @@ fn joined() -> impl Iterator<Item = &'static str> {
     lines.filter_map(|line| line.strip_prefix("update ")?.split(' ').next())
 }
 
-/// The paths that match a pattern of `.gitattributes`. It begins with `/`, and may have one `*` in the name of the file.
+/// Returns the paths that match a `.gitattributes` pattern, which must begin with `/` and may have one `*` in the file
+/// name.
 fn matching(pattern: &str) -> Vec<String> {
     let pattern = pattern.strip_prefix('/').expect("a pattern that begins with /");
     let Some((start, end)) = pattern.split_once('*') else {

@@ -1,9 +1,10 @@
-//! Tests that each relative link in a Markdown file has its target, and that each page of the manual that a source names exists.
+//! Checks that every relative link in a Markdown file resolves, and that every manual page mentioned in a source file
+//! exists.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Folders that tools write. Hidden folders are skipped, too.
+/// Folders that tools generate, which the tests skip along with hidden folders.
 const GENERATED: [&str; 5] = ["target", "__pycache__", "node_modules", "corpus", "artifacts"];
 
 fn root() -> &'static Path {
@@ -62,7 +63,7 @@ fn anchors(text: &str) -> Vec<String> {
     anchors
 }
 
-/// The targets of all relative links and pictures.
+/// The targets of all relative links and images.
 fn links(text: &str) -> Vec<String> {
     let whole = prose(text).join("\n");
     let without_code: String = whole.split('`').step_by(2).collect();
@@ -77,7 +78,7 @@ fn links(text: &str) -> Vec<String> {
     links
 }
 
-/// Whether the file and the anchor of a link on this page exist.
+/// Whether a link on this page points to a file and an anchor that exist.
 fn has_target(page: &Path, link: &str) -> bool {
     let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
     let target = if file.is_empty() {
@@ -109,7 +110,7 @@ fn each_link_has_its_target() {
 
 #[test]
 fn each_index_links_to_all_that_its_folder_has() {
-    // The examples' index only names their old paths.
+    // The examples' index mentions these old paths without linking to them.
     let is_old = |name: &str| ["clients", "server.py"].contains(&name);
     for folder in ["docs", "examples"] {
         let index = fs::read_to_string(root().join(folder).join("README.md")).expect("an index");
@@ -126,7 +127,8 @@ fn each_index_links_to_all_that_its_folder_has() {
     }
 }
 
-/// Relative links fail in a package, so their text must tell the reader which file of the repository to open.
+/// Relative links do not work in a published package, so their text must tell the reader which file in the repository
+/// to open.
 #[test]
 fn links_of_packed_readmes_show_their_path() {
     for language in ["dotnet", "java", "node", "php", "python"] {

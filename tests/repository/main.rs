@@ -1,4 +1,4 @@
-//! Tests that files of the repository agree: man pages, completions, links, and the order of modules.
+//! Checks that the repository is consistent: man pages, completions, links, and the layering of modules.
 
 mod description;
 mod generated;

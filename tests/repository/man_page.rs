@@ -1,6 +1,7 @@
-//! Reads a man page of this repository, so that `reference.rs` can write it in other forms. An unknown macro fails the test.
+//! Parses one of our man pages, so that `reference.rs` can convert it to other formats. An unknown macro fails the
+//! test.
 
-/// Words in one font. Bold and italic words are names that a user types.
+/// A run of words in one font. Bold and italic mark names that a user types.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Words {
     pub(crate) text: String,
@@ -14,7 +15,7 @@ pub(crate) enum Block {
     /// The term of an entry in a list. The entry's paragraphs follow, one level deeper.
     Term(usize, Vec<Words>),
     Paragraph(usize, Vec<Words>),
-    /// Lines that must stay as they are.
+    /// Preformatted lines.
     Example(Vec<String>),
 }
 
@@ -32,7 +33,7 @@ enum Next {
 struct Reader {
     blocks: Vec<Block>,
     next: Next,
-    /// Number of lists around the current list.
+    /// The number of lists that enclose the current one.
     level: usize,
     is_in_entry: bool,
 }
@@ -81,7 +82,7 @@ impl Reader {
                 text: arguments.join(" "),
                 is_name: true,
             }]),
-            // The letters are the fonts, which take turns.
+            // The macro's letters name two fonts, which alternate between the arguments.
             "BR" | "IR" | "RB" => {
                 let words = arguments.into_iter().zip(name.chars().cycle());
                 let words = words.map(|(text, font)| Words {
@@ -142,7 +143,7 @@ fn fonts(mut line: &str) -> Vec<Words> {
             text.push_str(letter);
             line = &escape[code.len()..];
         } else {
-            // Such as \n in an example.
+            // Keep unknown escapes, such as \n in an example.
             text.push('\\');
             line = escape;
         }

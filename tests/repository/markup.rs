@@ -36,7 +36,7 @@ pub(crate) fn markup(text: &str) -> String {
     line
 }
 
-/// The Markdown for the word or command that begins `text`, and its length in `text`.
+/// Returns the Markdown for the word or command at the start of `text`, and the number of bytes that it consumed.
 fn first_phrase(text: &str) -> (String, usize) {
     if let Some((quoted, _)) = text.strip_prefix('\'').and_then(|rest| rest.split_once('\'')) {
         return (format!("`'{quoted}'`"), quoted.len() + 2);

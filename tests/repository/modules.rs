@@ -1,21 +1,22 @@
-//! Tests that modules use only modules below them, and that the files of the worker and the listener form no circles.
+//! Checks that modules depend only on the modules below them, and that the files of the worker and the listener have no
+//! dependency cycles.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::path::Path;
 
-/// The names that lead to a module or an item, joined by `::`.
+/// The path of a module or an item, such as `crate::worker::slot`.
 type Name = String;
 
-/// For each file, by the name of its module, the other files whose items it uses.
+/// Maps each file's module to the other files whose items it uses.
 type Edges = BTreeMap<Name, BTreeSet<Name>>;
 
-/// The paths in a source file, without its comments and unit tests.
+/// The Rust paths that a source file mentions outside its comments and unit tests.
 #[derive(Default)]
 struct File {
     /// The name that each `use` defines, and its path.
     imports: Vec<(String, Name)>,
-    /// Paths outside of `use`.
+    /// The paths that appear outside `use` declarations.
     paths: Vec<Name>,
 }
 
@@ -71,7 +72,7 @@ impl File {
     }
 }
 
-/// The files of a crate, by the names of their modules. The top one is `crate`.
+/// A crate's files, indexed by module name. The root module is `crate`.
 struct Crate(BTreeMap<Name, File>);
 
 impl Crate {
@@ -90,7 +91,7 @@ impl Crate {
             } else {
                 format!("{parent}::{stem}")
             };
-            // Unit tests may use higher modules, to check how those use this one.
+            // Unit tests may use higher modules, to check how those modules use the one under test.
             if matches!(&*stem, "main" | "tests" | "testing") {
                 continue;
             }
@@ -103,8 +104,8 @@ impl Crate {
         }
     }
 
-    /// The file that defines the item at `path`, as `module` writes it. An item of another crate counts as one of the file
-    /// that imports it. `None`: the path names a module.
+    /// Returns the file that defines the item at `path`, as seen from `module`, or `None` if the path names a module.
+    /// An item from another crate is attributed to the file that imports it.
     fn resolve(&self, module: &str, path: &str) -> Option<Name> {
         let (first, rest) = path.split_once("::").unwrap_or((path, ""));
         let child = format!("{module}::{first}");
@@ -135,7 +136,7 @@ impl Crate {
     }
 }
 
-/// A shortest chain of at least one edge between two files.
+/// Returns a shortest non-empty chain of dependencies from one file to another.
 fn chain<'a>(edges: &'a Edges, from: &'a str, to: &str) -> Option<Vec<&'a str>> {
     let (mut chains, mut seen) = (VecDeque::from([vec![from]]), BTreeSet::new());
     while let Some(chain) = chains.pop_front() {
@@ -150,7 +151,7 @@ fn chain<'a>(edges: &'a Edges, from: &'a str, to: &str) -> Option<Vec<&'a str>> 
     None
 }
 
-/// The circles within a top-level module, each of them once.
+/// Returns the dependency cycles within a top-level module, without duplicates.
 fn circles(edges: &Edges, top: &str) -> Vec<String> {
     let files = edges.keys().filter(|file| top_of(file) == Some(top));
     let mut seen = BTreeSet::new();
@@ -167,7 +168,7 @@ fn edges_in(folder: &str) -> Edges {
     Crate::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).edges()
 }
 
-/// The order is that of the `mod` lines in each `lib.rs`.
+/// The `mod` lines in each `lib.rs` define the order.
 #[test]
 fn modules_use_only_modules_below_them() {
     for (folder, lib) in [

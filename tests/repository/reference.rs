@@ -8,13 +8,13 @@ use crate::markup::markup;
 use crate::shared_flags;
 use crate::texts::{Generated, WRITE};
 
-/// The program includes this file, and prints all but its first line.
+/// zhit embeds this file and prints all but its first line.
 const LAYOUT_TEXT: &str = "man/zhit-layout.txt";
 
-/// Width of a line of `zhit help layout`.
+/// The line width of `zhit help layout`.
 const COLUMNS: usize = 80;
 
-/// The other forms of these man pages.
+/// Returns the Markdown and plain-text versions of these man pages.
 pub(crate) fn files(man_pages: &[Generated]) -> Vec<Generated> {
     let mut files = Vec::new();
     let mut pages = BTreeMap::new();
@@ -83,13 +83,13 @@ fn markdown(name: &str, blocks: &[Block]) -> String {
     page
 }
 
-/// A heading of a man page, without its capitals.
+/// Converts a man page's upper-case heading to sentence case.
 fn capitalized(heading: &str) -> String {
     let heading = heading[..1].to_owned() + &heading[1..].to_lowercase();
     heading.replace("Json", "JSON").replace("cmd", "CMD")
 }
 
-/// Names become code, and the names of other pages become links.
+/// Formats names as code, and references to other man pages as links.
 fn inline(words: &[Words]) -> String {
     let mut line = String::new();
     let mut words = words.iter().peekable();

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::man_page::{Block, Words, plain};
 
-/// The man pages that share flags. The first one that has a flag describes it.
+/// The man pages that share flags. A flag is described on the first page that has it.
 const SHARING: [&str; 5] = ["zhit-broker", "zhit-worker", "zhit-client", "zhit-listen", "zhit-serve"];
 
-/// The blocks of the man page `name`. Each group of options ends with links for the flags that it shares.
+/// Returns the blocks of the man page `name`. Shared flags are replaced with links at the end of their group of
+/// options.
 pub(crate) fn linked(name: &str, pages: &BTreeMap<&str, Vec<Block>>) -> Vec<Block> {
     let position = SHARING.iter().position(|page| *page == name).unwrap_or(0);
     let earlier = &SHARING[..position];

@@ -1,5 +1,5 @@
-//! Generates the completions and the man pages of section 1, from the flags in `src/cli/`, the examples in
-//! `src/cli/texts.rs`, and the texts in `man/source/` and `completions/source/`.
+//! Generates the completions and the section 1 man pages from the flags in `src/cli/`, the examples in
+//! `src/cli/texts.rs`, and the text in `man/source/` and `completions/source/`.
 //!
 //! `generated.rs` compares them with the files in `completions/` and `man/`, or writes these files.
 
@@ -18,7 +18,7 @@ pub(crate) type Generated = (String, Vec<u8>);
 /// If this variable is set, the test writes the files instead of comparing them.
 pub(crate) const WRITE: &str = "ZHIT_GENERATE";
 
-/// Longest term of a list, such as the keys of JSON, that stands beside its text and not above it.
+/// The longest term in a list (such as a JSON key) that still appears beside its description instead of above it.
 const TERM_WIDTH_MAX: usize = 20;
 
 /// All generated files.
@@ -43,7 +43,7 @@ fn command_pages() -> Vec<Generated> {
     files
 }
 
-/// zhit-layout(5) with today's version. All but its first line is written by hand.
+/// Returns zhit-layout(5) with the current version number. Everything but its first line is written by hand.
 pub(crate) fn layout_page() -> Generated {
     let (_, rest) = include_str!("../../man/zhit-layout.5")
         .split_once('\n')
@@ -82,7 +82,7 @@ fn completions() -> Vec<Generated> {
     files.collect()
 }
 
-/// Adds the names of the running cluster to a completion script. The shell asks `zhit ping --complete` for them.
+/// Extends a completion script to offer names from the running cluster, which it gets from `zhit ping --complete`.
 fn with_names(shell: Shell, script: &str) -> String {
     let replace = |from: &str, to: &str| {
         assert!(
@@ -94,7 +94,8 @@ fn with_names(shell: Shell, script: &str) -> String {
     match shell {
         Shell::Bash => {
             let script = replace("complete -F _zhit ", "complete -F _zhit_names ");
-            // Without candidates, bash completes paths itself: it quotes spaces, and adds a slash to a directory.
+            // When there are no candidates, bash completes paths itself, quoting spaces and adding a slash to
+            // directories.
             let script = script.replace(r#"COMPREPLY=($(compgen -f "${cur}"))"#, "COMPREPLY=()");
             assert!(!script.contains("compgen -f"), "the completions for bash have changed");
             include_str!("../../completions/source/names.bash").to_owned() + &script
@@ -108,7 +109,7 @@ fn with_names(shell: Shell, script: &str) -> String {
     }
 }
 
-/// Fish asks for names only where a line like these says so.
+/// Fish needs an explicit `complete` line for each argument that takes such a name.
 fn names_in_fish() -> String {
     let mut zhit = cli::command();
     zhit.build();
@@ -225,14 +226,14 @@ fn page(command: &Command, zhit: &Command) -> Vec<u8> {
     end(page, &format!("zhit-{name}"), zhit)
 }
 
-/// The title, name, synopsis and description.
+/// Starts a page with its title, name, synopsis and description.
 fn begin(command: &Command, name: &str) -> Roff {
     let mut page = Roff::new();
-    // The third field is the date. `roff` writes quotes only around a space, and without them the next field would take
-    // its place.
+    // The third field is the date, which we leave blank. It has to be a space, because `roff` would not quote an empty
+    // string and the next field would take its place.
     let version = format!("zhit {}", env!("CARGO_PKG_VERSION"));
     page.control("TH", [name, "1", " ", &version, "zhit manual"])
-        // Neither hyphens nor wide spaces, so that names and commands stay as they are.
+        // Turn off hyphenation and justification, which would distort names and commands.
         .control("nh", [])
         .control("ad", ["l"]);
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
@@ -252,7 +253,7 @@ fn begin(command: &Command, name: &str) -> Roff {
     page
 }
 
-/// References to the other pages.
+/// Finishes a page with references to the other pages.
 fn end(mut page: Roff, name: &str, zhit: &Command) -> Vec<u8> {
     let commands = zhit
         .get_subcommands()
@@ -274,7 +275,7 @@ fn end(mut page: Roff, name: &str, zhit: &Command) -> Vec<u8> {
     page.render().into_bytes()
 }
 
-/// The rare cases of a command, if it has a file in `man/source/notes/`.
+/// Adds a NOTES section about rare cases, if the command has a file in `man/source/notes/`.
 fn notes(page: &mut Roff, name: &str) {
     let path = format!("{}/man/source/notes/{name}.txt", env!("CARGO_MANIFEST_DIR"));
     if let Ok(text) = std::fs::read_to_string(path) {
@@ -343,7 +344,7 @@ fn entry(page: &mut Roff, argument: &Arg) {
     }
 }
 
-/// Paragraphs of a text, with this macro between them.
+/// Adds the paragraphs of `text`, separated by the macro `between`.
 fn paragraphs(page: &mut Roff, between: &str, text: &str) {
     for (number, paragraph) in text.split("\n\n").enumerate() {
         if number > 0 {
@@ -373,7 +374,7 @@ fn entries(page: &mut Roff, all: impl IntoIterator<Item = cli::Entry>) {
     }
 }
 
-/// Entries without empty lines between them. Their texts are aligned, except after very long terms.
+/// Adds entries without blank lines between them. Their descriptions are aligned, except after very long terms.
 fn compact<T: AsRef<str>>(page: &mut Roff, all: &[(&str, T)]) {
     let widths = all
         .iter()

@@ -413,7 +413,7 @@ pub(super) fn all() -> Vec<Sample> {
         .collect()
 }
 
-/// Returns samples with the greatest allowed lengths.
+/// Returns samples of the maximum allowed size.
 pub(super) fn large() -> Vec<Sample> {
     let name = "n".repeat(NAME_BYTES_MAX);
     let members = (0..MEMBERS_LISTED_MAX as u32).map(|worker| enrolled(worker, &name));
