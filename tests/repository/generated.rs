@@ -87,7 +87,7 @@ fn generated_files_name_their_generator_in_their_first_lines() {
 }
 
 #[test]
-fn directives_for_zsh_and_man_stand_in_the_first_line() {
+fn directives_for_zsh_and_man_are_on_the_first_line() {
     for (path, text) in texts::files() {
         let text = String::from_utf8(text).expect("text");
         for directive in ["#compdef ", r#"'\" "#] {

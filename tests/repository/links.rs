@@ -109,7 +109,7 @@ fn each_link_has_its_target() {
 }
 
 #[test]
-fn each_index_links_to_all_that_its_folder_has() {
+fn each_index_links_to_everything_in_its_folder() {
     // The examples' index mentions these old paths without linking to them.
     let is_old = |name: &str| ["clients", "server.py"].contains(&name);
     for folder in ["docs", "examples"] {
@@ -130,7 +130,7 @@ fn each_index_links_to_all_that_its_folder_has() {
 /// Relative links do not work in a published package, so their text must tell the reader which file in the repository
 /// to open.
 #[test]
-fn links_of_packed_readmes_show_their_path() {
+fn links_in_packaged_readmes_show_their_path() {
     for language in ["dotnet", "java", "node", "php", "python"] {
         let folder = root().join("libraries").join(language);
         let text = fs::read_to_string(folder.join("README.md")).expect("a README");

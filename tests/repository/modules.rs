@@ -196,7 +196,7 @@ fn modules_use_only_modules_below_them() {
 }
 
 #[test]
-fn files_of_the_worker_and_the_listener_form_no_circles() {
+fn files_of_the_worker_and_the_listener_form_no_cycles() {
     let edges = edges_in("src");
     let found = [circles(&edges, "worker"), circles(&edges, "listener")].concat();
     assert!(
@@ -206,7 +206,7 @@ fn files_of_the_worker_and_the_listener_form_no_circles() {
 }
 
 #[test]
-fn servers_do_not_know_the_whole_worker() {
+fn server_code_does_not_depend_on_the_workers_shared_state() {
     let edges = edges_in("src");
     for file in edges.keys().filter(|file| file.starts_with("crate::worker::server")) {
         assert_eq!(chain(&edges, file, "crate::worker::shared"), None);
@@ -214,7 +214,7 @@ fn servers_do_not_know_the_whole_worker() {
 }
 
 #[test]
-fn circles_are_found_through_exports_but_not_through_unit_tests() {
+fn cycles_are_found_through_exports_but_not_through_unit_tests() {
     let circles_with = |text| {
         let files = [
             (
