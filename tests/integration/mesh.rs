@@ -1,4 +1,4 @@
-//! `zhit broadcast` and `zhit ping` between several hosts, each with its own runtime directory and loopback address.
+//! `zhit broadcast` and `zhit ping` across several hosts, each with its own runtime directory and loopback address.
 
 use std::fs;
 use std::net::{TcpListener, TcpStream};
@@ -9,7 +9,8 @@ use rustix::process::Signal;
 use support::cluster::{Cluster, addresses, broker_log, layout};
 use support::host::{Host, NEVER, Process, Start, assert_sleeping, eventually, signal};
 
-/// Starts hosts with this many workers each, which run `script` for a broadcast. Waits until the brokers know each other.
+/// Starts the named hosts with `workers` workers each, which run `script` for every broadcast. Waits until the brokers
+/// are connected.
 fn serving(names: &[&str], workers: u32, script: &str) -> Cluster {
     let mut cluster = Cluster::new(names);
     for host in &mut cluster.hosts {
@@ -30,7 +31,7 @@ fn broadcast(host: &Host, arguments: &[&str]) -> Start {
     host.zhit(&[&["broadcast"], arguments].concat())
 }
 
-/// A broadcast with endless patience: it ends only when it knows the result of each worker for certain.
+/// Builds a broadcast that never gives up on a worker: it ends only when every result is certain.
 fn patient_broadcast(host: &Host, arguments: &[&str]) -> Start {
     broadcast(host, &[&["--patience", NEVER], arguments].concat())
 }
@@ -54,7 +55,7 @@ fn a_broadcast_from_any_host_reaches_all_workers() {
     cluster.stop();
 }
 
-/// The output of a failed test must show the state of each of its hosts.
+/// Checks `Host::describe`, which supplies the state of each host for the output of a failed test.
 #[test]
 fn a_failed_test_shows_log_and_ping_of_its_host() {
     let cluster = serving(&["alpha", "beta"], 1, "cat");
@@ -68,8 +69,8 @@ fn a_failed_test_shows_log_and_ping_of_its_host() {
     cluster.stop();
 }
 
-/// Rule B3: a broadcast names a host that does not answer, with the evidence. The first one waits for that host. Later ones do not,
-/// because the broker then knows the result.
+/// Rule B3: a broadcast reports a host that does not answer, and says why. Only the first broadcast waits for that
+/// host; after that, the broker already knows that it is unreachable.
 #[test]
 fn a_host_without_a_broker_is_unreachable() {
     let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
@@ -114,7 +115,7 @@ fn a_broadcast_survives_the_brokers_of_all_hosts() {
     cluster.stop();
 }
 
-/// The question or its answer is lost with the broker, so `zhit ping` asks again.
+/// The ping or its answer is lost when the broker dies, so `zhit ping` retries.
 #[test]
 fn ping_reaches_a_host_whose_broker_has_just_died() {
     let cluster = serving(&["alpha", "beta"], 1, "cat");
@@ -196,7 +197,8 @@ fn both_brokers_log_that_their_layouts_differ() {
     cluster.stop();
 }
 
-/// Beta's layout has a wrong address for alpha. Only alpha's operator may be able to see that.
+/// Beta's layout has the wrong address for alpha. Alpha must report this too, because its operator may have no access
+/// to beta.
 #[test(wide("real time"))]
 fn a_host_learns_from_the_others_that_they_cannot_connect() {
     let names = ["alpha", "beta"];
@@ -221,7 +223,8 @@ fn a_host_learns_from_the_others_that_they_cannot_connect() {
     cluster.stop();
 }
 
-/// While another process uses its address, a broker serves its own host. It listens as soon as the address is free.
+/// While another process occupies its address, the broker still serves its own host. It starts listening as soon as the
+/// address is free.
 #[test(wide("real time"))]
 fn a_host_whose_address_is_in_use_serves_its_own_clients() {
     let mut cluster = Cluster::new(&["alpha", "beta"]).with_short_silence();
@@ -253,14 +256,14 @@ fn a_host_whose_address_is_in_use_serves_its_own_clients() {
         let ended = broadcast(&cluster.hosts[0], &["x"]).run();
         ended.stderr.contains("expected 2 = 2 ok").then_some(())
     });
-    // Alpha withdraws its complaint over another connection.
+    // Wait for alpha's report that it can connect again, which arrives over a different connection.
     beta.wait_for("the end of its trouble", |pong| pong.trouble.is_empty());
     let seen = beta.zhit(&["ping", "beta"]).run().code(0).text();
     assert!(!seen.contains("local only"), "{seen}");
     cluster.stop();
 }
 
-/// If the broker of a host is missing or hangs, commands ask through another host.
+/// Covers both a local broker that is missing and one that hangs.
 #[test(wide("real time"))]
 fn commands_without_a_working_broker_ask_through_another_host() {
     let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]).with_short_silence();
@@ -296,7 +299,7 @@ fn commands_without_a_working_broker_ask_through_another_host() {
     assert_others_answer(&seen.text());
     seen.says("no broker reached at ")
         .says("using the broker of beta instead\n");
-    // This broker hangs, and its host has no workers that could vote.
+    // Now the broker hangs, and its host has no workers to vote it out.
     alpha.start_broker(&[]).signal(Signal::STOP);
     patient_broadcast(&alpha, &["--to", "beta,gamma", "x"])
         .run()
@@ -312,14 +315,14 @@ fn commands_without_a_working_broker_ask_through_another_host() {
     others.into_iter().for_each(Host::stop);
 }
 
-/// A command waits much less for a host without a broker than for a silent broker. Then it asks through the next host. If no host has a
-/// broker, it names each.
+/// A command gives up on a host without a broker much sooner than on a silent broker, and tries the next host. If no
+/// host has a broker, it lists them all.
 #[test]
 fn commands_skip_hosts_without_a_broker() {
     let mut cluster = Cluster::new(&["alpha", "beta", "delta", "gamma"]);
     serve(&mut cluster.hosts[3], 1, "echo $ZHIT_HOST");
     let alpha = &cluster.hosts[0];
-    // The command would wait three of these intervals for a silent broker.
+    // For a silent broker, the command would wait three times this `--interval`.
     patient_broadcast(alpha, &["--interval", "20s", "--to", "gamma", "x"])
         .run()
         .code(0)
@@ -348,7 +351,7 @@ fn broadcasts_from_three_hosts_do_not_mix() {
     assert_own_answers(3);
 }
 
-/// Each of this many broadcasts from three hosts gets its own answers.
+/// Sends `count` broadcasts from three hosts, and checks that each gets only its own answers.
 fn assert_own_answers(count: usize) {
     let cluster = serving(&["alpha", "beta", "gamma"], 2, "cat");
     let ask = |number: usize| -> (String, Process) {
@@ -357,7 +360,7 @@ fn assert_own_answers(count: usize) {
         let asked = broadcast(host, &["--patience", "30s", "--fold", &text]).start();
         (text, asked)
     };
-    // A small machine can start 20 commands at a time within the patience.
+    // Run 20 at a time, which even a small machine can start within `--patience`.
     for batch in (0..count).collect::<Vec<_>>().chunks(20) {
         let asked: Vec<_> = batch.iter().map(|number| ask(*number)).collect();
         for (text, asked) in asked {
@@ -368,7 +371,7 @@ fn assert_own_answers(count: usize) {
     cluster.stop();
 }
 
-/// The worker gets a relative path, and starts the broker in another directory.
+/// The worker is given a relative path to the layout, but starts the broker in a different directory.
 #[test]
 fn a_broker_finds_the_layout_of_the_worker_that_has_started_it() {
     let cluster = Cluster::new(&["alpha", "beta"]);
@@ -402,7 +405,8 @@ fn ping_shows_every_host_and_any_worker_or_slot() {
         let row = text.lines().find(|line| line.starts_with(&format!("{host} ")));
         row.map(|row| row.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
     };
-    // Alpha's broker waits for gamma as long as its patience. On a busy machine, beta can need as long.
+    // Alpha's broker waits a full patience before it reports gamma as unreachable. On a busy machine, beta may need
+    // just as long to answer.
     let text = eventually("beta to answer, and gamma to be unreachable", || {
         let text = alpha.zhit(&["ping"]).run().code(3).text();
         let is_unreachable = row(&text, "gamma")?
@@ -411,7 +415,7 @@ fn ping_shows_every_host_and_any_worker_or_slot() {
         (is_unreachable && row(&text, "beta")?.last()? == "ok").then_some(text)
     });
     let beta = row(&text, "beta").expect("a row");
-    // Workers, idle and busy slots, waiting clients, the round trip, and the state.
+    // The last columns are: workers, idle slots, busy slots, waiting clients, round trip time and state.
     assert_eq!(beta[beta.len() - 6..beta.len() - 2], ["2", "2", "0", "0"], "{text}");
     let there = alpha.zhit(&["ping", "beta"]).run().code(0).text();
     assert!(
@@ -476,10 +480,11 @@ fn workers_start_a_broker_even_if_the_layout_is_invalid() {
     cluster.stop();
 }
 
-/// More than the descriptors that broker and worker may have.
+/// More connections than the broker or the worker has file descriptors for.
 const CONNECTIONS: usize = 200;
 
-/// Opens connections until no descriptor is left. Fails if broker or worker exits, or tries to accept the next one without a pause.
+/// Calls `connect` to exhaust the file descriptors of the broker and worker. Checks that neither exits or spins on
+/// `accept`.
 #[track_caller]
 fn survive_idle_connections<T>(connect: impl Fn(&Host) -> Vec<T>) {
     let mut cluster = Cluster::new(&["alpha"]);
@@ -491,7 +496,7 @@ fn survive_idle_connections<T>(connect: impl Fn(&Host) -> Vec<T>) {
         host.add_worker(worker).pid(),
         eventually("a broker", || host.elected_broker()),
     ];
-    // With its first Hit, the slot creates its own socket.
+    // Run one Hit, so that the slot creates its own socket.
     host.client(&["--wait", "30s", "x"]).run().code(0);
     let idle = connect(host);
     assert_sleeping(&pids);
@@ -502,7 +507,7 @@ fn survive_idle_connections<T>(connect: impl Fn(&Host) -> Vec<T>) {
     cluster.stop();
 }
 
-/// On a busy machine, timers are due too often for a look at sleeping processes.
+/// Runs alone, because on a busy machine timers fire too often to catch the processes asleep.
 #[test(alone, wide("real time"))]
 fn broker_and_worker_survive_idle_connections_to_their_unix_sockets() {
     survive_idle_connections(|host| {
@@ -525,7 +530,7 @@ fn a_broker_survives_idle_connections_to_its_port() {
     });
 }
 
-/// A layout was copied and renamed, but its addresses still lead to the original cluster.
+/// The layout is a copy with a new cluster name, but its addresses still point to the original cluster.
 #[test]
 fn commands_that_reach_another_cluster_warn_with_both_names_and_still_work() {
     let cluster = serving(&["alpha", "beta"], 1, "cat");
@@ -572,7 +577,8 @@ fn a_broker_keeps_few_sockets_for_hosts_that_are_down_and_finds_one_that_returns
     fs::write(&cluster.layout, text).expect("a layout");
     serve(&mut cluster.hosts[0], 1, "cat");
     let alpha = &cluster.hosts[0];
-    // If the broker has not given up on beta by the end of ping's wait, ping tries each of the other hosts as a relay.
+    // Give the broker time to give up on beta. Otherwise ping would time out and then try each of the other hosts as a
+    // relay.
     alpha.wait_for("the broker's first seconds to pass", |pong| pong.uptime_ms > 3000);
     eventually("beta to count as unreachable", || {
         let ended = alpha.zhit(&["ping", "beta"]).run();

@@ -1,4 +1,4 @@
-//! `zhit metrics` and `zhit ping --format prometheus`, as Prometheus and load balancers use them.
+//! `zhit metrics` and `zhit ping --format prometheus`, as used by Prometheus and load balancers.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -9,10 +9,10 @@ use support::host::{Host, NEVER, Process, eventually, wait_until_asleep};
 use support::reports;
 use support::site::{Client, Reply, SocketHost, listen, text};
 
-/// More than the server has at a time.
+/// More connections than the metrics server keeps open at once.
 const SILENT_CLIENTS: usize = 200;
 
-/// Starts a server for the host. Returns its address, too.
+/// Starts a metrics server for the host, and returns it with its address.
 pub(crate) fn serve(host: &Host) -> (Process, String) {
     let address = addresses(&["metrics"]).remove(0);
     let mut server = host.zhit(&["ping", "--serve", &address, "--wait", NEVER]).start();
@@ -20,7 +20,7 @@ pub(crate) fn serve(host: &Host) -> (Process, String) {
     (server, address)
 }
 
-/// Sends a request, and returns the status and the body of the reply.
+/// Sends an HTTP request, and returns the status code and body of the response.
 pub(crate) fn ask(address: &str, request: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).expect("a connection");
     write!(stream, "{request} HTTP/1.1\r\nHost: {address}\r\n\r\n").expect("the server reads");
@@ -77,7 +77,7 @@ fn a_host_gets_callers_while_one_of_its_workers_is_ready() {
     host.stop();
 }
 
-/// Prometheus would take a lower number for a restart of the worker, and count its requests again.
+/// If a counter dropped, Prometheus would assume that the worker had restarted and count its requests twice.
 #[test]
 fn totals_go_on_with_the_next_broker() {
     let mut host = Host::new();
@@ -112,11 +112,11 @@ fn silent_and_slow_clients_delay_nobody() {
     let connect = |_| TcpStream::connect(&address).expect("a connection");
     let mut silent: Vec<TcpStream> = (0..SILENT_CLIENTS).map(connect).collect();
     for stream in silent.iter_mut().step_by(2) {
-        // Some may have been disconnected already.
+        // The server may have closed some of these connections already.
         let _ = stream.write_all(b"GET /metrics HT");
     }
     assert_eq!(ask(&address, "GET /healthz"), (200, "ok\n".to_owned()));
-    // The first clients had to make room for the others.
+    // The server closed the oldest connections to make room for newer ones.
     let mut end = Vec::new();
     let _ = silent[0].read_to_end(&mut end);
     assert!(end.is_empty());
@@ -143,7 +143,7 @@ fn metrics_can_be_printed_once() {
     host.stop();
 }
 
-/// Waits until the metrics have all these lines.
+/// Waits until the metrics contain all of `lines`.
 fn wait_for_metrics(host: &Host, lines: &[&str]) {
     eventually(&format!("the metrics {lines:?}"), || {
         let text = host.zhit(&["ping", "--format", "prometheus"]).run().text();
@@ -163,16 +163,16 @@ fn each_client_without_a_slot_counts_once() {
         let mut caller = site.connect();
         matches!(caller.ask(b"t"), Reply::Answer(_)).then_some(caller)
     });
-    // The first callers may have waited for the start of the server.
+    // Take a baseline, because earlier callers may have waited or been turned away while the server was starting.
     let totals = eventually("the totals", || Some(host.pong_now()?.pools.pop().unwrap_or_default()));
     let (before, waits) = (totals.turned_away, totals.waits.iter().sum::<u64>());
 
-    // At the limit of the listener.
+    // A caller is turned away at the listener's `--limit`.
     let mut caller = site.connect();
     caller.send(b"t");
     assert!(caller.over().text.contains("--limit"));
     count(before + 1);
-    // In the queue: a client whose time is over, and a caller that gives up.
+    // Two ways to leave the queue without a slot: a client's `--wait` expires, and a caller disconnects.
     host.client(&["--wait", "200ms", "t"]).run().code(5);
     count(before + 2);
     let patient = listen(host, "patient", &["--wait", NEVER]);
@@ -212,7 +212,7 @@ fn a_crash_counts_with_its_lost_hits() {
     let site = reports::site("2", "ulimit -S -c 0;");
     let (mut other, mut crashing) = (site.connect(), site.connect());
     let pid = text(other.ask(b"i")).parse().expect("a pid");
-    // A thread notes that it waits only after it has sent its reply.
+    // A server thread only marks itself as idle after it has sent its reply, so wait for that before the crash.
     wait_until_asleep(&[pid]);
     crashing.send(b"k");
     let report = reports::report_in(&crashing.over().text);

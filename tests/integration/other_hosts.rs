@@ -1,4 +1,4 @@
-//! Clients that use slots on another host: through that host's broker, or directly over TCP.
+//! Clients that use slots on another host, either through that host's broker or directly over TCP.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -9,7 +9,7 @@ use support::host::{AMPLE, Host, Process, eventually};
 
 const NAMES: [&str; 3] = ["alpha", "beta", "gamma"];
 
-/// Starts three hosts with one worker each, and waits until their brokers know each other.
+/// Starts three hosts with one worker each, and waits until their brokers are connected.
 fn serving(slots: u32, worker: &[&str]) -> Cluster {
     let mut cluster = Cluster::new(&NAMES);
     let count = slots.to_string();
@@ -22,7 +22,8 @@ fn serving(slots: u32, worker: &[&str]) -> Cluster {
 }
 
 fn open(host: &Host) -> String {
-    // A client without a request asks another host if its own does not answer within an interval.
+    // Use a long interval, because a client without a request tries another host if its own does not answer within one
+    // interval.
     let opened = host.client(&["--open", "--interval", "2s"]).run().code(0);
     opened.text().trim_end().to_owned()
 }
@@ -35,7 +36,7 @@ fn host_of(key: &str) -> &str {
     key.split('/').next().unwrap_or_default()
 }
 
-/// Rule O6: a client uses its own host, then a host with idle slots. It joins a queue only if all hosts are full.
+/// Rule O6: a client prefers its own host, then any host with idle slots. It only joins a queue if all hosts are full.
 #[test]
 fn clients_of_a_full_host_use_idle_slots_of_other_hosts() {
     let cluster = serving(2, &["--builtin", "whoami"]);
@@ -45,7 +46,7 @@ fn clients_of_a_full_host_use_idle_slots_of_other_hosts() {
         keys.iter().all(|key| host_of(key) == "alpha"),
         "the client's own host first: {keys:?}"
     );
-    // The clients ask one after another, so each one chooses a slot that is still idle.
+    // The clients run one at a time, so each picks a slot that is still idle.
     for _ in 0..4 {
         keys.push(open(alpha));
     }
@@ -72,7 +73,7 @@ fn clients_of_a_full_host_use_idle_slots_of_other_hosts() {
     cluster.stop();
 }
 
-/// The handler fails if another one runs on the same slot.
+/// The handler fails if another handler is running on the same slot.
 #[test(alone, wide("floods"))]
 fn many_clients_of_all_hosts_share_all_slots() {
     let script = "mkdir $ROOM/${ZHIT_SLOT#*/} || exit 1; cat; rmdir $ROOM/${ZHIT_SLOT#*/}";
@@ -96,7 +97,7 @@ fn a_client_without_a_broker_uses_another_host() {
     let mut cluster = Cluster::new(&NAMES);
     cluster.hosts[1].start_worker(&["--grace", "0s", "--builtin", "whoami"]);
     cluster.hosts[1].wait_for_slots(1);
-    // Neither gamma, the client's own host, nor alpha has a broker.
+    // Only beta has a broker. The client runs on gamma.
     let replies = cluster.hosts[2].client(&["a", "b"]).run().code(0).text();
     assert_eq!(replies.matches("beta/w1/1 thread").count(), 2, "{replies}");
     cluster.hosts[1].take_worker().end_by(Signal::TERM).code(0);
@@ -130,7 +131,7 @@ fn hits_on_other_hosts_can_be_held_used_and_closed() {
     let cluster = serving(1, &["--builtin", "whoami"]);
     let [alpha, beta, gamma] = [0, 1, 2].map(|at| &cluster.hosts[at]);
     let own = open(alpha);
-    // Alpha is full, so the Hit of this holder is on beta or gamma.
+    // Alpha is full, so this holder's Hit goes to beta or gamma.
     let zhit = env!("CARGO_BIN_EXE_zhit");
     let script = format!("echo $ZHIT_HIT; {zhit} client a; {zhit} client b");
     let held = alpha.client(&["--hold", "--", "sh", "-c", &script]).run().code(0);
@@ -178,11 +179,11 @@ fn lines(from: usize, to: usize) -> String {
     (from..to).fold(String::new(), |all, number| format!("{all}{number:05}\n"))
 }
 
-/// Fills alpha with a Hit, then starts a client there and sends its first line. Returns the key of the first Hit, the client, and the
-/// number of the host that serves it.
+/// Occupies alpha's only slot, then starts a client on alpha and sends its first line. Returns the key of the occupying
+/// Hit, the client, and the index of the host that serves it.
 fn client_on_other_host(cluster: &Cluster, route: &str) -> (String, Process, usize) {
     let own = open(&cluster.hosts[0]);
-    // As long as alpha does not know the idle slots of the others, the client waits in its queue.
+    // The client waits in alpha's queue until alpha learns that the other hosts have idle slots.
     let mut client = cluster.hosts[0]
         .client(&["--lines", "--route", route])
         .hold_stdin()
@@ -204,8 +205,8 @@ fn client_on_other_host(cluster: &Cluster, route: &str) -> (String, Process, usi
     (own, client, at)
 }
 
-/// Kills the broker of the host that serves a client. With the direct route, the client does not need that broker; otherwise it
-/// resumes its Hit at the next one.
+/// Kills the broker of the host that is serving a client. On the direct route the client does not need that broker. On
+/// the broker route, it resumes its Hit through the new broker.
 fn client_survives_death_of_other_broker(route: &str) {
     let cluster = serving(1, &["--builtin", "echo"]);
     let (own, mut client, at) = client_on_other_host(&cluster, route);

@@ -1,9 +1,10 @@
-//! `zhit ping` while brokers and workers are missing, start or end.
+//! `zhit ping` while brokers and workers are missing, starting or exiting.
 
 use rustix::process::Signal;
 use support::host::{AMPLE, Host, NEVER, wait_until_asleep};
 
-/// A broker that dies loses questions. The next one starts only when its worker continues.
+/// A ping is lost if the broker dies before answering. The worker is stopped here, which delays the start of the next
+/// broker.
 #[test]
 fn pings_wait_for_the_next_broker() {
     let mut host = Host::serving(1, &[]);
@@ -12,7 +13,7 @@ fn pings_wait_for_the_next_broker() {
     series.wait_for_stdout(1000);
     host.worker().signal(Signal::STOP);
     host.broker().signal(Signal::STOP);
-    // The series asks each millisecond, so it sleeps longer only while it waits for an answer.
+    // The series pings every millisecond, so it only stays asleep while it is waiting for an answer.
     wait_until_asleep(&[series.pid()]);
     host.take_broker().end_by(Signal::KILL);
     let single = host.zhit(&["ping", "--wait", NEVER]).start();

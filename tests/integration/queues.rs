@@ -1,4 +1,5 @@
-//! Rules Q1 and Q2 under steady load. `tests/simulation/queues.rs` checks their bounds; this test only counts callers.
+//! Queue fairness (rules Q1 and Q2) under steady load. This test only counts Hits; `tests/simulation/queues.rs` checks
+//! the exact bounds.
 
 use std::sync::Mutex;
 
@@ -6,7 +7,7 @@ use rustix::process::Signal;
 use support::cluster::Cluster;
 use support::site::{Client, listen, text};
 
-/// The socket of each user; `None`: the user runs `zhit client`.
+/// The socket that each user connects to, or `None` for a user who runs `zhit client`.
 const USERS: [Option<&str>; 16] = {
     let mut users = [Some("first"); 16];
     (users[0], users[1], users[2], users[3]) = (None, None, Some("second"), Some("second"));
@@ -15,7 +16,8 @@ const USERS: [Option<&str>; 16] = {
 
 const HITS: usize = 192;
 
-/// Each user comes again after each reply. An ideal queue gives each user as many callers as the others, and each host half of them.
+/// Each user sends a new request as soon as the last one is answered. An ideal queue would give every user the same
+/// number of Hits, and each host half of the total.
 #[test(alone, wide("real time"))]
 fn all_users_and_both_hosts_get_their_share_of_the_hits() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
@@ -31,7 +33,7 @@ fn all_users_and_both_hosts_get_their_share_of_the_hits() {
         Some(name) => text(Client::connect(&alpha.room().join(name)).ask(b"x")),
         None => alpha.patient_client(&["x"]).run().code(0).text(),
     };
-    // The user and the host of each caller.
+    // The user and the serving host of each Hit.
     let served = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for (user, socket) in USERS.into_iter().enumerate() {
