@@ -373,7 +373,7 @@ fn assert_own_answers(count: usize) {
 
 /// The worker is given a relative path to the layout, but starts the broker in a different directory.
 #[test]
-fn a_broker_finds_the_layout_of_the_worker_that_has_started_it() {
+fn a_broker_finds_the_layout_of_the_worker_that_started_it() {
     let cluster = Cluster::new(&["alpha", "beta"]);
     let dir = cluster.layout.parent().map(Path::to_owned).expect("a directory");
     let script = format!(

@@ -32,7 +32,7 @@ pub(crate) fn ask(address: &str, request: &str) -> (u16, String) {
 }
 
 #[test]
-fn a_host_gets_callers_while_one_of_its_workers_is_ready() {
+fn healthz_succeeds_while_at_least_one_worker_is_ready() {
     let mut host = Host::new();
     let (server, address) = serve(&host);
     let healthz = || ask(&address, "GET /healthz");
@@ -79,7 +79,7 @@ fn a_host_gets_callers_while_one_of_its_workers_is_ready() {
 
 /// If a counter dropped, Prometheus would assume that the worker had restarted and count its requests twice.
 #[test]
-fn totals_go_on_with_the_next_broker() {
+fn totals_survive_the_death_of_the_broker() {
     let mut host = Host::new();
     host.start_worker(&[]);
     host.wait_for_slots(1);
@@ -106,7 +106,7 @@ fn totals_go_on_with_the_next_broker() {
 }
 
 #[test]
-fn silent_and_slow_clients_delay_nobody() {
+fn silent_and_slow_clients_do_not_delay_others() {
     let host = Host::serving(1, &[]);
     let (server, address) = serve(&host);
     let connect = |_| TcpStream::connect(&address).expect("a connection");
@@ -257,7 +257,7 @@ fn the_hit_of_a_killed_worker_counts_as_lost() {
 }
 
 #[test]
-fn a_pool_whose_last_worker_has_died_stays_as_a_trouble_until_it_has_another() {
+fn a_pool_whose_last_worker_died_is_reported_until_it_gets_a_new_one() {
     let mut host = Host::new();
     host.start_broker(&[]);
     for _ in 0..2 {
