@@ -1,7 +1,7 @@
-//! Searches every order of events on a small host. It has two workers with one slot each, and two clients that repeat
-//! OPEN. Brokers and workers may die between any two steps. No Hit may start twice (rules L16 to L19).
+//! Explores every ordering of events on a small host, which has two workers with one slot each and two clients that may
+//! repeat OPEN. Brokers and workers can die between any two steps, and no Hit may start twice (rules L16 to L19).
 //!
-//! The test runs the program's own broker, slots and state files. The simulated time does not advance.
+//! The search uses zhit's real broker, slots and state files. Simulated time stands still.
 #![cfg(debug_assertions)]
 
 use std::cell::Cell;
@@ -27,10 +27,10 @@ use zhit_core::state::{LeaseRecord, Step, WorkerState};
 const NOW: Moment = Moment::from_micros(1_000_000_000);
 const HITS: [HitKey; 2] = [HitKey::from_bytes([1; 16]), HitKey::from_bytes([2; 16])];
 
-/// How often each client sends OPEN.
+/// How many times each client sends OPEN.
 const OPENS: [u32; 2] = [2, 1];
 
-/// The search fails if there are more states than this, because it would take too long.
+/// The search fails beyond this many states, because it would take too long.
 const STATES_MAX: usize = 400_000;
 
 /// A broker, and the actions that it still has to carry out.
@@ -59,7 +59,7 @@ impl SharedFile {
         Self { file, hash }
     }
 
-    /// Records a step of the slot. Clones share the file, so this changes a copy.
+    /// Records a step of the slot in a copy of the file, because clones share the original.
     fn record(&mut self, step: Step) {
         let words = self.file.words();
         let copy = (0..words.count()).map(|word| words.load(word)).collect();
@@ -75,7 +75,7 @@ impl Debug for SharedFile {
     }
 }
 
-/// A part of the world. Worlds share it until one of them changes it, and each version is hashed once.
+/// A copy-on-write part of the world. Each version of it is hashed only once.
 #[derive(Clone)]
 struct Part<T> {
     value: Rc<T>,
@@ -114,7 +114,7 @@ impl<T: Debug> Debug for Part<T> {
 
 /// Returns a hash that identifies a state.
 fn hash_of(state: &impl Debug) -> u64 {
-    // Hashing each of the many short pieces would take longer than copying them.
+    // Collecting the text first is faster than hashing its many short pieces.
     let mut text = String::with_capacity(1000);
     write!(text, "{state:?}").expect("a string takes any text");
     xxh3_64(text.as_bytes())
@@ -128,7 +128,7 @@ struct Worker {
     alive: bool,
     /// The term of the broker to which the worker is connected.
     connected_to: Term,
-    /// Messages from brokers, each with the broker's term. Messages of a dead broker arrive, too.
+    /// Messages from brokers, each with its sender's term. They still arrive if the sender has died.
     inbox: VecDeque<(Term, Message)>,
     /// Messages on their way to the current broker.
     outbox: VecDeque<Message>,
@@ -142,7 +142,7 @@ struct World {
     leases: Vec<LeaseRecord>,
     workers: [Part<Worker>; 2],
     opens_sent: [u32; 2],
-    /// How often each Hit was started.
+    /// How many times each Hit was started.
     starts: [u32; 2],
     broker_deaths: u32,
     worker_deaths: u32,
@@ -194,7 +194,7 @@ impl Worker {
         }
     }
 
-    /// Returns REGISTER of the worker's control thread.
+    /// Returns the REGISTER that the worker's control thread sends.
     fn register(&self, term: Term) -> Message {
         let Member { worker, incarnation } = self.member();
         Message::Register(Register {
@@ -223,7 +223,7 @@ impl World {
             worker_deaths,
         };
         world.start_broker();
-        // At the start, both slots are registered.
+        // Begin with both slots registered.
         for index in 0..2 {
             world.connect(index);
             while let Some((_, message)) = world.workers[index].inbox.pop_front() {
@@ -272,8 +272,8 @@ impl World {
         self.perform_harmless_actions();
     }
 
-    /// Carries out the broker's actions, up to the next lease record or OPEN to a slot. It makes a difference whether
-    /// the broker dies before or after such an action.
+    /// Carries out the broker's actions up to the next one that records a lease or sends OPEN to a slot. Only for those
+    /// does it matter whether the broker dies before or after.
     fn perform_harmless_actions(&mut self) {
         let matters = |action: &mut Action| matches!(action, Action::Record(_) | Action::Send(_, Message::Open(_)));
         while let Some(action) = self
@@ -392,7 +392,8 @@ impl World {
             worker.slot.hit().and_then(Hit::next_input);
             worker.slot.flush(NOW, &mut out);
         }
-        // For these messages only the order matters, not the time. So deliver them at once, which saves states.
+        // Only the order of these messages matters, not their timing. Delivering them immediately reduces the number of
+        // states.
         if must_deliver_now && self.broker.as_ref().is_some_and(|broker| broker.todo.is_empty()) {
             while !self.workers[index].outbox.is_empty()
                 && self.broker.as_ref().is_some_and(|broker| broker.todo.is_empty())
@@ -411,7 +412,7 @@ impl World {
         self.with_slot(index, |slot, _| slot.register_again(NOW));
     }
 
-    /// Returns the state after each event that can happen next, and the text of the event if `described`.
+    /// Returns the state that follows each possible next event, with a description of the event if `described` is set.
     fn next_states(&self, described: bool) -> Vec<(String, Self)> {
         let mut all = Vec::new();
         let mut may = |what: fmt::Arguments, act: &dyn Fn(&mut Self)| {
@@ -438,7 +439,7 @@ impl World {
                 }
             }
         }
-        // Here a client sends only one OPEN to each broker. The simulator in `hits` tests repeated ones.
+        // A client sends at most one OPEN to each broker. The `hits` simulator covers repetitions.
         let may_ask =
             |hit: &usize| self.opens_sent[*hit] < OPENS[*hit] && u64::from(self.opens_sent[*hit]) < self.term.0;
         for hit in (0..2).filter(|hit| may_ask(hit) && self.broker.is_some() && !is_busy) {
@@ -471,7 +472,7 @@ impl World {
                     world.connect(index);
                 });
             }
-            // Messages of one broker arrive in order. Messages of two brokers may overtake each other.
+            // Messages from one broker arrive in order, but those from different brokers may overtake each other.
             for (at, (term, message)) in worker.inbox.iter().enumerate() {
                 if worker.inbox.iter().position(|(other, _)| other == term) == Some(at) {
                     may(
@@ -517,10 +518,10 @@ impl World {
     }
 }
 
-/// Visits all states and counts them. If a Hit is started twice, returns the events that have led to this.
+/// Visits and counts all reachable states. If a Hit starts twice, also returns the events that led to it.
 fn search(start: &World) -> (usize, Option<Vec<String>>) {
     let mut seen = HashSet::from([hash_of(start)]);
-    // For each state, the index of the state before it, and which of that state's events led here.
+    // For each state: the index of its predecessor, and which of the predecessor's events led to it.
     let mut steps = vec![(0, 0)];
     let mut todo = vec![(0, start.clone())];
     while let Some((from, world)) = todo.pop() {
@@ -543,7 +544,7 @@ fn search(start: &World) -> (usize, Option<Vec<String>>) {
     (seen.len(), None)
 }
 
-/// Returns the texts of the events that have led to the last state.
+/// Describes the events that led to the last state.
 fn describe(start: &World, steps: &[(usize, usize)]) -> Vec<String> {
     let mut events = Vec::new();
     let mut at = steps.len() - 1;

@@ -1,7 +1,7 @@
-//! The simulator of broadcasts, and of the connections between brokers. It has one to four hosts, on a network that
-//! loses, repeats and delays messages. Brokers and workers die, hang, exit and start late, and connections are cut.
+//! Simulates broadcasts and the connections between brokers. One to four hosts share a network that loses, duplicates
+//! and delays messages. Brokers and workers die, hang, exit or start late, and connections get cut.
 //!
-//! Brokers, workers and the issuer are the program's own state machines.
+//! The brokers, the workers and the issuer are zhit's real state machines.
 
 mod checker;
 mod faults;

@@ -1,5 +1,5 @@
-//! Checks the promises of a broadcast: its counts, its list of workers, and each result. `views.rs` checks what brokers
-//! know of other hosts.
+//! Checks a broadcast's guarantees: its counts, its roster and each worker's result. `views.rs` checks what brokers
+//! know about other hosts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,17 +16,18 @@ use super::views::View;
 use super::worker::Worker;
 use super::world::{Clock, INTERVAL, LIVENESS, PATIENCE, index_of};
 
-/// Two times for the outages of a connection. After working this long, it counts as repaired. After failing this long,
-/// the issuer may report that it has failed for the patience, because its last question can be that much older.
+/// Two thresholds for a connection's outages. After working for the first duration, the connection counts as repaired.
+/// After failing for the second, the issuer may report that its patience has run out. That is less than the patience,
+/// because the issuer counts from its last question, which can predate the outage.
 const SPANS: (Duration, Duration) = (Duration::from_millis(700), Duration::from_millis(1400));
 
-/// The same times if messages are lost.
+/// The same thresholds for seeds that lose messages.
 const SPANS_LOSSY: (Duration, Duration) = (Duration::from_millis(1500), Duration::from_millis(1000));
 
 /// A process that was stopped for longer than this restarts its clocks, as in `src/broadcast/coordinator.rs`.
 const PAUSE_MAX: Duration = Duration::from_millis(INTERVAL.as_millis() as u64 + 250);
 
-/// How old a fault may be when a result names it.
+/// The maximum age of a fault that a result may still report.
 const RESULT_DELAY_MAX: Duration = Duration::from_millis(1500);
 
 pub(crate) struct Checker {
@@ -38,11 +39,11 @@ pub(crate) struct Checker {
     roster: Option<Vec<(usize, ids::Member)>>,
     /// Outages between the issuer and the broker of each host.
     paths: Vec<Outage>,
-    /// Outages between each two brokers.
+    /// Outages between each pair of brokers.
     links: BTreeMap<(usize, usize), Outage>,
     pub(crate) views: BTreeMap<(usize, usize), View>,
     issuer_pause: (Moment, Duration),
-    /// When the issuer last could not talk to its relay.
+    /// When the issuer was last unable to reach its relay.
     relay_faulty_at: Moment,
 }
 
@@ -73,7 +74,7 @@ impl Checker {
         }
     }
 
-    /// Returns the two times for outages.
+    /// Returns the outage thresholds for this seed.
     const fn spans(&self) -> (Duration, Duration) {
         if self.lossy { SPANS_LOSSY } else { SPANS }
     }
@@ -98,7 +99,7 @@ impl Checker {
         }
     }
 
-    /// A broker has started. It knows nothing of other hosts yet.
+    /// Records that a broker has started, and knows nothing about other hosts yet.
     pub(crate) fn broker_started(&mut self, now: Moment, host: usize) {
         for ((by, _), link) in &mut self.links {
             if *by == host {
@@ -108,7 +109,7 @@ impl Checker {
         self.reset_views(now, host);
     }
 
-    /// A broker continues after it was stopped for this time.
+    /// Records that a broker has resumed after being stopped.
     pub(crate) fn broker_resumed(&mut self, now: Moment, host: usize, stopped_for: Duration) {
         if stopped_for > INTERVAL * 2 {
             let mine = self.links.iter_mut().filter(|((by, _), _)| *by == host);
@@ -134,7 +135,7 @@ impl Checker {
         );
     }
 
-    /// Checks that the issuer does not leave a relay that it could reach all along (rule B10).
+    /// Checks that the issuer does not abandon a relay that was reachable the whole time (rule B10).
     pub(crate) fn check_reason_to_leave(&self, now: Moment, relay: usize) {
         assert!(
             self.lossy || now.since(self.relay_faulty_at) <= INTERVAL * LIVENESS,
@@ -219,12 +220,12 @@ impl Checker {
         }
     }
 
-    /// Rule B3: the broker of the host, or a connection to it, must have failed for about the patience.
+    /// Whether the host's broker, or a connection to it, was down for roughly the patience, as rule B3 requires.
     fn was_unreachable(&self, host: usize, why: &str, is_whole: bool) -> bool {
         let now = self.clock.now;
         let mut within = RESULT_DELAY_MAX;
         if is_whole {
-            // The outage was noticed earlier. Since then the issuer has asked other hosts, and perhaps was stopped.
+            // The issuer noticed this outage earlier. Since then it has asked other hosts, and may have been stopped.
             within += PATIENCE;
             let was_stopped = now.since(self.issuer_pause.0) < within;
             within += if was_stopped {
@@ -260,7 +261,7 @@ impl Checker {
         );
     }
 
-    /// Returns the silence limit. After this silence of a host, a broker no longer offers its slots.
+    /// Returns the silence limit. Once a host has been silent this long, brokers stop offering its slots.
     pub(crate) const fn silence_limit() -> Duration {
         Duration::from_millis(INTERVAL.as_millis() as u64 * LIVENESS as u64)
     }

@@ -14,12 +14,12 @@ pub(crate) struct Faults {
     pub(crate) percent: f64,
     /// When the faults end.
     pub(crate) end: Moment,
-    /// Whether one more broker may die without a successor.
+    /// Whether a broker may still die without being replaced. That happens at most once.
     pub(crate) may_lose_broker: bool,
 }
 
 impl World {
-    /// Returns the end and the length of a random span from now on. It never exceeds the end of the faults.
+    /// Picks a random period that starts now, and returns its end and its length. It ends no later than the faults do.
     fn random_span(&mut self, longest_ms: u64) -> (Moment, Duration) {
         let span = self.rng.millis(10..longest_ms);
         let until = (self.clock.now + span).min(self.faults.end);
@@ -32,7 +32,7 @@ impl World {
         ids.get(at % ids.len().max(1)).copied()
     }
 
-    /// Causes a random fault, with the probability of the plan.
+    /// Causes a random fault with this seed's probability.
     pub(crate) fn maybe_cause_fault(&mut self) {
         if self.clock.now >= self.faults.end || !self.rng.chance(self.faults.percent) {
             return;
@@ -56,7 +56,7 @@ impl World {
                 }
             }
             10 => {
-                // Start a new worker. It may have the number of an earlier one.
+                // Start a new worker, which may reuse an earlier worker's number.
                 let workers = &self.hosts[host].workers;
                 if let Some(id) = (1..20).map(WorkerId).find(|id| !workers.contains_key(id)) {
                     self.add_worker(host, id);
@@ -93,8 +93,8 @@ impl World {
 
     fn pause_issuer(&mut self) {
         let (until, span) = self.random_span(6000);
-        // An issuer that is stopped before the first answer reports that it reaches no broker. That ends the test
-        // early, so do it seldom.
+        // An issuer that is stopped before its first answer reports that no broker is reachable, which ends the run
+        // early. Keep that rare.
         if !self.issuer.is_paused() && (self.issuer.coordinator.has_reached_broker() || self.rng.chance(10.0)) {
             self.clock.trace(|| format!("the issuer is stopped for {span:?}"));
             self.issuer.paused_until = until;

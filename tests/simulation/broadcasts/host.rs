@@ -1,4 +1,4 @@
-//! A simulated host: its workers, and its brokers one after another. Each broker gets the same calls as in
+//! A simulated host, with its workers and its successive brokers. Each broker receives the same calls as in
 //! `src/broker/run.rs`.
 
 use std::collections::BTreeMap;
@@ -15,11 +15,11 @@ use super::network::{Arrived, HostStatus, Network, number, peer};
 use super::worker::Worker;
 use super::world::{Clock, INTERVAL, LIVENESS, NAMES, PATIENCE, index_of};
 
-/// How old the broker's knowledge of its workers may be when it answers ASK or CHECK, as in `src/broker/run.rs`.
+/// How stale the broker's knowledge of its workers may be when it answers ASK or CHECK, as in `src/broker/run.rs`.
 const CHECK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
-/// How long after a worker's end the broker notices it, as in `src/broker/run.rs`. So it reads the worker's last
-/// messages first.
+/// How long the broker takes to notice that a worker has ended, as in `src/broker/run.rs`. The delay lets it read the
+/// worker's last messages first.
 const DEATH_DELAY: Duration = Duration::from_millis(10);
 
 /// The parts of the world that a broker's loop needs.
@@ -36,7 +36,7 @@ pub(crate) struct Host {
     pub(crate) place: usize,
     pub(crate) machine: Option<Machine>,
     pub(crate) term: u64,
-    /// When the next broker starts. `None`: never.
+    /// When the next broker starts, if ever.
     pub(crate) back_at: Option<Moment>,
     pub(crate) paused_until: Moment,
     paused_since: Option<Moment>,
@@ -71,7 +71,7 @@ impl Host {
         }
     }
 
-    /// Whether the broker runs and does not hang.
+    /// Whether the broker is running and not hung.
     pub(crate) fn serves(&self) -> bool {
         self.machine.is_some() && self.paused_since.is_none()
     }
@@ -205,7 +205,7 @@ impl Host {
 
     fn worker_died(&mut self, member: Member, context: &mut BrokerContext<'_>) {
         let now = context.clock.now;
-        // The process has ended, even if another process still has its lock for a moment.
+        // The process is dead, even if another process holds its lock a moment longer.
         let state = self
             .all_workers()
             .find(|one| one.member == member)
@@ -225,7 +225,7 @@ impl Host {
             Message::Ask(_) | Message::PullOutput(_) | Message::Confirm(_) | Message::Cancel(_) | Message::Check(_)
         );
         if is_from_issuer && now.since(self.checked_at) >= CHECK_AGAIN_AFTER {
-            // The issuer will judge workers by the answer, so check them now.
+            // The issuer will judge the workers by this answer, so refresh their state first.
             self.check_workers(now);
         }
         self.with_broker(context, |machine, out| {
@@ -265,7 +265,7 @@ impl Host {
                     clock.trace(|| format!("{}: {} {notice:?}", self.name(), NAMES[host]));
                     context.checker.check_notice(clock.now, (self.place, host), &notice);
                 }
-                // The worker's process has ended before its REGISTER arrived.
+                // The worker's process ended before its REGISTER arrived.
                 Action::Watch(member, _) if self.ended_workers.iter().any(|one| one.member == member) => {
                     self.worker_died(member, context);
                 }

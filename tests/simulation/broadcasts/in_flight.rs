@@ -9,7 +9,7 @@ use zhit_core::protocol::{Message, Moment};
 
 use super::network::{Arrived, HostStatus};
 
-/// How many messages on Unix sockets arrive twice, in percent. This happens only in seeds that lose messages.
+/// The percentage of messages on Unix sockets that arrive twice. Applies only to seeds that lose messages.
 const REPEATED: f64 = 3.0;
 
 /// One direction of a TCP connection.
@@ -21,7 +21,7 @@ pub(crate) struct Flow {
 
 struct Delivery {
     host: usize,
-    /// The term of the broker that sends or gets the message. If this broker ends, the message is lost.
+    /// The term of the broker that sends or receives the message. If that broker dies, the message is lost.
     term: u64,
     arrived: Arrived,
 }
@@ -29,7 +29,7 @@ struct Delivery {
 /// The Unix sockets of all hosts.
 pub(crate) struct UnixSockets {
     rng: Rng,
-    /// How many messages are lost, in percent. If it is not zero, messages are also late, and in any order.
+    /// The percentage of messages that are lost. Unless it is zero, messages are also delayed and reordered.
     pub(crate) loss: f64,
     arrivals: BinaryHeap<Reverse<(Moment, u64)>>,
     deliveries: BTreeMap<u64, Delivery>,
@@ -60,7 +60,7 @@ impl UnixSockets {
         }
     }
 
-    /// Sends a message on the Unix socket of a host. `term` belongs to the broker that sends or gets it.
+    /// Sends a message on a host's Unix socket. `term` identifies the broker that sends or receives it.
     pub(crate) fn send(&mut self, now: Moment, (host, term): (usize, u64), make: impl Fn() -> Arrived) {
         let lossy = self.loss > 0.0;
         let copies = if self.rng.chance(self.loss) {
@@ -87,7 +87,7 @@ impl UnixSockets {
                 return;
             }
             self.arrivals.pop();
-            // If the broker has ended, its connections are closed.
+            // A dead broker's connections are closed, so drop their messages.
             let delivery = self.deliveries.remove(&number);
             let delivery = delivery.filter(|delivery| statuses[delivery.host].term == Some(delivery.term));
             all.extend(delivery.map(|delivery| delivery.arrived));

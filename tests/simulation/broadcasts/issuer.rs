@@ -1,4 +1,5 @@
-//! The issuer of the broadcast. It runs on the first host, and chooses its relay with the same machines as `src/broadcast/run.rs`.
+//! The issuer of the broadcast. It runs on the first host, and chooses its relay with the same state machines as
+//! `src/broadcast/run.rs`.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,7 +25,7 @@ pub(crate) struct Issuer {
     pub(crate) coordinator: Coordinator,
     /// The other hosts, each with its index.
     others: BTreeMap<String, usize>,
-    /// The host whose broker the issuer uses. `None`: its own host.
+    /// The host whose broker the issuer uses, or `None` for its own host.
     pub(crate) through: Option<usize>,
     choice: RelayChoice,
     watch: RelayWatch,
@@ -36,7 +37,7 @@ pub(crate) struct Issuer {
     inbox: Vec<Message>,
     pub(crate) paused_until: Moment,
     paused_since: Option<Moment>,
-    /// Whether the issuer has ended because no broker has answered.
+    /// Whether the issuer gave up because no broker answered.
     pub(crate) gave_up: bool,
 }
 
@@ -84,7 +85,7 @@ impl Issuer {
             Arrived::Member(0, to, message) if to == self.connection && self.through.is_none() => {
                 self.inbox.push(message);
             }
-            // The issuer has closed this connection.
+            // The issuer has already closed this connection, so drop the message.
             Arrived::Member(0, CONNECTIONS.., _) => {}
             Arrived::Called(ISSUER, host, message) => {
                 if self.through == Some(host) {
@@ -155,7 +156,7 @@ impl Issuer {
         }
     }
 
-    /// Probes the other hosts if the dialled one is not connected, and returns what the issuer can see of its relay.
+    /// Returns what the issuer can see of its relay. While the relay is not connected, also tries the other hosts.
     fn presence(&mut self, context: &IssuerContext<'_>) -> Presence {
         let now = context.clock.now;
         let Some(through) = self.through else {

@@ -1,8 +1,8 @@
 //! The simulated network: Unix sockets on each host, and TCP connections between hosts.
 //!
-//! If the seed says so, messages on Unix sockets are lost, repeated and reordered. TCP connections keep the order.
-//! During a cut, their messages wait. If a connection breaks, messages in flight are lost, or arrive late and in any
-//! order.
+//! In some seeds, messages on Unix sockets are lost, duplicated and reordered. TCP connections preserve the order, and
+//! hold their messages while the network is cut. When a connection breaks, the messages in flight are either lost or
+//! arrive late and out of order.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,18 +16,18 @@ use super::world::{INTERVAL, LIVENESS};
 /// A TCP connection breaks after this time without contact.
 const SILENCE_MAX: Duration = Duration::from_millis(INTERVAL.as_millis() as u64 * LIVENESS as u64);
 
-/// The number of the issuer as a caller. Brokers that call others have the index of their host.
+/// The issuer's number as a caller. A broker that calls another one uses its host's index.
 pub(crate) const ISSUER: usize = 99;
 
 /// A message that has arrived, with its receiver.
 pub(crate) enum Arrived {
-    /// Host, connection and message: to the broker, by its Unix socket.
+    /// To a broker through its Unix socket: host, connection and message.
     Local(usize, u64, Message),
-    /// Host, connection and message: from the broker, by its Unix socket.
+    /// From a broker through its Unix socket: host, connection and message.
     Member(usize, u64, Message),
-    /// Host, connection and message: to the broker, by its public address.
+    /// To a broker at its public address: host, connection and message.
     Public(usize, u64, Message),
-    /// Caller, host and message: to a process that has connected to the broker of this host.
+    /// From a broker to a process that connected to its public address: caller, the broker's host and message.
     Called(usize, usize, Message),
 }
 
@@ -36,16 +36,16 @@ pub(crate) enum Arrived {
 pub(crate) struct HostStatus {
     /// The term of the broker. `None` if no broker runs.
     pub(crate) term: Option<u64>,
-    /// Since when the broker's process is stopped.
+    /// When the broker's process was stopped, if it still is.
     pub(crate) stopped_since: Option<Moment>,
 }
 
-/// A TCP connection that is open or will be opened.
+/// A TCP connection that is open or trying to connect.
 struct Wire {
     rng: Rng,
-    /// The number of the connection at the called broker. `None` while it is closed.
+    /// The number by which the called broker knows the connection, or `None` while it is closed.
     number: Option<u64>,
-    /// The terms of the calling and of the called broker.
+    /// The terms of the calling and the called broker.
     terms: (u64, u64),
     connect_at: Moment,
     to_server: Flow,
@@ -67,7 +67,7 @@ pub(crate) struct Network {
     connections: u64,
     /// The cuts between hosts, each in one direction.
     cuts: BTreeMap<(usize, usize), Cut>,
-    /// Late messages of broken connections. Each has the term of its receiver, and is lost if that broker has ended.
+    /// Delayed messages from broken connections. Each carries its receiver's term, and is lost if that broker has died.
     late_messages: Vec<(Moment, u64, Arrived)>,
 }
 
@@ -108,7 +108,7 @@ impl Network {
     /// Starts to connect a caller to the broker of a host.
     pub(crate) fn open(&mut self, seed: u64, caller: usize, server: usize) {
         let wire = Wire {
-            // Each connection has its own random numbers, so it does not change the others.
+            // Each connection has its own generator, so that it does not affect the others' random numbers.
             rng: Rng::of([seed, caller as u64 + 2, server as u64]),
             number: None,
             terms: (0, 0),
@@ -160,7 +160,7 @@ impl Network {
         }
     }
 
-    /// Cuts the network from one host to another one, until this moment.
+    /// Cuts the network in one direction until the given moment.
     pub(crate) fn cut(&mut self, from: usize, to: usize, until: Moment) {
         let since = self.now;
         let cut = self.cuts.entry((from, to)).or_insert(Cut { since, until });
@@ -193,7 +193,7 @@ impl Network {
             .is_some_and(|wire| wire.number.is_some())
     }
 
-    /// Advances the time: connections break and open, and messages arrive. Returns these messages.
+    /// Advances the time, so that connections break or open. Returns the messages that have arrived.
     pub(crate) fn turn(&mut self, now: Moment, statuses: Vec<HostStatus>) -> Vec<Arrived> {
         (self.now, self.statuses) = (now, statuses);
         self.cuts.retain(|_, cut| cut.until > now);

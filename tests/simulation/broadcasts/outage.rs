@@ -8,15 +8,15 @@ use zhit_core::protocol::Moment;
 pub(crate) struct Outage {
     /// When the outage began. `None` while the connection works.
     began: Option<Moment>,
-    /// When the connection failed last.
+    /// When the connection was last seen failing.
     failed_at: Moment,
-    /// When an outage was long last.
+    /// The last moment at which an outage counted as long.
     long_at: Option<Moment>,
 }
 
 impl Outage {
-    /// Records whether the connection works now. An outage ends if the connection has worked for `repaired_after`. It
-    /// is long from `long_after` on.
+    /// Records whether the connection works now. An outage ends once the connection has worked for `repaired_after`,
+    /// and counts as long once it has lasted for `long_after`.
     pub(crate) fn update(&mut self, now: Moment, is_working: bool, (repaired_after, long_after): (Duration, Duration)) {
         if !is_working {
             self.began.get_or_insert(now);
@@ -29,7 +29,8 @@ impl Outage {
         }
     }
 
-    /// Forgets the current outage. Its observer was stopped itself, so it must observe anew (rule A3).
+    /// Forgets the current outage, because the process that observes it was itself stopped and must start timing again
+    /// (rule A3).
     pub(crate) const fn restart(&mut self) {
         self.began = None;
     }

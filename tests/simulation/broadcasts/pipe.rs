@@ -1,4 +1,4 @@
-//! The stdout of a simulated command. It checks when the worker lets the command block (rule B9).
+//! A simulated command's stdout. Checks that the worker makes the command block only when it should (rule B9).
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(crate) struct Pipe {
     read: usize,
     confirmed: usize,
     pulled_at: Moment,
-    /// Whether the worker has read more than it stores.
+    /// Whether the worker has read more than it can buffer.
     pub(crate) has_overflowed: bool,
 }
 
@@ -30,7 +30,7 @@ impl Pipe {
         self.confirmed = self.confirmed.max(pull.received[0] as usize);
     }
 
-    /// Returns what a worker with this room reads.
+    /// Returns the bytes that a worker reads when its buffer has `room` bytes left.
     pub(crate) fn read(&mut self, now: Moment, room: Option<usize>, is_cancelled: bool) -> Vec<u8> {
         let length = self.unread.len().min(room.unwrap_or(usize::MAX));
         let bytes: Vec<u8> = self.unread.drain(..length).collect();

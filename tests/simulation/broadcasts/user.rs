@@ -22,7 +22,7 @@ pub(crate) struct User {
 }
 
 impl User {
-    /// Also chooses the flags.
+    /// Creates the user, and writes the user's choice of flags to `config`.
     pub(crate) fn new(now: Moment, seed: u64, config: &mut Config) -> Self {
         let mut rng = Rng::of([seed, 1, 2]);
         config.mode = rng.pick(&[(1, Mode::Reply), (1, Mode::Stream)]);

@@ -1,4 +1,4 @@
-//! Checks what brokers know of other hosts: whether these are up, their terms, and their idle slots.
+//! Checks what brokers know about other hosts: which ones are up, their terms, and their idle slots.
 
 use std::time::Duration;
 
@@ -22,12 +22,12 @@ pub(crate) struct View {
     /// The highest term that the broker has accepted from that host.
     term: u64,
     pub(crate) is_up: bool,
-    /// When the last valid message of that host arrived. The start of the broker, and the end of its last long stop,
-    /// count as well (rule A3).
+    /// When the last valid message from that host arrived. This is also reset when the broker starts or resumes after a
+    /// long stop (rule A3).
     last_message_at: Moment,
-    /// When the broker continued after its last stop.
+    /// When the broker last resumed after being stopped.
     resumed_at: Moment,
-    /// The idle slots of that host in its last valid NEWS.
+    /// The number of idle slots in that host's last valid NEWS.
     idle: u32,
 }
 
@@ -55,7 +55,7 @@ impl Checker {
         }
     }
 
-    /// A broker gets a message from the broker of another host. `between` has the receiver and the sender.
+    /// Records that a broker received a message from another host's broker. `between` is the receiver and the sender.
     pub(crate) fn on_broker_message(&mut self, now: Moment, between: (usize, usize), message: &Message) {
         let Some(view) = self.views.get_mut(&between) else {
             return;
@@ -103,7 +103,7 @@ impl Checker {
         }
     }
 
-    /// Checks a message of another host that a broker forwards to a client or issuer.
+    /// Checks a message from another host that a broker forwards to a client or an issuer.
     pub(crate) fn check_relayed(&self, by: usize, relayed: &Relay) {
         let of = index_of(&relayed.host);
         let view = of.and_then(|of| self.views.get(&(by, of)));
@@ -119,8 +119,8 @@ impl Checker {
         }
     }
 
-    /// Checks the hosts that brokers offer to clients. These hosts must be up, and have the idle slots of their last
-    /// NEWS.
+    /// Checks the hosts that brokers suggest to clients. Each must be up, and be listed with the idle slots from its
+    /// last NEWS.
     pub(crate) fn check_hints(&self, now: Moment, hosts: &mut [Host]) {
         for host in hosts.iter_mut().filter(|host| host.serves()) {
             let by = host.place;
@@ -138,7 +138,7 @@ impl Checker {
         }
     }
 
-    /// Whether every broker knows which other hosts are up. This must be so soon after the faults.
+    /// Whether every broker knows which other hosts are up, which must be the case soon after the faults end.
     pub(crate) fn is_mesh_settled(&self, hosts: &[Host]) -> bool {
         let serves = |place: usize| hosts[place].machine.is_some();
         let mut views = self.views.iter();
@@ -152,13 +152,13 @@ impl Checker {
         views.collect::<Vec<_>>().join(", ")
     }
 
-    /// Returns how long after the faults all views must be right.
+    /// Returns how soon after the faults end all views must be correct.
     pub(crate) fn mesh_time_max() -> Duration {
         Self::silence_limit() + Duration::from_millis(900)
     }
 }
 
-/// Asks a broker for slots of a pool that it does not have. Returns the hosts that it offers.
+/// Asks a broker for a slot in a pool that it lacks, and returns the hosts that it suggests instead.
 fn hints(now: Moment, machine: &mut Machine, pool: &str) -> Vec<Hint> {
     let open = Open {
         hit: HitKey::from_bytes([7; 16]),

@@ -14,22 +14,22 @@ use super::network::{Arrived, Network};
 use super::pipe::{LIMITS, Pipe};
 use super::world::{INTERVAL, NAMES, PATIENCE};
 
-/// How long after the end of a stop a worker may still be reported as hung.
+/// How long after resuming a worker may still be reported as hung.
 const REPORT_DELAY_MAX: Duration = Duration::from_millis(1000);
 
-/// Two stops count as one if the worker ran for less than this between them. It reports its state once an interval, and
-/// the message may be lost.
+/// Two stops count as one if the worker ran for less than this in between. It reports its state only once per interval,
+/// and that report may be lost.
 const UNNOTICED_MAX: Duration = Duration::from_millis(3 * INTERVAL.as_millis() as u64);
 
-/// The number of a slot's connection is the number of its worker plus this.
+/// Added to a worker's number to get the number of its slot's connection.
 const SLOT: u64 = 100;
 
-/// The times in which a process is stopped.
+/// Tracks the periods during which a process is stopped.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Stop {
     since: Moment,
     pub(crate) until: Moment,
-    /// The end of the last stop that was about as long as the patience.
+    /// The end of the last stop that lasted roughly as long as the patience, or longer.
     long_until: Moment,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct Worker {
     pub(crate) alive: bool,
     pub(crate) left: bool,
     pub(crate) draining: bool,
-    /// The requests that run or wait. The first one runs until the given moment.
+    /// The running and waiting requests. The first one runs until the given moment.
     jobs: Vec<(Ask, Moment)>,
     longest_job_ms: u64,
     pub(crate) runs: u32,
@@ -62,7 +62,7 @@ pub(crate) struct Worker {
 }
 
 impl Stop {
-    /// Stops the process, if it is not stopped yet. Returns whether it did.
+    /// Stops the process unless it is already stopped. Returns whether this began a new stop.
     pub(crate) fn extend(&mut self, now: Moment, until: Moment) -> bool {
         let is_new = self.until <= now;
         if is_new {
@@ -77,7 +77,7 @@ impl Stop {
         is_new
     }
 
-    /// Whether the process was stopped for about the patience until now, or until shortly before.
+    /// Whether the process has been stopped for roughly the patience, either up to now or until recently.
     pub(crate) fn was_long(&self, now: Moment) -> bool {
         let lasts = now.since(self.since) + INTERVAL * 2 >= PATIENCE;
         now.since(self.long_until) < REPORT_DELAY_MAX && (lasts || self.long_until < self.until)
@@ -122,7 +122,7 @@ impl Worker {
         self.alive && !self.jobs.is_empty()
     }
 
-    /// The command sometimes writes, and stops in the middle of a line.
+    /// Occasionally lets the command write some output, which may end in the middle of a line.
     fn write(&mut self, now: Moment, out: &mut Vec<answers::Action>) {
         let mut rng = Rng::of([self.member.incarnation.0, now.as_micros(), 0]);
         let Some((job, _)) = self.jobs.first() else { return };
@@ -231,7 +231,7 @@ impl Worker {
         }
     }
 
-    /// Ends a request whose time is over, and reports the state of the others.
+    /// Finishes the running request if it is due, and reports the state of any that remains.
     fn run_jobs(&mut self, now: Moment, out: &mut Vec<answers::Action>) {
         let stopped = now < self.stopped.until;
         let is_blocked = !self.stdout.unread.is_empty() && !self.is_terminated;

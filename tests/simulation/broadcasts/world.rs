@@ -31,10 +31,10 @@ pub(crate) fn index_of(name: &str) -> Option<usize> {
     NAMES.iter().position(|one| *one == name)
 }
 
-/// Longest time with faults.
+/// How long faults continue at most.
 const FAULTS_END: Duration = Duration::from_secs(12);
 
-/// After the faults, a broadcast must end within the patience, this time, and the time of the handlers.
+/// Once the faults end, a broadcast must finish within this time, plus the patience and the handlers' running time.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Steps between two checks of the hints that brokers give to clients.
@@ -238,7 +238,7 @@ impl World {
         self.issuer.user.check(&self.issuer.coordinator, &self.hosts);
         self.clock.trace(|| "the broadcast has ended".to_owned());
         self.end_faults();
-        // Workers that were stopped now read their requests.
+        // Let the workers that were stopped read their requests.
         self.step();
         let mesh_settled_by = self.clock.now + Checker::mesh_time_max();
         while !self.checker.is_mesh_settled(&self.hosts) {
