@@ -1,4 +1,4 @@
-//! Tests that every message decodes to what was encoded, and that malformed bytes are refused without a panic.
+//! Checks that every message survives encoding and decoding, and that malformed bytes are rejected without a panic.
 
 use bytes::Bytes;
 use minicbor::{Decoder, Encoder};
@@ -18,20 +18,19 @@ fn decode(frames: &Encoded) -> Result<Message, MessageError> {
     Message::decode(&frames.header, frames.body.clone())
 }
 
-/// Positions to test: all of a short header, and about 300 of a long one.
+/// Returns the byte positions to test: all of them in a short header, and about 300 in a long one.
 fn positions(length: usize) -> impl Iterator<Item = usize> {
     (0..length).step_by(1 + length / 300)
 }
 
-/// Decodes bytes that may be malformed. If they decode, the message must stay the same when it is encoded and decoded
-/// again.
+/// Decodes bytes that may be malformed. If that succeeds, the message must survive another round trip unchanged.
 fn assert_refused_or_round_trips(header: &Bytes, body: Option<&Bytes>, what: &str) {
     if let Ok(message) = Message::decode(header, body.cloned()) {
         assert_eq!(decode(&message.encode()), Ok(message), "{what}");
     }
 }
 
-/// Returns the position after the fields, where a small body begins.
+/// Returns the position just past the fields, where an inline body begins.
 fn end_of_fields(header: &[u8]) -> usize {
     let mut decoder = Decoder::new(header);
     decoder.set_position(HEAD_BYTES);
@@ -100,7 +99,7 @@ fn incomplete_fields_are_refused() {
 
 #[test]
 fn unknown_fields_are_ignored() {
-    // A number, a text, a list of lists, and a map of indefinite length.
+    // A number, a string, a list of lists, and a map of indefinite length.
     let unknown: [&[u8]; 4] = [
         &[0x18, 0xff],
         b"\x63new",
@@ -109,7 +108,7 @@ fn unknown_fields_are_ignored() {
     ];
     // DISCONNECT has no list of fields, only a reason.
     for command in Command::ALL.iter().filter(|command| **command != Command::Disconnect) {
-        // Other samples leave out their last fields.
+        // Use the sample with the most fields, because the others omit their trailing ones.
         let of_command = samples()
             .into_iter()
             .filter(|sample| sample.message.command() == *command);
@@ -180,7 +179,8 @@ fn a_list_that_is_longer_than_its_frame_is_refused() {
 fn a_message_with_a_changed_byte_is_refused_or_round_trips() {
     for Sample { name, message } in all_samples() {
         let Encoded { header, body } = message.encode();
-        // Each kind of message has a short sample, too. For that one, every change is tried.
+        // Try only a few changes in long samples. Every kind of message also has a short sample, which gets all of
+        // them.
         let (places, changes) = if header.len() > 1000 { (16, 127) } else { (1, 1) };
         for at in positions(header.len()).step_by(places) {
             for change in (1..=255_u8).step_by(changes) {
@@ -196,7 +196,7 @@ fn a_message_with_a_changed_byte_is_refused_or_round_trips() {
     }
 }
 
-/// Random numbers by splitmix64, which gives the same numbers on every machine.
+/// A splitmix64 generator, which produces the same numbers on every machine.
 struct Random(u64);
 
 impl Random {

@@ -1,7 +1,7 @@
-//! The simulator of brokers and of the workers that start and kill them, on one host with a simulated clock. A seed
-//! decides which faults happen. Then the faults end, and a broker must serve.
+//! Simulates one host's brokers and the workers that start and kill them. The seed determines which faults occur. Once
+//! the faults end, a broker must be serving.
 //!
-//! The workers use the program's own state machines. The simulator replaces locks, state files and processes.
+//! The workers run zhit's real state machines, while the clock, locks, state files and processes are simulated.
 
 mod scenarios;
 mod world;

@@ -1,4 +1,4 @@
-//! Runs the simulators with many seeds. If a seed fails, runs it again and prints its events.
+//! Runs a simulator with many seeds. If a seed fails, replays it and prints its events.
 //!
 //! `ZHIT_SIM_SEEDS=100000 cargo test --test simulation NAME` runs more seeds. `ZHIT_SIM_SEED=7` runs one seed and prints
 //! its events.
@@ -11,14 +11,14 @@ use std::sync::{Mutex, Once};
 
 use zhit_core::protocol::mutation::{Rule, switch_off};
 
-/// If a rule is switched off, one of the first 1,000 seeds must fail. If the usual plans seldom test a rule, add a plan
+/// With a rule switched off, one of this many seeds must fail. If the usual plans rarely exercise a rule, add a plan
 /// that does.
 const MUTATION_SEEDS: u64 = 1000;
 
-/// A promise that a seed has broken.
+/// A guarantee that was violated during a seed's run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BrokenPromise {
-    /// The promise.
+    /// The guarantee, in words.
     pub(crate) invariant: &'static str,
     /// The processes and values that broke it.
     pub(crate) detail: String,
@@ -36,14 +36,14 @@ pub(crate) fn require(holds: bool, invariant: &'static str, detail: impl FnOnce(
     Err(BrokenPromise { invariant, detail })
 }
 
-/// How often each kind of event happened. The test prints it, so that a simulator that tests nothing is noticed.
+/// How many times each kind of event occurred. The test prints this, to expose a simulator that exercises nothing.
 pub(crate) type Tally = BTreeMap<String, u64>;
 
-/// The events of a seed that has kept all promises.
+/// Summarises a run that kept all promises.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Summary {
     pub(crate) tally: Tally,
-    /// Hash of all events in their order.
+    /// A hash of all events, in order.
     pub(crate) hash: u64,
 }
 
@@ -54,12 +54,13 @@ pub(crate) struct Simulator {
 }
 
 thread_local! {
-    /// The panic message of the seed that runs on this thread. `None`: no seed runs. `Some(None)`: no panic yet.
+    /// The panic message of the seed that is running on this thread. `None` if no seed is running, and `Some(None)`
+    /// until it panics.
     #[expect(clippy::option_option, reason = "three states, each needed")]
     static PANIC_MESSAGE: RefCell<Option<Option<String>>> = const { RefCell::new(None) };
 }
 
-/// Keeps the panic messages of seeds instead of printing them. `replay` prints the message of the seed that failed.
+/// Stores the seeds' panic messages instead of printing them. `replay` prints the message of the seed that failed.
 fn store_panic_messages() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -105,7 +106,7 @@ impl Simulator {
         }
     }
 
-    /// Runs this many seeds. `ZHIT_SIM_SEEDS` and `ZHIT_SIM_SEED` select others.
+    /// Runs `usual` seeds, unless `ZHIT_SIM_SEEDS` or `ZHIT_SIM_SEED` overrides that.
     pub(crate) fn run_seeds(self, usual: u64) {
         if let Some(seed) = number_from("ZHIT_SIM_SEED") {
             return self.replay(seed);

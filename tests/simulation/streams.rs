@@ -1,4 +1,5 @@
-//! Both ends of a stream, with a peer that sends nonsense. They may report a violation, but must not panic or keep more than a window.
+//! Tests both ends of a stream against a peer that sends nonsense. They may report a violation, but must not panic or
+//! buffer more than one window.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use zhit_core::protocol::{Moment, Status};
 const SEEDS: u64 = 3000;
 const STEPS: u32 = 60;
 
-/// Mostly a small number, so that it often names a place of the stream.
+/// Returns a random number that is usually small, so that it is often a valid position in the stream.
 fn number(rng: &mut Rng) -> u64 {
     match rng.within(0..10) {
         0 => u64::MAX - rng.within(0..3),

@@ -1,4 +1,4 @@
-//! Judges the Hits of workers that have only a failing version left (rule Q6).
+//! Checks which Hits go to workers that have only a failing version left (rule Q6).
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const GETS_A_CHANCE: &str = "Q6: a failing worker gets a chance to recover";
 
 pub(super) const GRACE: Duration = Duration::from_millis(1500);
 
-/// How long a caller may wait beside a failing slot: the longest hold, and the time until the next WANT.
+/// How long a caller may wait while a failing slot is idle: the longest hold, plus the time until the next WANT.
 pub(super) const HOLD_MAX: Duration = INTERVAL.saturating_mul(2).saturating_add(DELAY_MAX);
 
 /// When each host last got a Hit.
@@ -23,7 +23,7 @@ pub(super) const HOLD_MAX: Duration = INTERVAL.saturating_mul(2).saturating_add(
 pub(super) struct Judge([Moment; HOSTS.len()]);
 
 impl Judge {
-    /// Judges one step. `waiting_since`: when the oldest caller without a slot came.
+    /// Checks one step. `waiting_since` is the arrival time of the caller that has waited longest for a slot.
     pub(super) fn turn(&mut self, world: &World, hosts: &[Host], waiting_since: Option<Moment>) -> Verdict {
         let now = world.now;
         let free_since = hosts.iter().filter_map(Host::idle_since).min();
@@ -48,7 +48,8 @@ impl Judge {
         Ok(())
     }
 
-    /// The callers of the first host ask there first, and one of them comes in each interval.
+    /// Checks that the failing first host got a Hit recently. It should have, because its local callers try it first
+    /// and one arrives every interval.
     pub(super) fn check_chance(&self, now: Moment) -> Verdict {
         require(now.since(self.0[0]) <= GRACE + INTERVAL, GETS_A_CHANCE, || {
             format!("no Hit since {:?}", self.0[0])

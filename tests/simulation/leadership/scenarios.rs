@@ -1,5 +1,5 @@
-//! Tests when the workers start the next broker, for single faults. They do not test how long a process needs to start,
-//! because the simulator chooses this time.
+//! Checks when the workers start the next broker after a single fault. How long a process takes to start is not tested,
+//! because the simulator chooses that.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use zhit_core::protocol::{Moment, Timing, WorkerId};
 
 use super::world::{DETECTION_TIME, Fault, INTERVAL, PATIENCE, World};
 
-/// The time of the faults. A broker has served for a long time by then.
+/// When the faults occur. By then a broker has been serving for a long time.
 const FAULT_AT: Moment = Moment::from_micros(15_000_000);
 
-/// Tolerance: a worker checks the broker every quarter of an interval, and a little earlier before a vote.
+/// Allows for polling: a worker checks the broker every quarter interval, and a little sooner before a vote.
 const TOLERANCE: Duration = Duration::from_millis(100);
 
-/// Time between the last turn of the broker's loop and the fault. The workers count from that turn.
+/// The time from the broker's last loop turn to the fault. The workers measure from that turn.
 const LAST_TURN_BEFORE_FAULT: Duration = Duration::from_millis(250);
 
 const LONG: Duration = Duration::from_secs(50);
@@ -34,7 +34,7 @@ fn host_with_faults(workers: usize, faults: &[Fault]) -> World {
     world
 }
 
-/// Returns when the workers start further brokers, counted from the fault. In the end a broker must serve.
+/// Returns how long after the fault each new broker starts, and checks that one is serving in the end.
 fn start_times(workers: usize, faults: &[Fault]) -> Vec<Duration> {
     let mut world = host_with_faults(workers, faults);
     world.run_until(FAULT_AT + LONG);
@@ -43,7 +43,7 @@ fn start_times(workers: usize, faults: &[Fault]) -> Vec<Duration> {
     further.map(|process| process.started_at.since(FAULT_AT)).collect()
 }
 
-/// Checks that the workers start one more broker, at this time after the fault.
+/// Checks that the workers start exactly one new broker, this long after the fault.
 fn assert_one_start_after(workers: usize, faults: &[Fault], after: Duration) {
     let start_times = start_times(workers, faults);
     let is_right = matches!(start_times[..], [at] if after <= at + LAST_TURN_BEFORE_FAULT && at <= after + TOLERANCE);
@@ -62,7 +62,7 @@ fn a_dead_broker_is_replaced_at_once_by_one_process() {
     }
 }
 
-/// Until the worker has found the broker in the lock file, it does not watch its process.
+/// The worker does not watch a broker's process until it has found that broker in the lock file.
 #[test]
 fn a_worker_looks_for_a_broker_at_once_if_an_unknown_one_answers() {
     let mut watcher = Watcher::on_host(World::new(1, 1, false), WorkerId(1), Timing::default());
@@ -103,8 +103,8 @@ fn if_a_starting_worker_stops_another_one_starts_a_broker_after_a_second() {
 
 #[test]
 fn a_broker_that_hangs_at_its_start_is_replaced() {
-    // If the broker hangs before it has the lock, another worker starts one a second later. If it hangs after that, the
-    // workers must vote.
+    // If the broker hangs before taking the lock, another worker starts one a second later. If it hangs afterwards, the
+    // workers have to vote.
     for (has_role, after) in [(false, Duration::from_secs(1)), (true, DETECTION_TIME)] {
         let start_times = start_times(3, &[Fault::NextHangs(has_role), Fault::BrokerDies]);
         let is_right = matches!(start_times[..], [_, at] if after <= at && at < after + TOLERANCE);

@@ -22,29 +22,29 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// A time that is never reached.
 const NEVER: Moment = Moment::from_micros(u64::MAX);
 
-/// The time of the host's clock at the start, in seconds since 1970.
+/// The host's wall-clock time at the start, in Unix seconds.
 const START_UNIX_SECONDS: u64 = 1_795_000_000;
 
-/// How many bytes of the lock file are for processes that start a broker, as in `src/runtime/lock.rs`.
+/// How many bytes of the lock file are reserved for processes that start a broker, as in `src/runtime/lock.rs`.
 const STARTERS_MAX: usize = 15;
 
-/// How many numbers of the broker's state file this simulation needs.
+/// How many 64-bit words of the broker's state file this simulation needs.
 const FILE_WORDS: usize = 32;
 
-/// Longest time from the end of the faults until a broker serves: the detection time, twice the patience, and some
-/// starts.
+/// How soon a broker must be serving after the faults end: the detection time, twice the patience, and a few starts.
 const RECOVERY_MAX: Duration = Duration::from_secs(25);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
     BrokerDies,
-    /// `None`: until a worker kills the broker.
+    /// The broker is stopped for this long or, with `None`, until a worker kills it.
     BrokerStops(Option<Duration>),
-    /// The broker answers PINGs late, but its loop turns.
+    /// The broker answers PINGs late, but its loop keeps running.
     BrokerIsSlow(Duration),
-    /// The next broker hangs at its start. True: after it has locked its byte. False: before that.
+    /// The next broker hangs during startup: after taking its lock if true, and before that if false.
     NextHangs(bool),
-    /// The next worker that starts a broker is stopped for this time. True: before its broker runs. False: after that.
+    /// The next worker to start a broker is stopped for this long: before launching the broker if true, and afterwards
+    /// if false.
     StarterStops(bool, Duration),
     WorkerDies(usize),
     WorkerStops(usize, Duration),
@@ -52,12 +52,11 @@ pub(crate) enum Fault {
     HostSleeps(Duration),
     DirectoryWiped,
     ClockSetBack,
-    /// The end of the faults. Stopped workers continue. A stopped broker stays stopped, and the workers must replace
-    /// it.
+    /// The faults end, and stopped workers resume. A stopped broker stays stopped, so the workers must replace it.
     End,
 }
 
-/// The process of a broker. Its pid is its index in `World::processes` plus one.
+/// A broker's process. Its pid is its index in `World::processes` plus one.
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) started_at: Moment,
@@ -66,13 +65,13 @@ pub(crate) struct Process {
     alive: bool,
     stopped_until: Moment,
     next_turn_at: Moment,
-    /// When the broker's loop turned last. Zero before it serves.
+    /// When the broker's loop last turned, or zero if the broker is not serving yet.
     turned_at: Moment,
-    /// The index of the directory whose lock the broker has.
+    /// The index of the directory whose lock the broker holds.
     dir: usize,
     has_role: bool,
     slow_until: Moment,
-    /// The workers whose PINGs are not answered yet.
+    /// The workers whose PINGs have not been answered yet.
     pinging_workers: Vec<usize>,
 }
 
@@ -85,12 +84,12 @@ struct Worker {
     turned_at: Moment,
     /// The end of the last long stop.
     awake_since: Moment,
-    /// `None` while the worker's loop turns.
+    /// `None` while the worker is in the middle of a turn, or after it has died.
     watcher: Option<Watcher<World>>,
     vote: u64,
     highest_term: Term,
     has_answer: bool,
-    /// The pid of the last process that has ended since the last turn of the worker's loop.
+    /// The pid of the latest process to exit since the worker's previous turn.
     ended_pid: Option<u32>,
 }
 
@@ -101,7 +100,7 @@ enum Event {
     Fault,
 }
 
-/// The files of a runtime directory. If a fault removes it, the host gets another one.
+/// The files of a runtime directory. If a fault removes the directory, the host gets a new one.
 struct Directory {
     /// The process that has locked the broker's byte.
     broker: Option<u32>,
@@ -118,14 +117,14 @@ pub(crate) struct World {
     pub(crate) processes: Vec<Process>,
     dirs: Vec<Directory>,
     faults: Vec<(Moment, Fault)>,
-    /// The index of the worker whose loop turns now.
+    /// The index of the worker that is taking its turn.
     current_worker: usize,
     next_hangs: Option<bool>,
     starter_stops: Option<(bool, Duration)>,
-    /// Whether workers may be stopped directly before they kill a broker.
+    /// Whether workers may be stopped just before they kill a broker.
     may_stop_killers: bool,
     clock_set_back_seconds: u64,
-    /// When the current broker began to serve. `None` if no broker serves.
+    /// When the current broker began serving, or `None` if no broker is serving.
     pub(crate) serves_since: Option<Moment>,
     tally: Tally,
 }
@@ -342,7 +341,7 @@ impl World {
         let before = std::mem::replace(&mut self.current_worker, index);
         let mut started = self.processes.iter().filter(|process| process.starter == index);
         let none_left = started.all(|process| !process.alive);
-        // The watcher owns its host, so give it this world for the length of the turn.
+        // The watcher owns its host, so lend it this world for the duration of the turn.
         std::mem::swap(&mut watcher.host, self);
         if ended.is_some() {
             watcher.on_end(ended, none_left);
@@ -365,7 +364,8 @@ impl World {
         }
     }
 
-    /// A worker continues. If it was stopped for long, it must observe the broker anew before it votes (rule A3).
+    /// Records when a worker resumes after a long stop, because it must then watch the broker afresh before it votes
+    /// (rule A3).
     fn notice_pause(&mut self, index: usize) {
         let worker = &mut self.workers[index];
         if self.now.since(worker.turned_at) > INTERVAL + INTERVAL / 4 {
@@ -373,8 +373,8 @@ impl World {
         }
     }
 
-    /// Stops the current worker in the middle of its turn, while other processes continue. If further workers are
-    /// stopped in the same way, this one continues after them.
+    /// Stops the current worker in the middle of its turn, while the other processes keep running. These calls nest, so
+    /// if more workers are stopped this way, this one resumes only after them.
     fn stop_current_worker(&mut self, span: Duration) {
         let index = self.current_worker;
         self.workers[index].stopped_until = self.now + span;
@@ -525,7 +525,7 @@ impl Host for World {
         Ok(self.dir().broker)
     }
 
-    /// In this simulation no pid is used twice, so there is nothing to hold.
+    /// The simulation never reuses a pid, so it needs no handle to the process.
     fn open_broker(&mut self, _: Option<u32>) {}
 
     fn broker_file(&self) -> Option<BrokerFile> {
