@@ -75,7 +75,7 @@ fn every_sample_decodes_to_itself() {
 }
 
 #[test]
-fn every_command_has_a_sample_of_its_name() {
+fn every_command_has_a_sample_named_after_it() {
     for command in Command::ALL {
         let name = format!("{command:?}").to_uppercase();
         let has_command = |sample: &Sample| sample.message.head().command == *command;

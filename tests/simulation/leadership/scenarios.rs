@@ -89,7 +89,7 @@ fn stopped_workers_do_not_count_after_twice_the_patience() {
 }
 
 #[test]
-fn if_a_starting_worker_stops_another_one_starts_a_broker_after_a_second() {
+fn another_worker_starts_the_broker_after_a_second_if_the_first_one_is_stopped() {
     let stops = |before| [Fault::StarterStops(before, PATIENCE), Fault::BrokerDies];
     let start_times = start_times(3, &stops(true));
     let second = Duration::from_secs(1);
@@ -102,7 +102,7 @@ fn if_a_starting_worker_stops_another_one_starts_a_broker_after_a_second() {
 }
 
 #[test]
-fn a_broker_that_hangs_at_its_start_is_replaced() {
+fn a_broker_that_hangs_during_startup_is_replaced() {
     // If the broker hangs before taking the lock, another worker starts one a second later. If it hangs afterwards, the
     // workers have to vote.
     for (has_role, after) in [(false, Duration::from_secs(1)), (true, DETECTION_TIME)] {
