@@ -1,7 +1,7 @@
-//! The simulator of Hits: clients, slots and brokers on a simulated network and clock. A seed decides which faults
-//! happen. Then the faults end, and everything must finish.
+//! Simulates Hits between clients, slots and brokers, with a fake network and clock. The seed determines which faults
+//! occur. Once the faults end, everything must finish.
 //!
-//! The clients, slots and brokers are the program's own state machines.
+//! The clients, slots and brokers are zhit's real state machines.
 
 mod actions;
 mod callers;
@@ -42,7 +42,7 @@ fn a_seed_replays_identically() {
     SIMULATOR.check_determinism(40);
 }
 
-/// These tests prove that the simulator can fail: if one rule is switched off, a seed notices.
+/// Proves that the simulator can fail: with any one of these rules switched off, some seed must notice.
 #[cfg(debug_assertions)]
 mod mutations {
     use zhit_core::protocol::mutation::Rule;

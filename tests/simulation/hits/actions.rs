@@ -67,7 +67,7 @@ impl World {
         })
     }
 
-    /// Calls a client's state machine. Then the client writes and reads, and sends its messages.
+    /// Calls a client's state machine, then lets the client write, read and send its messages.
     pub(crate) fn with_client(&mut self, index: usize, act: impl FnOnce(&mut Session, Moment, &mut Outbox)) -> Verdict {
         let now = self.now;
         let client = &mut self.clients[index];
@@ -128,7 +128,7 @@ impl World {
         Ok(())
     }
 
-    /// Calls a slot's state machine. Then its handler continues.
+    /// Calls a slot's state machine, then lets its handler continue.
     pub(crate) fn with_slot(&mut self, index: usize, act: impl FnOnce(&mut Slot, Moment, &mut Vec<Action>)) -> Verdict {
         let now = self.now;
         if !self.slots[index].is_alive {
@@ -267,7 +267,7 @@ impl World {
         Ok(())
     }
 
-    /// OPENED names the client that has the Hit now, and its first request.
+    /// Records from OPENED which client now has the Hit, and the number of that client's first request.
     fn record_attachment(&mut self, message: &Message) {
         if let Message::Opened(opened) = message {
             let hit = hit_index(opened.hit);
@@ -364,7 +364,7 @@ impl World {
                 self.clients[index].start(self.now);
                 self.with_client(index, |_, _, _| {})?;
             }
-            // The slot notices the end of the connection.
+            // The slot notices that the caller's connection has closed.
             Event::ClientCrashes(index) if self.clients[index].slot.is_some() => {
                 self.with_client(index, |machine, _, out| machine.abandon(out))?;
             }
@@ -403,8 +403,9 @@ impl World {
         }
     }
 
-    /// Perhaps kills the broker directly after it has sent OPEN to a slot, and stops the slot's process for a while. So
-    /// the next broker may get an OPEN for the same Hit before the slot has read its own (rules L16 to L19).
+    /// Sometimes kills the broker just after it has sent OPEN to a slot, and suspends the slot's process for a while.
+    /// The next broker may then receive an OPEN for the same Hit before the slot has read the first one (rules L16 to
+    /// L19).
     fn kill_broker_after_lease(&mut self, peer: Peer) {
         if self.lease_kills == 0 || self.now >= self.plan.heals_at || self.rng.chance(50.0) {
             return;
@@ -425,7 +426,7 @@ impl World {
         }
     }
 
-    /// Connects a socket to the broker of this generation, if it still runs.
+    /// Connects a socket to the broker of this generation, if that broker is still running.
     pub(crate) fn connect_to_broker(&mut self, node: Node, generation: u32) -> Verdict {
         if self.broker.generation != generation || self.broker.machine.is_none() {
             return Ok(());
@@ -476,7 +477,7 @@ impl World {
     fn worker_starts(&mut self, index: usize) -> Verdict {
         let id = self.workers[index].plan.id;
         if self.workers.iter().any(|other| other.is_alive && other.plan.id == id) {
-            // Another process has the lock of this id.
+            // Another process still holds the lock for this id.
             return Ok(());
         }
         self.workers[index].is_alive = true;
@@ -552,7 +553,7 @@ impl World {
         Ok(())
     }
 
-    /// Ends a slot's thread. With its last slot, the worker exits.
+    /// Ends a slot's thread. The worker exits when its last slot ends.
     fn end_slot(&mut self, index: usize) {
         self.slots[index].is_alive = false;
         self.books.slot_died(index);
@@ -567,8 +568,8 @@ impl World {
     }
 }
 
-/// Checks that a state machine keeps no more than the window: pieces and bytes that wait for their reader, and bytes
-/// for repetition.
+/// Checks that a state machine buffers no more than the window. That applies to the pieces and bytes waiting to be
+/// read, and to the bytes kept for retransmission.
 fn check_window((pieces, waiting, kept): (usize, u64, usize), who: impl FnOnce() -> String) -> Verdict {
     let messages = WINDOW_BYTES / MESSAGE_COST_BYTES;
     let is_within = pieces as u64 <= messages + waiting && waiting.max(kept as u64) <= WINDOW_BYTES;

@@ -1,7 +1,9 @@
-//! The clients of a listener. It opens a Hit for a client, or takes one that a slot has offered, and passes the client's
-//! connection to the slot (rule O7). From then on, the client's state machine runs on the slot's thread.
+//! A simulated listener and its callers. For each caller, the listener opens a Hit or takes one that a slot has
+//! offered, and passes the caller's connection to the slot (rule O7). From then on, the caller's state machine runs on
+//! the slot's thread.
 //!
-//! The real [`Backlog`], [`CallerConnection`](zhit_core::slot::connection::CallerConnection) and [`Offering`] decide. The simulated handlers take no loans; `lending.rs` has those.
+//! The real [`Backlog`], [`CallerConnection`](zhit_core::slot::connection::CallerConnection) and [`Offering`] make the
+//! decisions. The simulated handlers never borrow a connection; `lending.rs` covers that.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -26,26 +28,27 @@ use super::trace::{hit_index, message_text};
 use super::world::{Event, World, decode};
 use crate::seeds::{BrokenPromise, Verdict, require};
 
-/// So long before the end of its wait, a held caller asks the broker.
+/// A caller in the backlog asks the broker this long before its wait expires.
 const ASKS_BEFORE: Duration = Duration::from_millis(250);
 
-/// When a caller has come, and its index.
+/// A caller's arrival time and index.
 type Ticket = (Moment, usize);
 
-/// The listener. It never fails.
+/// The simulated listener, which is never subject to faults.
 #[derive(Default)]
 pub(crate) struct Listener {
-    /// What slots have offered: the slot, the Hit and the pool.
+    /// The slots' current offers: the slot, the Hit and the pool.
     offers: Vec<(usize, HitKey, usize)>,
     backlogs: BTreeMap<usize, Backlog<Ticket>>,
-    /// The callers without a slot. Those that are held have the time at which they ask.
+    /// The callers without a slot. Those in the backlog map to the time at which they will ask the broker.
     waiting: BTreeMap<Ticket, Option<Moment>>,
-    /// For each pool, when the last permit ends without RECALL.
+    /// For each pool, when the latest permit expires unless it is recalled.
     permits: BTreeMap<usize, Moment>,
     wakes_at: Option<Moment>,
 }
 
-/// What has happened to the connections of a slot in one step. A connection is the index of its client, and the key of its Hit.
+/// Records what happened to a slot's connections during one step. A connection is represented by its client's index and
+/// its Hit's key.
 #[derive(Default)]
 pub(crate) struct Connections {
     /// Whether the slot can connect to a server.
@@ -153,7 +156,7 @@ impl World {
         }
     }
 
-    /// Notes where the callers stand after an event, and gives their turn to those that are held.
+    /// Updates the callers' standings after an event, and lets those in the backlog proceed when it is their turn.
     pub(crate) fn turn_listener(&mut self) -> Verdict {
         for (ticket, in_backlog_until) in self.listener.waiting.clone() {
             let caller = &self.clients[ticket.1];
@@ -189,7 +192,8 @@ impl World {
         Ok(())
     }
 
-    /// Reads permits and RECALL from a message of the broker for this caller. Each caller has its own connection here.
+    /// Handles a permit or RECALL that the broker sent to this caller. In this simulation, each caller has its own
+    /// connection to the broker.
     pub(crate) fn listener_receives(&mut self, client: usize, message: &Message) -> Verdict {
         let pool = self.clients[client].plan.pool;
         let backlog = self.listener.backlogs.entry(pool).or_default();
@@ -215,7 +219,7 @@ impl World {
         backlogs.find_map(|(pool, backlog)| backlog.next(self.now, has_offer(*pool)))
     }
 
-    /// Returns whether a slot waits for this caller.
+    /// Passes the caller to a slot that has made an offer. Returns false if there is none.
     fn pass_to_waiting_slot(&mut self, ticket: Ticket) -> Result<bool, BrokenPromise> {
         let (client, pool) = (ticket.1, self.clients[ticket.1].plan.pool);
         while let Some(at) = self.listener.offers.iter().rposition(|(_, _, of)| *of == pool) {
@@ -233,7 +237,8 @@ impl World {
 
     fn check_order(&self, ticket: Ticket) -> Verdict {
         let pool = self.clients[ticket.1].plan.pool;
-        // With a permit, an offer shows that the broker has leased slots to the callers in its queue.
+        // While a permit is valid, an offer implies that the broker has already leased slots to the callers in its
+        // queue.
         let has_permit = self.listener.permits.get(&pool).is_some_and(|until| self.now < *until);
         let is_overtaken = |((_, earlier), in_backlog_until): &(&Ticket, &Option<Moment>)| {
             let caller = &self.clients[*earlier];
@@ -249,7 +254,7 @@ impl World {
         )
     }
 
-    /// The broker leases this slot.
+    /// Records that the broker has leased this slot.
     pub(crate) fn on_slot_leased(&mut self, slot: usize) {
         self.slots[slot].offering = Offering::No;
         self.slots[slot].has_declined = false;
@@ -278,12 +283,12 @@ impl World {
         self.push(at, Event::ClientsPassed(slot));
     }
 
-    /// The connection of a client ends without a result, because its slot has died.
+    /// Closes a client's connection without a result, because its slot has died.
     fn disconnect(&mut self, client: usize) {
         self.clients[client].has_crashed |= !self.clients[client].is_finished();
     }
 
-    /// A slot takes the connections that have arrived.
+    /// Lets a slot take the connections that have been passed to it.
     pub(crate) fn take_clients(&mut self, slot: usize) -> Verdict {
         for client in std::mem::take(&mut self.slots[slot].inbox) {
             let (now, key) = (self.now, self.clients[client].key);
@@ -293,7 +298,7 @@ impl World {
                 self.disconnect(client);
                 continue;
             }
-            // After OPEN, the slot has connected to its server already.
+            // Only an offered Hit can lack a server. After OPEN, the slot is already connected to one.
             let is_offered = node.offered.take_if(|offered| *offered == key).is_some();
             let has_server = !is_offered || fails.is_none_or(|(from, until)| !(from..until).contains(&now));
             let (mut io, mut out) = (
@@ -349,7 +354,7 @@ impl World {
         Ok(true)
     }
 
-    /// The client on the thread of this slot.
+    /// Returns the client that runs on this slot's thread.
     pub(crate) fn client_in(&self, slot: usize) -> Option<usize> {
         let (client, key) = self.slots[slot].connection.served()?;
         (self.slots[slot].machine.serving()?.0 == *key).then_some(*client)
@@ -369,7 +374,7 @@ impl World {
         }
     }
 
-    /// After the Hit of a caller, the slot waits for the next one, unless another client wants it.
+    /// After a caller's Hit, lets the slot offer itself to the next caller, unless another client wants the slot.
     pub(crate) fn offer_if_idle(&mut self, slot: usize) -> Verdict {
         let (now, hit) = (self.now, self.books.hits.len());
         let node = &mut self.slots[slot];
@@ -403,7 +408,7 @@ impl World {
         Ok(())
     }
 
-    /// Takes back the offer of a slot, unless a client has come.
+    /// Withdraws a slot's offer, unless a caller has already arrived.
     pub(crate) fn withdraw_offer(&mut self, slot: usize) -> Verdict {
         self.take_clients(slot)?;
         self.slots[slot].offered = None;
@@ -411,7 +416,7 @@ impl World {
         Ok(())
     }
 
-    /// The clients of a slot that has died lose their connections.
+    /// Disconnects the clients of a slot that has died.
     pub(crate) fn disconnect_clients_of(&mut self, slot: usize) {
         (0..self.clients.len())
             .filter(|client| self.clients[*client].slot == Some(slot))
@@ -420,7 +425,7 @@ impl World {
             .for_each(|client| self.disconnect(client));
     }
 
-    /// The process whose thread runs the machine of a client.
+    /// Returns the node whose thread runs a client's state machine.
     pub(crate) fn thread_of(&self, client: usize) -> Node {
         self.clients[client].slot.map_or(Node::Client(client), Node::Slot)
     }

@@ -1,5 +1,5 @@
-//! Checks the flow control from the messages alone: no sender exceeds its credit. Each request and reply costs its
-//! bytes and 64 more (rules S2, S3).
+//! Checks flow control using only the messages: no sender may exceed its credit. Each request and reply costs its size
+//! plus 64 bytes (rules S2, S3).
 
 use std::collections::BTreeMap;
 
@@ -13,14 +13,14 @@ use crate::seeds::{Verdict, require};
 /// One stream of requests or replies.
 #[derive(Debug)]
 struct Account {
-    /// The place after the last byte that was sent: `seq` and offset.
+    /// The position after the last byte sent, as `seq` and offset.
     furthest: (u64, u64),
-    /// The credit that was used, and the credit that the receiver has given.
+    /// The credit used so far, and the credit that the receiver has granted.
     position: u64,
     limit: u64,
 }
 
-/// The streams by Hit, attach number, and whether they are requests.
+/// The streams, indexed by Hit, attach number, and whether they carry requests.
 #[derive(Debug, Default)]
 pub(crate) struct Credit(BTreeMap<(usize, u32, bool), Account>);
 
@@ -39,7 +39,7 @@ impl Credit {
         account.limit = account.limit.max(ack.limit);
     }
 
-    /// A client or a slot has received a message, which may give it more credit.
+    /// Records any credit that a received message grants to a client or a slot.
     pub(crate) fn on_received(&mut self, message: &Message) {
         match message {
             Message::Opened(m) => self.raise_limit(m.hit, m.attach.0, true, m.ack),
@@ -52,7 +52,7 @@ impl Credit {
         }
     }
 
-    /// A client or a slot sends a message, which may use credit.
+    /// Charges a message from a client or a slot against the sender's credit.
     pub(crate) fn on_sent(&mut self, message: &Message) -> Verdict {
         match message {
             Message::Open(m) => self.spend(m.hit, m.attach.0, true, &m.packet),

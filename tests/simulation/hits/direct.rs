@@ -11,10 +11,10 @@ use super::trace::{hit_index, message_hash, message_text};
 use super::world::{Event, World, address_of, decode, frames_text, peer_of};
 use crate::seeds::{BrokenPromise, Verdict};
 
-/// Pause before a client connects again if its slot did not accept the connection.
+/// How long a client waits before reconnecting if its slot did not accept the connection.
 const RECONNECT_AFTER: Duration = Duration::from_millis(300);
 
-/// Longest time until a client notices that an idle connection has closed, in microseconds.
+/// The longest that a client takes to notice that an idle connection has closed, in microseconds.
 const LOSS_NOTICED_WITHIN_US: u64 = 250_000;
 
 #[derive(Debug)]
@@ -109,7 +109,7 @@ impl World {
             self.note(|| format!("lost on direct connection {connection}: {}", message_text(message)));
             return Ok(true);
         }
-        // Direct connections have high numbers, so that they differ from connections to brokers.
+        // Set the top bit to distinguish direct connections from connections to brokers.
         let number = connection | 0x8000_0000;
         let crossed = self.links.cross_wire(now, to_slot, &frames);
         let arrival_times = crossed.map_or_else(

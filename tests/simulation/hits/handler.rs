@@ -1,4 +1,4 @@
-//! A simulated handler. It reads and writes at different speeds, and may answer early, fail, or end late.
+//! A simulated handler. It reads and writes at varying speeds, and may answer early, fail, or be slow to stop.
 
 use std::time::Duration;
 
@@ -17,24 +17,24 @@ pub(crate) struct Handler {
     pub(crate) seq: u64,
     /// The handler reads at most this many bytes of the request.
     reads_max: u64,
-    /// Most bytes of one read or write, and the pause after it.
+    /// The maximum size of one read or write, and the pause after it.
     chunk_max: u64,
     chunk_pause: Duration,
     /// Whether the handler writes its reply while it still reads.
     full_duplex: bool,
-    /// The length of the reply, in bytes. `None`: as long as the part of the request that was read.
+    /// The length of the reply in bytes, or `None` to reply with as many bytes as were read.
     reply: Option<u64>,
     /// How many bytes the handler writes to stderr.
     stderr_bytes: u64,
-    /// Time between the end of reading and the reply.
+    /// The delay between finishing reading and replying.
     think_time: Duration,
     status: Status,
     note: String,
-    /// Time from the stop signal to the end.
+    /// How long the handler takes to exit after the stop signal.
     stop_time: Duration,
-    // The state of the handler follows.
+    // The remaining fields are the handler's running state.
     next_at: Moment,
-    /// How many bytes wait in the pipe, how many were read, and whether the pipe has the end of the request.
+    /// How many bytes are waiting in the pipe, how many have been read, and whether the end of the request has arrived.
     unread: u64,
     read: u64,
     has_eof: bool,
@@ -54,7 +54,7 @@ pub(crate) enum Step {
     Ended(Status, String),
 }
 
-/// The size of a client's requests. It limits the work of the handler, so that each seed finishes.
+/// The size of a client's requests, which bounds the handler's work so that every seed finishes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scale {
     /// How many requests the client has.
@@ -132,7 +132,7 @@ impl Handler {
         }
     }
 
-    /// Makes this handler return its request at once.
+    /// Makes this handler echo its request immediately.
     pub(crate) fn echo(self) -> Self {
         Self {
             reads_max: u64::MAX,

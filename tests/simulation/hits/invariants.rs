@@ -13,11 +13,11 @@ use zhit_core::session::{Ledger, Outcome};
 use super::trace::hit_index;
 use crate::seeds::{Verdict, require};
 
-/// Longest body in any plan.
+/// The size of the largest body in any plan.
 const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Returns random bytes. Every body is a part of them, so bodies are cheap to make and to compare, and differ from each
-/// other.
+/// Returns a fixed block of random bytes. Every body is a slice of it, so bodies are distinct, yet cheap to create and
+/// compare.
 fn pattern() -> &'static [u8] {
     static PATTERN: OnceLock<Vec<u8>> = OnceLock::new();
     PATTERN.get_or_init(|| {
@@ -28,12 +28,12 @@ fn pattern() -> &'static [u8] {
     })
 }
 
-/// A body: the position in `pattern` where it starts.
+/// A body, identified by where it starts in `pattern`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Body(usize);
 
 impl Body {
-    /// Returns the request of a client with this number.
+    /// Returns the body of a client's request number `seq`.
     pub(crate) const fn request(client: usize, seq: u64) -> Self {
         Self(mix(mix(client as u64) ^ seq) as usize % BODY_BYTES_MAX)
     }
@@ -62,7 +62,7 @@ pub(crate) struct Run {
     pub(crate) slot: usize,
     /// The client that has sent the request.
     pub(crate) client: usize,
-    /// How many bytes the handler has got, and whether it has got the end.
+    /// How many bytes the handler has received, and whether they include the end of the request.
     pub(crate) read: u64,
     pub(crate) has_eof: bool,
     /// The output of the handler: body and stderr.
@@ -74,12 +74,12 @@ pub(crate) struct Run {
 /// The events of one Hit.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HitBook {
-    /// The clients that have had the Hit, in order, each with the number of its first request.
+    /// The clients that have used the Hit, in order, each with the number of its first request.
     pub(crate) attached: Vec<(u64, usize)>,
     pub(crate) runs: BTreeMap<u64, Run>,
     /// The attach numbers whose clients have closed the Hit, or will close it after the last reply.
     closed: Vec<u32>,
-    /// The living slots that serve the Hit now.
+    /// The live slots that are currently serving the Hit.
     serving: Vec<usize>,
     /// The highest attach number in OPENED. If a slot ends before the Hit has begun, the next slot gets a higher one.
     attach: Attach,
@@ -110,8 +110,8 @@ pub(crate) struct Books {
 }
 
 impl Books {
-    /// Creates empty books. For each client, `clients` has the lengths of its requests, and whether it takes over a
-    /// Hit.
+    /// Creates empty records. For each client, `clients` yields the lengths of its requests and whether it takes over
+    /// an existing Hit.
     pub(crate) fn new(clients: impl Iterator<Item = (Vec<u64>, bool)>) -> Self {
         let (requests, attaches): (Vec<_>, Vec<_>) = clients.unzip();
         Self {
@@ -123,18 +123,18 @@ impl Books {
         }
     }
 
-    /// A slot reports that this client has the Hit from this request on.
+    /// Records a slot's report that this client has the Hit, starting with request `first_seq`.
     pub(crate) fn attached(&mut self, hit: usize, attach: Attach, client: usize, first_seq: u64) {
         self.hits[hit].attach = attach.max(self.hits[hit].attach);
         let attached = &mut self.hits[hit].attached;
         if attached.last() != Some(&(first_seq, client)) {
             attached.push((first_seq, client));
-            // The last report counts. If a client has missed the first one, it may attach again, with a higher number.
+            // The latest report wins, because a client that missed the first one may attach again with a higher number.
             self.first_seq[client] = Some(first_seq);
         }
     }
 
-    /// A client or a slot sends a message. Only the client that has the Hit may close it.
+    /// Records a message from a client or a slot, and checks that only the Hit's current client closes it.
     pub(crate) fn sent(&mut self, message: &Message) -> Verdict {
         match message {
             Message::Close(close) => self.hits[hit_index(close.hit)].closed.push(close.attach.0),
@@ -151,7 +151,7 @@ impl Books {
         Ok(())
     }
 
-    /// A living slot reports which Hit it serves. This is called after each step.
+    /// Records which Hit a live slot is serving. Called after each step.
     pub(crate) fn serves(&mut self, slot: usize, hit: Option<usize>) -> Verdict {
         let (before, _) = self.slots.entry(slot).or_default();
         if *before == hit {
@@ -169,14 +169,14 @@ impl Books {
         })
     }
 
-    /// The slot's process has ended, and its handler, too.
+    /// Records that the slot's process has died, along with its handler.
     pub(crate) fn slot_died(&mut self, slot: usize) {
         if let Some((Some(hit), _)) = self.slots.remove(&slot) {
             self.hits[hit].serving.retain(|other| *other != slot);
         }
     }
 
-    /// A handler starts.
+    /// Records that a handler has started, and checks that it was allowed to.
     pub(crate) fn started(&mut self, slot: usize, hit: usize, seq: u64) -> Verdict {
         let (_, handler) = self.slots.entry(slot).or_default();
         require(!*handler, "a slot runs one handler at a time", || {
@@ -214,7 +214,7 @@ impl Books {
         Ok(())
     }
 
-    /// A handler gets a piece of its request.
+    /// Checks a piece of a request that a handler receives.
     pub(crate) fn handler_read(&mut self, hit: usize, seq: u64, piece: &Piece) -> Verdict {
         let Some(run) = self.hits[hit].runs.get_mut(&seq) else {
             return require(false, "only running handlers get input", || {
@@ -241,7 +241,7 @@ impl Books {
         Ok(())
     }
 
-    /// A handler writes a piece of its reply.
+    /// Records a piece of a reply that a handler writes.
     pub(crate) fn handler_wrote(&mut self, hit: usize, seq: u64, channel: Channel, body: Body, length: u64) {
         if let Some(run) = self.hits[hit].runs.get_mut(&seq) {
             let written = &mut run.written[channel as usize];
@@ -250,7 +250,7 @@ impl Books {
         }
     }
 
-    /// A handler has ended.
+    /// Records how a handler ended.
     pub(crate) fn ended(&mut self, slot: usize, hit: usize, seq: u64, status: Status, note: &str) {
         if let Some((_, handler)) = self.slots.get_mut(&slot) {
             *handler = false;
@@ -260,7 +260,7 @@ impl Books {
         }
     }
 
-    /// A slot reports that a Hit is over.
+    /// Records a slot's report that its Hit is over.
     pub(crate) fn slot_ended_hit(&mut self, slot: usize) -> Verdict {
         let (before, handler) = self.slots.remove(&slot).unwrap_or_default();
         if let Some(before) = before {
@@ -271,7 +271,7 @@ impl Books {
         })
     }
 
-    /// A client reads a piece of a reply.
+    /// Checks a piece of a reply that a client reads.
     pub(crate) fn read(&mut self, client: usize, hit: usize, piece: &Piece) -> Verdict {
         let first = self.first_seq[client].unwrap_or(1);
         let read = &mut self.reads[client];
@@ -319,11 +319,11 @@ impl Books {
         Ok(())
     }
 
-    /// Checks the numbers of requests in CLOSED against the handlers that have run.
+    /// Checks the request numbers in CLOSED against the handlers that actually ran.
     pub(crate) fn check_closed(&self, hit: usize, closed: &Closed) -> Verdict {
         let HitBook { runs, attach, .. } = &self.hits[hit];
         if closed.attach < *attach {
-            // This is about an earlier slot or client.
+            // This CLOSED refers to an earlier slot or client.
             return Ok(());
         }
         let started = runs.last_key_value().map_or(0, |(seq, _)| *seq);

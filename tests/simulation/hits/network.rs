@@ -20,7 +20,7 @@ pub(crate) struct Links {
     stalls: Vec<Stall>,
     rng: Rng,
     is_healed: bool,
-    /// When the last message of each link arrives, to keep the order.
+    /// When the latest message on each link will arrive, so that later ones do not overtake it.
     last_arrivals: BTreeMap<Link, Moment>,
     /// The two directions of the slow link: to clients, and to slots.
     pub(crate) lanes: [Lane; 2],
@@ -44,7 +44,7 @@ impl Links {
         self.is_healed = true;
     }
 
-    /// Whether all messages to and from this process are lost now.
+    /// Whether all messages to and from this process are currently being lost.
     pub(crate) fn is_cut(&self, now: Moment, node: Node) -> bool {
         let cut = |cut: &Cut| node == cut.node && cut.from <= now && now < cut.until;
         !self.is_healed && self.cuts.iter().any(cut)
@@ -57,7 +57,7 @@ impl Links {
         self.plan.wire.map(|wire| lane.pass(now, wire, bytes as u64))
     }
 
-    /// Returns when a message arrives that is sent now. It may arrive once, twice or never.
+    /// Returns the arrival times of a message that is sent now. It may arrive once, twice or never.
     pub(crate) fn arrival_times(&mut self, now: Moment, link: Link, client: Option<usize>) -> [Option<Moment>; 2] {
         let stall = |stall: &&Stall| link.1 && client == Some(stall.client) && stall.from <= now && now < stall.until;
         if let Some(stall) = self.stalls.iter().find(stall).filter(|_| !self.is_healed) {

@@ -1,4 +1,4 @@
-//! The processes and threads of the simulation. Each has a state machine of the program, and what its loop needs.
+//! The simulated processes and threads. Each wraps one of zhit's state machines with the state that its loop needs.
 
 use std::time::Duration;
 
@@ -25,8 +25,8 @@ use crate::seeds::{Verdict, require};
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Alarm {
     pub(crate) at: Option<Moment>,
-    /// Time of the last tick, and how many ticks followed at the same time. So the simulator notices a machine that
-    /// never waits.
+    /// The time of the last tick, and how many more ticks occurred at that same time. This exposes a state machine that
+    /// spins instead of waiting.
     pub(crate) ticks: (Moment, u32),
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct Alarm {
 pub(crate) struct BrokerNode {
     /// `None` while no broker runs.
     pub(crate) machine: Option<broker::Machine>,
-    /// Counts the brokers. A broker does not get messages for an earlier one.
+    /// Counts the brokers, so that a broker never receives messages meant for an earlier one.
     pub(crate) generation: u32,
     pub(crate) alarm: Alarm,
     /// Workers whose processes the broker watches.
@@ -132,13 +132,13 @@ pub(crate) struct SlotNode {
     pub(crate) handler: Option<Handler>,
     pub(crate) file: Option<SlotFile>,
     pub(crate) step_at: Option<Moment>,
-    /// Clients whose connections a listener has passed, and that the slot has not taken.
+    /// Clients whose connections the listener has passed to the slot, but that the slot has not taken yet.
     pub(crate) inbox: Vec<usize>,
     pub(crate) connection: CallerConnection<Connections>,
     pub(crate) offering: Offering,
     /// The offered Hit for which the slot's socket accepts a connection.
     pub(crate) offered: Option<HitKey>,
-    /// Whether it has declined a lease because of its Hit, and the broker has not learnt that the Hit has ended.
+    /// Whether the slot declined a lease because it was busy, and the broker has not yet learnt that its Hit has ended.
     pub(crate) has_declined: bool,
 }
 
@@ -192,15 +192,15 @@ pub(crate) struct ClientNode {
     pub(crate) has_crashed: bool,
     pub(crate) alarm: Alarm,
     pub(crate) step_at: Option<Moment>,
-    /// The slot that has the client's own connection, if that was passed by a listener.
+    /// The slot to which the listener passed this client's connection, if any.
     pub(crate) slot: Option<usize>,
-    /// The number of the direct connection to the slot, and whether the client is making one.
+    /// The number of the direct connection to the slot, and whether the client is still connecting.
     pub(crate) direct_connection: Option<u32>,
     pub(crate) is_connecting: bool,
     next_request: usize,
     written: u64,
     write_at: Moment,
-    /// The piece that the reader is reading: remaining bytes, and whether it ends a reply.
+    /// The piece that is being read: its remaining bytes, and whether it ends a reply.
     current_piece: Option<(u64, bool)>,
     read_at: Moment,
 }
@@ -233,7 +233,7 @@ impl ClientNode {
         }
     }
 
-    /// Returns the number of this client in ATTACH.
+    /// Returns the number that identifies this client in ATTACH.
     pub(crate) const fn number(&self) -> u64 {
         self.index as u64 + 1
     }
@@ -262,12 +262,12 @@ impl ClientNode {
         });
     }
 
-    /// Writes requests and reads replies as far as possible now.
+    /// Writes requests and reads replies until the client has to wait.
     pub(crate) fn write_and_read(&mut self, now: Moment, books: &mut Books) -> Verdict {
         let Some(mut machine) = self.machine.take() else {
             return Ok(());
         };
-        // A listener reads nothing from its client before a slot has the connection.
+        // A listener reads nothing from a caller until a slot has the connection.
         if !self.plan.is_caller || self.slot.is_some() {
             self.write(now, &mut machine, books);
         }
@@ -290,8 +290,8 @@ impl ClientNode {
             if chunk == 0 && left > 0 {
                 return;
             }
-            // For every other request, the end comes in a separate write. This happens if a pipe is closed after its
-            // last byte.
+            // Every other request ends with a separate, empty write, as happens when a pipe is closed after its last
+            // byte.
             let end = chunk == left && (left == 0 || self.next_request.is_multiple_of(2));
             let body = Body::request(self.index, machine.seq());
             let bytes: Bytes = body.piece(self.written, chunk);
