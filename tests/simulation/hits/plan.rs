@@ -1,5 +1,5 @@
-//! Makes a plan from a seed: the workers, the clients and their requests, and the time of each fault. The plan stays
-//! the same if a rule is switched off.
+//! Derives a plan from a seed: the workers, the clients and their requests, and the time of each fault. Switching off a
+//! rule does not change the plan.
 
 use std::time::Duration;
 
@@ -9,21 +9,21 @@ use zhit_core::protocol::route::Routing;
 
 use super::slow_links::Wire;
 
-/// Longest delay of a message. It must be shorter than the time for which a broker remembers a key: at least twice the
-/// silence limit of 3 s.
+/// The maximum delay of a message. It must be shorter than the time for which a broker remembers a key, which is at
+/// least twice the silence limit of 3 s.
 const LATE_MAX_MS: u64 = 4500;
 
 /// The broker's patience, after which it reports a slot as hung.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The faults of the network, until they end.
+/// How the network misbehaves until the faults end.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Network {
-    /// How many messages are lost, repeated and delayed, in percent.
+    /// The percentages of messages that are lost, duplicated and delayed.
     pub(crate) loss: f64,
     pub(crate) repeat: f64,
     pub(crate) late: f64,
-    /// Longest delay of a message.
+    /// The maximum delay of a message.
     pub(crate) late_max: Duration,
     /// Whether the messages of a connection keep their order.
     pub(crate) in_order: bool,
@@ -49,7 +49,7 @@ pub(crate) struct WorkerPlan {
     pub(crate) dies_at: Option<Moment>,
     pub(crate) drains_at: Option<Moment>,
     pub(crate) grace: Duration,
-    /// The time in which the worker's server cannot serve, so that its slots decline new Hits.
+    /// The period during which the worker's server is broken, so that its slots decline new Hits.
     pub(crate) server_fails: Option<(Moment, Moment)>,
 }
 
@@ -70,30 +70,30 @@ pub(crate) struct ClientPlan {
     pub(crate) timeout: Option<Duration>,
     /// The length of each request, in bytes.
     pub(crate) requests: Vec<u64>,
-    /// Most bytes of one write, and the pause after it.
+    /// The maximum size of one write, and the pause after it.
     pub(crate) chunk_max: u64,
     pub(crate) chunk_pause: Duration,
     /// Pause between two requests.
     pub(crate) request_pause: Duration,
-    /// Most bytes of one read, and the pause after it. `None`: the client reads replies at once.
+    /// The maximum size of one read, and the pause after it. With `None`, the client reads replies immediately.
     pub(crate) slow_reads: Option<(u64, Duration)>,
     pub(crate) crashes_at: Option<Moment>,
     pub(crate) abandons_at: Option<Moment>,
     pub(crate) routing: Routing,
 }
 
-/// A time in which a client's direct connection loses all messages, but stays open.
+/// A period during which a client's direct connection stays open but loses all messages.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DirectOutage {
     pub(crate) client: usize,
-    /// The direction that fails. `None`: both.
+    /// The direction that fails, or `None` for both.
     pub(crate) to_slot: Option<bool>,
     pub(crate) from: Moment,
-    /// `None`: for ever, even after the other faults have ended.
+    /// With `None`, the outage never ends, even after the other faults have.
     pub(crate) until: Option<Moment>,
 }
 
-/// A time in which a process gets no messages, and its own are lost.
+/// A period during which all messages to and from a process are lost.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cut {
     pub(crate) node: Node,
@@ -101,7 +101,7 @@ pub(crate) struct Cut {
     pub(crate) until: Moment,
 }
 
-/// A time in which the messages of a client are delayed.
+/// A period during which a client's messages are delayed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stall {
     pub(crate) client: usize,
@@ -117,7 +117,7 @@ pub(crate) enum Process {
     Client(usize),
 }
 
-/// A time in which a process is stopped.
+/// A period during which a process is stopped.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Freeze {
     pub(crate) process: Process,
@@ -139,11 +139,11 @@ pub(crate) struct Plan {
     pub(crate) freezes: Vec<Freeze>,
     /// Connections that break. The process connects again, with a new address.
     pub(crate) reconnects: Vec<(Moment, Node)>,
-    /// When a broker dies, and how long later the next one starts.
+    /// When each broker dies, and how much later the next one starts.
     pub(crate) broker_deaths: Vec<(Moment, Duration)>,
-    /// How often a broker dies directly after it has leased a slot.
+    /// How many times a broker dies just after leasing a slot.
     pub(crate) lease_kills: u32,
-    /// Longest time until a socket connects to a new broker.
+    /// The longest that a socket takes to connect to a new broker.
     pub(crate) reconnects_within: Duration,
     /// Whether the whole host is suspended once.
     pub(crate) suspends_host: bool,
@@ -162,7 +162,7 @@ enum Bodies {
     Flood,
     /// Several MiB each.
     Big,
-    /// One small request, which OPEN contains.
+    /// One small request that fits in OPEN.
     OneShot,
 }
 
@@ -170,8 +170,8 @@ fn random_moment(rng: &mut Rng, from_ms: u64, until_ms: u64) -> Moment {
     Moment::ZERO + rng.millis(from_ms..until_ms)
 }
 
-/// Faults that test a rule only if a request runs at the time. This seldom happens by chance. So each of these faults
-/// has one of twenty seeds, in which requests run nearly all the time.
+/// Faults that exercise a rule only if they hit a running request, which rarely happens by chance. Each of them
+/// therefore gets one seed in twenty, in which requests run almost continuously.
 const BUSY_FAULTS: [fn(&mut Plan, &mut Rng); 7] = [
     Plan::cut_off_a_client,
     Plan::suspend_host,
@@ -229,7 +229,7 @@ impl Plan {
             broker_deaths,
             ..Self::default()
         };
-        // These faults have their own random numbers, so they do not change the rest of the plan.
+        // These faults use separate generators, so that they do not change the rest of the plan.
         let mut rng = Rng::of([seed, 4, 4]);
         plan.add_broker_deaths(&mut rng);
         plan.plan_detaching(&mut Rng::of([seed, 5, 5]));
@@ -248,8 +248,8 @@ impl Plan {
         plan
     }
 
-    /// Removes all faults, and lets each client send requests slowly for some seconds. So a handler runs nearly all the
-    /// time.
+    /// Removes all faults, and makes each client send requests slowly for several seconds, so that a handler is almost
+    /// always running.
     fn keep_clients_busy(&mut self, rng: &mut Rng) {
         let network = Network {
             loss: 0.0,
@@ -287,14 +287,14 @@ impl Plan {
         };
     }
 
-    /// Lets some clients exit without closing their Hits, so that the next clients find them.
+    /// Makes some clients exit without closing their Hits, so that later clients can take them over.
     fn plan_detaching(&mut self, rng: &mut Rng) {
         for client in &mut self.clients {
             client.detaches = rng.chance(30.0);
         }
     }
 
-    /// Lets most clients connect to their slots directly, and plans faults of these connections.
+    /// Makes most clients connect directly to their slots, and plans faults for those connections.
     fn plan_direct_routes(&mut self, rng: &mut Rng) {
         if rng.chance(35.0) {
             return;
@@ -334,7 +334,7 @@ impl Plan {
             || self.direct_outages.iter().any(|outage| outage.client == client)
     }
 
-    /// Lets further brokers die soon after the first one, and directly after leases.
+    /// Kills more brokers soon after the first one, and just after they lease a slot.
     fn add_broker_deaths(&mut self, rng: &mut Rng) {
         let Some((first, _)) = self.broker_deaths.first().copied() else {
             return;
@@ -381,8 +381,8 @@ impl Plan {
         }
     }
 
-    /// Lets workers exit or die, and their servers fail, while clients ask for slots. The first worker always serves (rule
-    /// O3).
+    /// Makes workers exit or die, or their servers fail, just as clients ask for slots (rule O3). The first worker
+    /// keeps serving.
     fn end_workers_at_leases(&mut self, rng: &mut Rng) {
         self.network.in_order = true;
         self.workers.truncate(1);
@@ -412,7 +412,7 @@ impl Plan {
         self.clients = clients;
     }
 
-    /// Callers of a listener follow each other, while other clients ask for the same few slots (rule O7).
+    /// Sends a stream of callers through the listener, while other clients compete for the same few slots (rule O7).
     fn send_callers(&mut self, rng: &mut Rng) {
         self.network.in_order = true;
         self.workers.truncate(1);
@@ -420,7 +420,7 @@ impl Plan {
         let template = self.clients[0].clone();
         let (mut clients, mut at) = (Vec::new(), random_moment(rng, 500, 1000));
         for _ in 0..rng.within(10..40) {
-            // Some come together, and others when the slots have offered themselves.
+            // Some clients arrive together, and others after the slots have made their offers.
             let longest = rng.pick(&[(2, 1), (3, 5000), (2, 400_000)]);
             at += rng.micros(0..longest);
             clients.push(ClientPlan {
@@ -444,7 +444,7 @@ impl Plan {
         }
     }
 
-    /// Kills brokers directly after leases, so that clients repeat OPEN to the next broker (rule O4).
+    /// Kills brokers just after they lease a slot, so that clients repeat OPEN to the next broker (rule O4).
     fn kill_brokers_after_leases(&mut self, rng: &mut Rng) {
         self.broker_deaths
             .push((random_moment(rng, 200, 8000), rng.millis(5..700)));
@@ -452,7 +452,7 @@ impl Plan {
         self.lease_kills += 3;
     }
 
-    /// Stops all processes at once, longer than most ttls. No Hit may be lost because of this (rule A3).
+    /// Suspends all processes at once, for longer than most ttls. This must not cause any Hit to be lost (rule A3).
     fn suspend_host(&mut self, rng: &mut Rng) {
         let from = random_moment(rng, 500, 7000);
         let until = from + rng.millis(3000..16_000);
@@ -466,14 +466,14 @@ impl Plan {
 }
 
 impl Plan {
-    /// Whether no fault of the plan allows this client to lose its Hit. Deaths of brokers are faults that every Hit
-    /// must survive.
+    /// Whether this client's Hit must survive, because the plan has no fault that would excuse losing it. A broker's
+    /// death is never an excuse.
     pub(crate) fn must_keep_hit(&self, client: usize) -> bool {
         let stays = |worker: &WorkerPlan| worker.dies_at.is_none() && worker.drains_at.is_none();
         self.is_undisturbed(client) && self.workers.iter().all(stays)
     }
 
-    /// The same, except that workers may exit or die. A Hit that has not begun must survive this, too.
+    /// Like `must_keep_hit`, but ignores workers that exit or die. A Hit that has not begun must survive those too.
     pub(crate) fn is_undisturbed(&self, client: usize) -> bool {
         let own = &self.clients[client];
         let network = &self.network;
@@ -528,8 +528,8 @@ fn plan_network(rng: &mut Rng) -> Network {
     }
 }
 
-/// Plans a broker's death. In such a seed the network loses only messages that are on their way to the dead broker.
-/// Other tests cover lost and late messages after a broker's death.
+/// Plans a broker's death. In such a seed, the network loses only the messages on their way to the dead broker. Other
+/// tests cover lost and late messages after a broker's death.
 fn plan_broker_deaths(rng: &mut Rng, network: &mut Network) -> Vec<(Moment, Duration)> {
     if !rng.chance(12.0) {
         return Vec::new();
@@ -538,8 +538,8 @@ fn plan_broker_deaths(rng: &mut Rng, network: &mut Network) -> Vec<(Moment, Dura
     vec![(random_moment(rng, 200, 8000), rng.millis(5..700))]
 }
 
-/// Plans faults at the moment when a client takes over the Hit of another one (rule O8). The last messages of the first
-/// client are late, or the first client is cut off and returns after the takeover.
+/// Plans faults for the moment when one client takes over another's Hit (rule O8). Either the first client's last
+/// messages arrive late, or that client is cut off and returns after the takeover.
 fn plan_takeovers(rng: &mut Rng, clients: &mut [ClientPlan]) -> (Vec<Cut>, Vec<Stall>) {
     let (mut cuts, mut stalls) = (Vec::new(), Vec::new());
     for index in 1..clients.len() {
@@ -656,7 +656,7 @@ fn plan_client(rng: &mut Rng, bodies: Bodies, hit: usize, pools: usize) -> Clien
         rng.millis(2000..8000)
     };
     let slow = rng.chance(30.0);
-    // Even a slow client writes and reads a body within some seconds.
+    // Even a slow client finishes writing and reading a body within a few seconds.
     let chunk_max = (total / rng.within(5..100)).max(1).max(total / 2000);
     let steps = total / chunk_max + requests.len() as u64 + 1;
     let chunk_pause = rng.micros(1..4_000_000 / steps);

@@ -1,5 +1,5 @@
-//! Tests large bodies between two hosts with a slow link. The link has a speed, a buffer and a delay, and loses
-//! nothing. So each byte must cross it once, the link must always be busy, and no message may wait long.
+//! Sends large bodies between two hosts over a slow link, which has a fixed speed, buffer and delay, and loses nothing.
+//! Each byte must cross the link only once, the link must stay busy, and no message may wait long.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use crate::seeds::{BrokenPromise, Simulator, Summary, Verdict, require};
 
 const SIMULATOR: Simulator = Simulator { run };
 
-/// The slow link. The messages of the direct route and of the route through the broker share it.
+/// The slow link, which is shared by the direct route and the route through the broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wire {
     pub(crate) bytes_per_second: u64,
-    /// How many bytes the link takes at once after a pause.
+    /// How many bytes the link accepts in one burst after being idle.
     pub(crate) burst_bytes: u64,
     pub(crate) delay: Duration,
 }
@@ -121,12 +121,11 @@ fn run(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
     let summary = world.run()?;
     let span = |bytes: u64| Duration::from_micros(bytes * 1_000_000 / wire.bytes_per_second);
     for lane in world.links.lanes {
-        // Each body crosses the link once in each direction, because the handler returns it.
+        // Each body crosses the link once in each direction, because the handler echoes it.
         check_bytes_sent(lane.bytes, bodies, bodies / 33 + UNDER_WAY_BYTES_FIRST * clients)?;
-        // This much is on its way before a client has measured the link, and before it notices that other clients use
-        // it, too.
+        // Clients put this much in flight before they have measured the link and noticed that other clients share it.
         let first = span(2 * UNDER_WAY_BYTES_FIRST * clients);
-        // The buffer of the link takes some bytes at once, so the link looks faster than it is.
+        // The link's buffer absorbs a burst, which makes the link look faster than it is.
         let longest = UNDER_WAY * 2 * clients as u32 + first + span(wire.burst_bytes);
         require(
             lane.longest_wait <= longest,

@@ -9,7 +9,7 @@ use zhit_core::protocol::{HitKey, Moment};
 #[derive(Debug, Default)]
 pub(crate) struct Trace {
     hash: u64,
-    /// Whether to print the events. Formatting them is slow, so only failed seeds are repeated with this option.
+    /// Whether to print the events. Formatting them is slow, so this is set only when a seed is replayed.
     is_traced: bool,
 }
 
@@ -18,7 +18,7 @@ impl Trace {
         Self { hash: 0, is_traced }
     }
 
-    /// Adds an event: the numbers to the hash, the text to the output.
+    /// Records an event by adding the numbers to the hash and printing the text.
     pub(crate) fn note(&mut self, now: Moment, numbers: [u64; 2], text: impl FnOnce() -> String) {
         for number in [now.as_micros(), numbers[0], numbers[1]] {
             self.hash = mix(self.hash ^ number);

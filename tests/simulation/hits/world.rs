@@ -23,7 +23,7 @@ use super::plan::{Freeze, Node, PATIENCE, Plan, Process};
 use super::trace::{Trace, hit_index, message_hash, message_text};
 use crate::seeds::{BrokenPromise, Summary, Tally, Verdict, require};
 
-/// Time after the end of the faults within which everything must finish.
+/// How soon everything must finish after the faults end.
 const FINISH_WITHIN: Duration = Duration::from_secs(120);
 
 /// An event of the simulation.
@@ -67,11 +67,11 @@ pub(crate) enum Event {
         to_slot: bool,
         frames: Encoded,
     },
-    /// Connections of a listener's clients arrive at this slot.
+    /// Connections passed by the listener arrive at this slot.
     ClientsPassed(usize),
-    /// The slot may have waited long enough for a client.
+    /// The slot's offer may have expired.
     OfferEnds(usize),
-    /// The turn of a held caller may have come.
+    /// A caller in the backlog may be due for its turn.
     ListenerWakes,
     /// A message between a slot and the client on its thread.
     InThread {
@@ -84,7 +84,8 @@ pub(crate) enum Event {
     DirectLossNoticed(u32),
 }
 
-/// An entry of the event queue: time, number and event. Events of the same time happen in the order of their numbers.
+/// An entry in the event queue: time, sequence number and event. Simultaneous events run in the order of their sequence
+/// numbers.
 struct Entry(Moment, u64, Event);
 
 impl PartialEq for Entry {
@@ -109,13 +110,13 @@ pub(crate) struct World {
     pub(crate) plan: Plan,
     heap: BinaryHeap<Reverse<Entry>>,
     events_made: u64,
-    /// Messages that have not arrived yet, without heartbeats.
+    /// The number of messages in flight, not counting heartbeats.
     in_flight: u32,
     pub(crate) rng: Rng,
     pub(crate) links: Links,
-    /// For each address, the process that has it, and the generation of its broker. Address 1 is the first entry.
+    /// For each address, starting at 1: the process that owns it, and the generation of its broker.
     addresses: Vec<(Node, u32)>,
-    /// How often a broker may still die directly after a lease, and the workers that stop at that moment.
+    /// How many more times a broker may die just after a lease, and the workers that were stopped when that happened.
     pub(crate) lease_kills: u32,
     pub(crate) freezes_after_lease: Vec<Freeze>,
     pub(crate) broker: BrokerNode,
@@ -221,7 +222,7 @@ impl World {
         }
     }
 
-    /// Tells the broker that the loops of all workers turn, except of stopped ones.
+    /// Tells the broker that every worker's loops are turning, unless the worker is stopped.
     fn report_loop_turns(&mut self) {
         let now = self.now;
         let Some(machine) = &mut self.broker.machine else {
@@ -238,13 +239,14 @@ impl World {
         }
     }
 
-    /// Rule A2: the broker reports a worker as hung only if it was stopped, even if few of its messages arrive.
+    /// Checks that the broker reports a worker as hung only if it was really stopped, even if few of its messages
+    /// arrive (rule A2).
     fn check_reported_hangs(&self) -> Verdict {
         let Some(machine) = &self.broker.machine else {
             return Ok(());
         };
         for hung in machine.hung_workers(self.now) {
-            // Dead workers count as stopped until the broker notices their end.
+            // A dead worker looks stopped until the broker notices its death, so skip it.
             let lives = |(_, worker): &(usize, &WorkerNode)| worker.is_alive && worker.incarnation == hung.incarnation;
             let Some((index, _)) = self.workers.iter().enumerate().find(lives) else {
                 continue;
@@ -258,18 +260,19 @@ impl World {
         Ok(())
     }
 
-    /// Whether the result of a client counts as a lost Hit. Some faults excuse some results.
+    /// Whether a client's outcome counts as a lost Hit. Certain faults excuse certain outcomes.
     fn is_lost(&self, client: &ClientNode) -> bool {
         let plan = &self.plan;
         let brokers_die = !plan.broker_deaths.is_empty();
         match &client.outcome {
             Some(Outcome::Lost(Lost::Closed(ClosedReason::Unknown, _))) if !client.was_served => true,
-            // While the host was suspended, the ttl and the deadline passed. The user notices this, too (rules A3, O5).
+            // The ttl and the deadline really expired while the host was suspended, as its user would agree (rules A3,
+            // O5).
             Some(Outcome::Lost(Lost::Unconfirmed) | Outcome::Deadline) if plan.suspends_host => false,
-            // If several brokers die, a reply can be late for the deadline that the user chose. The deadline then ends
-            // the wait (rule A2).
+            // When brokers die, a reply can miss the deadline that the user chose, which then rightly ends the wait
+            // (rule A2).
             Some(Outcome::Deadline) if brokers_die => false,
-            // The direct connection loses all messages, and the deadline passes before the client notices that.
+            // The direct connection lost all messages, and the deadline passed before the client could notice.
             Some(Outcome::Deadline)
                 if client
                     .plan
@@ -279,11 +282,11 @@ impl World {
             {
                 false
             }
-            // The brokers died so soon one after another that the client found none within its ttl.
+            // This is excused if brokers died in such quick succession that the client found none within its ttl.
             Some(Outcome::Lost(Lost::Unconfirmed)) if brokers_die => {
                 client.ended_at.since(client.plan.starts_at) < client.plan.ttl
             }
-            // The client uses only its direct connection (`--route direct`), and this connection fails.
+            // The client may use only its direct connection (`--route direct`), and that connection failed.
             Some(Outcome::Lost(Lost::NoDirect(_)) | Outcome::Deadline)
                 if client.plan.routing == Routing::Direct && plan.has_direct_faults(client.index) =>
             {
@@ -406,7 +409,7 @@ impl World {
         self.trace.note(self.now, [events_made, 0], text);
     }
 
-    /// Whether to do the slow checks now. They run at every 16th event.
+    /// Whether to run the slow checks, which happens on every 16th event.
     pub(crate) const fn is_sample(&self) -> bool {
         self.events_made.is_multiple_of(16)
     }
@@ -459,7 +462,7 @@ impl World {
         }
     }
 
-    /// If the event happens to a stopped process, returns when this process continues.
+    /// If the event is for a stopped process, returns when that process resumes.
     fn frozen_until(&self, event: &Event) -> Option<Moment> {
         let node = match event {
             Event::ToBroker { .. } => Node::Broker,
@@ -488,7 +491,8 @@ impl World {
         Some(freeze.until)
     }
 
-    /// Repeats an event when the stopped process continues. Messages arrive first, and then the clock ticks (rule A3).
+    /// Reschedules an event for when the stopped process resumes. Messages are delivered before the clock ticks (rule
+    /// A3).
     fn postpone(&mut self, until: Moment, event: Event) {
         let (now, later) = (self.now, until + Duration::from_micros(1));
         match event {
@@ -659,7 +663,7 @@ impl World {
     fn broker_receives(&mut self, from: u32, generation: u32, frames: &Encoded) -> Verdict {
         let node = self.addresses[from as usize - 1].0;
         let number = message_hash(&frames.header);
-        // Slots and workers use a Unix socket. After they have connected again, their old connection delivers nothing.
+        // Slots and workers use a Unix socket, so their old connection delivers nothing once they have reconnected.
         let stale = !matches!(node, Node::Client(_)) && self.address_of(node) != from;
         if stale || generation != self.broker.generation || self.broker.machine.is_none() {
             self.trace.note(self.now, [1, number], || {
@@ -735,7 +739,7 @@ impl World {
         }
     }
 
-    /// Creates a broker. Its generation is its term.
+    /// Creates a broker, using its generation as its term.
     pub(crate) fn new_broker(&self) -> broker::Machine {
         let config = broker::Config {
             host: "sim".to_owned(),
