@@ -1,4 +1,4 @@
-//! What a worker tells about the requests of its slots: totals, and a line for each in its log.
+//! What a worker reports about its requests: the totals, and one line per request in the access log.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,7 +14,7 @@ use zhit::cli;
 use zhit_core::protocol::limits::REQUEST_MICROS;
 use zhit_core::protocol::message::Work;
 
-/// A host whose worker logs its requests to a file, and that file.
+/// Starts a host whose worker writes an access log, and returns it with the log's path.
 fn with_log(worker: &[&str]) -> (Host, PathBuf) {
     let mut host = Host::new();
     let log = host.room().join("access.log");
@@ -24,7 +24,8 @@ fn with_log(worker: &[&str]) -> (Host, PathBuf) {
     (host, log)
 }
 
-/// The lines of the log, when they satisfy `holds`. The man page documents all their keys.
+/// Waits until the log's lines satisfy `holds`, and returns them. Also checks that the man page documents all their
+/// keys.
 #[track_caller]
 fn lines(log: &Path, holds: impl Fn(&[Value]) -> bool) -> Vec<Value> {
     let lines = eventually("the lines of the access log", || {
@@ -43,7 +44,7 @@ fn lines(log: &Path, holds: impl Fn(&[Value]) -> bool) -> Vec<Value> {
     lines
 }
 
-/// The totals of the only worker, when they include so many ended Hits.
+/// Waits until the only worker has finished `hits` Hits, and returns its totals.
 fn work_after(host: &Host, hits: u64) -> Work {
     eventually("the totals", || {
         let work = host.pong_now()?.workers.first()?.work.clone()?;
@@ -68,7 +69,7 @@ fn totals_outlive_the_broker() {
     host.stop();
 }
 
-/// The process of `--open` has ended, and another command uses its Hit.
+/// The `--open` command has already exited when another command uses its Hit.
 #[test]
 fn the_access_log_does_not_take_the_next_client_of_a_hit_for_the_first_one() {
     let (host, log) = with_log(&["--builtin", "echo"]);
@@ -82,8 +83,8 @@ fn the_access_log_does_not_take_the_next_client_of_a_hit_for_the_first_one() {
     host.stop();
 }
 
-/// The server answers the first requests alone. Then the client sends two at once, so the server returns the connection, and the worker
-/// sees the others.
+/// The server answers the first requests directly, on the lent connection. Then the client sends two at once, which
+/// makes the server give the connection back, so the rest go through the worker.
 #[test]
 fn each_request_counts_once_whoever_answers_it() {
     let site = SocketHost::new(1, &[], &[]);
@@ -140,7 +141,7 @@ fn the_access_log_has_a_line_for_each_request() {
     host.worker()
         .wait_for_stderr("request 2 has failed: sh: exit 1: one\\ntwo");
 
-    // As logrotate does it.
+    // Rotate the log the way logrotate does.
     let old = log.with_extension("1");
     fs::rename(&log, &old).expect("cannot rename the log");
     host.client(&["again"]).run().code(0);
@@ -193,7 +194,7 @@ fn the_access_log_has_requests_that_the_server_answers_alone() {
     site.stop();
 }
 
-/// The only slot belongs to a Hit without a request, and another client does not get it in time.
+/// One Hit occupies the only slot without sending a request, and a second client times out waiting for it.
 #[test]
 fn the_access_log_has_clients_that_run_nothing() {
     let (host, log) = with_log(&["--builtin", "echo"]);
@@ -203,14 +204,14 @@ fn the_access_log_has_clients_that_run_nothing() {
     let all = lines(&log, |lines| lines.len() == 2);
     let (late, unused): (Vec<&Value>, _) = all.iter().partition(|line| line["label"] == "/late");
     assert_eq!((&late[0]["status"], late[0].get("hit")), (&"no slot".into(), None));
-    // The broker counts from the arrival of the request, which is later than the start of the client.
+    // The wait can be shorter than `--wait`, because the broker only measures from when the request reaches it.
     assert!(late[0]["wait_ms"].as_f64() > Some(0.0), "{late:?}");
     assert_eq!((unused[0].get("status"), unused[0].get("seq")), (None, None));
     assert!(unused[0]["hit"].is_string(), "{unused:?}");
     host.stop();
 }
 
-/// It cannot log them itself.
+/// A killed worker cannot log its lost Hits itself.
 #[test]
 fn the_next_worker_logs_the_hits_of_a_killed_one() {
     let script = [
@@ -240,7 +241,7 @@ fn the_next_worker_logs_the_hits_of_a_killed_one() {
     host.stop();
 }
 
-/// A link to `/dev/full` acts as a full disk.
+/// A symlink to `/dev/full` simulates a full disk.
 #[test]
 fn a_full_disk_costs_only_lines_and_the_log_has_their_number() {
     let mut host = Host::new();
@@ -259,7 +260,8 @@ fn a_full_disk_costs_only_lines_and_the_log_has_their_number() {
     host.stop();
 }
 
-/// Such as `/dev/stderr` in a service of systemd. A pipe may get its reader later, but a socket can never be opened.
+/// In a systemd service, `/dev/stderr` is such a socket. A pipe may get a reader later, but opening a socket can never
+/// succeed.
 #[test]
 fn a_worker_refuses_a_socket_as_its_access_log() {
     let host = Host::new();

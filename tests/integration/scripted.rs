@@ -1,10 +1,11 @@
-//! Generated Hits against a program that misbehaves on request, with `--reuse`, `--reset`, `--init`, `--interrupt` and related flags.
+//! Runs randomly generated Hits against a program that misbehaves on command, under `--reuse`, `--reset`, `--init`,
+//! `--interrupt` and related flags. The tests check that:
 //!
-//! - Every reply carries its own request's number, or the request fails.
-//! - Output between Hits and the output of hidden requests reach no client.
+//! - Every request either fails or gets the reply with its own number.
+//! - No client sees output written between Hits, or the output of `--init` and `--reset`.
 //! - A program is reused after a clean Hit, and never after an unclean one.
-//! - A request that gives up while a reused program is starting never runs, and spares the program.
-//! - With several slots, Hits go to the slot that has kept a program.
+//! - If a client gives up while a reused program is starting, its request never runs and the program survives.
+//! - With several slots, Hits go to the slot that already has a running program.
 //! - No process is left behind.
 //!
 //! The seeds are fixed. To try others, set `ZHIT_SIM_SEED`.

@@ -1,4 +1,4 @@
-//! `zhit serve`: one command for a server and its socket.
+//! `zhit serve`, which runs a server and its socket with a single command.
 
 mod programs;
 
@@ -11,7 +11,7 @@ use support::cluster::Cluster;
 use support::host::{AMPLE, Host, NEVER, Process, Start, eventually};
 use support::site::{Client, Reply, server, text};
 
-/// The command for the socket `NAME/app.sock`. Its server is the shell script `NAME/server`.
+/// Builds a `zhit serve` command that listens on `NAME/app.sock` and runs the shell script `NAME/server`.
 fn command(host: &Host, name: &str, flags: &[&str]) -> Start {
     let [socket, script] = ["app.sock", "server"].map(|file| format!("{}/{name}/{file}", host.room().display()));
     let words = [
@@ -23,7 +23,8 @@ fn command(host: &Host, name: &str, flags: &[&str]) -> Start {
     host.zhit(&words).env("ZHIT_LOG", "")
 }
 
-/// Saves the script as editors do. After these commands it becomes the server.
+/// Replaces the script `NAME/server` atomically, as an editor would. The script runs `commands` and then execs the test
+/// server.
 fn save(host: &Host, name: &str, commands: &str) {
     let dir = host.room().join(name);
     fs::create_dir_all(&dir).unwrap();
@@ -31,7 +32,7 @@ fn save(host: &Host, name: &str, commands: &str) {
     fs::rename(dir.join("new"), dir.join("server")).unwrap();
 }
 
-/// Saves a server that works, and tells this number.
+/// Saves a working server that reports `version` as its version.
 fn save_version(host: &Host, name: &str, version: u32) {
     save(host, name, &format!("export ZHIT_PROCESS={version}"));
 }

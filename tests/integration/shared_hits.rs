@@ -5,7 +5,7 @@ use std::io::Write as _;
 use rustix::process::Signal;
 use support::host::{AMPLE, Host, Start, eventually};
 
-/// Answers each line with the line itself, its number, and the pid of this process.
+/// A script that answers each line with the line itself, its line number and the script's pid.
 const COUNTER: &str = "n=0; while read -r line; do n=$((n+1)); echo \"$line $n $$\"; done";
 
 fn host_with_counter() -> Host {
@@ -16,7 +16,7 @@ fn wait_for_idle(host: &Host) {
     host.wait_for("idle slots", |pong| pong.workers.iter().all(|worker| worker.busy == 0));
 }
 
-/// `zhit client --hold` with a script of bash, in which `$ZHIT` is this program.
+/// Builds a `zhit client --hold` command that runs a bash script, in which `$ZHIT` is the zhit binary.
 fn hold(host: &Host, script: &str) -> Start {
     let script = format!("ZHIT={}; {script}", env!("CARGO_BIN_EXE_zhit"));
     host.patient_client(&["--hold", "--", "bash", "-c", &script])
@@ -63,7 +63,7 @@ fn a_holder_exits_with_the_code_of_its_command() {
     let host = host_with_counter();
     hold(&host, "exit 0").run().code(0).quiet();
     hold(&host, "kill -KILL $$").run().code(137);
-    // The test signals only the client, which must pass the signal on to its command.
+    // Signal only the holder, which must forward the signal to its command.
     for signal in [Signal::TERM, Signal::INT] {
         let script = "trap 'echo signalled; kill $!; exit 7' TERM INT; echo up; sleep 1000 >/dev/null 2>&1 & wait";
         let mut holder = hold(&host, script).start();
@@ -97,7 +97,7 @@ fn the_hit_and_the_command_of_a_killed_holder_end() {
     let mut holder = hold(&host, script).start();
     holder.wait_for_stdout(4);
     holder.signal(Signal::KILL);
-    // The Hit ends with the holder's process. Its ttl is longer than the test.
+    // The ttl outlasts the test, so only the holder's death can end the Hit.
     wait_for_idle(&host);
     assert_eq!(host.wait_for_file("signal"), "TERM", "the signal that ends the command");
     holder.wait().code(137);
@@ -106,11 +106,12 @@ fn the_hit_and_the_command_of_a_killed_holder_end() {
     host.stop();
 }
 
-/// A shell or interpreter continues after ^C, so its Hit must not end either.
+/// An interactive shell or interpreter keeps running after Ctrl-C, so its Hit must survive too.
 #[test]
 fn ctrl_c_interrupts_only_the_command_of_a_holder() {
     let host = host_with_counter();
-    // The script counts fifty signals. They take longer than the time in which zhit counts several signals as one.
+    // The script counts fifty signals. Sending that many takes longer than the window in which zhit treats repeated
+    // signals as one.
     let script = "n=0; trap 'n=$((n+1))' INT; echo >$ROOM/up; while [ $n -lt 50 ]; do sleep 1000; done; echo >$ROOM/counted; \
                   trap '' INT; $ZHIT client a >$ROOM/answer";
     std::fs::write(host.room().join("hold.sh"), script).expect("a file");
@@ -121,7 +122,7 @@ fn ctrl_c_interrupts_only_the_command_of_a_holder() {
     host.wait_for_file("up");
     eventually("fifty signals", || {
         let (written, is_counted) = (keys.write_all(b"\x03"), host.room().join("counted").exists());
-        // The script may have ended since the last look.
+        // The write may fail if the script has exited since the last check.
         assert!(written.is_ok() || is_counted, "the terminal does not read: {written:?}");
         is_counted.then_some(())
     });
@@ -153,7 +154,7 @@ fn a_hold_survives_its_broker_but_not_its_worker() {
     });
     host.make_file("go");
     holder.wait_for_stdout(13);
-    // The command ignores SIGINT, and must still end when its Hit is lost.
+    // The command survives SIGINT, but must still be terminated when its Hit is lost.
     holder.signal(Signal::INT);
     holder.wait_for_stdout(16);
     let mut worker = host.take_worker();
@@ -167,7 +168,7 @@ fn a_hold_survives_its_broker_but_not_its_worker() {
     host.stop();
 }
 
-/// Rule H5.
+/// Rule H5: a client reports only on its own requests, and `--close` says that it cannot tell which requests ran.
 #[test]
 fn commands_do_not_deny_the_requests_of_earlier_commands() {
     let host = Host::with_script(
@@ -221,7 +222,7 @@ fn an_unused_hit_ends_after_its_ttl() {
     host.stop();
 }
 
-/// Anyone who reaches a broker can read the ids of its Hits. With an id, you can close a Hit, but not use it.
+/// Anyone who can reach a broker can read the ids of its Hits, so an id is enough to close a Hit but not to use it.
 #[test]
 fn the_id_that_ping_shows_closes_a_hit_but_does_not_open_it() {
     let host = host_with_counter();
@@ -278,7 +279,7 @@ fn invalid_names_of_hits_are_refused() {
     host.stop();
 }
 
-/// Rule O8: the slot stops an incomplete request, and the next client learns that.
+/// Rule O8: if a client dies while sending a request, the slot stops that request and tells the next client.
 #[test]
 fn an_incomplete_request_is_stopped_and_the_next_client_learns_that() {
     let host = Host::with_script(1, &["--grace", "200ms"], "cat; echo end");
@@ -295,7 +296,7 @@ fn an_incomplete_request_is_stopped_and_the_next_client_learns_that() {
     host.stop();
 }
 
-/// Rule O8: when a client ends, its running request goes on, and its waiting requests never run.
+/// Rule O8: when a client exits, its running request continues, but its queued requests never run.
 #[test]
 fn the_next_client_learns_what_became_of_the_last_clients_requests() {
     let script = "read -r line; echo $line > $ROOM/$line; until [ -e $ROOM/go ]; do sleep 0.01; done; echo $ZHIT_SEQ";
@@ -342,7 +343,7 @@ fn a_hit_has_the_ttl_of_its_current_client() {
     host.stop();
 }
 
-/// ^Z stops the holder. Its process still exists, and the slot watches only that.
+/// Ctrl-Z stops the holder, but the slot only checks that the holder's process still exists.
 #[test(wide("real time"))]
 fn a_stopped_holder_keeps_its_hit() {
     let host = host_with_counter();

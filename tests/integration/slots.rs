@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use support::host::{Ended, Host, eventually};
 use support::site::{Client, Reply, listen};
 
-/// The thread ids and request numbers in the replies of `whoami`.
+/// Extracts the thread id and request number from each reply of the `whoami` builtin.
 fn threads(ended: &Ended) -> Vec<(u64, u64)> {
     let number = |line: &str, before: &str| {
         let mut words = line.split(' ').skip_while(|word| *word != before);
@@ -22,7 +22,8 @@ fn threads(ended: &Ended) -> Vec<(u64, u64)> {
         .collect()
 }
 
-/// Rule O3: OPENs are often on their way to a worker that exits.
+/// Rule O3: a Hit that has not begun when its worker exits gets another slot. Under this load, an OPEN is often in
+/// flight to the exiting worker.
 #[test(wide("long storms"))]
 fn callers_do_not_notice_that_workers_are_restarted() {
     const RESTARTS: usize = 10;
@@ -184,7 +185,7 @@ fn ping_shows_what_each_slot_does() {
     host.stop();
 }
 
-/// Each request of a program needs several files. Without them, it would fail.
+/// Running a program takes several file descriptors per request, so requests on the extra slots would fail.
 #[test]
 fn a_worker_has_only_the_slots_for_which_it_may_open_files() {
     let mut host = Host::new();
@@ -209,7 +210,7 @@ fn a_worker_has_only_the_slots_for_which_it_may_open_files() {
     host.stop();
 }
 
-/// The broker inherits the limit of open files from the worker that starts it.
+/// The broker inherits its open file limit from the worker that starts it.
 #[test]
 fn clients_get_in_although_the_broker_has_no_room_for_all_slots() {
     let mut host = Host::new();

@@ -1,4 +1,4 @@
-//! Builds `program.c`, and observes its processes through their journal.
+//! Builds `program.c`, and observes its processes through the journal file that they write.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use support::host::eventually;
 use support::site::compile;
 
-/// The name of the compiled program's processes.
+/// The process name of the compiled program.
 const NAME: &str = "program";
 
 /// Returns the path of the compiled program.
@@ -14,7 +14,7 @@ pub(super) fn build() -> String {
     compile("cc", "tests/integration/scripted/program.c", &[])
 }
 
-/// All processes of the program that use one room.
+/// All instances of the program that share one test directory (`$ROOM`).
 pub(super) struct Programs {
     room: PathBuf,
 }
@@ -29,7 +29,7 @@ impl Programs {
         fs::read_to_string(self.room.join("journal")).unwrap()
     }
 
-    /// While this is set, new processes do not finish starting.
+    /// While `holds` is true, new processes block during start-up.
     pub(super) fn hold_starts(&self, holds: bool) {
         let path = self.room.join("hold");
         if holds {
@@ -50,12 +50,12 @@ impl Programs {
         pids.map(|pid| pid.parse().unwrap()).collect()
     }
 
-    /// Counts how often a process has noted an event that belongs to no request.
+    /// Counts how often `pid` has logged `event`. Only for events that are not tied to a request.
     pub(super) fn count(&self, pid: u32, event: &str) -> usize {
         self.noted(event, 0).into_iter().filter(|other| *other == pid).count()
     }
 
-    /// Counts the resets that a process had finished when it received this request.
+    /// Counts the resets that `pid` had finished before it received request `number`.
     pub(super) fn resets_before(&self, pid: u32, number: u64) -> usize {
         let journal = self.journal();
         let (before, _) = journal.split_once(&format!("{pid} got {number}\n")).unwrap();
@@ -63,7 +63,7 @@ impl Programs {
         before.lines().filter(|line| *line == reset).count()
     }
 
-    /// Returns the process that received this request, if any did.
+    /// Returns the pid of the process that received request `number`, if any did.
     pub(super) fn receiver_of(&self, number: u64) -> Option<u32> {
         let pids = self.noted("got", number);
         assert!(pids.len() <= 1, "request {number} ran more than once, in {pids:?}");
@@ -84,7 +84,7 @@ impl Programs {
         self.running().contains(&pid)
     }
 
-    /// Waits until a process has noted an event this many times, or has ended.
+    /// Waits until `pid` has logged `event` at least `times` times, or has exited.
     #[track_caller]
     pub(super) fn wait_for(&self, pid: u32, event: &str, times: usize) {
         eventually(&format!("{event:?} in process {pid}"), || {

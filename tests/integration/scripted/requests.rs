@@ -16,9 +16,9 @@ pub(super) enum Verb {
     Pieces,
     Stderr,
     Fail,
-    /// Leaves a background job.
+    /// Leaves a background job running.
     Spawn,
-    /// These four reply normally, and determine what the next reset does.
+    /// This verb and the next three reply normally, but change how the next reset behaves.
     DelayReset,
     FailReset,
     CrashInReset,
@@ -31,7 +31,7 @@ pub(super) enum Verb {
     TooLate,
     /// Never replies, and dies of either signal.
     Never,
-    /// Never replies, and ignores both signals, as does its child.
+    /// Never replies. Both the program and its child ignore SIGINT and SIGTERM.
     Deaf,
 }
 
@@ -82,7 +82,7 @@ impl<'a> Client<'a> {
         pid.unwrap_or_else(|| panic!("the client ended before {request:?} had begun"))
     }
 
-    /// Lets each late reply continue, after calling `meanwhile`.
+    /// Releases each blocked reply in turn, calling `meanwhile` just before.
     pub(super) fn release_late_replies(&mut self, mut meanwhile: impl FnMut()) {
         for request in self.requests {
             if matches!(request.verb, Verb::Late | Verb::Pieces) {
@@ -103,7 +103,7 @@ impl<'a> Client<'a> {
         self.process.signal(how);
     }
 
-    /// Waits for the client, and checks that it has received nothing that belongs to others.
+    /// Waits for the client to exit, and checks that it received no output that was meant for anyone else.
     pub(super) fn finish(self) -> Outcome {
         let ended = self.process.wait();
         let text = ended.text();

@@ -1,4 +1,4 @@
-//! Generates the Hits for one worker, one after another, and predicts which process may serve each.
+//! Generates a sequence of Hits for one worker, and predicts which process may serve each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,19 +11,19 @@ use super::program::{self, Programs};
 use super::requests::{Client, Outcome, Request, Verb};
 use super::settings::{HITS_MAX, Keep, Settings};
 
-/// The listener's socket in the host's room.
+/// The name of the listener's socket in the host's test directory.
 const SOCKET: &str = "socket";
 
-/// The deadline for requests that get no reply in time, however long it is.
+/// The `--timeout` for requests that are meant to time out. They would miss any deadline, so it can be short.
 const DEADLINE: &str = "50ms";
 
 /// The process that must serve the next Hit.
 #[derive(Clone, Copy, Debug)]
 enum Next {
-    /// One that has served no Hit yet.
+    /// A process that has not served a Hit yet.
     New,
     Same(u32),
-    /// This one or a new one, depending on the outcome of a race.
+    /// Either this process or a new one, depending on a race.
     Either(u32),
 }
 
@@ -49,7 +49,7 @@ impl Run {
         let (program, room) = (program::build(), host.room());
         let programs = Programs::new(&room);
         host.start_broker(&[]);
-        // A script's background jobs ignore SIGINT, and the program must not inherit that.
+        // Start the worker with SIGINT ignored, like a background job in a script. The program must not inherit that.
         let mut command = vec!["--ignore-signal=INT", "zhit", "worker"];
         command.extend(settings.arguments(&program, room.to_str().unwrap()));
         host.add_worker(host.run_program("env", &command).start());
@@ -94,7 +94,8 @@ impl Run {
         }
     }
 
-    /// With several slots, the next Hit would not wait for a slot that is still ending the last one.
+    /// Waits until all slots are idle. Otherwise the next Hit could go to another slot while the last one is still
+    /// cleaning up.
     fn wait_for_all_slots(&self) {
         if self.settings.several_slots {
             self.host.wait_for_slots(self.settings.slots());
@@ -146,7 +147,8 @@ impl Run {
         }
     }
 
-    /// Checks that a single process served these requests of a Hit, and that it was the right one. Returns its pid.
+    /// Checks that all of a Hit's `requests` were served by the same process, and that it was the predicted one.
+    /// Returns its pid.
     fn check_process(&mut self, requests: &[Request]) -> u32 {
         let pid = self.programs.receiver_of(requests[0].number).expect("a process");
         for request in requests {
@@ -216,7 +218,8 @@ impl Run {
             self.others.clear();
         }
         if last.verb == Verb::DelayReset {
-            // The client has exited, so it did not wait for this reset. The signal stays pending until the program needs it.
+            // The client has exited, which proves that it did not wait for this reset. The signal that releases the
+            // reset stays pending until the program waits for it.
             try_signal(pid, Signal::USR1);
         }
         let is_worn_out = self.settings.max_hits && self.hits[&pid] == HITS_MAX;
@@ -237,7 +240,8 @@ impl Run {
         self.check_process(&requests);
     }
 
-    /// Requests give up while a program is starting. None of them runs, and the program then serves a Hit.
+    /// Two clients give up while the program is starting. Neither request may run, and the same program must then serve
+    /// the next Hit.
     fn hits_with_a_slow_start(&mut self) {
         self.broken_hit();
         self.wait_for_all_slots();
@@ -288,7 +292,7 @@ impl Run {
 
         let last = [self.request(&[(1, Verb::Answer)])];
         let outcome = self.send(&["--hit", key], &last);
-        // On a busy machine, the deadline can pass before the program has the request.
+        // On a busy machine, the deadline can pass before the request reaches the program.
         let has_begun = self.programs.receiver_of(stuck[0].number).is_some();
         if has_begun && let Some(must_survive) = self.survives(stuck[0]) {
             outcome.expect(last[0], must_survive);
@@ -298,7 +302,7 @@ impl Run {
             receiver.is_none_or(|other| other == pid),
             "the Hit moved from {pid} to {receiver:?}"
         );
-        // This fails if the Hit was lost.
+        // Ignore the exit code, because `--close` fails if the Hit was lost.
         self.host.client(&["--close", key]).run();
     }
 
@@ -344,7 +348,8 @@ impl Run {
         if resets {
             self.programs.wait_for(pid, "reset", self.hits[&pid]);
         }
-        // Until zhit has read the end of a reset, it may attribute output on another pipe to that reset. So repeat the output.
+        // Until zhit has read the end of a reset's reply, it may attribute output on the other pipes to that reset. So
+        // repeat the output until the program is discarded.
         let may_be_dropped = resets && signal != Signal::USR2;
         if may_be_dropped || self.rng.chance(50.0) {
             eventually("the end of a program that writes between Hits", || {
@@ -352,14 +357,15 @@ impl Run {
                 has_ended.then_some(())
             });
         } else if self.programs.is_running(pid) {
-            // The next Hit races with zhit's reaction.
+            // Do not wait for zhit to discard the program, so that the next Hit races with it.
             try_signal(pid, signal);
             self.programs.wait_for(pid, "strayed", 1);
         }
         self.next = Next::New;
     }
 
-    /// Checks that discarded programs have ended, and that the rest end with the worker, even if it is killed.
+    /// Checks that all discarded programs have exited, and that the rest exit with the worker, even if the worker is
+    /// killed.
     pub(super) fn finish(mut self) {
         let requests = [self.request(&[(1, Verb::Spawn)])];
         self.send(&[], &requests).expect(requests[0], true);

@@ -9,7 +9,8 @@ use support::rng::Rng;
 pub(super) const HITS_MAX: usize = 2;
 const HITS_MAX_TEXT: &str = "2";
 
-/// The number of random combinations from which `pairwise` chooses. Even the rarest pair occurs dozens of times among them.
+/// The number of random combinations that `pairwise` chooses from. Enough for even the rarest pair of values to occur
+/// dozens of times.
 const CANDIDATES: usize = 500;
 
 /// How a reply ends.
@@ -40,17 +41,18 @@ pub(super) struct Settings {
     pub(super) warm: bool,
     pub(super) max_hits: bool,
     pub(super) reload: bool,
-    /// A short grace period lets the program hang and ignore signals, but on a busy machine even a healthy one can miss it.
-    /// Otherwise the period never expires, and every outcome is certain.
+    /// With a short grace period, the test can make the program hang and ignore signals, but on a busy machine even a
+    /// healthy program can run out of time. Without this flag, the grace period never expires and every outcome is
+    /// deterministic.
     pub(super) short_grace: bool,
     pub(super) fail_on_stderr: bool,
-    /// The program ignores the end of its input.
+    /// The program keeps running after its stdin is closed.
     pub(super) lingers: bool,
     pub(super) sandbox: bool,
     pub(super) several_slots: bool,
 }
 
-/// Two settings, each as its position and its value.
+/// Two settings, each given as its index and its value.
 type Pair = [(usize, u8); 2];
 
 impl Settings {
@@ -118,12 +120,13 @@ impl Settings {
         if self.several_slots { 3 } else { 1 }
     }
 
-    /// Whether Hits that follow one another can leave several kept programs, because a Hit may find another slot as ready as the last.
+    /// Whether consecutive Hits may go to different slots, because another slot can be just as ready as the last one.
+    /// Several programs may then be kept.
     pub(super) fn spreads_hits(&self) -> bool {
         self.several_slots && (self.keep == Keep::Reset || self.warm)
     }
 
-    /// Whether the next request must wait for a program to start, and leaves it running if it gives up.
+    /// Whether the next request has to wait for a program to start, and that program survives if the client gives up.
     pub(super) fn spares_next_start(&self) -> bool {
         let has_start_up = self.ends == Ends::Mark || self.init;
         let may_find_another = self.warm || self.several_slots;
