@@ -71,7 +71,7 @@ fn totals_outlive_the_broker() {
 
 /// The `--open` command has already exited when another command uses its Hit.
 #[test]
-fn the_access_log_does_not_take_the_next_client_of_a_hit_for_the_first_one() {
+fn the_access_log_does_not_attribute_a_later_clients_request_to_the_first_client() {
     let (host, log) = with_log(&["--builtin", "echo"]);
     let name = host.client(&["--open"]).run().code(0).text();
     host.client(&["--hit", name.trim_end(), "hello"]).run().code(0);
@@ -86,7 +86,7 @@ fn the_access_log_does_not_take_the_next_client_of_a_hit_for_the_first_one() {
 /// The server answers the first requests directly, on the lent connection. Then the client sends two at once, which
 /// makes the server give the connection back, so the rest go through the worker.
 #[test]
-fn each_request_counts_once_whoever_answers_it() {
+fn each_request_counts_once_on_either_route() {
     let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     for _ in 0..100 {
@@ -105,7 +105,7 @@ fn each_request_counts_once_whoever_answers_it() {
 }
 
 #[test]
-fn a_server_and_its_worker_put_a_time_into_the_same_step() {
+fn a_server_and_its_worker_put_a_duration_in_the_same_histogram_bucket() {
     let program = compile("cc", "tests/integration/times.c", &[]);
     for (step, most) in REQUEST_MICROS.into_iter().enumerate() {
         let words = [most.to_string(), (most + 1).to_string()];
@@ -151,7 +151,7 @@ fn the_access_log_has_a_line_for_each_request() {
 }
 
 #[test]
-fn the_access_log_has_requests_that_the_server_answers_alone() {
+fn the_access_log_includes_requests_that_bypass_the_worker() {
     let (host, log) = with_log(&["--server", "--", server()]);
     let site = SocketHost::of(host, &[]);
     let mut client = site.connect();
@@ -196,7 +196,7 @@ fn the_access_log_has_requests_that_the_server_answers_alone() {
 
 /// One Hit occupies the only slot without sending a request, and a second client times out waiting for it.
 #[test]
-fn the_access_log_has_clients_that_run_nothing() {
+fn the_access_log_includes_clients_that_run_nothing() {
     let (host, log) = with_log(&["--builtin", "echo"]);
     let name = host.client(&["--open"]).run().code(0).text();
     host.client(&["--label", "/late", "--wait", AMPLE, "x"]).run().code(5);
@@ -243,7 +243,7 @@ fn the_next_worker_logs_the_hits_of_a_killed_one() {
 
 /// A symlink to `/dev/full` simulates a full disk.
 #[test]
-fn a_full_disk_costs_only_lines_and_the_log_has_their_number() {
+fn a_full_disk_only_loses_log_lines_and_the_log_later_says_how_many() {
     let mut host = Host::new();
     let log = host.room().join("access.log");
     std::os::unix::fs::symlink("/dev/full", &log).expect("cannot create a link");
@@ -272,7 +272,7 @@ fn a_worker_refuses_a_socket_as_its_access_log() {
 }
 
 #[test]
-fn requests_go_on_without_a_reader_of_the_access_log() {
+fn requests_are_served_even_if_nothing_reads_the_access_log() {
     let mut host = Host::new();
     host.start_broker(&[]);
     let worker = host

@@ -52,7 +52,7 @@ fn version(caller: &mut Client) -> u32 {
 }
 
 #[test]
-fn early_callers_wait_and_ready_comes_when_all_processes_work() {
+fn early_callers_wait_and_ready_is_sent_once_all_processes_work() {
     let host = Host::new();
     save(
         &host,
@@ -91,7 +91,7 @@ fn early_callers_wait_and_ready_comes_when_all_processes_work() {
 }
 
 #[test]
-fn at_the_end_the_socket_goes_first_and_open_hits_finish() {
+fn on_shutdown_the_socket_is_removed_first_and_open_hits_finish() {
     let host = Host::new();
     save_version(&host, "a", 7);
     let mut serve = serve(&host, "a", &["--grace", NEVER]);
@@ -282,7 +282,7 @@ fn other_hosts_reach_it_only_if_it_has_a_pool() {
 }
 
 #[test]
-fn open_hits_have_the_grace_of_the_command() {
+fn the_grace_flag_applies_to_open_hits() {
     let host = Host::new();
     save_version(&host, "a", 1);
     let mut serve = command(&host, "a", &["--grace", NEVER]).env("ZHIT_LOG", "info").start();
@@ -308,7 +308,7 @@ fn python_writes_no_cache_that_could_hide_an_edit() {
 }
 
 #[test]
-fn after_the_first_signal_the_worker_is_not_ready_although_callers_go_on() {
+fn after_the_first_signal_the_worker_is_not_ready_but_still_serves_its_callers() {
     let host = Host::new();
     save_version(&host, "a", 1);
     let mut serve = serve(&host, "a", &["--grace", NEVER]);
@@ -417,7 +417,7 @@ fn a_service_keeps_crash_reports_in_its_state_directory() {
 }
 
 #[test]
-fn a_port_alone_and_a_missing_layout_get_the_right_advice() {
+fn a_bare_port_number_and_a_missing_layout_get_the_right_advice() {
     let host = Host::new();
     let script = r#"cd "$ROOM" && exec "$0" serve --listen 8000 -- false"#;
     let serve = host.run_program("sh", &["-c", script, env!("CARGO_BIN_EXE_zhit")]);

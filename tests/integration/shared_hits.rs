@@ -90,7 +90,7 @@ fn two_clients_of_one_hit_take_turns() {
 }
 
 #[test]
-fn the_hit_and_the_command_of_a_killed_holder_end() {
+fn killing_a_holder_ends_its_hit_and_its_command() {
     let host = host_with_counter();
     let script =
         "trap 'echo TERM > $ROOM/signal; kill $!; exit' TERM; $ZHIT client a; sleep 1000 >/dev/null 2>&1 & wait";
@@ -170,7 +170,7 @@ fn a_hold_survives_its_broker_but_not_its_worker() {
 
 /// Rule H5: a client reports only on its own requests, and `--close` says that it cannot tell which requests ran.
 #[test]
-fn commands_do_not_deny_the_requests_of_earlier_commands() {
+fn commands_do_not_claim_that_requests_of_earlier_commands_never_ran() {
     let host = Host::with_script(
         1,
         &["--framing", "lines"],
@@ -224,7 +224,7 @@ fn an_unused_hit_ends_after_its_ttl() {
 
 /// Anyone who can reach a broker can read the ids of its Hits, so an id is enough to close a Hit but not to use it.
 #[test]
-fn the_id_that_ping_shows_closes_a_hit_but_does_not_open_it() {
+fn the_id_that_ping_shows_can_close_a_hit_but_not_use_it() {
     let host = host_with_counter();
     let name = open(&host, &[]);
     let ping = |arguments: &[&str]| {
@@ -281,7 +281,7 @@ fn invalid_names_of_hits_are_refused() {
 
 /// Rule O8: if a client dies while sending a request, the slot stops that request and tells the next client.
 #[test]
-fn an_incomplete_request_is_stopped_and_the_next_client_learns_that() {
+fn an_incomplete_request_is_stopped_and_reported_to_the_next_client() {
     let host = Host::with_script(1, &["--grace", "200ms"], "cat; echo end");
     let name = open(&host, &[]);
     let mut first = host.client(&["--hit", &name]).hold_stdin().start();

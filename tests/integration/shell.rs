@@ -88,7 +88,7 @@ fn progress_counts_answers_rather_than_sent_requests() {
 }
 
 #[test(wide("real time"))]
-fn the_bar_leaves_the_terminal_to_typing_and_pipelines() {
+fn the_progress_bar_is_hidden_while_typing_and_in_pipelines() {
     let host = Host::new();
     let cases = [
         ("a", true),

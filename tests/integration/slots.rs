@@ -187,7 +187,7 @@ fn ping_shows_what_each_slot_does() {
 
 /// Running a program takes several file descriptors per request, so requests on the extra slots would fail.
 #[test]
-fn a_worker_has_only_the_slots_for_which_it_may_open_files() {
+fn a_worker_offers_only_as_many_slots_as_its_open_file_limit_allows() {
     let mut host = Host::new();
     let worker = "ulimit -n 200; exec \"$0\" worker --slots 60 -- sh -c 'echo >> $ROOM/begun; until [ -e $ROOM/go ]; do sleep 0.01; done; cat'";
     let worker = host.run_program("sh", &["-c", worker, env!("CARGO_BIN_EXE_zhit")]);
@@ -212,7 +212,7 @@ fn a_worker_has_only_the_slots_for_which_it_may_open_files() {
 
 /// The broker inherits its open file limit from the worker that starts it.
 #[test]
-fn clients_get_in_although_the_broker_has_no_room_for_all_slots() {
+fn clients_can_connect_even_if_the_broker_lacks_descriptors_for_all_slots() {
     let mut host = Host::new();
     let worker = "ulimit -n 256; exec \"$0\" worker --slots 60 --builtin echo";
     for _ in 0..3 {
