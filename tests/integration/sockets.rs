@@ -126,9 +126,9 @@ fn a_hit_goes_on_after_a_failed_a_cancelled_and_an_early_answered_request() {
     client.send(b"c");
     client.cancel(2);
     assert_eq!(client.reply(), Reply::Failed(1, "cancelled".to_owned()));
-    // Cancelling has no effect, because the reply is complete.
+    // This cancel has no effect, because the reply is already complete.
     client.cancel(2);
-    // The server answers after the first byte, so zhit need not send the rest.
+    // The server answers after the first byte, so zhit does not need to send it the rest.
     let mut early = vec![b'.'; 5_000_000];
     early[0] = b'q';
     assert_eq!(text(client.ask(&early)), "early");
@@ -137,7 +137,7 @@ fn a_hit_goes_on_after_a_failed_a_cancelled_and_an_early_answered_request() {
     site.stop();
 }
 
-/// Otherwise the client would take the first part of a reply for the whole reply.
+/// Otherwise the client would mistake the first part of the reply for all of it.
 #[test]
 fn a_reply_that_is_cancelled_halfway_fails() {
     let site = SocketHost::new(1, &[], &[]);
@@ -153,7 +153,7 @@ fn a_reply_that_is_cancelled_halfway_fails() {
 
 #[test]
 fn listeners_and_servers_work_with_other_handlers_and_clients() {
-    // `zhit client` with a server.
+    // `zhit client` can use a server.
     let site = SocketHost::new(1, &["--pool", "web"], &["--pool", "web"]);
     let asked = site.host.client(&["--pool", "web", "t", "t"]).run().code(0).text();
     assert!(
@@ -161,7 +161,7 @@ fn listeners_and_servers_work_with_other_handlers_and_clients() {
         "{asked}"
     );
     site.stop();
-    // The listener with a program for each request.
+    // A listener can use a program that runs once per request.
     let site = SocketHost::of(
         Host::serving(1, &["--", "sh", "-c", "read n; echo no >&2; exit $n"]),
         &[],
@@ -184,7 +184,7 @@ fn raw_framing_passes_any_protocol() {
     let worker = ["--server", "--framing", "raw", "--", server()];
     let site = SocketHost::of(Host::serving(1, &worker), &["--framing", "raw"]);
     let mut client = site.connect();
-    // With `raw`, listener and worker do not read the frames that client and server use here.
+    // The client and server still use frames here, but with `raw` the listener and worker forward them without parsing.
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     assert!(text(client.ask(b"t")).ends_with("request 2"));
     assert_eq!(client.finish_raw(), b"");
@@ -220,7 +220,7 @@ fn a_listener_relays_hits_on_another_host() {
     cluster.stop();
 }
 
-/// Each of these Hits has its own connection to its slot, which wakes the listener only if something comes.
+/// Each of these Hits has its own connection to its slot, which only wakes the listener when data arrives.
 #[test]
 fn a_listener_sleeps_while_hits_of_another_host_ask_nothing() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
@@ -245,7 +245,8 @@ fn a_listener_sleeps_while_hits_of_another_host_ask_nothing() {
     cluster.stop();
 }
 
-/// SIGTERM ends the listener's command. The end of the command must not count as a second signal, which would end the Hits.
+/// SIGTERM also ends the listener's command. That exit must not be treated like a second signal, which would abort the
+/// Hits.
 #[test]
 fn a_listener_lets_hits_on_other_hosts_finish_after_sigterm() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
@@ -269,7 +270,7 @@ fn a_listener_lets_hits_on_other_hosts_finish_after_sigterm() {
     cluster.stop();
 }
 
-/// Each Hit first asks on its own host, which has no broker.
+/// Each Hit first tries the listener's own host, which has no broker, and then falls back to beta.
 #[test]
 fn a_listener_without_a_broker_uses_one_connection_to_another_host() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
@@ -286,7 +287,7 @@ fn a_listener_without_a_broker_uses_one_connection_to_another_host() {
     let after_one = files();
     (0..20).for_each(|_| ask());
     let after_all = files();
-    // Some of its last Hits may not have ended yet.
+    // Allow a few extra descriptors, because the last Hits may not have ended yet.
     assert!(after_all <= after_one + 4, "{after_one} files, then {after_all}");
     listener.end_by(rustix::process::Signal::TERM).code(0);
     cluster.stop();

@@ -5,7 +5,7 @@ use support::cluster::short_patience;
 use support::host::{Ended, Host, eventually};
 use support::site::{Client, SocketHost, server, text};
 
-/// Flags of a worker that soon notices that its server hangs.
+/// Worker flags that make it notice a hung server quickly.
 fn impatient() -> Vec<&'static str> {
     [&short_patience("300ms")[..], &["--broadcast-to-server"]].concat()
 }
@@ -14,7 +14,7 @@ fn broadcast(host: &Host, request: &str) -> Ended {
     host.zhit(&["broadcast", request]).run()
 }
 
-/// The answers, without the name of the worker.
+/// Broadcasts `request`, and returns the answers without the worker's name.
 fn answers(host: &Host, request: &str) -> Vec<String> {
     let lines = broadcast(host, request).code(0).text();
     let answer = |line: &str| {
@@ -44,7 +44,7 @@ fn all_server_processes_answer_while_all_slots_are_busy() {
     assert_eq!(both[0], old);
     drop((one, other));
     eventually("the end of the old server", || {
-        // The new one must first serve a Hit.
+        // The old server is only retired once the new one has served a Hit.
         text(site.connect().ask(b"i"));
         (answers(&site.host, "i") == both[1..]).then_some(())
     });
@@ -68,7 +68,7 @@ fn a_broadcast_names_servers_that_fail_or_hang_and_replaces_none() {
     let long = broadcast(&site.host, "b2000000").code(1);
     long.wrote("").says("longer than 1048576 bytes");
     let hangs = format!("hung: the server (pid {pid}) has not answered for 300ms");
-    // This one ends when the worker has given it up.
+    // The request `c` runs until the worker gives up and cancels it.
     fails("c", 3, &hangs);
     let json = site
         .host
@@ -106,7 +106,7 @@ fn a_broadcast_reports_how_a_server_has_ended() {
     site.stop();
 }
 
-/// It may need a minute to start, or never take a connection.
+/// A new server may take a minute to start, or may never accept a connection.
 #[test(wide("real time"))]
 fn a_broadcast_does_not_wait_for_a_new_server_while_the_old_one_serves() {
     let mut host = Host::new();
@@ -130,7 +130,8 @@ fn a_broadcast_does_not_wait_for_a_new_server_while_the_old_one_serves() {
     host.stop();
 }
 
-/// The broadcast waits in the queue of the server, like a Hit that a hung server does not take.
+/// The broadcast sits in the server's accept queue, which from the outside looks just like a Hit waiting for a hung
+/// server.
 #[test(wide("real time"))]
 fn a_server_without_a_thread_for_broadcasts_is_not_replaced() {
     let mut host = Host::new();

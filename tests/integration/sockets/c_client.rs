@@ -1,4 +1,4 @@
-//! The client of `zhit.h`: its options, and its use after a fork. The test is the server.
+//! The client in `zhit.h`: its options, and using it after a fork. The test acts as the server.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixListener;
@@ -8,7 +8,7 @@ use support::host::{Host, Start};
 use support::site::{Client, compile, text};
 use zhit_core::frame;
 
-/// A socket, and the client's command with its path.
+/// Creates a listening socket, and the command that runs `program` with the socket's path.
 fn client(host: &Host, program: &str) -> (UnixListener, Start) {
     let path = host.room().join("socket");
     let socket = UnixListener::bind(&path).expect("a socket");

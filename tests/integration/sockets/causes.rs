@@ -1,4 +1,4 @@
-//! Reports and errors name the true cause of a loss.
+//! Reports and errors name the real reason why a Hit was lost.
 
 use support::cluster::Cluster;
 use support::host::Host;
@@ -25,7 +25,8 @@ fn a_report_does_not_deny_a_crash_below_a_wrapper() {
     }
 }
 
-/// This caller gets no message from the slot, but the answer of the broker. So does a caller whose message from the slot is lost.
+/// This caller learns the cause from the broker rather than the slot. The same happens to a caller if the slot's
+/// message is lost.
 #[test]
 fn the_next_caller_of_a_session_on_another_host_learns_the_cause() {
     let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
@@ -42,7 +43,7 @@ fn the_next_caller_of_a_session_on_another_host_learns_the_cause() {
     let key = slow.key();
     slow.write_raw(&[&head_of_body(1, false)[..], b"_"].concat());
     while slow.next().is_some() {}
-    // The only slot is free again, so the broker knows the end.
+    // Getting the only slot proves that the broker knows the first Hit has ended.
     assert!(text(connect("wait=1m").ask(b"t")).ends_with("request 1"));
     let mut next = connect(&format!("hit={key}"));
     next.send(b"t");

@@ -1,4 +1,5 @@
-//! The codes of X that tell a client why it gets no slot (docs/sockets.md, Codes). The test of code 5 is in listener.rs.
+//! The codes in the `X` frame that tell a caller why it got no slot (see Codes in docs/sockets.md). Code 5 is tested in
+//! listener.rs.
 
 use std::fs;
 
@@ -7,7 +8,8 @@ use support::cluster::Cluster;
 use support::host::Host;
 use support::site::{Client, Reply, listen};
 
-/// Asks through a listener with these flags, and fails unless the reply is X with this code and nothing ran.
+/// Sends a request through a listener with `flags`. Checks that the reply is an `X` frame with `code` and the text
+/// `why`, and that nothing ran.
 #[track_caller]
 fn assert_refused(host: &Host, flags: &[&str], code: u32, why: &str) {
     let listener = listen(host, "socket", flags);

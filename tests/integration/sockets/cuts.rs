@@ -1,4 +1,5 @@
-//! A conversation with `zhit.h` ends after each of its bytes. No part of a request runs, and no part of a reply counts as the whole.
+//! Cuts off a conversation with `zhit.h` after every possible byte. A partial request must never run, and a partial
+//! reply must never pass as complete.
 
 use std::fs;
 use std::io::{self, BufReader, Read as _, Write as _};
@@ -12,7 +13,8 @@ use support::site::{Client, SocketHost, compile, server, text};
 use zhit_core::frame;
 use zhit_core::frame::{Decoder, Frame};
 
-/// Calls `check` with the socket of a server without zhit, of a server that gets loans, and of a server whose requests pass the worker.
+/// Calls `check` with three sockets: a server without zhit, a server that is lent its callers' connections, and a
+/// server whose requests go through the worker. The last argument says whether connections are lent.
 fn on_each_route(check: impl Fn(&Host, &Path, bool)) {
     let host = Host::new();
     let path = host.room().join("socket");
@@ -41,7 +43,7 @@ fn a_server_runs_no_request_that_is_cut() {
             }
             client.write_raw(&request[..length]);
             client.finish_raw();
-            // The only slot is free again, so the server has ended that Hit.
+            // Getting the only slot proves that the server has finished the previous Hit.
             text(Client::connect(path).ask(b"t"));
             let ran = fs::read_to_string(&notes).unwrap_or_default();
             let _ = fs::remove_file(&notes);
@@ -55,7 +57,8 @@ fn a_server_runs_no_request_that_is_cut() {
     });
 }
 
-/// Connects the next client of `entrance` to `path`, and disconnects it after this many bytes of replies. Returns these bytes.
+/// Proxies the next client of `entrance` to `path`, and disconnects it after `length` reply bytes. Returns the bytes
+/// that it received.
 fn pass_replies(entrance: &UnixListener, path: &Path, length: u64) -> Vec<u8> {
     let (client, _) = entrance.accept().expect("a client");
     let server = eventually("a connection", || UnixStream::connect(path).ok());
@@ -113,7 +116,7 @@ fn cut_replies(step: usize) {
     });
 }
 
-/// The server reads the rest of a request that it has answered early.
+/// The client sends a forged loan offer while the server is reading the rest of a request that it answered early.
 #[test]
 fn a_frame_of_a_client_is_never_taken_for_an_offer() {
     let site = SocketHost::new(1, &[], &[]);

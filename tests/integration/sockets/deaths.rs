@@ -1,4 +1,5 @@
-//! A server, worker, broker, listener or client dies. Hits that do not need it go on, and the other clients learn what ran.
+//! A server, worker, broker, listener or client dies. Hits that do not depend on it continue, and the other clients
+//! learn what ran.
 
 use std::{fs, thread};
 
@@ -9,7 +10,7 @@ use zhit::os::clock;
 use zhit::runtime::Workers;
 use zhit::runtime::state::WorkerFile;
 
-/// Opens this many Hits, and gets the first reply on each.
+/// Opens `count` Hits and completes one request on each.
 fn open(site: &SocketHost, count: usize) -> Vec<Client> {
     let mut clients: Vec<Client> = (0..count).map(|_| site.connect()).collect();
     for client in &mut clients {
@@ -41,7 +42,8 @@ fn the_clients_of_a_dead_server_learn_what_ran() {
     site.stop();
 }
 
-/// A caller whose server does not come to its request, because the library does not finish its start. Also returns the server.
+/// Connects a caller whose request the server never reads, because the library is blocked in its initialisation.
+/// Returns the caller and the server's pid.
 fn with_library_that_starts(site: &SocketHost) -> (Client, Pid) {
     let pid = text(site.connect().ask(b"i")).parse().expect("a pid");
     site.host.wait_for_slots(1);
@@ -70,7 +72,8 @@ fn a_request_that_a_dead_server_has_not_read_runs_on_the_next_one() {
     site.stop();
 }
 
-/// The slot has acknowledged the request, and its worker cannot start another server. Callers of other hosts take the same way.
+/// The slot has already acknowledged the request, and its worker cannot start another server. Callers from other hosts
+/// are handled by the same code.
 #[test]
 fn a_client_starts_over_if_its_server_dies_before_it_reads_the_request() {
     let once = r#"mkdir "$ROOM/once" && exec "$0""#;
@@ -92,7 +95,7 @@ fn a_client_starts_over_if_its_server_dies_before_it_reads_the_request() {
 
 #[test(wide("slow repetitions"))]
 fn a_caller_outlives_a_worker_whose_library_has_not_started() {
-    // The first worker may need seconds to exit, because it reads the stacks of its server.
+    // Wait without a limit, because the first worker may spend seconds reading its server's stacks before it exits.
     let mut site = SocketHost::new(1, &[], &["--wait", NEVER]);
     for signal in [Signal::KILL, Signal::TERM] {
         let (mut client, _) = with_library_that_starts(&site);
@@ -124,7 +127,8 @@ fn a_caller_outlives_a_server_and_then_a_worker_whose_libraries_have_not_started
     site.stop();
 }
 
-/// Clients must not do this (docs/sockets.md), but they must not wait for ever.
+/// Clients must not send a request before the previous reply (docs/sockets.md), but one that does must not hang
+/// forever.
 #[test]
 fn requests_that_were_sent_together_run_on_the_next_server() {
     let site = SocketHost::new(1, &[], &[]);
@@ -147,7 +151,8 @@ fn describe_slot(site: &SocketHost) -> String {
     ping.run().text()
 }
 
-/// With these flags, requests pass the worker. The longest one does not fit into the server's socket.
+/// These flags make requests go through the worker. The longer request does not fit in the buffer of the server's
+/// socket.
 #[test]
 fn a_long_request_that_a_dead_server_has_not_taken_runs_on_the_next_one() {
     let records = tempfile::tempdir().expect("a directory");
@@ -186,7 +191,7 @@ fn lose_server_before(site: &SocketHost, request: &[u8]) {
     site.host.wait_for_slots(1);
 }
 
-/// The worker counts the server as hung, and tells the client.
+/// The worker declares the server hung and tells the client.
 #[test]
 fn a_cancelled_request_does_not_wait_for_a_library_that_hangs_at_its_start() {
     let site = SocketHost::with_short_grace(1, &[], &[]);
@@ -199,7 +204,8 @@ fn a_cancelled_request_does_not_wait_for_a_library_that_hangs_at_its_start() {
     site.stop();
 }
 
-/// The server has got the connection, and is stopped before it reads. Then all processes of the host die, except the listener.
+/// The server is stopped, so it never reads the connection that it is offered. Then every process on the host dies
+/// except the listener.
 #[test]
 fn a_caller_that_no_process_has_read_outlives_its_host() {
     let mut site = SocketHost::new(1, &[], &[]);
@@ -217,8 +223,8 @@ fn a_caller_that_no_process_has_read_outlives_its_host() {
     site.stop();
 }
 
-/// These callers have only sent their options. The kernel does not tell this server that its worker has died, like a server that runs as
-/// another user.
+/// These callers have sent only their options. `setpriv` keeps the kernel from signalling the server when its worker
+/// dies, as happens to a server that runs as another user.
 #[test]
 fn a_caller_that_has_not_asked_outlives_its_worker() {
     let unsignalled = ["--server", "--", "setpriv", "--pdeathsig", "clear", server()];
@@ -238,7 +244,7 @@ fn a_caller_that_has_not_asked_outlives_the_grace_of_its_worker() {
     }
 }
 
-/// The slot of this caller has got its connection, and the caller has asked nothing.
+/// Connects a caller that sends no request, and waits until its connection has been passed to the slot.
 fn with_silent_caller(worker: &[&str]) -> (SocketHost, Client) {
     let site = SocketHost::of(Host::serving(1, worker), &[]);
     let mut client = site.connect();
@@ -255,7 +261,8 @@ fn answer_on_next_worker(mut site: SocketHost, mut client: Client, worker: &[&st
     site.stop();
 }
 
-/// Waits until the slot has a client's connection, and has offered it to its server if that takes loans.
+/// Waits until the slot has received a caller's connection and, if the server accepts loans, has offered it to the
+/// server.
 fn wait_until_passed(site: &SocketHost) {
     let dir = site.host.open_dir();
     let member = Workers::with_file(&dir).expect("the workers")[0];
@@ -270,7 +277,8 @@ fn wait_until_passed(site: &SocketHost) {
     });
 }
 
-/// On a busy machine, a thread often stops between its first read and the start of the request.
+/// This build of the server dies as soon as it reads new bytes from the caller's connection. That tests the gap between
+/// a thread's first read and the start of the request, where threads are often preempted on a busy machine.
 #[test]
 fn the_first_request_reaches_the_server_together_with_the_connection() {
     let flags = ["-U_FORTIFY_SOURCE", "-Drecv=die_at_recv"];
@@ -285,7 +293,8 @@ fn the_first_request_reaches_the_server_together_with_the_connection() {
     site.stop();
 }
 
-/// Otherwise two servers would run it.
+/// With `IS_EMPTY`, the server finds that the request has already been read from the connection. If it went ahead, two
+/// servers would run the same request.
 #[test]
 fn a_server_does_not_run_a_request_that_another_process_has_read() {
     let flags = ["-U_FORTIFY_SOURCE", "-Drecv=die_at_recv", "-DIS_EMPTY"];
@@ -319,7 +328,7 @@ fn hits_outlive_the_listener_and_the_broker() {
     for client in &mut clients {
         assert!(text(client.ask(b"t")).ends_with("request 2"));
     }
-    // The next listener replaces the socket that the first has left.
+    // The new listener replaces the stale socket file of the first.
     site.listener = listen(&site.host, "socket", &[]);
     drop(clients);
     site.host.wait_for_slots(4);
@@ -339,7 +348,7 @@ fn connections_end_when_their_worker_dies() {
     site.stop();
 }
 
-/// The second broker does not know which listener has opened the Hit, so it cannot tell the listener that the Hit has ended.
+/// The second broker does not know which listener opened the Hit, so it cannot tell that listener when the Hit ends.
 #[test]
 fn a_hit_that_is_lost_after_its_broker_no_longer_counts_towards_the_limit() {
     let mut site = SocketHost::new(1, &[], &["--limit", "1"]);
@@ -367,7 +376,7 @@ fn an_exiting_worker_lets_its_hits_finish() {
     worker.wait_for_stderr("exiting");
     assert!(text(clients[0].ask(b"t")).ends_with("request 2"));
     drop(clients.remove(0));
-    // The other Hit is still open after the grace, so the worker ends it.
+    // The other Hit is still open when the grace period expires, so the worker ends it.
     let over = clients[0].over();
     assert_eq!((over.code, over.answered, over.maybe), (6, 1, 1), "{over:?}");
     worker.wait().code(0);
@@ -387,7 +396,7 @@ fn a_worker_exits_after_its_last_hit() {
     site.stop();
 }
 
-/// The new sockets have the names of the old ones, and must survive the end of the old server.
+/// The new sockets have the same names as the old ones, and must not be removed when the old server exits.
 #[test]
 fn a_worker_whose_directory_is_removed_creates_new_sockets() {
     let mut host = Host::new();

@@ -1,4 +1,4 @@
-//! Servers sleep, and wake for callers (`--min-processes`).
+//! With `--min-processes`, idle servers go to sleep (exit) and are woken (restarted) when callers need them.
 
 use std::path::Path;
 
@@ -8,7 +8,8 @@ use support::host::{Host, NEVER, eventually};
 use support::site::{Client, SocketHost, listen, server, text};
 use zhit_core::protocol::message::{Demand, Pong};
 
-/// The flags of a worker whose servers end soon. They exit at their start while the file `full` exists, and wait while `slow` does.
+/// Worker flags that put idle servers to sleep quickly. A starting server fails if the file `full` exists, and blocks
+/// while `slow` exists.
 fn flags(processes: &'static str, minimum: &'static str) -> Vec<&'static str> {
     let script = "[ -e $ROOM/full ] && exit 7; while [ -e $ROOM/slow ]; do sleep 0.01; done; exec \"$0\"";
     let shrinking = [
@@ -41,7 +42,7 @@ fn sum(pong: &Pong, value: fn(&Demand) -> u32) -> u32 {
     all.map(value).sum()
 }
 
-/// Waits until so many servers sleep, and have exited.
+/// Waits until `asleep` servers are asleep and their processes have exited.
 fn wait_for_sleep(host: &Host, asleep: u32) {
     host.wait_for("sleeping servers", |pong| {
         let processes: usize = pong.workers.iter().map(|worker| worker.processes.list.len()).sum();
@@ -62,7 +63,7 @@ fn starts(host: &Host) -> u64 {
     histories.map(|history| history.starts).sum()
 }
 
-/// Connects a caller, and returns the process that serves it.
+/// Asks which process is serving `client`, and returns the client with that pid.
 fn caller(mut client: Client) -> (Client, String) {
     let pid = text(client.ask(b"i"));
     (client, pid)

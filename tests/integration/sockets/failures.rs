@@ -1,4 +1,4 @@
-//! The log of the listener names each client that got no slot, or has lost it.
+//! The listener logs every caller that got no slot or lost its Hit.
 
 use std::path::Path;
 
@@ -64,7 +64,8 @@ fn the_log_names_each_client_of_a_server_that_dies() {
     for client in &mut clients {
         assert!(text(client.ask(b"t")).ends_with("request 1"));
     }
-    // Callers often exit before the listener reads the news.
+    // Stop the listener, so that the callers disconnect before it learns that their Hits were lost. This often happens
+    // in practice.
     site.listener.signal(Signal::STOP);
     clients[0].send(b"x");
     for client in &mut clients {
@@ -98,7 +99,7 @@ fn one_crash_counts_once_however_many_hits_it_ends() {
     let site = SocketHost::new(8, &[], &[]);
     let mut bystanders = [(); 7].map(|()| site.connect());
     for bystander in &mut bystanders {
-        // The reply is far too long to finish while nobody reads it.
+        // The reply is far too long to complete while nothing reads it, so the request stays in progress.
         bystander.send(b"r99999999999\n");
         eventually("the start of a reply", || bystander.has_input().then_some(()));
     }

@@ -1,5 +1,5 @@
-//! The frames of plain sockets, byte by byte as docs/sockets.md shows them. Other tests use the product's own encoder and decoder,
-//! and would not notice if both changed.
+//! Checks the frames on plain sockets byte for byte against docs/sockets.md. Other tests use zhit's own encoder and
+//! decoder, so they would not notice if both changed together.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +13,7 @@ use support::site::{SocketHost, compile, listen};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/sockets.md");
 
-/// A conversation with the types of frames that the one on the page lacks, except X.
+/// A conversation with frame types that the example in the manual does not use. `X` is tested separately.
 const OTHER_TYPES: &str = "\
 client  48 00 00 00 0b  70 6f 6f 6c 3d 64 69 67 69 74 73            H, \"pool=digits\"
 client  45 00 00 00 01  77                                          E, 1 byte: \"w\"
@@ -22,7 +22,7 @@ client  43 00 00 00 08  00 00 00 00 00 00 00 01                     C, request 1
 server  46 00 00 00 0d  00 00 00 7d  63 61 6e 63 65 6c 6c 65 64     F, code 125, \"cancelled\"
 ";
 
-/// A request that is stopped. The worker confirms the stop before the server hears of it.
+/// A conversation in which the client stops a request. The worker confirms the stop before the server learns of it.
 const STOP: &str = "\
 client  45 00 00 00 01  77                                          E, 1 byte: \"w\"
 server  50 00 00 00 14  00 00 00 00 00 00 00 01  00 00 00 00 00 00 00 04  66 69 6c 65    P, 1 of 4, \"file\"
@@ -45,7 +45,8 @@ fn read(stream: &mut UnixStream, count: usize) -> Vec<u8> {
     bytes
 }
 
-/// Plays the client of a conversation, and fails unless the server's bytes come back. Returns the types of its frames.
+/// Plays the client's side of a conversation, and checks that the server's bytes match. Returns the frame types that
+/// occurred.
 fn play(stream: &mut UnixStream, conversation: &str) -> BTreeSet<char> {
     let mut types = BTreeSet::new();
     for line in conversation.lines() {
@@ -67,7 +68,7 @@ fn play(stream: &mut UnixStream, conversation: &str) -> BTreeSet<char> {
     types
 }
 
-/// The types in the page's table of frames.
+/// Extracts the frame types from the manual's table of frames.
 fn types_of(manual: &str) -> BTreeSet<char> {
     let of_row = |line: &str| {
         let (name, _) = line.strip_prefix("| `")?.split_once("` |")?;
@@ -76,7 +77,8 @@ fn types_of(manual: &str) -> BTreeSet<char> {
     manual.lines().filter_map(of_row).collect()
 }
 
-/// Starts a server of `zhit.h` as a worker does. Checks the frame that it sends first, and returns its type.
+/// Starts a `zhit.h` server the way a worker would. Checks the first frame that it sends, and returns that frame's
+/// type.
 fn play_ready(manual: &str) -> char {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("server");
@@ -95,7 +97,8 @@ fn play_ready(manual: &str) -> char {
     frame[0].into()
 }
 
-/// A caller with a label and a trace waits for the first worker. Checks the frames that it and its server get, and returns their types.
+/// Connects a caller with a label and a trace id before any worker is running. Checks the frames that the caller and
+/// its server receive, and returns their types.
 fn play_label_and_wait() -> [char; 2] {
     let mut host = Host::new();
     let path = host.room().join("server");
@@ -110,7 +113,7 @@ fn play_label_and_wait() -> [char; 2] {
     let (head, waited) = (read(&mut caller, 5), read(&mut caller, 8));
     assert_eq!(head, b"W\0\0\0\x08");
     assert!(waited.starts_with(&[0; 5]) && waited != [0; 8], "{waited:?}");
-    // The worker closes a connection without a byte if it only checks the server.
+    // Skip the connections that the worker opens only to check the server, and closes without sending anything.
     let has_request = |mut line: UnixStream| {
         let mut bytes = [0; 13];
         line.read_exact(&mut bytes).ok().map(|()| (line, bytes))
@@ -147,11 +150,12 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
     let mut types = play(&mut connect(&site.path()), shown);
     types.extend(play(&mut connect(&site.path()), STOP));
 
-    // With this listener, a client must name its pool.
+    // This listener has no `--pool`, so a client must name its pool.
     let any_pool = listen(&site.host, "any", &[]);
     let mut client = connect(&site.host.room().join("any"));
     types.extend(play(&mut client, OTHER_TYPES));
-    // A number has eight bytes. The text of X is for people, and may change.
+    // This cancel is invalid, because a request number takes eight bytes. The text of the `X` frame is meant for humans
+    // and may change, so it is not compared.
     client.write_all(b"C\0\0\0\x03abc").expect("a listener");
     let head = read(&mut client, 5);
     let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]);
@@ -170,7 +174,7 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
         "then the connection closes"
     );
     types.insert('X');
-    // The key of a kept Hit: a host, a slash and 32 hexadecimal digits.
+    // The key of a kept Hit consists of the host's name, a slash and 32 hexadecimal digits.
     let mut client = connect(&site.host.room().join("any"));
     client
         .write_all(b"H\0\0\0\x12ttl=1h\npool=digits\x45\0\0\0\x011")
@@ -181,7 +185,7 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
     let digits = key.strip_prefix(b"alpha/").expect("the name of the host");
     assert!(digits.iter().all(u8::is_ascii_hexdigit));
     types.insert('K');
-    // That Hit has the only slot, and no worker serves the second pool.
+    // The kept Hit occupies the only slot of `digits`, and no worker serves `absent`.
     for (pool, busy) in [("digits", &b"B\0\0\0\x04full"[..]), ("absent", b"B\0\0\0\x05other")] {
         let mut refused = connect(&site.host.room().join("any"));
         let request = format!("H\0\0\0\x13wait=2s\npool={pool}E\0\0\0\x011");

@@ -1,4 +1,4 @@
-//! Callers of a full pool wait in their listener, and take the offers of its slots (rule O7).
+//! When a pool is full, callers wait in their listener and take slots as the slots offer themselves (rule O7).
 
 use rustix::process::Signal;
 use support::host::{AMPLE, eventually, wait_until_asleep};
@@ -20,21 +20,22 @@ fn wait_for_waiting(site: &SocketHost, count: usize) {
         .wait_for("the waiting pages", |pong| pong.queued as usize == count);
 }
 
-/// A caller that has the only slot, and so many that wait. Only the first of them asks the broker.
+/// Connects one caller that takes the only slot, and `count` more that wait. Only the first waiting caller asks the
+/// broker.
 fn fill(site: &SocketHost, count: usize) -> Vec<Client> {
     let mut first = site.connect();
     text(first.ask(b"t"));
     first.send(b"t");
     let mut callers = vec![first, caller(site)];
     wait_for_waiting(site, 1);
-    // The listener has read its permit.
+    // Wait for the listener to read its permit from the broker.
     wait_until_asleep(&[site.listener.pid()]);
     callers.extend((1..count).map(|_| caller(site)));
     wait_for_waiting(site, count);
     callers
 }
 
-/// With one slot, a caller that overtakes another one would keep this waiting.
+/// Reads the callers' replies in order. With a single slot, this blocks if any caller overtakes an earlier one.
 fn finish_in_order(callers: impl IntoIterator<Item = Client>) {
     callers.into_iter().for_each(|mut caller| _ = text(caller.reply()));
 }
@@ -43,20 +44,24 @@ fn place_with_slot(callers: &[Client]) -> usize {
     eventually("a page with the slot", || callers.iter().position(Client::has_input))
 }
 
-/// Finishes the one of these callers that gets the slot, and returns its place among them. The broker learns how long a caller has waited in
-/// whole milliseconds, and a little late. So two callers that came at almost the same time can change places when they ask it (rule Q2).
+/// Finishes whichever of `callers` gets the slot next, and returns its index.
+///
+/// The index is not always 0. The broker learns waiting times slightly late and in whole milliseconds, so two callers
+/// that arrived almost together can swap places when they ask it (rule Q2).
 fn finish_next(callers: &mut Vec<Client>) -> usize {
     let place = place_with_slot(callers);
     text(callers.remove(place).reply());
     place
 }
 
-/// Finishes these callers in the order in which they get the slot. Returns the place of each among those that were left.
+/// Finishes `callers` in the order in which they get the slot. Returns each one's index among the callers that were
+/// still waiting.
 fn finish_all(mut callers: Vec<Client>) -> Vec<usize> {
     (0..callers.len()).map(|_| finish_next(&mut callers)).collect()
 }
 
-/// If the machine stalls, the listener's permit runs out. Then the broker decides the order, and gives each caller a lease.
+/// If the machine stalls, the listener's permit expires. The broker then decides the order and gives each caller a
+/// lease, so only callers without one are checked.
 #[test]
 fn a_caller_without_a_lease_overtakes_no_other() {
     let site = SocketHost::new(1, &[], &PATIENT);
@@ -75,7 +80,7 @@ fn a_caller_without_a_lease_overtakes_no_other() {
     site.stop();
 }
 
-/// All callers must be served within the second for which the listener has its permit.
+/// Runs alone, because all callers must be served within the one second that the listener's permit lasts.
 #[test(alone, wide("real time"))]
 fn callers_are_served_in_their_order_and_most_need_no_lease() {
     let site = SocketHost::new(1, &[], &PATIENT);

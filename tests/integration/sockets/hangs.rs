@@ -1,4 +1,4 @@
-//! Servers that take connections, but do not answer.
+//! Servers that accept connections but never answer.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -9,7 +9,7 @@ use support::host::{AMPLE, Host, NEVER, eventually};
 use support::site::{Reply, SocketHost, compile, server, text};
 use zhit_core::protocol::message::ServerState;
 
-/// The kernel still takes connections for a stopped server.
+/// Connecting to a stopped server still succeeds, because the kernel queues the connection.
 #[test(wide("real time"))]
 fn callers_avoid_a_stopped_server_until_it_answers_again() {
     let mut host = Host::serving(2, &["--server", "--", server()]);
@@ -17,7 +17,7 @@ fn callers_avoid_a_stopped_server_until_it_answers_again() {
     let path = path.to_str().expect("a path");
     let mut other = host.run_program(server(), &[path]).start();
     other.wait_for_stderr("server up");
-    // After its patience, the worker would name another reason.
+    // Disable the patience, or the worker would report a different reason once it expired.
     let timing = ["--grace", "200ms", "--patience", NEVER];
     host.start_worker(&[&timing, &["--slots", "2", "--connect", path][..]].concat());
     host.wait_for("both servers", |pong| {
@@ -25,9 +25,10 @@ fn callers_avoid_a_stopped_server_until_it_answers_again() {
     });
     other.signal(Signal::STOP);
     let mut site = SocketHost::of(host, &["--timeout", AMPLE]);
-    // A single one could be a slow call.
+    // Miss two deadlines, because a single one could just be a slow call.
     for _ in 0..2 {
-        // The callers stay connected. Otherwise each one could take the offer of the working slot.
+        // Keep the callers connected. Otherwise every new caller could take the same working slot and never reach the
+        // stopped server.
         let mut open = Vec::new();
         eventually("a page at the stopped server", || {
             let mut caller = site.connect();

@@ -1,4 +1,4 @@
-//! A worker lends the connections of its clients to its server, so that requests and replies do not pass the worker.
+//! A worker lends its callers' connections to the server, so that requests and replies bypass the worker.
 
 use std::fs;
 
@@ -6,14 +6,15 @@ use rustix::process::{Pid, Signal, kill_process};
 use support::host::{Host, eventually};
 use support::site::{Reply, SocketHost, compile, server, text};
 
-/// The worker is stopped, and could not pass anything on.
+/// The worker is stopped, so it cannot be forwarding anything.
 #[test]
 fn a_server_answers_without_its_worker() {
     let mut site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     site.host.worker().signal(Signal::STOP);
-    // The reply fits into the socket. If it had to wait for a slow client, the server would return the connection.
+    // Keep the reply small enough for the socket buffer. If the server had to wait for the client, it would give the
+    // connection back.
     let mut body = vec![7; 60_000];
     body[0] = b'e';
     assert!(client.ask(&body) == Reply::Answer(body));
@@ -25,7 +26,8 @@ fn a_server_answers_without_its_worker() {
     site.stop();
 }
 
-/// The second request arrives together with the first, and the third one is cancelled. Only the worker can handle this.
+/// The second request arrives together with the first, and the third is cancelled. Only the worker can handle these
+/// cases.
 #[test]
 fn a_hit_goes_on_when_its_server_returns_the_connection() {
     let site = SocketHost::new(1, &[], &[]);
@@ -50,7 +52,8 @@ fn a_server_that_damages_the_shared_memory_loses_only_that_hit() {
     assert!(text(client.ask(b"t")).ends_with("request 1"));
     client.send(b"w");
     let over = client.over();
-    // The worker knows the number of replies from its last look at the memory.
+    // The worker reports the number of replies that it saw when it last read the shared memory, which may be out of
+    // date.
     assert!(
         (over.code, over.maybe) == (6, u64::MAX) && over.answered <= 1,
         "{over:?}"
@@ -61,7 +64,8 @@ fn a_server_that_damages_the_shared_memory_loses_only_that_hit() {
     site.stop();
 }
 
-/// The server returns the connection in the middle of a request, because only the worker knows all frames.
+/// The `Z` frame makes the server give the connection back in the middle of a request, because only the worker
+/// understands every frame type.
 #[test]
 fn a_returned_request_keeps_all_its_bytes() {
     let site = SocketHost::new(1, &[], &[]);
@@ -75,7 +79,7 @@ fn a_returned_request_keeps_all_its_bytes() {
     site.stop();
 }
 
-/// These texts look like the beginning of a frame, or are shorter than one.
+/// Each request either looks like the start of a frame or is shorter than a frame's header.
 #[test]
 fn a_server_with_frames_serves_raw_clients() {
     let site = SocketHost::new(1, &[], &["--framing", "raw"]);
@@ -87,7 +91,7 @@ fn a_server_with_frames_serves_raw_clients() {
     site.stop();
 }
 
-/// The library of the second server needs long to start.
+/// In the second round, the server's library is also slow to start.
 #[test]
 fn a_client_that_stops_in_the_middle_of_a_request_loses_its_hit() {
     for is_closed in [false, true] {

@@ -1,4 +1,4 @@
-//! `zhit listen`: its socket and options, and clients and servers that break the rules.
+//! `zhit listen`: its socket and options, and how it handles clients and servers that break the protocol.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -28,7 +28,7 @@ fn an_invalid_frame_ends_its_hit_with_a_reason_and_no_other() {
         assert!(over.code == 2 && over.text.contains(error), "{over:?}");
         assert_eq!(client.reply(), Reply::End);
     }
-    // Half a frame ends its Hit. A frame of an unknown type has no effect.
+    // A truncated frame ends its Hit, but a frame of an unknown type is ignored.
     let mut half = site.connect();
     half.write_raw(b"E\0\0\0\x09half");
     assert!(matches!(half.finish_raw()[..], [b'X', ..]));
@@ -105,7 +105,7 @@ fn errors_name_servers_that_do_not_answer() {
     );
 }
 
-/// A group that this user may give to a file. If the user has several, it is not the one of new files.
+/// Returns a group that this user may assign to a file. Prefers one that differs from the default group for new files.
 fn other_group() -> u32 {
     let first = getegid().as_raw();
     if geteuid().is_root() {
@@ -200,7 +200,7 @@ fn clients_can_choose_pool_and_wait() {
     site.stop();
 }
 
-/// The worker keeps the rest of the reply until the client reads it.
+/// The worker buffers the rest of the reply until the client reads it.
 #[test]
 fn a_slow_reader_frees_its_slot_after_the_last_reply() {
     for framing in ["zhit", "raw"] {

@@ -1,4 +1,4 @@
-//! A listener keeps track of its clients: it forgets each one that has left, and no slot stays busy for it.
+//! A listener's bookkeeping: it forgets every caller that has left, and leaves no slot busy on that caller's behalf.
 
 use std::fs;
 use std::net::Shutdown;
@@ -12,7 +12,8 @@ use zhit_core::protocol::limits::PASSED_WITHIN;
 
 const WHOAMI: [&str; 2] = ["--builtin", "whoami"];
 
-/// The stopped worker still has the connection, so closing it does not remove it from epoll.
+/// The stopped worker still holds a copy of the connection, so closing the listener's copy does not remove it from
+/// epoll.
 #[test(wide("real time"))]
 fn a_listener_sleeps_after_it_has_ended_the_hit_of_a_stopped_worker() {
     let quick = short_silence("300ms");
@@ -23,7 +24,7 @@ fn a_listener_sleeps_after_it_has_ended_the_hit_of_a_stopped_worker() {
         site.connect().ask(b"t");
         site.host.wait_for_slots(1);
         site.host.worker().signal(Signal::STOP);
-        // If the offer was over, the caller has got no slot.
+        // Retry if the slot's offer had already expired, in which case the caller never got a slot.
         matches!(site.connect().ask(b"t"), Reply::Over(over) if over.code == 124).then_some(())
     });
     assert_sleeping(&[site.listener.pid()]);
@@ -31,7 +32,7 @@ fn a_listener_sleeps_after_it_has_ended_the_hit_of_a_stopped_worker() {
     site.stop();
 }
 
-/// The slot gives up on a slow listener, but its Hit lasts until the server has closed the unused connection.
+/// The slot stops waiting for a slow listener, but its Hit lingers until the server has closed the unused connection.
 #[test(wide("real time"))]
 fn a_caller_that_arrives_while_its_expired_hit_ends_gets_another_one() {
     let mut site = SocketHost::new(1, &["--grace", NEVER], &[]);
@@ -59,10 +60,10 @@ fn a_caller_that_arrives_while_its_expired_hit_ends_gets_another_one() {
     site.stop();
 }
 
-/// Clients choose their keys, so no part of a key may serve as the number of a client.
+/// Keys are chosen by clients, so the listener must not use any part of a key to identify a caller.
 #[test]
 fn keys_that_end_in_zeros_are_only_unknown_hits() {
-    // A broker that has just started lets clients of unknown Hits wait.
+    // A newly started broker makes clients of unknown Hits wait. The long timings keep it in that state.
     let mut host = Host::new();
     host.start_broker(&["--interval", "1h", "--patience", "1h"]);
     host.wait_for("a broker", |_| true);
@@ -80,7 +81,7 @@ fn keys_that_end_in_zeros_are_only_unknown_hits() {
     site.stop();
 }
 
-/// The listener sends nothing else to the broker, so it does not notice the new one.
+/// The listener has nothing else to send to the broker, so it does not notice the replacement.
 #[test(wide("real time"))]
 fn a_dead_hit_does_not_count_for_the_limit_after_the_broker_was_replaced() {
     let (quick, mut host) = (short_patience("5s"), Host::new());
@@ -90,7 +91,7 @@ fn a_dead_hit_does_not_count_for_the_limit_after_the_broker_was_replaced() {
     let mut caller = site.connect();
     text(caller.ask(b"x"));
     site.host.wait_for("an older broker", |pong| pong.uptime_ms > 2000);
-    // Otherwise the worker would start the next broker.
+    // Stop the worker, or it would start the next broker itself.
     site.host.worker().signal(Signal::STOP);
     site.host.take_broker().end_by(Signal::KILL);
     site.host.start_broker(&quick);
@@ -126,7 +127,7 @@ fn a_listener_creates_its_sockets_in_the_runtime_directory_again() {
 fn a_session_ends_if_its_client_has_not_got_the_key() {
     let site = SocketHost::of(Host::serving(1, &WHOAMI), &[]);
     let busy = || site.host.wait_for("a busy slot", |pong| pong.workers[0].busy == 1);
-    // The listener cannot write the key. This client gets the slot after the first one.
+    // First case: the listener cannot write the key, because `deaf` has shut down reading by the time it gets the slot.
     let mut first = site.connect();
     text(first.ask(b"x"));
     let connection = UnixStream::connect(site.path()).expect("the listener");
@@ -139,13 +140,13 @@ fn a_session_ends_if_its_client_has_not_got_the_key() {
         (!deaf.write_raw(b"?\0\0\0\0")).then_some(())
     });
     site.host.wait_for_slots(1);
-    // This client does not read the key.
+    // This client disconnects without reading the key.
     let mut hasty = site.connect();
     hasty.choose("ttl=1h");
     busy();
     drop(hasty);
     site.host.wait_for_slots(1);
-    // This one reads it, and keeps its session although it has sent no request.
+    // This client reads the key, so its session is kept even though it sent no request.
     let mut opener = site.connect();
     opener.choose("ttl=1h");
     let key = opener.key();
