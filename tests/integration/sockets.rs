@@ -119,7 +119,7 @@ fn large_bodies_need_little_memory() {
 }
 
 #[test]
-fn a_hit_goes_on_after_a_failed_a_cancelled_and_an_early_answered_request() {
+fn a_hit_continues_after_a_request_fails_is_cancelled_or_is_answered_early() {
     let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     assert_eq!(client.ask(b"f"), Reply::Failed(70_000, "as you asked".to_owned()));
@@ -222,7 +222,7 @@ fn a_listener_relays_hits_on_another_host() {
 
 /// Each of these Hits has its own connection to its slot, which only wakes the listener when data arrives.
 #[test]
-fn a_listener_sleeps_while_hits_of_another_host_ask_nothing() {
+fn a_listener_sleeps_while_its_hits_on_another_host_are_idle() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     cluster.hosts[0].start_worker(&["--pool", "other"]);
     let worker = ["--pool", "web", "--slots", "8", "--server", "--", server()];

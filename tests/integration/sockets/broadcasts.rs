@@ -160,7 +160,7 @@ fn a_server_without_a_thread_for_broadcasts_is_not_replaced() {
 }
 
 #[test]
-fn a_caller_can_ask_all_servers_and_a_broadcast_cannot() {
+fn a_server_may_broadcast_while_serving_a_caller_but_not_a_broadcast() {
     let mut host = Host::new();
     for slots in 1..=2 {
         host.start_worker(&["--broadcast-to-server", "--server", "--", server()]);

@@ -62,7 +62,7 @@ fn processes_take_turns_with_a_hit() {
 }
 
 #[test]
-fn a_reply_stays_while_another_thread_asks() {
+fn a_reply_stays_valid_while_another_thread_sends_a_request() {
     let host = Host::new();
     let (socket, client) = client(&host, &program(&[]));
     let caller = client.arg("threads").start();

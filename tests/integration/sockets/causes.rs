@@ -7,7 +7,7 @@ use support::site::{Client, listen, server, text};
 use zhit_core::frame::head_of_body;
 
 #[test]
-fn a_report_does_not_deny_a_crash_below_a_wrapper() {
+fn a_report_does_not_rule_out_a_crash_behind_a_wrapper() {
     for (exit, expected) in [
         ("$?", "A wrapper ends with exit 134 if SIGABRT has ended its server"),
         ("1", "If this process is a wrapper, its server may have crashed"),

@@ -30,7 +30,7 @@ fn on_each_route(check: impl Fn(&Host, &Path, bool)) {
 }
 
 #[test(wide("slow repetitions"))]
-fn a_server_runs_no_request_that_is_cut() {
+fn a_server_never_runs_a_truncated_request() {
     let parts: [&[u8]; 2] = [b"r0 DELETE FROM t", b" WHERE id=7\n"];
     let heads = [0, 1].map(|at| frame::head_of_body(parts[at].len(), at == 1));
     let request = [&heads[0], parts[0], &heads[1], parts[1]].concat();
@@ -86,12 +86,12 @@ fn count_whole_replies(bytes: Vec<u8>) -> usize {
 }
 
 #[test(wide("slow repetitions"))]
-fn a_client_accepts_no_reply_that_is_cut() {
+fn a_client_never_accepts_a_truncated_reply() {
     cut_replies(1);
 }
 
 #[test]
-fn a_client_notices_that_a_reply_is_cut() {
+fn a_client_notices_a_truncated_reply() {
     cut_replies(30);
 }
 
@@ -118,7 +118,7 @@ fn cut_replies(step: usize) {
 
 /// The client sends a forged loan offer while the server is reading the rest of a request that it answered early.
 #[test]
-fn a_frame_of_a_client_is_never_taken_for_an_offer() {
+fn a_clients_frame_is_never_mistaken_for_a_loan_offer() {
     let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     client.write_raw(b"D\0\0\0\x01q");

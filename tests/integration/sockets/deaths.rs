@@ -154,7 +154,7 @@ fn describe_slot(site: &SocketHost) -> String {
 /// These flags make requests go through the worker. The longer request does not fit in the buffer of the server's
 /// socket.
 #[test]
-fn a_long_request_that_a_dead_server_has_not_taken_runs_on_the_next_one() {
+fn a_long_request_that_a_dead_server_never_read_runs_on_the_next_one() {
     let records = tempfile::tempdir().expect("a directory");
     let records = records.path().to_str().expect("a path");
     let raw = ["--framing", "raw"];
@@ -207,7 +207,7 @@ fn a_cancelled_request_does_not_wait_for_a_library_that_hangs_at_its_start() {
 /// The server is stopped, so it never reads the connection that it is offered. Then every process on the host dies
 /// except the listener.
 #[test]
-fn a_caller_that_no_process_has_read_outlives_its_host() {
+fn a_caller_whose_request_is_unread_outlives_its_host() {
     let mut site = SocketHost::new(1, &[], &[]);
     let pid = text(site.connect().ask(b"i")).parse().expect("a pid");
     site.host.wait_for_slots(1);
@@ -226,7 +226,7 @@ fn a_caller_that_no_process_has_read_outlives_its_host() {
 /// These callers have sent only their options. `setpriv` keeps the kernel from signalling the server when its worker
 /// dies, as happens to a server that runs as another user.
 #[test]
-fn a_caller_that_has_not_asked_outlives_its_worker() {
+fn a_caller_without_a_request_outlives_its_worker() {
     let unsignalled = ["--server", "--", "setpriv", "--pdeathsig", "clear", server()];
     for handler in [&unsignalled[..], &["--builtin", "hello"]] {
         let (mut site, client) = with_silent_caller(handler);
@@ -236,7 +236,7 @@ fn a_caller_that_has_not_asked_outlives_its_worker() {
 }
 
 #[test]
-fn a_caller_that_has_not_asked_outlives_the_grace_of_its_worker() {
+fn a_caller_without_a_request_outlives_its_workers_grace_period() {
     for handler in [&["--server", "--", server()][..], &["--builtin", "hello"]] {
         let (mut site, client) = with_silent_caller(&[&["--grace", "100ms"], handler].concat());
         site.host.take_worker().end_by(Signal::TERM).code(0);
@@ -350,7 +350,7 @@ fn connections_end_when_their_worker_dies() {
 
 /// The second broker does not know which listener opened the Hit, so it cannot tell that listener when the Hit ends.
 #[test]
-fn a_hit_that_is_lost_after_its_broker_no_longer_counts_towards_the_limit() {
+fn a_hit_that_is_lost_after_a_broker_restart_no_longer_counts_towards_the_limit() {
     let mut site = SocketHost::new(1, &[], &["--limit", "1"]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));

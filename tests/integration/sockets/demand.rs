@@ -111,7 +111,7 @@ fn one_caller_wakes_one_server_of_three_workers_and_a_broadcast_wakes_none() {
 }
 
 #[test(wide("real time"))]
-fn a_caller_takes_the_first_free_server_while_another_one_wakes_or_cannot() {
+fn a_caller_takes_the_first_free_server_while_another_is_waking_or_fails_to_wake() {
     let mut host = Host::new();
     host.start_worker(&flags("3", "1"));
     host.zhit(&["ping", "--wait-ready", "30s"]).run().code(0);
@@ -138,7 +138,7 @@ fn a_caller_takes_the_first_free_server_while_another_one_wakes_or_cannot() {
 }
 
 #[test]
-fn a_client_that_gives_up_learns_that_the_server_still_wakes() {
+fn a_client_that_gives_up_learns_that_the_server_is_still_waking() {
     let mut host = Host::new();
     host.start_worker(&flags("1", "0"));
     wait_for_sleep(&host, 1);

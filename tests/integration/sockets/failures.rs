@@ -82,7 +82,7 @@ fn the_log_names_each_client_of_a_server_that_dies() {
 }
 
 #[test]
-fn the_log_has_the_text_of_a_failure_that_did_not_pass_the_worker() {
+fn the_log_includes_the_text_of_a_failure_that_bypassed_the_worker() {
     let mut site = SocketHost::new(1, &[], &[]);
     let mut caller = site.connect();
     assert!(text(caller.ask(b"n")).contains("0 failed"), "the connection is lent");

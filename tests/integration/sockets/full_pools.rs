@@ -82,7 +82,7 @@ fn a_caller_without_a_lease_overtakes_no_other() {
 
 /// Runs alone, because all callers must be served within the one second that the listener's permit lasts.
 #[test(alone, wide("real time"))]
-fn callers_are_served_in_their_order_and_most_need_no_lease() {
+fn callers_are_served_in_order_and_most_need_no_lease() {
     let site = SocketHost::new(1, &[], &PATIENT);
     let (callers, before) = (fill(&site, 20), leases(&site));
     assert_eq!(finish_all(callers), [0; 21], "how many pages each one has overtaken");

@@ -29,7 +29,7 @@ fn a_server_answers_without_its_worker() {
 /// The second request arrives together with the first, and the third is cancelled. Only the worker can handle these
 /// cases.
 #[test]
-fn a_hit_goes_on_when_its_server_returns_the_connection() {
+fn a_hit_continues_when_its_server_gives_the_connection_back() {
     let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     client.write_raw(b"E\0\0\0\x01tE\0\0\0\x01t");
@@ -126,7 +126,7 @@ fn a_slot_serves_no_other_hit_while_a_lost_one_still_runs() {
 }
 
 #[test]
-fn a_stopped_server_has_the_request_that_it_does_not_read() {
+fn a_request_counts_as_running_even_if_its_stopped_server_has_not_read_it() {
     let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     let pid = text(client.ask(b"i"))

@@ -9,7 +9,7 @@ use support::host::{AMPLE, Host};
 use support::site::{Client, Reply, SocketHost, compile, text};
 
 #[test]
-fn an_invalid_frame_ends_its_hit_with_a_reason_and_no_other() {
+fn an_invalid_frame_ends_only_its_own_hit_and_gives_a_reason() {
     let site = SocketHost::new(2, &[], &[]);
     let mut good = site.connect();
     assert!(text(good.ask(b"t")).ends_with("request 1"));

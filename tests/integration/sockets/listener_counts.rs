@@ -62,7 +62,7 @@ fn a_caller_that_arrives_while_its_expired_hit_ends_gets_another_one() {
 
 /// Keys are chosen by clients, so the listener must not use any part of a key to identify a caller.
 #[test]
-fn keys_that_end_in_zeros_are_only_unknown_hits() {
+fn keys_that_end_in_zeros_are_treated_as_ordinary_unknown_hits() {
     // A newly started broker makes clients of unknown Hits wait. The long timings keep it in that state.
     let mut host = Host::new();
     host.start_broker(&["--interval", "1h", "--patience", "1h"]);
@@ -124,7 +124,7 @@ fn a_listener_creates_its_sockets_in_the_runtime_directory_again() {
 }
 
 #[test]
-fn a_session_ends_if_its_client_has_not_got_the_key() {
+fn a_session_ends_if_its_client_never_received_the_key() {
     let site = SocketHost::of(Host::serving(1, &WHOAMI), &[]);
     let busy = || site.host.wait_for("a busy slot", |pong| pong.workers[0].busy == 1);
     // First case: the listener cannot write the key, because `deaf` has shut down reading by the time it gets the slot.
@@ -159,7 +159,7 @@ fn a_session_ends_if_its_client_has_not_got_the_key() {
 }
 
 #[test]
-fn the_log_warns_of_a_ttl_that_is_cut_to_a_day() {
+fn the_log_warns_when_a_ttl_is_capped_at_one_day() {
     let mut site = SocketHost::of(Host::serving(1, &WHOAMI), &[]);
     let mut caller = site.connect();
     caller.choose("ttl=7d\nlabel=/cart");
