@@ -1,4 +1,5 @@
-//! `--kill-memory`: a caller that uses too much memory loses only itself. `memory.c` describes the requests.
+//! `--kill-memory`: a caller that uses too much memory loses its own Hit, but affects no others. `memory.c` describes
+//! the requests.
 
 use std::fs;
 
@@ -59,7 +60,7 @@ fn each_kind_of_bomb_loses_only_its_hit() {
     site.stop();
 }
 
-/// Each caller leaks 16 MiB, so the third one takes its process above `--max-memory`.
+/// Each caller leaks 16 MiB, so the third pushes its process over `--max-memory`.
 #[test]
 fn no_hit_begins_above_max_memory() {
     let site = site_on(Host::new(), &["--processes", "1", "--max-memory", "46MiB"]);

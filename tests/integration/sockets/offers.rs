@@ -1,4 +1,5 @@
-//! A slot that has served a client of a listener waits for the next one, which then needs no lease of the broker.
+//! After serving a listener's caller, a slot offers itself to that listener, so that the next caller needs no lease
+//! from the broker.
 
 use std::fs;
 
@@ -10,16 +11,17 @@ use zhit::os::Stat;
 use zhit::runtime::state::BrokerFile;
 use zhit::runtime::{Workers, remove_state_file};
 
-/// Several of these intervals pass while a test keeps a worker stopped. The silence limit and the wait stay long.
+/// An interval short enough that several pass while a test keeps a worker stopped. The silence limit and `--wait`
+/// remain long.
 const SHORT_INTERVAL: [&str; 6] = ["--interval", "50ms", "--liveness", "80", "--wait", "30s"];
 
-/// Number of leases that the broker has recorded.
+/// Returns the number of leases that the broker has recorded.
 pub(super) fn leases(site: &SocketHost) -> usize {
     let file = BrokerFile::find(&site.host.open_dir()).expect("a runtime directory");
     file.expect("a broker").leases().0.len()
 }
 
-/// Connects callers until one gets its slot without a lease. Returns its client, whose Hit is still open.
+/// Connects callers until one gets its slot without a lease, and returns that caller with its Hit still open.
 fn caller_without_lease(site: &SocketHost) -> Client {
     eventually("a page without a lease", || {
         let before = leases(site);
@@ -44,7 +46,7 @@ fn a_slot_that_waits_for_a_caller_counts_as_idle_and_serves_others() {
     site.stop();
 }
 
-/// The worker notices this by connections that the server does not accept.
+/// The worker notices that the server is stopped because it no longer accepts connections.
 #[test]
 fn a_caller_at_an_offered_slot_outlives_a_stopped_server() {
     let site = SocketHost::new(1, &short_patience(AMPLE), &[]);
@@ -57,13 +59,14 @@ fn a_caller_at_an_offered_slot_outlives_a_stopped_server() {
     site.stop();
 }
 
-/// Slots of the busy worker have offered themselves last.
+/// The most recent offers come from the slots of the busy worker.
 #[test(wide("real time"))]
 fn a_caller_gets_an_idle_worker_although_a_busy_one_has_offered_a_slot() {
     let mut site = SocketHost::new(4, &[], &[]);
     let first = site.host.worker().pid();
     let flags = ["--slots", "4", "--server", "--", server()];
-    // The broker shows a slot as idle before the slot has told the listener.
+    // The broker can show a slot as idle before the slot has told the listener, so the test also waits for these
+    // processes to sleep.
     let all = [first, site.host.start_worker(&flags).pid(), site.listener.pid()];
     for _ in 0..5 {
         site.host.wait_for_slots(8);
@@ -103,18 +106,19 @@ fn the_listener_learns_that_a_caller_without_a_lease_is_lost() {
     site.stop();
 }
 
-/// The listener still knows the offer of a slot that has ended. The next worker has the same number.
+/// The listener still has an offer from a slot that no longer exists, and the new worker has the same number as the old
+/// one.
 #[test]
 fn a_caller_for_the_slot_of_a_replaced_worker_gets_another_one() {
     let mut site = SocketHost::new(1, &[], &[]);
     let client = caller_without_lease(&site);
-    // The listener reads the slot's next offer when the worker was replaced.
+    // Stop the listener, so that it only reads the slot's next offer after the worker has been replaced.
     site.listener.signal(Signal::STOP);
     drop(client);
     site.host.wait_for_slots(1);
     site.host.take_worker().end_by(Signal::TERM).code(0);
     site.host.start_worker(&["--server", "--", server()]);
-    // From its first Hit on, the new slot takes connections of listeners.
+    // Run one Hit, because the new slot only accepts connections from listeners after its first.
     site.host.client(&["t"]).run().code(0);
     site.listener.signal(Signal::CONT);
     wait_until_asleep(&[site.listener.pid()]);
@@ -122,8 +126,11 @@ fn a_caller_for_the_slot_of_a_replaced_worker_gets_another_one() {
     site.stop();
 }
 
-/// Kills the worker while it has a caller that it has not begun, and waits until the next worker has served the caller. Before, the worker is
-/// stopped for some intervals of the listener. `before`: what happens to the listener before that.
+/// Kills a worker that has been passed a caller but has not begun its Hit, and checks that the next worker serves that
+/// caller.
+///
+/// The worker is first stopped for several of the listener's intervals. `before` is called with the listener just
+/// before the kill.
 fn replace_worker_of_caller(site: &mut SocketHost, before: impl FnOnce(&mut Process)) {
     drop(caller_without_lease(site));
     site.host.wait_for_slots(1);
@@ -131,7 +138,7 @@ fn replace_worker_of_caller(site: &mut SocketHost, before: impl FnOnce(&mut Proc
     worker.signal(Signal::STOP);
     let mut client = site.connect();
     client.send(b"t");
-    // The second client comes after the first one, and waits for a pool that does not exist.
+    // Let time pass: a second caller, which the listener handles after the first, waits for a pool that does not exist.
     let mut second = site.connect();
     second.choose("pool=none\nwait=200ms");
     second.send(b"t");
@@ -143,7 +150,7 @@ fn replace_worker_of_caller(site: &mut SocketHost, before: impl FnOnce(&mut Proc
     assert!(text(client.reply()).ends_with("request 1"));
 }
 
-/// Each dead worker leaves a state file, and the next one has the same number.
+/// Repeated, because each dead worker leaves a state file behind and the next worker reuses its number.
 #[test(wide("slow repetitions"))]
 fn a_caller_that_a_dead_worker_has_not_begun_gets_another_slot() {
     let mut site = SocketHost::new(1, &[], &SHORT_INTERVAL);
@@ -162,7 +169,7 @@ fn a_listener_watches_a_worker_as_soon_as_a_descriptor_is_free() {
     site.host.start_worker(&["--server", "--", server()]);
     site.host.wait_for_slots(1);
     wait_until_asleep(&[site.listener.pid()]);
-    // There is room for the connection of one client.
+    // Leave exactly one free descriptor, for one caller's connection.
     let is_free = |number: &u64| fs::read_link(format!("/proc/{}/fd/{number}", site.listener.pid())).is_err();
     let free = (0..10_000).find(is_free).expect("a number");
     let listener = Pid::from_raw(site.listener.pid().cast_signed());
@@ -177,7 +184,7 @@ fn a_listener_watches_a_worker_as_soon_as_a_descriptor_is_free() {
     site.stop();
 }
 
-/// The process and its number stay the same, but the worker has a new state file.
+/// The worker keeps its process and its number, but has a new state file.
 #[test]
 fn a_caller_outlives_a_worker_that_has_registered_anew() {
     let mut site = SocketHost::new(1, &[], &SHORT_INTERVAL);
@@ -203,7 +210,7 @@ fn a_listener_that_exits_waits_for_callers_that_have_not_begun() {
     site.host.stop();
 }
 
-/// With `raw`, a client may send everything and leave.
+/// With `raw`, a client may send its data and disconnect without waiting for a reply.
 #[test]
 fn the_bytes_of_a_client_that_has_left_outlive_its_worker() {
     let worker = ["--", "sh", "-c", "cat >>$ROOM/got"];
@@ -225,13 +232,13 @@ fn the_bytes_of_a_client_that_has_left_outlive_its_worker() {
     site.stop();
 }
 
-/// The connection waits in the worker, which does not run.
+/// The connection is queued at the worker, which is stopped and cannot read it.
 #[test(wide("real time"))]
 fn a_caller_that_is_passed_to_a_stopped_worker_ends_at_its_deadline() {
     let quick = short_silence("300ms");
     let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
     let mut site = SocketHost::new(1, &quick, &listener);
-    // A younger broker does not say that it does not know a Hit.
+    // Wait, because a newly started broker does not report Hits as unknown.
     site.host.wait_for("an older broker", |pong| pong.uptime_ms > 4000);
     drop(caller_without_lease(&site));
     site.host.worker().signal(Signal::STOP);
@@ -242,7 +249,7 @@ fn a_caller_that_is_passed_to_a_stopped_worker_ends_at_its_deadline() {
     site.stop();
 }
 
-/// The listener has dropped the beginning of the request, and the worker has the connection, too.
+/// The listener has discarded the start of the request, but the stopped worker still holds a copy of the connection.
 #[test(wide("real time"))]
 fn a_worker_that_goes_on_never_gets_the_rest_of_a_request() {
     let quick = short_silence("300ms");
@@ -251,12 +258,12 @@ fn a_worker_that_goes_on_never_gets_the_rest_of_a_request() {
     let mut caller = eventually("a page at the stopped worker", || {
         site.host.worker().signal(Signal::CONT);
         drop(caller_without_lease(&site));
-        // A slot offers itself only after it has ended its Hit.
+        // A slot only offers itself once it has finished its Hit.
         site.host.wait_for_slots(1);
         site.host.worker().signal(Signal::STOP);
         let mut caller = site.connect();
         caller.write_raw(b"D\0\0\0\x06never ");
-        // If the offer was over, the caller has got no slot.
+        // Retry if the slot's offer had already expired, in which case the caller never got a slot.
         (caller.over().code == 124).then_some(caller)
     });
     assert!(!caller.write_raw(b"E\0\0\0\x08r0 tail\n"), "the page can still write");

@@ -1,4 +1,5 @@
-//! A Hit that is over keeps its place in the server's process for as long as it may run there.
+//! A Hit that has ended still counts against the server process's capacity for as long as its request may be running
+//! there.
 
 use support::host::{AMPLE, Host, NEVER};
 use support::site::{SocketHost, server, text};
@@ -6,12 +7,12 @@ use support::site::{SocketHost, server, text};
 #[test(wide("real time"))]
 fn no_hit_enters_a_process_in_which_the_only_slot_is_stuck() {
     let mut host = Host::new();
-    // Later servers do not start before the file exists.
+    // Every server but the first blocks until the file `go` exists.
     let script = format!(
         "cd $ROOM; mkdir first || until [ -e go ]; do sleep 0.01; done; exec {}",
         server()
     );
-    // Without a loan, the worker sees that the server goes on with its reply.
+    // `--record` disables lending, so the worker can see that the server is still replying.
     let room = host.room();
     let options = ["--grace", AMPLE, "--record", room.to_str().expect("a path")];
     host.start_worker(&[&options[..], &["--server", "--", "sh", "-c", &script]].concat());
@@ -31,7 +32,7 @@ fn no_hit_enters_a_process_in_which_the_only_slot_is_stuck() {
     site.stop();
 }
 
-/// The client learns at once that its Hit is over, because the request is incomplete.
+/// Because the request is incomplete, the client is told immediately that its Hit is over.
 #[test(wide("real time"))]
 fn no_hit_enters_a_process_that_still_reads_a_request_after_its_deadline() {
     let site = SocketHost::of(Host::serving(1, &["--grace", NEVER, "--server", "--", server()]), &[]);

@@ -1,4 +1,4 @@
-//! A worker keeps several processes of its server (`--processes`), and replaces those that have grown (`--max-memory`).
+//! A worker runs several server processes (`--processes`), and replaces those that grow too large (`--max-memory`).
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,7 +10,7 @@ use support::host::{AMPLE, Host, NEVER, eventually};
 use support::site::{Client, Reply, SocketHost, server, text};
 use zhit_core::protocol::message::{Pong, ProcessState};
 
-/// A site whose processes all work. Its grace never ends.
+/// Starts a site with an unlimited grace period, and waits until all its server processes are ready.
 fn site_with(slots: u32, flags: &[&str]) -> SocketHost {
     let flags = [&["--grace", NEVER, "--server"], flags, &["--", server()]].concat();
     let host = Host::serving(slots, &flags);
@@ -18,7 +18,7 @@ fn site_with(slots: u32, flags: &[&str]) -> SocketHost {
     SocketHost::of(host, &[])
 }
 
-/// A connected caller, and its process.
+/// Connects a caller, and returns it with the pid of the process that serves it.
 fn caller(site: &SocketHost) -> (Client, String) {
     let mut caller = site.connect();
     let pid = text(caller.ask(b"i"));
@@ -87,7 +87,7 @@ fn a_crash_costs_one_hit() {
     crash_beside_a_caller(1);
 }
 
-/// With pauses, these crashes would exceed the time limit of the test.
+/// If the worker paused before each restart, this many crashes would exceed the test's time limit.
 #[test(wide("slow repetitions"))]
 fn a_crash_costs_one_hit_and_causes_no_pause() {
     crash_beside_a_caller(50);
@@ -137,7 +137,7 @@ fn a_call_that_ends_soon_after_its_deadline_keeps_its_process_and_hit() {
     site.stop();
 }
 
-/// The grace is over long before the call ends.
+/// The grace period expires long before the call ends.
 #[test]
 fn a_call_whose_caller_has_left_may_run_until_its_deadline() {
     let host = Host::serving(1, &["--grace", "10ms", "--processes", "1", "--server", "--", server()]);
@@ -196,7 +196,7 @@ fn a_reload_replaces_all_processes_after_one_trial() {
 #[test]
 fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
     let records = tempfile::tempdir().unwrap();
-    // With a loan, and through the worker.
+    // Test both routes: a lent connection, and through the worker.
     for route in [&[][..], &["--record", records.path().to_str().unwrap()]] {
         let mut site = site_with(2, route);
         let old = caller(&site).1;
@@ -272,7 +272,7 @@ fn a_memory_limit_below_the_size_of_a_new_server_is_a_trouble() {
 
 #[test]
 fn the_memory_of_a_helper_counts_after_it_has_left_the_tree() {
-    // `tail` keeps all that it has read until its input ends.
+    // `tail` buffers everything that it reads until its input ends.
     let script =
         r#"((until [ -e "$ROOM/go" ]; do sleep 0.01; done; head -c 50M /dev/zero; sleep 1000) | tail &); exec "$0""#;
     let flags = ["--max-memory", "40MiB", "--server", "--", "sh", "-c", script, server()];
@@ -299,7 +299,7 @@ fn a_process_that_has_grown_is_replaced_after_its_hit() {
 #[test]
 fn a_stop_waits_for_the_group_of_a_wrapper() {
     let mut host = Host::new();
-    // This child ends only after the wrapper.
+    // This child only exits after its wrapper has.
     let child = "trap 'while grep -qs \"State:.[^Z]\" /proc/$PPID/status; do sleep 0.01; done; sleep 0.3; echo > $ROOM/cleaned; exit' TERM
                  echo > $ROOM/started; while :; do sleep 0.01; done";
     let script = format!("sh -c \"$0\" & exec {}", server());
@@ -335,7 +335,7 @@ fn a_second_signal_reports_no_hang() {
     let mut worker = site.host.take_worker();
     worker.signal(Signal::INT);
     worker.wait_for_stderr("exiting");
-    // The same signal so soon would count as a repetition of the first.
+    // Use a different signal, because a second SIGINT this soon would count as a repeat of the first.
     let log = worker.end_by(Signal::TERM).stderr;
     assert!(!log.contains("has not ended"), "{log}");
     assert!(fs::read_dir(site.host.runtime_dir().join("crashes")).is_err());

@@ -1,4 +1,4 @@
-//! `--framing raw`: any protocol, with the ends of both directions.
+//! `--framing raw`, which forwards any protocol, including the end of file in each direction.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -11,8 +11,10 @@ use support::cluster::Cluster;
 use support::host::{AMPLE, Host, eventually};
 use support::site::{SocketHost, listen};
 
-/// Starts a server that greets each client, reads `wanted` bytes or up to the end, and says goodbye. The receiver gets
-/// the bytes of each client that sends any. A starting worker also connects, to see whether the server runs.
+/// Starts a server that greets each client, reads `wanted` bytes or until end of file, and says goodbye.
+///
+/// Returns the socket's path and a channel with the text that each client sent. Clients that send nothing are skipped,
+/// because a starting worker also connects to check that the server is running.
 fn greet(host: &Host, wanted: u64) -> (String, Receiver<String>) {
     let path = host.room().join("server");
     let listener = UnixListener::bind(&path).expect("a socket");
@@ -21,7 +23,7 @@ fn greet(host: &Host, wanted: u64) -> (String, Receiver<String>) {
         for client in listener.incoming() {
             let mut client = client.expect("a client");
             let mut text = String::new();
-            // These fail if the client has left.
+            // These calls fail if the client has disconnected.
             let _ = client.write_all(b"hello\n");
             let _ = (&client).take(wanted).read_to_string(&mut text);
             let _ = client.write_all(b"bye\n");
@@ -65,7 +67,7 @@ fn a_server_that_speaks_first_ends_its_connection_in_order() {
     assert_eq!(read_all(&mut client), "bye\n");
     assert_eq!(received.recv().expect("a client"), "quit\n");
     site.host.wait_for_slots(1);
-    // The last bytes of a client that leaves at once still reach the server.
+    // The last bytes of a client that disconnects immediately still reach the server.
     let mut hasty = connect(&site.host);
     assert_eq!(read(&mut hasty, 6), "hello\n");
     hasty.write_all(b"qui").expect("the listener");
@@ -83,7 +85,7 @@ fn a_server_that_speaks_first_ends_its_connection_in_order() {
     host.stop();
 }
 
-/// The client's first bytes reach the slot together with its connection, as with SSH.
+/// As with SSH, the client speaks right away, so its first bytes reach the slot together with the connection.
 #[test]
 fn a_client_need_not_wait_for_a_server_that_speaks_first() {
     let mut host = Host::new();
@@ -130,7 +132,7 @@ fn a_server_on_another_host_speaks_first() {
     cluster.stop();
 }
 
-/// Sends short messages, and waits for the echo of each. Returns their bytes.
+/// Sends short messages, and waits for each to be echoed. Returns the number of bytes sent.
 fn talk(client: &mut UnixStream) -> usize {
     let texts = (0..100).map(|round| format!("message {round}\n"));
     let lengths = texts.map(|text| {
@@ -141,7 +143,8 @@ fn talk(client: &mut UnixStream) -> usize {
     lengths.sum()
 }
 
-/// After some messages, the worker's relay forwards the bytes. It leaves large bodies and the end to the slot.
+/// After a number of messages, the worker's relay thread takes over forwarding. It leaves large bodies and the end of
+/// the connection to the slot.
 #[test(wide("slow repetitions"))]
 fn a_busy_connection_loses_no_byte() {
     alternate_messages_and_bodies(3, 600_000);
@@ -200,7 +203,7 @@ fn alternate_messages_and_bodies(rounds: u32, lines: u32) {
     site.stop();
 }
 
-/// Short replies pass the slot in another way than long ones, and the two can follow each other.
+/// The slot handles short and long replies differently, so test one kind after the other.
 #[test]
 fn each_reply_arrives_whole_and_is_logged_once() {
     const SIZES: [usize; 6] = [1, 4096, 4097, 100_000, 3_000_000, 7];
@@ -244,7 +247,7 @@ fn each_reply_arrives_whole_and_is_logged_once() {
     site.stop();
 }
 
-/// The bytes wait in the sockets, and do not fill the worker's memory.
+/// The data must back up in the sockets rather than fill the worker's memory.
 #[test]
 fn a_client_waits_for_a_server_that_does_not_read() {
     let mut host = Host::new();
@@ -320,7 +323,7 @@ fn idle_ends_a_hit_in_which_both_sides_are_silent() {
     site.stop();
 }
 
-/// Their Hits are over, and the slot holds the end of each reply.
+/// The readers' Hits are already over, and the slot still buffers the end of each reply.
 #[test]
 fn slow_readers_get_their_whole_replies() {
     const BYTES: usize = 300_000;
@@ -333,7 +336,7 @@ fn slow_readers_get_their_whole_replies() {
         client
     };
     let clients: Vec<_> = (0..40).map(begin).collect();
-    // The only slot has served all others before this one.
+    // There is only one slot, so all the other clients have been served once this one is.
     assert_eq!(begin(40).finish_raw().len(), BYTES);
     for client in clients {
         assert_eq!(client.finish_raw().len(), BYTES);

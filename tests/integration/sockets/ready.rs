@@ -1,4 +1,4 @@
-//! Servers that say that they work, rightly or not.
+//! Servers that report that they are ready, whether or not that is true.
 
 use support::host::{Host, eventually};
 use support::site::{SocketHost, compile, text};

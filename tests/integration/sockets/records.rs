@@ -10,7 +10,7 @@ use support::host::{Host, eventually};
 use support::site::server;
 use zhit_core::frame::head_of_body;
 
-/// A host with a recording server, and the directory of the records.
+/// Starts a host that records its Hits with `flag`, and returns it with the directory of the recordings.
 fn host(flag: &str) -> (Host, PathBuf) {
     let mut host = Host::new();
     let records = host.room().join("records");
@@ -25,13 +25,14 @@ fn files(records: &PathBuf) -> Vec<PathBuf> {
     entries.map(|entry| entry.expect("a file").path()).collect()
 }
 
-/// Sends requests, and returns the path of their record.
+/// Sends `requests` in one Hit, and returns the path of its recording.
 fn record(host: &Host, records: &PathBuf, requests: &[&str], code: i32) -> String {
     let before = files(records);
     host.client(&[&["--pool", "web"], requests].concat()).run().code(code);
-    // The Hit ends before the slot serves the next one.
+    // Run another Hit, which proves that the first has ended.
     host.client(&["--pool", "web", "t"]).run().code(0);
-    // The record is written request by request. This is the whole frame: the text alone could also be a part of another number.
+    // The recording is written one request at a time, so wait for the last. Search for its whole frame, because the
+    // text alone could match part of another number.
     let sent = requests.iter().take_while(|word| !word.starts_with("--"));
     let last = sent.last().expect("a request");
     let last = [&head_of_body(last.len(), true)[..], last.as_bytes()].concat();
@@ -55,7 +56,7 @@ fn a_replayed_hit_is_compared_with_its_record() {
             .stderr
             .contains("replayed 3 requests: all replies are as recorded")
     );
-    // The next server has another pid.
+    // The restarted server has a different pid, so the reply to `i` differs.
     let different = record(&host, &records, &["b4", "i"], 0);
     let pid = host.client(&["--pool", "web", "i"]).run().code(0).text();
     let pid = pid.trim().parse().ok().and_then(Pid::from_raw).expect("a pid");
@@ -71,7 +72,7 @@ fn a_replayed_hit_is_compared_with_its_record() {
         "{}",
         replayed.stderr
     );
-    // The same crash.
+    // Replaying a Hit that crashed the server reproduces the crash.
     let crash = record(&host, &records, &["b6", "x"], 6);
     let replayed = host.client(&["--pool", "web", "--replay", &crash]).run().code(6);
     assert_eq!(replayed.text(), "......\n");
@@ -130,7 +131,7 @@ fn a_hit_whose_end_hangs_counts_as_failed() {
     host.start_worker(&["--record-failed", dir, "--grace", "200ms", "--server", "--", server()]);
     host.wait_for_slots(1);
     host.client(&["H"]).run().code(0);
-    // The slot has decided about the first record before it begins the next one.
+    // The slot decides whether to keep the first recording before it starts the second.
     host.client(&["f"]).run().code(1);
     eventually("two records", || (files(&records).len() == 2).then_some(()));
     host.stop();

@@ -10,7 +10,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use support::host::{Host, Process, eventually};
 use support::site::{Client, SocketHost, listen, server, text};
 
-/// Connects a client that asks later. An exiting listener waits only a second for one that has not even sent its options.
+/// Connects a client that will send its request later. If `is_silent`, it does not even send its options, so an exiting
+/// listener waits only one second for it.
 fn connect_early(path: &Path, is_silent: bool) -> Client {
     let mut client = Client::connect(path);
     if !is_silent {
@@ -19,11 +20,11 @@ fn connect_early(path: &Path, is_silent: bool) -> Client {
     client
 }
 
-/// The socket of a service manager.
+/// The notification socket of a fake service manager.
 struct Manager(UnixDatagram);
 
 impl Manager {
-    /// Starts a listener at `socket` in the host's room, and waits until it is ready.
+    /// Starts a listener on `socket` in the host's test directory, and waits until it is ready.
     fn start(host: &Host, options: &[&str]) -> (Self, Process) {
         let address = host.room().join("manager");
         let manager = UnixDatagram::bind(&address).expect("a socket");
@@ -47,7 +48,7 @@ impl Manager {
         })
     }
 
-    /// Waits until another process has taken over, and returns it.
+    /// Waits until another process has taken over, and returns its pid.
     fn next_process(&self) -> Pid {
         let message = self.next();
         let pid = message
@@ -80,7 +81,7 @@ fn take_over(is_silent: bool) {
     assert!(text(after.ask(b"t")).ends_with("request 1"));
     assert!(text(before.ask(b"t")).ends_with("request 2"));
     assert!(text(silent.ask(b"t")).ends_with("request 1"));
-    // Both processes together have as many Hits as they may have, so another client waits.
+    // The old and new process have reached `--limit` between them, so a fourth client has to wait.
     let mut fourth = Client::connect(&path);
     fourth.send(b"t");
     drop((before, silent));
@@ -113,7 +114,7 @@ fn create_socket_again(is_silent: bool) {
     let host = Host::serving(1, &["--builtin", "whoami"]);
     let path = host.room().join("socket");
     let (manager, mut first) = Manager::start(&host, &[]);
-    // It has connected before the deletion.
+    // This client connects before the socket is deleted.
     let mut early = connect_early(&path, is_silent);
     fs::remove_file(&path).expect("a socket");
     first.signal(Signal::HUP);
@@ -127,7 +128,7 @@ fn create_socket_again(is_silent: bool) {
     host.stop();
 }
 
-/// Installs a program as the `zhit` of a host.
+/// Installs `content` as the host's `zhit` binary.
 fn install(host: &mut Host, content: &[u8]) {
     let program = host.room().join("zhit");
     let new = host.write_program("zhit.new", "755", content);
@@ -157,7 +158,8 @@ fn if_the_next_process_fails_to_start_the_current_one_goes_on() {
     host.stop();
 }
 
-/// The next process listens, but cannot report that it is ready, because its stdin is another file.
+/// The new process listens but cannot report that it is ready, because the script redirects the stdin that it would
+/// report on.
 #[test]
 fn a_next_process_that_exits_too_early_leaves_the_socket_to_the_current_one() {
     let mut host = Host::serving(1, &["--builtin", "whoami"]);
@@ -216,7 +218,7 @@ fn serve_after_sigterm(is_silent: bool) {
     waiting.send(b"t");
     site.host.wait_for("a client in the queue", |pong| pong.queued == 1);
     let mut silent = connect_early(&site.path(), is_silent);
-    // The listener has seen this client after the others.
+    // The listener handles this client after the others, so its error proves that they have all been accepted.
     let mut wrong = site.connect();
     wrong.write_raw(b"H\0\0\0\x01?");
     assert_eq!(wrong.over().code, 2);
@@ -255,7 +257,7 @@ fn no_client_is_lost_while_listeners_are_restarted() {
             });
             if restart == RESTARTS {
                 is_over.store(true, Ordering::Relaxed);
-                // A client that has not connected yet still needs this listener.
+                // Join the clients before stopping the last listener, because some may still be about to connect.
                 for client in clients.drain(..) {
                     client.join().expect("no client is lost");
                 }

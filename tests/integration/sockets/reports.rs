@@ -1,4 +1,4 @@
-//! Reports about servers that crash or hang. The tests of their stacks need gdb, so they are in `system`.
+//! Reports about servers that crash or hang. Tests of their stack traces need gdb, so they are in `tests/system`.
 
 use std::fs;
 
@@ -29,14 +29,15 @@ fn a_crash_after_the_last_request_is_traced_to_its_caller() {
     let ended = format!("the server (pid {pid}) has ended (signal 6); see the report");
     site.host.worker().wait_for_stderr(&ended);
     let report = site.host.runtime_dir().join(format!("crashes/w1-{pid}.zhit.txt"));
-    // An empty line follows the Hits.
+    // The list of Hits ends with an empty line.
     let report = wait_for_text(&report, "\n\n");
-    // The worker may notice the end of the process first. Then the slot still has the Hit.
+    // Match only the end of the line. If the worker notices the exit first, the slot is still reported as having the
+    // Hit.
     assert!(report.contains(" after request 1 of Hit"), "{report}");
     stop(site);
 }
 
-/// A thread that hangs in one request gets the next ones only later.
+/// A thread that hangs in one request does not receive the later ones, so the report must name the earlier request.
 #[test(wide("real time"))]
 fn a_hung_request_is_named_although_the_caller_has_gone_on() {
     let host = Host::serving(1, &["--grace", "5s", "--server", "--", server()]);
@@ -62,7 +63,7 @@ fn a_hung_request_is_named_although_the_caller_has_gone_on() {
     stop(site);
 }
 
-/// The report about a killed process comes after its slot has gone on.
+/// The report about a killed process is written after its slot has moved on to the next Hit.
 #[test(wide("real time"))]
 fn a_hung_hit_is_named_although_its_slot_has_the_next_hit() {
     let script = r#"ulimit -S -c 0; exec "$0""#;
@@ -86,7 +87,7 @@ fn a_hung_hit_is_named_although_its_slot_has_the_next_hit() {
     host.stop();
 }
 
-/// With `AddressSanitizer`, for example, the output has the stack.
+/// The output may contain a stack trace, for example from `AddressSanitizer`.
 #[test]
 fn the_report_about_a_server_that_exits_has_its_last_output() {
     let site = site("1", "");
@@ -114,7 +115,7 @@ fn a_hang_after_the_last_request_is_traced_to_its_caller() {
     stop(site);
 }
 
-/// The disk may be full.
+/// This can happen when the disk is full.
 #[test]
 fn the_log_has_the_start_of_a_report_that_cannot_be_written() {
     let mut site = site("1", "");

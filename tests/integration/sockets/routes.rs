@@ -1,4 +1,5 @@
-//! A caller gets the same results on each route of its requests ("The routes of a request" in src/walkthrough.md).
+//! A caller gets the same results whichever route its requests take (see "The routes of a request" in
+//! src/walkthrough.md).
 
 use std::cell::Cell;
 
@@ -9,7 +10,8 @@ use support::host::{Host, NEVER, eventually, wait_until_asleep};
 use support::site::{Client, Reply, SocketHost, server, text};
 use zhit_core::protocol::limits::FAILURE_TEXT_BYTES_MAX;
 
-/// Calls `check` with a site and a way to connect to it, for each route. The listener relays sessions, which have this `ttl`.
+/// Calls `check` once per route, with a site and a function that connects to it. For the route through the listener,
+/// callers open sessions with this `ttl`, because the listener relays those.
 fn on_each_route(ttl: &str, listener: &[&str], check: impl Fn(&mut SocketHost, &dyn Fn(&SocketHost) -> Client)) {
     for (route, is_recorded, is_session) in [("lent", false, false), ("slot", true, false), ("listener", false, true)] {
         eprintln!("route: {route}");
@@ -101,7 +103,7 @@ fn a_caller_that_leaves_in_a_request_is_not_blamed_on_the_server() {
     let mut caller = site.connect();
     caller.choose("ttl=1m");
     caller.key();
-    // The server returns this part when its buffer is full.
+    // Send enough to fill the server's buffer, so that it starts echoing.
     assert!(caller.write_raw(&[&b"D\0\x01\x20\0"[..], &vec![b'e'; 0x12000]].concat()));
     assert!(caller.next().is_some(), "the server has begun the request");
     drop(caller);
@@ -144,7 +146,7 @@ fn the_access_log_names_a_tcp_client_and_not_its_listener() {
     let address = addresses(&["listener"]).remove(0);
     let mut listener = host.client(&["--listen", &address]).start();
     listener.wait_for_stderr("is a Hit");
-    // The second caller takes an offer, and the listener relays the third.
+    // Three routes: the first caller gets a lease, the second takes an offer, and the listener relays the third.
     for (count, options) in [(1, "label=/orders"), (2, "label=/orders"), (3, "label=/orders\nttl=1h")] {
         let mut caller = Client::connect_to(&address);
         caller.choose(options);

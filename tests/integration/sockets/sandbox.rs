@@ -1,4 +1,4 @@
-//! `--sandbox`: a server is confined, or does not start. `tests/libraries/sandbox` has the details.
+//! `--sandbox`: a server is either confined or does not start. `tests/libraries/sandbox` has more detailed tests.
 
 use rustix::io::Errno;
 use support::host::NEVER;
@@ -11,7 +11,7 @@ fn a_server_in_a_sandbox_gets_only_allowed_files_and_no_loan() {
         plain.host.make_file(name);
         plain.host.room().join(name).display().to_string()
     });
-    // Returns the error number for each file, and whether the server has the caller's own connection.
+    // Returns the errno from opening each file, and whether the server was lent the caller's connection.
     let probe = |site: &SocketHost| {
         let mut caller = site.connect();
         let open = |path| {
