@@ -32,7 +32,7 @@ fn wait_for_kills(host: &Host, kills: u64) {
 }
 
 #[test]
-fn each_kind_of_bomb_loses_only_its_hit() {
+fn each_kind_of_memory_bomb_loses_only_its_own_hit() {
     let site = site_on(Host::new(), &["--processes", "2"]);
     let mut innocent = site.connect();
     let before = text(innocent.ask(b"i"));
@@ -158,7 +158,7 @@ fn the_limit_holds_without_a_main_thread_and_for_broadcasts() {
 }
 
 #[test(wide("real time"))]
-fn bombs_never_get_a_release_refused() {
+fn memory_bombs_never_cause_a_release_to_be_refused() {
     let mut site = site_on(Host::new(), &["--grace", "100ms"]);
     let old = text(site.connect().ask(b"i"));
     site.host.make_file("new");
@@ -189,7 +189,7 @@ fn a_limit_below_the_size_after_setup_fails_the_start() {
 }
 
 #[test]
-fn a_limit_without_effect_is_refused_or_named() {
+fn a_limit_without_effect_is_refused_or_gets_a_warning() {
     let mut host = Host::new();
     for (words, what) in [
         (&["worker"][..], "a builtin"),

@@ -152,7 +152,7 @@ fn replace_worker_of_caller(site: &mut SocketHost, before: impl FnOnce(&mut Proc
 
 /// Repeated, because each dead worker leaves a state file behind and the next worker reuses its number.
 #[test(wide("slow repetitions"))]
-fn a_caller_that_a_dead_worker_has_not_begun_gets_another_slot() {
+fn a_caller_gets_another_slot_if_its_worker_dies_before_its_hit_begins() {
     let mut site = SocketHost::new(1, &[], &SHORT_INTERVAL);
     for _ in 0..5 {
         replace_worker_of_caller(&mut site, |_| {});
@@ -186,7 +186,7 @@ fn a_listener_watches_a_worker_as_soon_as_a_descriptor_is_free() {
 
 /// The worker keeps its process and its number, but has a new state file.
 #[test]
-fn a_caller_outlives_a_worker_that_has_registered_anew() {
+fn a_caller_outlives_a_worker_that_has_registered_again() {
     let mut site = SocketHost::new(1, &[], &SHORT_INTERVAL);
     drop(caller_without_lease(&site));
     let dir = site.host.open_dir();
@@ -251,7 +251,7 @@ fn a_caller_that_is_passed_to_a_stopped_worker_ends_at_its_deadline() {
 
 /// The listener has discarded the start of the request, but the stopped worker still holds a copy of the connection.
 #[test(wide("real time"))]
-fn a_worker_that_goes_on_never_gets_the_rest_of_a_request() {
+fn a_resumed_worker_never_gets_the_rest_of_a_request() {
     let quick = short_silence("300ms");
     let listener = [&quick[..], &["--timeout", AMPLE, "--wait", AMPLE]].concat();
     let mut site = SocketHost::new(1, &quick, &listener);

@@ -107,7 +107,7 @@ fn crash_beside_a_caller(crashes: u32) {
 }
 
 #[test]
-fn a_process_is_killed_alone_after_its_deadline() {
+fn only_the_process_that_missed_its_deadline_is_killed() {
     let mut site = site_with(2, &["--processes", "2"]);
     let (mut other, other_pid) = caller(&site);
     let mut late = site.connect();
@@ -169,7 +169,7 @@ fn a_hanging_call_whose_caller_has_left_is_killed_at_its_deadline() {
 }
 
 #[test]
-fn with_one_hit_for_each_process_no_two_callers_share_one() {
+fn with_one_hit_per_process_no_two_callers_share_a_process() {
     let site = site_with(2, &["--processes", "2", "--max-hits", "1"]);
     let pids: BTreeSet<_> = (0..20).map(|_| caller(&site).1).collect();
     assert_eq!(pids.len(), 20);
@@ -218,7 +218,7 @@ fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
 }
 
 #[test]
-fn a_new_version_that_only_fails_is_a_trouble_also_without_an_old_server() {
+fn a_new_version_that_only_fails_is_reported_even_without_an_old_server() {
     let mut site = site_with(1, &["--processes", "1", "--max-hits", "1"]);
     site.host.worker().signal(Signal::HUP);
     eventually("the trouble", || {
@@ -259,7 +259,7 @@ fn a_new_version_that_has_lost_three_hits_is_refused_until_the_next_reload() {
 }
 
 #[test]
-fn a_memory_limit_below_the_size_of_a_new_server_is_a_trouble() {
+fn a_memory_limit_below_the_size_of_a_new_server_is_reported() {
     let script = r#"model=$(head -c 5M /dev/zero | tr '\0' x); "$0"; exit"#;
     let flags = ["--max-memory", "4MiB", "--server", "--", "sh", "-c", script, server()];
     let mut site = SocketHost::of(Host::serving(1, &flags), &[]);
@@ -271,7 +271,7 @@ fn a_memory_limit_below_the_size_of_a_new_server_is_a_trouble() {
 }
 
 #[test]
-fn the_memory_of_a_helper_counts_after_it_has_left_the_tree() {
+fn the_memory_of_a_helper_counts_even_after_it_is_orphaned() {
     // `tail` buffers everything that it reads until its input ends.
     let script =
         r#"((until [ -e "$ROOM/go" ]; do sleep 0.01; done; head -c 50M /dev/zero; sleep 1000) | tail &); exec "$0""#;
@@ -344,7 +344,7 @@ fn a_second_signal_reports_no_hang() {
 }
 
 #[test]
-fn wrong_flags_for_processes_say_what_to_write() {
+fn invalid_process_flags_get_a_suggested_fix() {
     let host = Host::new();
     for (flags, advice) in [
         ("--processes 4 --slots 6 --server", "slots is the total; write 8"),

@@ -52,7 +52,7 @@ fn read_all(client: &mut UnixStream) -> String {
 }
 
 #[test]
-fn a_server_that_speaks_first_ends_its_connection_in_order() {
+fn a_server_that_speaks_first_closes_its_connection_cleanly() {
     let host = Host::new();
     let (server, received) = greet(&host, 5);
     let mut host = host;

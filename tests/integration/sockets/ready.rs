@@ -11,7 +11,7 @@ fn host(then: &str) -> Host {
 }
 
 #[test]
-fn a_server_may_say_twice_that_it_works() {
+fn a_server_may_report_ready_twice() {
     let site = SocketHost::of(host("repeats"), &["--wait", "20s"]);
     for _ in 0..3 {
         assert_eq!(text(site.connect().ask(b"")), "ok");
@@ -20,7 +20,7 @@ fn a_server_may_say_twice_that_it_works() {
 }
 
 #[test]
-fn a_server_that_says_that_it_works_and_closes_each_connection_is_reported() {
+fn a_server_that_claims_to_be_ready_but_closes_each_connection_is_reported() {
     let mut host = host("closes");
     host.worker().wait_for_stderr("works");
     host.client(&["--wait", "20s", "x"]).run().code(6);
@@ -29,7 +29,7 @@ fn a_server_that_says_that_it_works_and_closes_each_connection_is_reported() {
 }
 
 #[test]
-fn a_server_that_says_that_it_works_and_crashes_is_reported() {
+fn a_server_that_claims_to_be_ready_but_crashes_is_reported() {
     let host = host("crashes");
     eventually("the failure in zhit ping", || {
         let ping = host.zhit(&["ping"]).run().text();

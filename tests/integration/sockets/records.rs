@@ -80,7 +80,7 @@ fn a_replayed_hit_is_compared_with_its_record() {
 }
 
 #[test(wide("real time"))]
-fn a_replay_succeeds_after_the_server_is_repaired() {
+fn a_replay_succeeds_after_the_server_is_fixed() {
     let (mut host, records) = host("--record");
     host.start_worker(&["--pool", "repaired", "--", "cat"]);
     let crash = record(&host, &records, &["xcrash"], 6);
@@ -95,7 +95,7 @@ fn a_replay_succeeds_after_the_server_is_repaired() {
 }
 
 #[test(wide("real time"))]
-fn a_request_that_never_was_complete_is_not_replayed() {
+fn an_incomplete_request_is_not_replayed() {
     let (host, records) = host("--record-failed");
     let mut client = host
         .client(&["--pool", "web", "--timeout", "200ms"])
@@ -115,7 +115,7 @@ fn a_request_that_never_was_complete_is_not_replayed() {
 }
 
 #[test]
-fn only_failed_hits_are_kept_if_wanted() {
+fn record_failed_keeps_only_failed_hits() {
     let (host, records) = host("--record-failed");
     host.client(&["--pool", "web", "b1", "b2"]).run().code(0);
     record(&host, &records, &["f"], 1);
@@ -138,7 +138,7 @@ fn a_hit_whose_end_hangs_counts_as_failed() {
 }
 
 #[test]
-fn callers_go_on_if_records_cannot_be_written() {
+fn callers_are_served_even_if_recordings_cannot_be_written() {
     let (mut host, records) = host("--record");
     fs::remove_dir(&records).expect("an empty directory");
     fs::write(&records, "").expect("a file");

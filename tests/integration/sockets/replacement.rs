@@ -59,7 +59,7 @@ impl Manager {
 }
 
 #[test]
-fn the_next_process_takes_over_the_socket_while_hits_go_on() {
+fn the_next_process_takes_over_the_socket_while_hits_continue() {
     take_over(false);
 }
 
@@ -101,7 +101,7 @@ fn take_over(is_silent: bool) {
 }
 
 #[test]
-fn sighup_creates_a_deleted_socket_again() {
+fn sighup_recreates_a_deleted_socket() {
     create_socket_again(false);
 }
 
@@ -137,7 +137,7 @@ fn install(host: &mut Host, content: &[u8]) {
 }
 
 #[test]
-fn if_the_next_process_fails_to_start_the_current_one_goes_on() {
+fn the_current_process_keeps_serving_if_the_next_one_fails_to_start() {
     let mut host = Host::serving(1, &["--builtin", "whoami"]);
     let path = host.room().join("socket");
     let zhit = fs::read(env!("CARGO_BIN_EXE_zhit")).expect("zhit");
@@ -184,7 +184,7 @@ fn a_next_process_that_exits_too_early_leaves_the_socket_to_the_current_one() {
 }
 
 #[test]
-fn sighup_is_for_the_command_of_a_listener() {
+fn a_listener_forwards_sighup_to_its_command() {
     let host = Host::serving(1, &["--builtin", "whoami"]);
     let path = host.room().join("socket");
     let script = r#"trap 'echo again >"$ROOM/hup"' HUP; trap 'kill $!; exit 7' TERM; sleep 1000 & echo >"$ROOM/up"; while :; do wait; done"#;
@@ -273,7 +273,7 @@ fn no_client_is_lost_while_listeners_are_restarted() {
 }
 
 #[test]
-fn the_next_process_refuses_another_address_than_that_of_its_socket() {
+fn the_next_process_refuses_an_address_that_differs_from_the_inherited_socket() {
     let host = Host::serving(1, &["--server", "--", server()]);
     let layout = host.room().join("moved.yaml");
     let write = |name: &str| {

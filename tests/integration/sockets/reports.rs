@@ -39,7 +39,7 @@ fn a_crash_after_the_last_request_is_traced_to_its_caller() {
 
 /// A thread that hangs in one request does not receive the later ones, so the report must name the earlier request.
 #[test(wide("real time"))]
-fn a_hung_request_is_named_although_the_caller_has_gone_on() {
+fn a_hung_request_is_named_even_if_the_caller_has_sent_later_ones() {
     let host = Host::serving(1, &["--grace", "5s", "--server", "--", server()]);
     let site = SocketHost::of(host, &["--timeout", AMPLE]);
     let mut caller = site.connect();

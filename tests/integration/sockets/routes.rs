@@ -214,7 +214,7 @@ fn an_idle_caller_learns_that_its_worker_was_asked_to_end() {
 }
 
 #[test]
-fn each_request_reports_its_progress_although_it_is_the_same() {
+fn each_request_reports_its_progress_even_if_it_is_unchanged() {
     on_each_route(NEVER, &[], |site, connect| {
         let mut caller = connect(site);
         for request in 1..=2 {
@@ -227,7 +227,7 @@ fn each_request_reports_its_progress_although_it_is_the_same() {
 }
 
 #[test]
-fn the_last_caller_ends_its_session_although_it_leaves_at_once() {
+fn the_last_caller_ends_its_session_even_if_it_disconnects_immediately() {
     let site = SocketHost::new(1, &[], &[]);
     let address = addresses(&["listener"]).remove(0);
     let mut listener = site.host.client(&["--listen", &address]).start();
