@@ -1,8 +1,9 @@
-//! The simulator of Hits on several hosts (rules O3, O6, O8, R1, N1 to N7 and H1 to H5). Connections break, hold messages back, or
-//! deliver them after their client has moved on. Processes stall, round trips take up to 400 ms, and operators repeat their orders.
-//! Clients take either route, and scripts share Hits through `--open`, `--hit`, `--close` and `--hold`.
+//! Simulates Hits across several hosts (rules O3, O6, O8, R1, N1 to N7 and H1 to H5). Connections break, hold messages
+//! back, or deliver them after their client has moved on. Processes stall, round trips take up to 400 ms, and operators
+//! repeat their commands. Clients use either route, and scripts share Hits through `--open`, `--hit`, `--close` and
+//! `--hold`.
 //!
-//! Brokers, slots and sessions are the program's own state machines.
+//! The brokers, slots and sessions are zhit's real state machines.
 
 mod account;
 mod books;

@@ -1,4 +1,4 @@
-//! Reads the last message of `zhit client` as its user would, and checks each statement about requests.
+//! Reads the final message of `zhit client` as a user would, and checks each of its statements about requests.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -11,7 +11,7 @@ use super::judge::Case;
 use super::plan::{Signal, Trouble};
 use crate::seeds::Verdict;
 
-/// The exit code and message of a client that has ended; `None`: it prints nothing.
+/// Returns the exit code and message of a finished client, or `None` if it prints nothing.
 pub(super) fn last_words(client: &Client) -> Option<(Exit, String)> {
     let session = &client.session;
     match client.ended_by {
@@ -35,7 +35,8 @@ fn numbered(statement: &str) -> Option<(RangeInclusive<u64>, String)> {
 }
 
 impl Case<'_> {
-    /// Whatever the client calls answered, run or never run must be true, and it must admit each request that has run.
+    /// Checks that each claim that a request was answered, ran or never ran is true, and that the client reports every
+    /// request that did run.
     pub(super) fn check_account(&self) -> Verdict {
         self.check_earlier_requests()?;
         if self.client.ended_by == Some(Signal::Kill) {
@@ -77,7 +78,8 @@ impl Case<'_> {
             "this command sent no request" => {
                 self.check(self.own_runs.is_empty(), "a request that was not sent has not started")
             }
-            // A new broker reads no state files here, so it cannot know the Hits of a stalled worker.
+            // In this simulation a new broker reads no workers' state files, so it cannot know about a stalled worker's
+            // Hits.
             _ if statement.starts_with("there is no such Hit") && self.plan.trouble != Trouble::Deaths => {
                 let has_ended = self.hit_ended_at().is_some_and(|at| at <= self.ended_at);
                 self.check(has_ended, "if there is no such Hit, it has ended")
@@ -86,7 +88,8 @@ impl Case<'_> {
         }
     }
 
-    /// A later client may reuse these numbers, but the user could mistake those of earlier clients for them.
+    /// Checks that neither this client nor an earlier one ran a request with these numbers, since the user could
+    /// confuse the two. A later client may reuse the numbers.
     fn check_never_ran(&self, numbers: &RangeInclusive<u64>) -> Verdict {
         let earlier = self
             .runs

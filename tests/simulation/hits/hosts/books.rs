@@ -1,4 +1,4 @@
-//! What has really happened, as opposed to what clients were told.
+//! Records what really happened, as opposed to what clients were told.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,11 +6,12 @@ use bytes::Bytes;
 use zhit_core::protocol::limits::{INTERVAL, TTL};
 use zhit_core::protocol::{Attach, HitKey, Moment};
 
-/// The content of a request, which the handler echoes. It identifies the request whatever number the Hit gives it.
+/// The content of a request, which the handler echoes. It identifies the request independently of its number in the
+/// Hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Request {
     pub(super) client: usize,
-    /// Counts the requests of this client, from 0.
+    /// The request's index among this client's requests.
     pub(super) index: usize,
 }
 
@@ -32,7 +33,7 @@ impl Request {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Run {
     pub(super) request: Request,
-    /// Its number in the Hit.
+    /// The request's number in the Hit.
     pub(super) seq: u64,
     /// The host, and the index of the slot.
     pub(super) slot: (usize, usize),
@@ -41,9 +42,9 @@ pub(super) struct Run {
 
 #[derive(Default)]
 pub(super) struct Books {
-    /// The runs of each Hit, in their order.
+    /// The runs of each Hit, in order.
     pub(super) runs: BTreeMap<HitKey, Vec<Run>>,
-    /// When a slot of this host last ended the Hit.
+    /// For each host and Hit, when a slot last ended that Hit.
     pub(super) ended_at: BTreeMap<(usize, HitKey), Moment>,
     /// The Hits whose handlers have crashed.
     pub(super) crashed: BTreeSet<HitKey>,
@@ -51,14 +52,14 @@ pub(super) struct Books {
     pub(super) exited: BTreeSet<usize>,
     /// The Hits that a broker has ended for an operator.
     pub(super) closed: BTreeSet<HitKey>,
-    /// The attach number of the first OPEN of each Hit that a host has got since the faults ended, and when it arrived.
+    /// For each host and Hit, the attach number and arrival time of the first OPEN after the faults ended.
     pub(super) asked: BTreeMap<(usize, HitKey), (Attach, Moment)>,
-    /// The Hits for which a slot has waited out the ttl, although their client had returned to its host.
+    /// The Hits for which a slot waited out the whole ttl, although the client had already returned to the slot's host.
     pub(super) stranded: BTreeSet<HitKey>,
 }
 
 impl Books {
-    /// A slot of this host has given up waiting for the client with this attach number.
+    /// Records that a slot on this host gave up waiting for the client with this attach number.
     pub(super) fn on_expired(&mut self, now: Moment, host: usize, key: HitKey, attach: Attach) {
         let has_returned =
             |(later, at): &(Attach, Moment)| *later > attach && (INTERVAL..TTL).contains(&now.since(*at));

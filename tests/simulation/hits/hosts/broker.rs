@@ -61,7 +61,7 @@ impl Broker {
         }
     }
 
-    /// The broker dies, and the next one starts.
+    /// Kills the broker and starts its successor.
     pub(super) fn replace(&mut self, network: &mut Network) {
         network.note(Process::Broker(self.host), "broker dies");
         network.on_broker_died(self.host);
@@ -77,7 +77,7 @@ impl Broker {
         self.perform(network, out);
     }
 
-    /// Whether no Hit has a slot, or waits for one.
+    /// Whether no Hit holds a slot or is waiting for one.
     pub(super) fn is_idle(&self) -> bool {
         matches!(self.machine.counts(), (_, 0, 0, _))
     }
@@ -115,7 +115,7 @@ impl Broker {
         self.perform(network, out);
     }
 
-    /// Handles a message of another broker, on the connection that this one has made.
+    /// Handles a message from another broker, on the connection that this broker opened.
     pub(super) fn on_answer(&mut self, network: &mut Network, line: Line, message: Message) {
         let mut out = Vec::new();
         self.machine

@@ -1,4 +1,4 @@
-//! A client or caller. It treats its connections as `src/driver.rs` does.
+//! A simulated client or caller, which manages its connections the way `src/driver.rs` does.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use super::worker::slot_of;
 
 struct Link {
     line: Line,
-    /// If the last message could not be sent: when the host counts as unreachable.
+    /// Set while sending fails: the moment from which the host counts as unreachable.
     unreachable_at: Option<Moment>,
 }
 
@@ -31,11 +31,11 @@ pub(super) struct Client {
     written: usize,
     /// The requests whose replies it has read, and when.
     pub(super) replies: Vec<(Request, Moment)>,
-    /// What the slot has said about earlier clients, and the number of this client's first request.
+    /// What the slot reported about earlier clients, and the number of this client's first request.
     pub(super) earlier: Option<(Left, u64)>,
     /// Set once the command of `--hold` has exited.
     pub(super) is_released: bool,
-    /// The signal that has ended it.
+    /// The signal that ended the client, if any.
     pub(super) ended_by: Option<Signal>,
     pub(super) ended_at: Option<Moment>,
 }
@@ -96,7 +96,7 @@ impl Client {
         Process::Client(self.index)
     }
 
-    /// The host that it asks now; `None`: its own, which has no broker.
+    /// Returns the host that the client is currently asking, or `None` if that is its own host and has no broker.
     pub(super) fn host(&self) -> Option<usize> {
         self.session.host().map(host_number).or(self.plan.home)
     }
@@ -185,7 +185,7 @@ impl Client {
         self.was_direct = is_direct;
     }
 
-    /// Connects to the slot if the session wants that, and reports the state of the connection.
+    /// Connects to the slot if the session asks for that, and tells the session the state of the connection.
     fn tend_direct_connection(&mut self, network: &mut Network) {
         let (Some(endpoint), Some(host)) = (self.session.direct_endpoint(), self.host()) else {
             return;
@@ -206,7 +206,7 @@ impl Client {
         }
     }
 
-    /// Closes the connections to all hosts but one. A listener keeps them for its other callers.
+    /// Closes the connections to all hosts except `kept`. A listener leaves them open for its other callers.
     fn hang_up(&mut self, network: &mut Network, kept: Option<usize>) {
         for (_, link) in self
             .links
@@ -247,7 +247,7 @@ impl Client {
         }
     }
 
-    /// Returns whether there was a connection.
+    /// Sends a message to a host's broker. Returns false if there is no connection.
     fn say(&mut self, network: &mut Network, host: Option<usize>, message: Message) -> bool {
         let Some(host) = host else { return false };
         let process = self.process();

@@ -1,4 +1,5 @@
-//! Compares what clients and operators were told with what has happened. `account.rs` does the same for the text that users read.
+//! Compares what clients and operators were told with what really happened. `account.rs` does the same for the messages
+//! that users read.
 
 use std::time::Duration;
 
@@ -14,10 +15,10 @@ use super::operator::Operator;
 use super::plan::{Plan, Trouble, Usage};
 use crate::seeds::{BrokenPromise, Verdict, require};
 
-/// A caller must be on another host this long after it has asked the unplugged one.
+/// A caller that asked the unplugged host must have moved to another one within this time.
 const MOVED_WITHIN: Duration = Duration::from_millis(1100);
 
-/// A client that has ended, and the facts about its Hit.
+/// A finished client, and the facts about its Hit.
 pub(super) struct Case<'a> {
     pub(super) plan: &'a Plan,
     books: &'a Books,
@@ -25,9 +26,9 @@ pub(super) struct Case<'a> {
     pub(super) client: &'a Client,
     outcome: &'a Outcome,
     pub(super) ended_at: Moment,
-    /// All clients of the Hit, including this one. The first one has opened it.
+    /// All clients of the Hit, including this one. The first is the one that opened it.
     pub(super) sharers: Vec<&'a Client>,
-    /// The runs of the Hit, and those among them that this client has requested.
+    /// All runs of the Hit, and those that this client requested.
     pub(super) runs: &'a [Run],
     pub(super) own_runs: Vec<Run>,
 }
@@ -50,7 +51,8 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// Checks the promises to the client, and to the operator who closes its Hit. Returns its result, for the tally.
+    /// Checks the promises made to the client, and to any operator who closes its Hit. Returns a label for the outcome,
+    /// for the tally.
     pub(super) fn judge(&self, operator: Option<&Operator>) -> Result<&'static str, BrokenPromise> {
         self.check_runs()?;
         self.check_ledger()?;
@@ -173,16 +175,16 @@ impl<'a> Case<'a> {
         self.check(has_all || !self.is_done(), "a client that succeeds has all its replies")
     }
 
-    /// What the slot or the broker knows must reach the client and the operator.
+    /// Checks that the client and the operator learn whatever the slot or the broker knows.
     fn check_knowledge(&self, operator: Option<&Operator>) -> Verdict {
-        // Without any answer, a client cannot learn what the others know.
+        // A client that gets no answer at all cannot learn anything.
         let is_unanswered = matches!(
             self.outcome,
             Outcome::Abandoned
                 | Outcome::Deadline
                 | Outcome::Lost(Lost::Silence(_) | Lost::Unconfirmed | Lost::NoDirect(_))
         );
-        // Slots and brokers keep the numbers of the last client only.
+        // Slots and brokers remember only the latest client's request numbers.
         let may_be_replaced = self.rivals().next().is_some();
         let [_, maybe] = self.counts();
         self.check(
@@ -199,7 +201,7 @@ impl<'a> Case<'a> {
         )
     }
 
-    /// `--close` and the end of a holder free the slot.
+    /// Checks that the slot is freed after `--close`, and after the holder exits.
     fn check_end_of_hit(&self) -> Verdict {
         let (session, plan) = (&self.client.session, &self.client.plan);
         let has_ended_within = |span| {
@@ -266,7 +268,7 @@ impl<'a> Case<'a> {
                     "N6: a Hit waits for its stopped worker until its deadline",
                 )
             }
-            // The unplugged host may have run this request.
+            // The unplugged host may have run this request, so the client is right not to move on.
             Trouble::Unplugged(host, _) if self.client.host() == Some(host) && self.counts()[1] > 0 && !is_done => {
                 Ok(())
             }

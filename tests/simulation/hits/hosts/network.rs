@@ -1,5 +1,5 @@
-//! The clock, the connections and their faults. Like TCP, a connection keeps the order of its messages, but a later connection can
-//! overtake it, and each end learns separately that it has broken.
+//! The clock, the connections and their faults. As with TCP, each connection preserves the order of its messages, but a
+//! later connection can overtake an earlier one, and the two ends notice a break separately.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use crate::seeds::Tally;
 
 const NEVER: Moment = Moment::from_micros(u64::MAX);
 
-/// How long a connection to an unplugged host looks alive: libzmq waits for the silence limit.
+/// How long a connection to an unplugged host still looks alive. libzmq gives up after the silence limit.
 const NOTICED_AFTER: Duration = Duration::from_secs(3);
 
-/// The round trips of a handshake with keys.
+/// The number of round trips in an encrypted handshake.
 const HANDSHAKE_ROUND_TRIPS: u32 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +26,7 @@ pub(super) enum Process {
     Operator(usize),
 }
 
-/// The number of a connection. Its broker uses it as the address.
+/// A connection's number, which its broker also uses as the peer's address.
 pub(super) type Line = usize;
 
 /// The two ends of a connection.
@@ -44,7 +44,7 @@ struct Connection {
     slot: Option<usize>,
     is_local: bool,
     up_at: Moment,
-    /// For each end: when it closes the connection, and when its last message arrives.
+    /// For each end: when it closes the connection, and when the latest message to it will arrive.
     closed_at: [Moment; 2],
     busy_until: [Moment; 2],
 }
@@ -94,7 +94,7 @@ impl Network {
         }
     }
 
-    /// How long a new connection to another machine takes.
+    /// How long it takes to connect to another machine.
     pub(super) fn handshake(&self) -> Duration {
         self.plan.round_trip * HANDSHAKE_ROUND_TRIPS
     }
@@ -104,7 +104,7 @@ impl Network {
         self.connect_to(caller, host, None, is_local)
     }
 
-    /// Makes a new connection to a slot of a host, or else to its broker.
+    /// Makes a new connection to a host's slot or, if `slot` is `None`, to its broker.
     pub(super) fn connect_to(&mut self, caller: Process, host: usize, slot: Option<usize>, is_local: bool) -> Line {
         self.connections.push(Connection {
             caller,
@@ -134,14 +134,14 @@ impl Network {
         self.connections[*line].up_at <= self.now && !self.is_unplugged(*line, NOTICED_AFTER)
     }
 
-    /// The caller closes the connection. What it has sent still arrives.
+    /// Closes the connection from the caller's end. Messages that the caller has already sent still arrive.
     pub(super) fn hang_up(&mut self, line: Line) {
         let connection = &mut self.connections[line];
         let read_at = connection.busy_until[End::Callee as usize].max(self.now);
         connection.closed_at = [self.now, read_at.min(connection.closed_at[End::Callee as usize])];
     }
 
-    /// The broker of this host has died, and its connections with it.
+    /// Closes the connections of this host's broker, which has died.
     pub(super) fn on_broker_died(&mut self, host: usize) {
         let is_its = |connection: &Connection| connection.host == host && connection.slot.is_none();
         let connections = &mut self.connections;
@@ -152,7 +152,8 @@ impl Network {
             .retain(|_, next| next.to == End::Caller || !is_its(&connections[next.line]));
     }
 
-    /// The worker of this host has died, and its connections with it. Only clients still get its last messages.
+    /// Closes the connections of this host's worker, which has died. Its last messages still reach clients, but not the
+    /// broker.
     pub(super) fn on_worker_died(&mut self, host: usize) {
         let is_its = |connection: &Connection| {
             connection.caller == Process::Worker(host) || (connection.host == host && connection.slot.is_some())
@@ -199,7 +200,7 @@ impl Network {
         }
     }
 
-    /// Whether one end of this connection has been unplugged for so long.
+    /// Whether either end of this connection has been unplugged for at least `span`.
     fn is_unplugged(&self, line: Line, span: Duration) -> bool {
         let Trouble::Unplugged(host, at) = self.plan.trouble else {
             return false;
@@ -210,7 +211,7 @@ impl Network {
             && (connection.host == host || connection.caller == Process::Broker(host))
     }
 
-    /// With this chance, a fault begins now. Returns when it ends.
+    /// Decides with this probability whether a fault begins now. If so, returns when the fault ends.
     pub(super) fn draw_fault(&mut self, percent: f64) -> Option<Moment> {
         if !(READY..self.plan.heals_at).contains(&self.now) || !self.rng.chance(percent) {
             return None;
@@ -257,9 +258,9 @@ impl Network {
         true
     }
 
-    /// Perhaps lets a connection fail at its next message. Returns whether this message is lost.
+    /// Randomly makes a connection fail at this message. Returns whether the message is lost.
     fn disturb(&mut self, line: Line, to: End, message: &Message) -> bool {
-        // Most can go wrong while a request is on its way without a slot.
+        // Fail more often on an OPEN that carries a request, because that is when the most can go wrong.
         let has_request = matches!(message, Message::Open(open) if !open.packet.segments.is_empty());
         let mut percent = self.plan.connection_faults * if has_request { 3.0 } else { 1.0 };
         if let Message::Close(_) = message {
@@ -291,7 +292,7 @@ impl Network {
         is_lost
     }
 
-    /// Advances the clock to the next message that a process reads, but no further than `until`.
+    /// Advances the clock to the next message that a process reads, but not beyond `until`.
     pub(super) fn receive(&mut self, until: Moment) -> Option<Delivery> {
         while let Some(first) = self.under_way.first_entry().filter(|first| first.key().0 <= until) {
             let ((at, number), next) = first.remove_entry();
@@ -302,7 +303,8 @@ impl Network {
             {
                 self.stall(receiver, until);
             }
-            // A stopped worker still finds the messages of a dead broker in its socket.
+            // Only clients and operators lose unread messages when a connection closes. A stopped worker still finds a
+            // dead broker's messages in its socket.
             let is_unread = matches!(receiver, Process::Client(_) | Process::Operator(_))
                 && self.connections[next.line].closed_at[End::Caller as usize] <= at;
             if !self.is_running(receiver) {

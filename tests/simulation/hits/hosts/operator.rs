@@ -1,4 +1,4 @@
-//! `zhit client --close ID` on another machine. It repeats ENDHIT until it has a final answer.
+//! Simulates `zhit client --close ID` on another machine, which repeats ENDHIT until it gets a final answer.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What a seed decides in advance. The single faults are drawn later, when a message is sent, so that they hit the moments that matter.
+//! The choices that a seed makes in advance. Individual faults are drawn later, as messages are sent, so that they
+//! strike at the moments that matter.
 
 use std::time::Duration;
 
@@ -11,16 +12,16 @@ pub(super) const HOSTS: [&str; 4] = ["alpha", "beta", "gamma", "delta"];
 pub(super) const POOL: &str = "default";
 pub(super) const START: Moment = Moment::from_micros(100_000_000);
 
-/// By then, all slots have registered, and the brokers know each other.
+/// By this time, all slots have registered and the brokers know each other.
 pub(super) const READY: Moment = Moment::from_micros(103_500_000);
 
-/// The ttl of `--open`. It outlasts a script's longest pause together with brief faults.
+/// The ttl of `--open`, which exceeds a script's longest pause plus any brief faults.
 pub(super) const TTL_OF_OPEN: Duration = Duration::from_secs(40);
 
-/// Enough for each client to leave a slot waiting for the ttl.
+/// Long enough even if every client leaves a slot waiting for the whole ttl.
 const FINISH_WITHIN: Duration = Duration::from_secs(150);
 
-/// Enough for all scripts to take turns at one slot, and to leave it waiting for the ttl.
+/// Long enough even if all scripts take turns at one slot, and each leaves it waiting for the whole ttl.
 const SCRIPTS_FINISH_WITHIN: Duration = Duration::from_secs(400);
 
 pub(super) fn host_number(name: &str) -> usize {
@@ -29,11 +30,11 @@ pub(super) fn host_number(name: &str) -> usize {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trouble {
-    /// All faults are over so soon that a client is back within its ttl.
+    /// Faults are short enough that a client is always back within its ttl.
     Brief,
     /// Stalls and outages can outlast the ttl.
     Long,
-    /// The same, and brokers die.
+    /// Like `Long`, but brokers also die.
     Deaths,
     /// The worker of the first host is stopped for longer than the ttl. Nothing else fails.
     StoppedWorker,
@@ -41,7 +42,7 @@ pub(super) enum Trouble {
     Unplugged(usize, Moment),
 }
 
-/// How a client uses its Hit. Except for `Own`, these are the flags of `zhit client`.
+/// How a client uses its Hit. Except for `Own`, each variant is a flag of `zhit client`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Usage {
     #[default]
@@ -63,7 +64,7 @@ pub(super) enum Signal {
 pub(super) struct Command {
     /// Whether it starts without waiting for the earlier commands to exit.
     pub(super) overlaps: bool,
-    /// How long the script sleeps before it.
+    /// How long the script sleeps before this command.
     pub(super) pause: Duration,
     /// The script fills in the Hit and the start time.
     pub(super) client: ClientPlan,
@@ -78,14 +79,15 @@ pub(super) struct ClientPlan {
     pub(super) commands: Vec<Command>,
     /// A signal, and how long after its start the client gets it.
     pub(super) signal: Option<(Signal, Duration)>,
-    /// `None`: its machine has no broker.
+    /// The client's own host, or `None` if its machine has no broker.
     pub(super) home: Option<usize>,
-    /// `--on`
+    /// The host named by `--on`.
     pub(super) only: Option<usize>,
-    /// Like a listener, it keeps its connections to all hosts, and writes nothing before it has a slot.
+    /// Whether the client behaves like a listener, which stays connected to all hosts and writes nothing until it has a
+    /// slot.
     pub(super) is_caller: bool,
     pub(super) starts_at: Moment,
-    /// How long after its start it writes each request.
+    /// When each request is written, relative to the client's start.
     pub(super) requests: Vec<Duration>,
     pub(super) wait: Option<Duration>,
     pub(super) timeout: Option<Duration>,
@@ -100,22 +102,23 @@ pub(super) struct Plan {
     /// The number of slots on each host.
     pub(super) slots: Vec<u32>,
     pub(super) clients: Vec<ClientPlan>,
-    /// Between two machines.
+    /// The round-trip time between two machines.
     pub(super) round_trip: Duration,
     pub(super) work_max: Duration,
-    /// The chance in percent that a message meets a fault of its connection, and that its receiver stalls.
+    /// The percentage chance per message that its connection fails, and that its receiver stalls.
     pub(super) connection_faults: f64,
     pub(super) stalls: f64,
-    /// The additional chance that CLOSE meets a fault. It is the last message of most clients, so nothing else makes up for its loss.
+    /// The extra chance of a fault for CLOSE. It is most clients' last message, so nothing later makes up for losing
+    /// it.
     pub(super) close_faults: f64,
     /// The chance in percent that a handler crashes instead of answering, which ends its Hit.
     pub(super) crashes: f64,
     pub(super) do_workers_die: bool,
-    /// From then on, a firewall drops all direct traffic between machines. It never heals.
+    /// From this time on, a firewall permanently drops all direct-route traffic between machines.
     pub(super) firewall_at: Option<Moment>,
     /// No fault lasts beyond this time.
     pub(super) heals_at: Moment,
-    /// How soon after that all processes must be idle.
+    /// How soon after `heals_at` all processes must be idle.
     pub(super) finish_within: Duration,
 }
 
@@ -200,7 +203,7 @@ impl Command {
         };
         let mut commands: Vec<Self> = usages.into_iter().map(command).collect();
         if rng.chance(15.0) {
-            // One pause exceeds the ttl of `--hold`. Two could add up to the ttl of `--open`.
+            // Let one pause exceed the ttl of `--hold`, but only one, because two could add up to the ttl of `--open`.
             let index = rng.within(0..commands.len() as u64) as usize;
             commands[index].pause = rng.millis(16_000..20_000);
         }
@@ -240,8 +243,8 @@ impl Plan {
         }
     }
 
-    /// The same faults, with clients that take the direct route, share their Hits or get signals, and with handlers that crash.
-    /// If brokers die, so do workers.
+    /// Like `with_faults`, but clients also use the direct route, share their Hits or receive signals, and handlers
+    /// crash. In seeds where brokers die, workers die too.
     pub(super) fn with_every_usage(seed: u64) -> Self {
         let mut rng = Rng::of([seed, 8, 12]);
         let mut plan = Self::with_faults(seed);
@@ -249,7 +252,7 @@ impl Plan {
         plan.do_workers_die = plan.trouble == Trouble::Deaths;
         plan.close_faults = plan.connection_faults * 2.0;
         if rng.chance(50.0) {
-            // More scripts reach their last command before the faults end.
+            // With shorter requests, more scripts reach their last command before the faults end.
             plan.work_max /= 20;
         }
         plan.crashes = rng.pick(&[(3, 0.0), (1, 20.0)]);
@@ -264,7 +267,7 @@ impl Plan {
         plan
     }
 
-    /// The callers are on the first host, which has no worker.
+    /// Unplugs one host while callers arrive. They are all on the first host, which has no worker.
     pub(super) fn with_unplugged_host(seed: u64) -> Self {
         let mut rng = Rng::of([seed, 8, 8]);
         let at = READY + rng.millis(0..3000);

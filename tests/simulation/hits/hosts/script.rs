@@ -1,4 +1,4 @@
-//! A shell script that shares a Hit. Once `--open` or `--hold` has named the Hit, the script starts its commands.
+//! A shell script that shares a Hit. It starts its commands once `--open` or `--hold` has provided the Hit's key.
 
 use std::collections::VecDeque;
 

@@ -20,13 +20,13 @@ struct Thread {
     /// Its host, and its index in the worker.
     place: (usize, usize),
     slot: Slot,
-    /// All its connections to brokers so far. The last one is current.
+    /// Every connection that the slot has made to a broker. The last one is current.
     lines: Vec<Line>,
     /// Its record in the worker's state file.
     last: Option<LastHit>,
     /// The running request, and when its handler ends.
     work: Option<(Request, Moment)>,
-    /// The client whose process it watches.
+    /// The client whose process the slot is watching.
     watched: Option<usize>,
 }
 
@@ -77,7 +77,7 @@ impl Worker {
         }
     }
 
-    /// The worker dies, and the next one starts. Returns the state file of the dead one.
+    /// Kills the worker and starts its successor. Returns the dead worker's state file.
     pub(super) fn replace(&mut self, network: &mut Network, host: usize) -> WorkerState {
         network.note(Process::Worker(host), "worker dies");
         network.on_worker_died(host);
@@ -223,7 +223,7 @@ impl Thread {
                 }
                 Action::Start { seq, .. } => self.start_request(network, books, seq),
                 Action::Stop => self.work = self.work.map(|(request, _)| (request, network.now)),
-                // Each machine has its own namespace.
+                // Each machine has its own PID namespace, so a slot can watch only local clients.
                 Action::Watch(process) if process.namespace as usize == host => {
                     if let Some(hit) = self.slot.hit() {
                         hit.on_process_watched();

@@ -17,10 +17,10 @@ use super::script::Script;
 use super::worker::Worker;
 use crate::seeds::{BrokenPromise, Summary, require};
 
-/// Pause between two ticks of all processes.
+/// The time between two ticks of all processes.
 const TICK: Duration = Duration::from_millis(20);
 
-/// With [`Trouble::Deaths`], the chance in percent that a broker or worker dies at a message.
+/// With [`Trouble::Deaths`], the percentage chance that a broker or worker dies as a message arrives.
 const DEATHS: f64 = 1.5;
 
 struct World {
@@ -31,7 +31,7 @@ struct World {
     /// The clients of the plan, followed by the commands that scripts have started.
     clients: Vec<Client>,
     scripts: Vec<Script>,
-    /// By the index of the client whose Hit they close.
+    /// The operators, keyed by the index of the client whose Hit they close.
     operators: BTreeMap<usize, Operator>,
 }
 
