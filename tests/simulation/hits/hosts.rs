@@ -39,7 +39,7 @@ fn every_seed_keeps_its_hits_if_nothing_dies() {
 }
 
 #[test]
-fn every_way_to_use_a_hit_gives_a_true_account() {
+fn every_way_to_use_a_hit_reports_truthfully_what_ran() {
     EVERY_USAGE.run_seeds(1000);
 }
 
