@@ -1,7 +1,8 @@
-//! The simulator of queues: callers and shell clients keep one or two hosts under steady load, and a judge compares what happens with an
-//! ideal queue (rules Q1 and Q2). No message is lost, so the bounds are a few message delays. A worker may start late, or freeze.
+//! Simulates queueing: callers and shell clients keep one or two hosts under steady load, and a judge compares the
+//! result with an ideal queue (rules Q1 and Q2). No messages are lost, so the judge allows only a few message delays. A
+//! worker may start late or freeze.
 //!
-//! Brokers, slots, sessions and backlogs are the program's own state machines.
+//! The brokers, slots, sessions and backlogs are zhit's real state machines.
 
 mod brokers;
 mod clients;
@@ -36,7 +37,7 @@ fn a_seed_replays_identically() {
     SIMULATOR.check_determinism(4);
 }
 
-/// These tests prove that each check can fail: if one rule is switched off, a seed breaks the promise that the rule serves.
+/// Proves that each check can fail: with one rule switched off, some seed must break the promise that depends on it.
 #[cfg(debug_assertions)]
 mod mutations {
     use zhit_core::protocol::mutation::{Rule, switch_off};

@@ -11,14 +11,14 @@ use super::plan::{HOSTS, POOL, User};
 use super::world::{Event, Node, World};
 use crate::seeds::{Verdict, require};
 
-/// One visit of a user.
+/// One visit by a user.
 pub(super) struct Client {
     pub(super) user: User,
-    /// `None`: it has not come yet.
+    /// When the client arrived, or `None` if it has not yet.
     came_at: Option<Moment>,
-    /// `None` while no broker is needed.
+    /// `None` while the client does not need a broker.
     pub(super) session: Option<Session>,
-    /// How long its listener has held it.
+    /// How long the client spent in its listener's backlog.
     pub(super) held_ms: Option<u32>,
 }
 
@@ -72,7 +72,7 @@ impl World {
         listener.map_or(Ok(()), |listener| self.serve_backlog(listener))
     }
 
-    /// The session counts the client's wait from when it has come.
+    /// Opens the client's session, which measures the wait from the client's arrival.
     pub(super) fn open_session(&mut self, client: usize) {
         let User { host, listener } = self.clients[client].user;
         let others = HOSTS[..self.plan.hosts].iter().filter(|other| **other != HOSTS[host]);
@@ -113,7 +113,7 @@ impl World {
             return Ok(());
         };
         let broker = |host: Option<&str>| Node::Broker(host.map_or(user.host, |_| 1 - user.host));
-        // A client ignores the hosts that it has asked before.
+        // A client ignores messages from hosts that it has already left.
         if let Some((_, message)) = message.filter(|(from, _)| *from == broker(session.host())) {
             session.on_message(now, Route::Broker, message, &mut out);
         }

@@ -1,4 +1,5 @@
-//! Compares the run with an ideal queue. The judge only learns when clients come, and when slots begin, decline and end Hits.
+//! Compares the run with an ideal queue. The judge sees only when clients arrive, and when slots begin, decline and end
+//! Hits.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -12,13 +13,13 @@ pub(super) const NOT_IDLE: &str = "Q1: no slot stays idle while a client waits";
 pub(super) const IN_ORDER: &str = "Q2: the clients of a host get slots in their order";
 pub(super) const TURNS: &str = "Q2: hosts take turns";
 
-/// The message delays that both rules allow, besides one round trip for each slot.
+/// How many message delays both rules tolerate, in addition to one round trip per slot.
 const DELAYS: u64 = 12;
 
-/// A client has come at this time, and has this number.
+/// A client's arrival time and index.
 pub(super) type Ticket = (Moment, usize);
 
-/// A client that must have a slot soon, because another one has got a slot before it.
+/// A client that has been overtaken, and must therefore get a slot soon.
 struct Debt {
     due_at: Moment,
     host: usize,
@@ -28,21 +29,23 @@ struct Debt {
 }
 
 pub(super) struct Judge {
-    /// Events that are closer than this count as simultaneous.
+    /// Events that are closer together than this count as simultaneous.
     bound: Duration,
     has_one_queue: bool,
-    /// Until the broker of a queue knows of a worker, new clients can get its slots before those in the queue.
+    /// When a worker starts late or thaws. Until the queue's broker learns of that worker, new clients can take its
+    /// slots ahead of those in the queue.
     surprise_at: Option<Moment>,
     /// The clients of each host that have no slot.
     waiting: [BTreeSet<Ticket>; 2],
     /// The slots that could serve a client, and since when.
     idle: BTreeMap<usize, Moment>,
-    /// How many slots the other host has got since the last turn of each host.
+    /// For each host, how many slots have gone to the other host since its own last turn.
     missed_turns: [u32; 2],
     debts: VecDeque<Debt>,
-    /// When each client has last found its slot taken.
+    /// When each client last found that its slot was already taken.
     missed_at: BTreeMap<Ticket, Moment>,
-    /// The clients that wait in the queue of the other host, although their own one has slots. They take turns there.
+    /// The clients that wait in the other host's queue although their own host has slots. They take turns with that
+    /// host's clients.
     invited: BTreeSet<Ticket>,
 }
 
@@ -66,7 +69,8 @@ impl Judge {
         self.waiting[host].insert(client);
     }
 
-    /// A client has got a slot. If that slot is frozen, the client stays there. Returns false if the judge knows that already.
+    /// Records that a client got a slot, where it stays even if the slot is frozen. Returns false if this was already
+    /// recorded.
     pub(super) fn on_served(&mut self, now: Moment, host: usize, client: Ticket) -> bool {
         if !self.waiting[host].remove(&client) {
             return false;
@@ -108,21 +112,21 @@ impl Judge {
         true
     }
 
-    /// The slot that a broker has chosen for this client has taken another one meanwhile. Later clients that are on their way to other
-    /// slots at this time pass the client, but no others.
+    /// Records that the slot that a broker chose for this client has meanwhile taken another one. Only later clients
+    /// that are already on their way to other slots may overtake this client.
     pub(super) fn on_slot_missed(&mut self, now: Moment, client: Ticket) {
         self.missed_at.insert(client, now);
         self.invited.remove(&client);
     }
 
-    /// The other host has put this client into its queue.
+    /// Records that the other host has queued this client.
     pub(super) fn on_queued_elsewhere(&mut self, now: Moment, client: Ticket) {
         if !self.has_one_queue && self.invited.insert(client) {
             self.missed_at.insert(client, now);
         }
     }
 
-    /// A slot is idle from this time on; `None`: it is busy or frozen.
+    /// Records since when a slot has been idle. `None` means that it is busy or frozen.
     pub(super) fn set_idle(&mut self, slot: usize, since: Option<Moment>) {
         match since {
             Some(since) => _ = self.idle.entry(slot).or_insert(since),
@@ -130,7 +134,7 @@ impl Judge {
         }
     }
 
-    /// Checks the time until `now`, in which nothing has happened.
+    /// Checks the period between the previous event and `now`.
     pub(super) fn check(&mut self, now: Moment) -> Verdict {
         while let Some(debt) = self.debts.pop_front_if(|debt| debt.due_at < now) {
             let missed_at = self.missed_at.get(&debt.client);

@@ -13,7 +13,7 @@ use crate::seeds::Verdict;
 #[derive(Default)]
 pub(super) struct Listener {
     backlog: Backlog<Ticket>,
-    /// The offers of slots, the newest last, and when they have arrived.
+    /// The slots' offers with their arrival times, newest last.
     offers: Vec<(Moment, Opened)>,
 }
 
@@ -94,7 +94,7 @@ impl World {
         self.turn_session(caller, None)
     }
 
-    /// Passes a caller to its slot if that is on this host, and tells the backlog where the caller stands.
+    /// Passes a caller to its slot if the slot is on this host, and updates the caller's standing in the backlog.
     pub(super) fn after_session(&mut self, listener: usize, caller: usize) {
         let standing = match &self.clients[caller].session {
             Some(session) if !session.is_open() => Standing::Asking {

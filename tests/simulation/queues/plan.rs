@@ -10,16 +10,16 @@ use zhit_core::protocol::limits::INTERVAL;
 pub(super) const HOSTS: [&str; 2] = ["alpha", "beta"];
 pub(super) const POOL: &str = "default";
 
-/// The time of a message, in microseconds.
+/// How long a message takes to arrive, in microseconds.
 pub(super) const DELAY_US: Range<u64> = 30..300;
 
 /// A broker notices a thawed worker, or a new worker of another host, within about an interval.
 pub(super) const KNOWN_WITHIN: Duration = INTERVAL.saturating_add(Duration::from_millis(300));
 
-/// The brokers start.
+/// When the brokers start.
 pub(super) const START: Moment = Moment::from_micros(100_000_000);
 
-/// The clients come after the brokers have heard of each other's workers.
+/// When the first clients arrive, which is after the brokers have heard of each other's workers.
 pub(super) const LOAD_FROM: Moment = Moment::from_micros(102_000_000);
 pub(super) const END: Moment = Moment::from_micros(107_000_000);
 
@@ -31,11 +31,11 @@ pub(super) struct WorkerPlan {
     pub(super) frozen: Option<Range<Moment>>,
 }
 
-/// A user who comes again after each reply.
+/// A user who returns after each reply.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct User {
     pub(super) host: usize,
-    /// `None`: a shell client.
+    /// The listener that the user calls, or `None` for a shell client.
     pub(super) listener: Option<usize>,
 }
 
@@ -70,7 +70,7 @@ impl Plan {
         ];
         let count = slots * rng.within(12..30) / 10 + 2;
         let work = rng.pick(&[(1, 25_000), (2, 60_000), (2, 150_000)]);
-        // With pauses, the queue comes and goes.
+        // Longer pauses let the queue empty and fill up again.
         let pause = rng.pick(&[(2, 500), (1, work), (1, work * 3)]);
         Self {
             seed,
@@ -82,7 +82,7 @@ impl Plan {
         }
     }
 
-    /// When the last worker has thawed, or has started later than the brokers' first NEWS.
+    /// When the last worker thaws, or when it starts if that is after the brokers' first NEWS.
     pub(super) fn surprise_at(&self) -> Option<Moment> {
         let last = self.workers.last()?;
         let start = Some(last.starts_at).filter(|at| self.hosts > 1 && *at > START);

@@ -1,4 +1,5 @@
-//! The threads of workers. A handler only takes time. A caller whose connection was passed is a loan: it sends no messages.
+//! The workers' threads. Handlers do nothing except take time. A caller whose connection was passed to a slot is
+//! modelled as a loan to the server, so it sends no messages.
 
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::Register;
@@ -16,7 +17,8 @@ pub(super) struct SlotNode {
     listener: usize,
     /// The Hit for which the slot's socket accepts a connection without a lease.
     offered: Option<HitKey>,
-    /// A connection that a listener has passed: its Hit, its client, and the milliseconds that it was held for an offer.
+    /// A connection that a listener has passed: its Hit, its client, and how many milliseconds it waited in the backlog
+    /// for an offer.
     inbox: Option<(HitKey, usize, u32)>,
     /// When the handler ends, and the caller that it serves.
     work: Option<(Moment, Option<usize>)>,
@@ -72,7 +74,8 @@ impl World {
         frozen.contains(&self.now).then_some(frozen.end)
     }
 
-    /// A frozen slot is not idle, and a client whose lease has gone there waits no longer in a queue.
+    /// Tells the judge that a frozen slot is not idle, and that a client whose lease went to that slot has left the
+    /// queue.
     pub(super) fn on_frozen(&mut self, node: Node, event: &Event) {
         let Node::Slot(slot) = node else { return };
         self.judge.set_idle(slot, None);

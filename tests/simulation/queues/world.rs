@@ -1,4 +1,4 @@
-//! The clock and the network. Messages keep their order between two processes, and none is lost.
+//! The clock and the network. Messages between two processes stay in order, and none is lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,12 +23,13 @@ pub(super) enum Node {
     Worker(usize),
     Slot(usize),
     Listener(usize),
-    /// The process of a shell client. A caller has only its alarm here; its listener sends and receives for it.
+    /// A shell client's process. For a caller, this node only has alarms, because its listener sends and receives for
+    /// it.
     Client(usize),
 }
 
 impl Node {
-    /// Its connection to a broker.
+    /// Returns the address by which a broker knows this node.
     pub(super) fn peer(self) -> Peer {
         let (kind, number) = match self {
             Self::Broker(number) => (0, number),
@@ -50,7 +51,7 @@ impl Node {
 #[derive(Debug)]
 pub(super) enum Event {
     Message(Node, Box<Message>),
-    /// A message of another host's broker, on the connection that the receiver has made.
+    /// A message from another host's broker, on the connection that the receiver opened.
     Answer(usize, Box<Message>),
     Alarm,
 }
@@ -76,7 +77,7 @@ struct Agenda {
     events: BTreeMap<(Moment, u64), (Node, Event)>,
     count: u64,
     alarms: BTreeMap<Node, Moment>,
-    /// When the last message between two nodes arrives.
+    /// When the latest message between two nodes will arrive.
     arrivals: BTreeMap<(Node, Node), Moment>,
 }
 
@@ -154,7 +155,7 @@ impl World {
         Ok(())
     }
 
-    /// When a message arrives that is sent now.
+    /// Returns the arrival time of a message that is sent now.
     pub(super) fn arrival(&mut self, from: Node, to: Node) -> Moment {
         let last = self.agenda.arrivals.entry((from, to)).or_default();
         *last = (self.now + self.rng.micros(DELAY_US)).max(*last);
