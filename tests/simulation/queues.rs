@@ -55,7 +55,7 @@ mod mutations {
     }
 
     #[test]
-    fn callers_that_are_held_beside_an_idle_slot_are_noticed() {
+    fn holding_callers_back_while_a_slot_is_idle_is_noticed() {
         check(Rule::HoldsBesideRoom, NOT_IDLE);
     }
 
@@ -65,7 +65,7 @@ mod mutations {
     }
 
     #[test]
-    fn callers_that_are_held_beside_other_clients_are_noticed() {
+    fn holding_callers_back_while_other_clients_wait_is_noticed() {
         check(Rule::HoldsBesideOthers, IN_ORDER);
     }
 
