@@ -1,5 +1,5 @@
-//! Counts the messages of broadcasts in clusters of many hosts. The program's own state machines run on a network with
-//! a simple model of costs. README.md explains the model and shows the results.
+//! Counts the messages that broadcasts need in large clusters, by running zhit's real state machines on a network with
+//! a simple cost model. README.md explains the model and shows the results.
 //!
 //! `ZHIT_SCALE=full ZHIT_TEST_SECONDS=86400 cargo test --release --test simulation scale -- --nocapture` simulates up to a million workers,
 //! prints the table and writes scale.json. `benches/scale_chart.py` draws the charts from this file.
@@ -18,13 +18,14 @@ use std::time::Duration;
 use table::Point;
 use world::{Outcome, World};
 
-/// Sizes of the full run, in hosts. The last one exceeds the limit of a layout.
+/// The cluster sizes of the full run, in hosts. The last one is larger than a layout allows.
 const HOSTS: [usize; 5] = [100, 300, 1000, 3000, 10_000];
 
 /// Workers on each host in the full run.
 const WORKERS: u32 = 100;
 
-/// Counts the messages if no worker is late: every worker is asked once, answers once, and is thanked once.
+/// Counts the messages when no worker is late. Each worker is asked once, answers, and receives one confirmation, which
+/// this simulation calls *thanks*.
 #[test]
 fn every_message_of_a_broadcast_is_accounted_for() {
     let (hosts, workers) = (100, 10);
@@ -44,17 +45,16 @@ fn every_message_of_a_broadcast_is_accounted_for() {
     let per_host = u64::from(workers);
     assert!(books.is_balanced(), "{books:?}");
     assert_eq!((books.expected as u64, books.ok as u64, unthanked), (all, all, 0));
-    // The issuer sends ROLL, ASK and thanks to each host. It gets a ROSTER from each host, and two ANSWERs from each
-    // worker.
+    // The issuer sends ROLL, ASK and thanks to each host. It receives one ROSTER per host and two ANSWERs per worker.
     assert_eq!((issuer.sent, issuer.received), (3 * 100, 100 + 2 * all));
-    // The issuer's broker forwards all these messages. Those for its own workers it sends one by one.
+    // The issuer's broker forwards all these messages, and sends a separate copy to each of its own workers.
     assert_eq!(
         broker.received,
         issuer.sent + others * (1 + 2 * per_host) + 2 * per_host
     );
     assert_eq!(broker.sent, issuer.received + others * 3 + 2 * per_host);
-    // Another broker gets ROLL, ASK, thanks, and two ANSWERs of each worker. It forwards ASK and thanks to its workers,
-    // and sends back a ROSTER and the ANSWERs.
+    // Every other broker receives ROLL, ASK, thanks, and two ANSWERs per worker. It forwards ASK and thanks to its
+    // workers, and sends back a ROSTER and the ANSWERs.
     assert_eq!(other_broker.received, 3 + 2 * per_host);
     assert_eq!(other_broker.sent, 1 + 2 * per_host + 2 * per_host);
     // A worker gets ASK and thanks, and sends two ANSWERs.
@@ -68,8 +68,8 @@ fn every_message_of_a_broadcast_is_accounted_for() {
     assert!(closed_after < Duration::from_millis(250), "{closed_after:?}");
 }
 
-/// In each news interval, a broker exchanges one NEWS with each other one, and a greeting in every tenth. The news
-/// interval grows with the number of hosts, so the number of messages per second stays the same.
+/// In each news interval, a broker exchanges one NEWS with every other broker, plus a greeting in every tenth interval.
+/// The interval grows with the number of hosts, so the message rate stays constant.
 #[test]
 fn an_idle_broker_exchanges_the_same_number_of_messages_in_clusters_of_all_sizes() {
     for hosts in [2, 101, 301] {
@@ -84,8 +84,8 @@ fn an_idle_broker_exchanges_the_same_number_of_messages_in_clusters_of_all_sizes
     }
 }
 
-/// The full run measures all sizes and writes scale.json. The usual run measures two small clusters, and checks that
-/// the file has the same rows.
+/// The full run measures all sizes and writes scale.json. A normal run measures two small clusters, and checks that the
+/// file has the same rows as their results.
 #[test]
 fn every_worker_answers_and_scale_json_has_the_current_rows() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/scale/scale.json");
@@ -95,7 +95,7 @@ fn every_worker_answers_and_scale_json_has_the_current_rows() {
     } else {
         (&[2, 10][..], 3)
     };
-    // Measure the issuer's memory first. Later, memory that was freed before would hide its growth.
+    // Measure the issuer's memory first. Later on it would reuse freed memory, which would hide its growth.
     let books: Vec<_> = sizes
         .iter()
         .map(|hosts| (*hosts, issuer_cost::measure(*hosts, workers)))

@@ -5,22 +5,22 @@ use std::time::Duration;
 
 use zhit_core::protocol::{Message, Moment};
 
-/// Time of a message between two processes of a host: a Unix socket and two wake-ups.
+/// The latency between two processes on one host: a Unix socket and two wake-ups.
 pub(crate) const LOCAL_HOP: Duration = Duration::from_micros(30);
 
-/// Time of a message between two hosts in the same local network.
+/// The latency between two hosts on the same local network.
 pub(crate) const NETWORK_HOP: Duration = Duration::from_micros(200);
 
-/// Processor time to receive a message: system calls, decoding, and the state machine.
+/// The CPU time to receive a message, including system calls, decoding and the state machine.
 pub(crate) const RECEIVE: Duration = Duration::from_micros(5);
 
-/// Processor time to send a message.
+/// The CPU time to send a message.
 pub(crate) const SEND: Duration = Duration::from_micros(5);
 
-/// Running time of a worker's handler.
+/// How long a worker's handler runs.
 pub(crate) const HANDLER: Duration = Duration::from_millis(1);
 
-/// The program's default values.
+/// zhit's default timing.
 pub(crate) const INTERVAL: Duration = zhit_core::protocol::limits::INTERVAL;
 pub(crate) const PATIENCE: Duration = zhit_core::protocol::limits::PATIENCE;
 
@@ -29,12 +29,12 @@ pub(crate) const PATIENCE: Duration = zhit_core::protocol::limits::PATIENCE;
 pub(crate) struct Delivery {
     /// When it arrives.
     pub(crate) at: Moment,
-    /// The number of hops so far. Hops of the earlier messages that caused this one count, too.
+    /// The number of hops so far, including those of the earlier messages that caused this one.
     pub(crate) hops: u32,
     pub(crate) message: Message,
 }
 
-/// The messages of one process.
+/// Counts one process's messages and bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
     pub(crate) received: u64,
@@ -63,7 +63,7 @@ impl Tally {
     }
 }
 
-/// All messages. A message counts once for each hop. One inside RELAY counts as the inner message.
+/// Counts all messages, once per hop. A RELAY is listed under the kind of message that it carries.
 #[derive(Debug, Default)]
 pub(crate) struct Totals {
     pub(crate) messages: u64,

@@ -1,10 +1,10 @@
-//! The hosts besides the issuer's.
+//! All hosts other than the issuer's.
 //!
-//! All of them are alike, and a broker keeps no state of a broadcast. So one state machine does the work of all their
-//! brokers, and only the host names in its messages are replaced.
+//! These hosts are identical, and brokers keep no state about a broadcast. A single state machine can therefore stand
+//! in for all their brokers, with only the host names in its messages replaced.
 //!
-//! Messages wait in a host's inbox until the test needs its replies. Then they are processed with their original times.
-//! A worker's state machine exists only from ASK until thanks, which saves memory.
+//! Messages wait in a host's inbox until the test needs the replies, and are then processed with their original
+//! timestamps. To save memory, a worker's state machine exists only from ASK until the issuer confirms its answer.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -21,7 +21,7 @@ use super::members::{
     broker, greeting, host_name, member, news_interval, peer, register_all, worker_of, worker_peer, worker_replies,
 };
 
-/// The broker of all other hosts.
+/// The single broker that stands in for all the other hosts' brokers.
 pub(crate) struct OtherHosts {
     broker: Machine,
     /// The connection to the issuer's broker.
@@ -29,7 +29,7 @@ pub(crate) struct OtherHosts {
     news: Message,
     hosts: usize,
     workers: u32,
-    /// The index of the host whose broker and first worker are counted, and their messages.
+    /// The index of the one host that is measured, followed by the tallies of its broker and its first worker.
     pub(crate) counted_host: usize,
     pub(crate) broker_tally: Tally,
     pub(crate) worker_tally: Tally,
@@ -38,9 +38,9 @@ pub(crate) struct OtherHosts {
 /// The state of one host.
 #[derive(Default)]
 pub(crate) struct Host {
-    /// Messages to this host that are not processed yet.
+    /// Messages to this host that have not been processed yet.
     inbox: VecDeque<Delivery>,
-    /// Replies of this host that were not fetched yet.
+    /// Replies from this host that have not been fetched yet.
     outbox: VecDeque<Delivery>,
     free_at: Moment,
     news_at: Moment,
@@ -59,7 +59,7 @@ impl Host {
         self.inbox.push_back(delivery);
     }
 
-    /// Returns how many workers still keep an answer, because they got no thanks.
+    /// Returns how many workers are still holding an answer, because the issuer has not confirmed it.
     pub(crate) fn unthanked(&self) -> usize {
         self.busy_workers.len()
     }
@@ -95,14 +95,14 @@ impl OtherHosts {
         }
     }
 
-    /// Processes all messages to a host. Its replies are not needed any more.
+    /// Processes all remaining messages to a host whose replies are no longer needed.
     pub(crate) fn process_inbox(&mut self, place: usize, host: &mut Host, sum: &mut Totals) {
         while let Some(delivery) = host.inbox.pop_front() {
             self.process(place, host, delivery, sum);
         }
     }
 
-    /// Returns the next message that a host sends until this moment.
+    /// Returns the host's next message, if it is due by `until`.
     pub(crate) fn next_message(
         &mut self,
         place: usize,
@@ -145,7 +145,7 @@ impl OtherHosts {
             .on_public_message(now, (self.caller, None), message, &mut out);
         host.free_at = now;
         let replies = self.perform(place, host, out, delivery.hops, sum);
-        // The broker gets the replies of its workers in the order of their times.
+        // The broker receives its workers' replies in chronological order.
         let mut replies: VecDeque<_> = replies.into();
         replies.make_contiguous().sort_by_key(|(delivery, _)| delivery.at);
         for (delivery, worker) in replies {

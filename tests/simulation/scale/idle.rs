@@ -1,5 +1,5 @@
-//! Measures what a broker exchanges with the other brokers of a cluster if no broadcast runs. All brokers are alike, so
-//! one is enough.
+//! Measures the traffic between a broker and the rest of its cluster while no broadcast is running. All brokers are
+//! identical, so simulating one is enough.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use super::members::{broker, greeting, host_name, news_interval, peer, register_
 /// How often a broker's loop turns in an interval (rule A1).
 const TURNS: u32 = 4;
 
-/// A broker sends GREET in every tenth news interval, so the test counts ten of them.
+/// A broker sends GREET every tenth news interval, so the test measures ten intervals.
 const GREET_PERIOD: u32 = 10;
-/// In larger clusters the test counts one news interval only, because these are long.
+/// In larger clusters, news intervals are so long that the test measures only one.
 const FULL_PERIOD_HOSTS_MAX: usize = 1000;
 
 /// The messages that one broker exchanges with the others.
@@ -38,13 +38,13 @@ impl Idle {
         self.counted.bytes() as f64 / self.seconds
     }
 
-    /// Returns the share of a processor core, according to the model of costs.
+    /// Returns the fraction of a CPU core that this traffic costs, according to the model.
     pub(crate) fn load(&self) -> f64 {
         let busy = RECEIVE.as_secs_f64() * self.counted.received as f64 + SEND.as_secs_f64() * self.counted.sent as f64;
         busy / self.seconds
     }
 
-    /// Returns the messages per second of all brokers. Each is counted once, when it is sent.
+    /// Returns the messages per second across all brokers, counting each message once, at its sender.
     pub(crate) fn sent_by_all(&self, hosts: usize) -> f64 {
         self.counted.sent as f64 / self.seconds * hosts as f64
     }
@@ -56,7 +56,8 @@ const fn turn_of(other: usize, turns: u32) -> u32 {
     other as u32 % turns
 }
 
-/// Connects the broker to all others, as if the cluster had run for a long time. Returns the NEWS of a broker.
+/// Connects the broker to all the others, as if the cluster had been running for a long time. Returns a NEWS message
+/// that any of them could send.
 pub(crate) fn connect_all(machine: &mut Machine, began: Moment, hosts: usize) -> Message {
     let turns = TURNS * (news_interval(hosts).as_secs() / INTERVAL.as_secs()) as u32;
     let mut news = None;

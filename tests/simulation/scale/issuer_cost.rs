@@ -14,22 +14,22 @@ use zhit_core::protocol::{Message, Moment, Status};
 use super::cost::{INTERVAL, PATIENCE};
 use super::members::{host_name, member};
 
-/// Times and memory of the issuer's state machine.
+/// The time and memory that the issuer's state machine uses.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct IssuerCost {
     /// Time from the first ROSTER until the list of workers is fixed and all ASKs are ready.
     pub(crate) pin: Duration,
     /// Time for one ANSWER, including its share of the ticks.
     pub(crate) message: Duration,
-    /// Time of a tick that sends CHECK for as many workers as one tick allows.
+    /// The duration of a tick that sends CHECK for as many workers as one tick allows.
     pub(crate) check: Duration,
-    /// Time of a tick without work.
+    /// The duration of a tick with nothing to do.
     pub(crate) tick: Duration,
-    /// Time of a tick if one host in a hundred is unreachable, and all of its workers are counted.
+    /// The duration of a tick after one host in a hundred has become unreachable and its workers have been counted.
     pub(crate) tick_with_lost: Duration,
-    /// Time to create the thanks for all workers.
+    /// The time to create the confirmations for all workers.
     pub(crate) thank: Duration,
-    /// Growth of the process's memory by the list of workers, and by their answers, in bytes.
+    /// How many bytes the roster and the workers' answers add to the process's memory.
     pub(crate) roster_bytes: u64,
     pub(crate) answers_bytes: u64,
 }
@@ -77,7 +77,7 @@ fn roster(workers: u32) -> Message {
     })
 }
 
-/// Passes one message of each worker to the issuer. Returns the average time of a message.
+/// Delivers one message from each worker to the issuer. Returns the average time per message.
 fn deliver_from_all(
     coordinator: &mut Coordinator,
     now: Moment,
@@ -151,8 +151,8 @@ pub(crate) fn measure(hosts: usize, workers: u32) -> IssuerCost {
     cost
 }
 
-/// Returns the time of a tick after one host in a hundred has been silent since its ROSTER. The other hosts send
-/// messages, but no worker has answered.
+/// Times a tick after one host in a hundred has been silent since its ROSTER. The other hosts keep sending messages,
+/// but no worker has answered.
 fn tick_with_lost_hosts(hosts: usize, workers: u32) -> Duration {
     let mut now = Moment::from_micros(1_000_000_000);
     let mut books = coordinator(now, hosts);
@@ -171,6 +171,6 @@ fn tick_with_lost_hosts(hosts: usize, workers: u32) -> Duration {
     books.on_tick(now, &mut actions);
     let lost = books.books().unreachable;
     assert_eq!(lost, hosts / 100 * workers as usize, "{:?}", books.books());
-    // The tick above has counted the lost workers, so this one has no work.
+    // The tick above already counted the lost workers, so this one has nothing to do.
     timed(|| books.on_tick(now, &mut actions)).0
 }

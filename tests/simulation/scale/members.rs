@@ -17,7 +17,7 @@ use super::cost::{HANDLER, INTERVAL, PATIENCE, RECEIVE, SEND};
 /// The term of every broker.
 const TERM: Term = Term(1);
 
-/// Connections of workers have numbers from here on.
+/// The first connection number that belongs to a worker.
 const FIRST_WORKER: u64 = 1 << 32;
 
 pub(crate) fn peer(number: u64) -> Peer {
@@ -29,7 +29,7 @@ pub(crate) fn worker_peer(worker: u32) -> Peer {
     peer(FIRST_WORKER + u64::from(worker))
 }
 
-/// Returns the worker of a connection, or `None` if it belongs to another process.
+/// Returns the worker on this connection, or `None` if another kind of process owns it.
 pub(crate) fn worker_of(peer: Peer) -> Option<u32> {
     let number = u64::from_be_bytes(peer.routing_id().try_into().ok()?);
     number.checked_sub(FIRST_WORKER).map(|number| number as u32)
@@ -75,7 +75,7 @@ pub(crate) fn broker(now: Moment, host: usize, workers: u32) -> Machine {
         started_by_worker: true,
     };
     let mut broker = Machine::new(now, config);
-    // An empty state file. So the broker does not wait for workers of an earlier broker.
+    // With an empty state file, the broker does not wait for an earlier broker's workers.
     let found = EarlierState {
         leases: &[],
         known_since: Moment::ZERO,
@@ -106,7 +106,7 @@ fn register(worker: u32, number: u32) -> Message {
     })
 }
 
-/// Sends the heartbeats of all workers to the broker. They do not count, because they stay on their host.
+/// Sends every worker's heartbeat to the broker. Heartbeats are not counted, because they never leave their host.
 pub(crate) fn register_all(broker: &mut Machine, now: Moment, workers: u32) {
     for worker in 1..=workers {
         broker.on_message(now, worker_peer(worker), register(worker, 0), &mut Vec::new());

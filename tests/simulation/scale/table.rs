@@ -9,7 +9,7 @@ use super::idle::{Idle, idle};
 use super::issuer_cost::IssuerCost;
 use super::world::{Outcome, World};
 
-/// The results for one size of cluster.
+/// The results for one cluster size.
 pub(crate) struct Point {
     hosts: usize,
     workers: u32,

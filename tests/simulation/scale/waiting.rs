@@ -1,5 +1,5 @@
-//! Counts the messages by which waiting clients find idle slots of other hosts: WANT and ROOM (rule Q1). All brokers are alike, so one is
-//! enough, once with the clients and once with the slots.
+//! Counts the WANT and ROOM messages through which waiting clients find idle slots on other hosts (rule Q1). All
+//! brokers are identical, so the tests simulate just one: first with waiting clients, and then with idle slots.
 
 use zhit_core::broker::{Action, Machine};
 use zhit_core::protocol::limits::{PROMISES_PER_INTERVAL, WANTED_HOSTS_MAX};
@@ -11,7 +11,7 @@ use super::cost::INTERVAL;
 use super::idle::connect_all;
 use super::members::{broker, host_name, peer, register_all, register_slots};
 
-/// The last one is the limit of a layout.
+/// The cluster sizes to test. The last one is the most that a layout allows.
 const HOSTS: [usize; 4] = [2, 100, 1000, 4000];
 const POOL: &str = "default";
 const SLOTS: u32 = 10;
@@ -25,7 +25,7 @@ const TURNS: u32 = 4;
 struct Sent {
     wants: usize,
     rooms: usize,
-    /// Clients that it has sent to another host.
+    /// The number of clients that the broker redirected to another host.
     moved: usize,
 }
 
@@ -33,7 +33,7 @@ struct Bench {
     machine: Machine,
     now: Moment,
     hosts: usize,
-    /// All other hosts serve the pool, and are full.
+    /// The other hosts' NEWS, which says that they serve the pool but have no idle slot.
     news: Message,
     out: Vec<Action>,
 }
@@ -67,7 +67,7 @@ impl Bench {
         bench
     }
 
-    /// Each client of this host sends a message.
+    /// Sends a message from each of this host's clients.
     fn clients_send(&mut self, message: impl Fn(HitKey) -> Message) {
         for client in 0..CLIENTS {
             let from = peer(1 << 24 | u64::from(client));
@@ -103,7 +103,7 @@ impl Bench {
         }
     }
 
-    /// Lets an interval pass, in which some hosts send NEWS. Counts the messages since the last call.
+    /// Simulates one interval, in which some hosts send NEWS. Returns the messages sent since the previous call.
     fn interval(&mut self) -> Sent {
         register_all(&mut self.machine, self.now, SLOTS);
         for other in 1..self.hosts.min(100) {
@@ -131,7 +131,8 @@ impl Bench {
 fn a_broker_asks_a_few_hosts_for_slots_and_only_while_its_clients_wait() {
     for hosts in HOSTS {
         let (mut bench, asked) = (Bench::new(hosts), WANTED_HOSTS_MAX.min(hosts - 1));
-        // The first clients get the slots of this host. The queue begins just before the broker's tick, which repeats WANT.
+        // The first clients take this host's slots, and the rest queue just before the broker's tick. The tick repeats
+        // WANT, so the first interval has twice as many.
         for times in [2, 1, 1, 1] {
             bench.clients_ask();
             assert_eq!(bench.interval().wants, times * asked, "{hosts} hosts");
@@ -158,7 +159,7 @@ fn a_broker_asks_a_few_hosts_for_slots_and_only_while_its_clients_wait() {
     }
 }
 
-/// In the worst case, all hosts ask this one, and their clients never come.
+/// In the worst case, every host asks this one for a slot, but their clients never arrive.
 #[test]
 fn a_broker_names_each_idle_slot_a_few_times_however_many_hosts_want_it() {
     for hosts in HOSTS {

@@ -1,5 +1,6 @@
-//! The simulated issuer and its broker. Every message of a broadcast passes these two processes. Each is one thread: it
-//! handles messages, does what is due, and waits. Each message takes some time, and meanwhile others wait.
+//! The simulated issuer and its broker, through which every message of a broadcast passes. Each is a single thread that
+//! handles messages, does whatever is due, and then waits. Handling a message takes time, during which other messages
+//! queue up.
 
 mod broker_loop;
 
@@ -26,13 +27,13 @@ use super::members::{
     broker, greeting, host_name, member, news_interval, peer, register_all, worker_of, worker_peer, worker_replies,
 };
 
-/// The simulation ends a broadcast after this simulated time.
+/// The simulation aborts a broadcast after this much simulated time.
 const SIMULATED_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// The simulation ends a broadcast after this real time.
+/// The simulation aborts a broadcast after this much real time.
 const REAL_TIME_MAX: Duration = Duration::from_secs(300);
 
-/// The number of the issuer's connection. Brokers of other hosts have the index of their host.
+/// The number of the issuer's connection. Other hosts' brokers use their host's index.
 const ISSUER: u64 = 1 << 24;
 
 /// The body of the request and of each reply.
@@ -42,7 +43,7 @@ const BODY: &[u8] = b"uptime";
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
     pub(crate) books: Books,
-    /// Whether the simulation ended because of `REAL_TIME_MAX`. Then the other numbers are not reproducible.
+    /// Whether the simulation hit `REAL_TIME_MAX`, in which case the other numbers are not reproducible.
     pub(crate) is_cut_off: bool,
     pub(crate) closed_after: Duration,
     pub(crate) pinned_after: Duration,
@@ -54,14 +55,14 @@ pub(crate) struct Outcome {
     pub(crate) worker: Tally,
     /// The messages between the issuer's broker and other brokers that do not belong to the broadcast.
     pub(crate) mesh: Tally,
-    /// Workers that still keep their answer, because they got no thanks.
+    /// The number of workers that are still holding their answer, because the issuer has not confirmed it.
     pub(crate) unthanked: usize,
-    /// The most messages that waited for the issuer, and for its broker on its own host.
+    /// The longest queue of messages at the issuer, and the longest queue of local messages at its broker.
     pub(crate) longest_lines: (usize, usize),
 }
 
 pub(crate) struct World {
-    /// The host whose messages the broker has read last.
+    /// The host from which the broker read most recently.
     last_read_host: usize,
     hosts: Vec<Host>,
     others: OtherHosts,
@@ -70,19 +71,19 @@ pub(crate) struct World {
     inbox: VecDeque<Delivery>,
     /// When the issuer's loop turns next.
     issuer_at: Moment,
-    /// Until when the issuer handles its last messages.
+    /// When the issuer finishes handling its latest messages.
     issuer_busy_until: Moment,
     broker: Machine,
     broker_at: Moment,
-    /// Until when the broker handles its last messages.
+    /// When the broker finishes handling its latest messages.
     broker_busy_until: Moment,
     next_heartbeats_at: Moment,
     workers: u32,
     local_workers: BTreeMap<u32, Broadcasts>,
-    /// Messages to the broker from processes of the same host, by time and number.
+    /// Messages to the broker from processes on the same host, ordered by arrival time and sequence number.
     local: BTreeMap<(Moment, u64), (Peer, Delivery)>,
     posted: u64,
-    /// Hosts that send nothing before a time, by that time.
+    /// Hosts with nothing to send yet, ordered by the earliest time at which they might.
     waiting: BTreeSet<(Moment, usize)>,
     waits_until: Vec<Option<Moment>>,
     /// Hosts with messages for the broker. The broker's loop reads them in this order.
@@ -185,7 +186,7 @@ impl World {
         }
     }
 
-    /// Processes the messages that the issuer has sent before its end.
+    /// Processes the messages that the issuer sent just before it finished.
     fn process_remaining_messages(&mut self) {
         while !self.local.is_empty() {
             self.turn_broker();
@@ -193,7 +194,7 @@ impl World {
         for (place, host) in self.hosts.iter_mut().enumerate() {
             self.others.process_inbox(place, host, &mut self.outcome.sum);
             self.outcome.unthanked += host.unthanked();
-            // Frees the memory, because a million workers with an answer each would need a gigabyte.
+            // Free the memory, because a million workers with one answer each would need a gigabyte.
             *host = Host::default();
         }
     }
@@ -270,8 +271,7 @@ impl World {
     }
 }
 
-/// Returns how long before the broadcast a host has sent its last NEWS. The hosts are spread evenly over the news
-/// interval.
+/// Returns how long before the broadcast a host sent its last NEWS. The hosts are spread evenly over the news interval.
 fn last_news_before(host: usize, hosts: usize) -> Duration {
     news_interval(hosts) * host as u32 / hosts as u32
 }

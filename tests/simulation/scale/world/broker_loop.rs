@@ -52,8 +52,8 @@ impl World {
         }
     }
 
-    /// Reads messages of other hosts in turns, and continues behind the host that was read last. The program's limits
-    /// for one host and for one turn apply.
+    /// Reads messages from the other hosts round-robin, starting after the host that was read last. The real broker's
+    /// limits per host and per turn apply.
     fn take_from_others(&mut self, start: Moment) {
         while let Some((at, host)) = self.waiting.first().copied().filter(|(at, _)| *at <= start) {
             self.waiting.remove(&(at, host));
