@@ -1,4 +1,4 @@
-//! State files outlive their broker, so commands must not take them for the present.
+//! State files outlive their broker, so commands must not assume that they are current.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! `examples/tour`, and the session that the README's picture shows.
+//! `examples/tour`, and the terminal session that is pictured in the README.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,14 +13,14 @@ fn tour(host: &Host) -> Start {
     start.env("ZHIT", env!("CARGO_BIN_EXE_zhit")).env("TMPDIR", host.room())
 }
 
-/// An unused broker would exit by itself after some seconds, so this does not wait.
+/// Checks immediately instead of polling, because a leftover broker would exit by itself after a few seconds.
 #[track_caller]
 fn assert_nothing_left(host: &Host) {
     assert_eq!(harness::processes_with("ROOM", &host.room()), []);
     assert_eq!(fs::read_dir(host.room()).unwrap().count(), 0);
 }
 
-/// The lines that follow a command, up to the next command or heading.
+/// Returns the output lines of `command`, up to the next command or heading.
 fn output_of<'a>(text: &'a str, command: &str) -> Vec<&'a str> {
     let lines = text.lines().skip_while(|line| line.strip_prefix("$ ") != Some(command));
     let lines = lines
@@ -29,7 +29,7 @@ fn output_of<'a>(text: &'a str, command: &str) -> Vec<&'a str> {
     lines.collect()
 }
 
-/// The tour waits for hangs, so its patience is short.
+/// Runs alone, because the tour uses a short patience to demonstrate hangs.
 #[test(alone, wide("real time"))]
 fn the_tour_shows_what_it_says() {
     let host = Host::new();

@@ -12,7 +12,7 @@ fn a_client_without_a_broker_exits_with_code_4() {
     ask_without_broker(Duration::MAX);
 }
 
-/// The client looks at all processes of the machine for its advice, which takes long beside other tests.
+/// Runs alone, because the client scans all processes for its advice, which is slow while other tests are running.
 #[test(alone, wide("real time"))]
 fn a_short_wait_for_a_broker_ends_sooner_than_the_default() {
     ask_without_broker(WAIT);
@@ -106,15 +106,15 @@ fn a_client_that_does_not_wait_still_gets_an_idle_slot() {
     host.stop();
 }
 
-/// On a busy machine, the broker may not run for a while.
+/// On a busy machine, the broker may not get scheduled for a while.
 #[test(wide("real time"))]
 fn a_client_that_does_not_wait_gets_an_idle_slot_from_a_slow_broker() {
-    // With this liveness, worker and client wait for the broker for longer than the test lasts.
+    // The high `--liveness` makes the worker and the client wait for the broker for longer than the test lasts.
     let mut host = Host::serving(1, &["--liveness", "100"]);
     host.broker().signal(Signal::STOP);
     let client = host.client(&["--liveness", "100", "--wait", "0s", "x"]).start();
     wait_until_asleep(&[client.pid()]);
-    // The broker stays stopped for longer than the shortest wait of a client.
+    // This second client keeps the broker stopped for longer than a client's minimum wait.
     host.client(&["--wait", "500ms", "x"]).run().code(4);
     host.broker().signal(Signal::CONT);
     client.wait().code(0).quiet().wrote("World\n");
@@ -142,7 +142,7 @@ fn a_worker_starts_the_broker_that_its_client_needs() {
     host.stop();
 }
 
-/// The order also survives the broker, although the clients reach the next one in any order.
+/// The order even survives a broker restart, although the clients reconnect in any order.
 #[test]
 fn queued_clients_are_served_in_order() {
     let script = "read word; echo $word >> $ROOM/order; until [ -e $ROOM/go ]; do sleep 0.01; done";

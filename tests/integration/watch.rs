@@ -1,12 +1,12 @@
-//! `zhit top`, on a terminal and without one.
+//! `zhit top`, with and without a terminal.
 
 use std::io::Write as _;
 
 use rustix::process::{Pid, Signal, kill_process};
 use support::host::{Host, Process};
 
-/// Starts `zhit top` on a terminal of 80 × 24, and waits for its first screen. Afterwards, a shell prints the exit code and the
-/// settings of the terminal.
+/// Starts `zhit top` in an 80 × 24 terminal, and waits for its first screen. When it exits, the shell prints its exit
+/// code and the terminal's settings.
 fn watch(host: &Host, fault: &str) -> Process {
     let script =
         "trap : INT; stty rows 24 cols 80; sh -c 'echo $$ > $ROOM/pid; exec zhit top'; echo \"exit $?\"; stty -a";

@@ -15,7 +15,7 @@ fn a_hung_server_is_replaced_but_may_finish_its_other_hits() {
     let mut site = SocketHost::with_short_grace(3, &[], &[]);
     let mut other = site.connect();
     let before = text(other.ask(b"i"));
-    // A single one could be a slow call.
+    // Hang two calls, because a single one could just be slow.
     let mut stuck = [site.connect(), site.connect()];
     for caller in &mut stuck {
         caller.send(b"h");
@@ -36,14 +36,14 @@ fn a_hung_server_is_replaced_but_may_finish_its_other_hits() {
     site.stop();
 }
 
-/// Profilers and interval timers send such signals.
+/// Profilers and interval timers send signals to the server all the time.
 #[test]
 fn a_signal_for_the_server_starts_no_thread() {
     let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     let pid: i32 = text(client.ask(b"i")).parse().expect("a pid");
     let threads = || fs::read_dir(format!("/proc/{pid}/task")).expect("a process").count();
-    // One thread waits for the next Hit, and starts soon after this one.
+    // Wait for the spare thread for the next Hit, which starts shortly after this Hit's thread.
     let before = eventually("the next thread", || Some(threads()).filter(|count| *count == 3));
     for _ in 0..20 {
         kill_process(Pid::from_raw(pid).expect("a pid"), Signal::USR1).expect("a running server");
@@ -59,11 +59,11 @@ fn a_deadline_ends_a_call_and_a_hung_call_ends_its_hit() {
     let site = SocketHost::with_short_grace(1, &[], &["--timeout", AMPLE]);
     let mut client = site.connect();
     assert!(text(client.ask(b"t")).ends_with("request 1"));
-    // After the deadline, zhit cancels the request, and the server stops.
+    // At the deadline zhit cancels the request, and the server stops working on it.
     let late = Reply::Failed(124, format!("the deadline of {AMPLE} passed"));
     assert_eq!(client.ask(b"c"), late);
     assert!(text(client.ask(b"t")).ends_with("request 3"));
-    // This call does not stop.
+    // This call ignores the cancel.
     assert_eq!(client.ask(b"h"), late);
     let over = client.over();
     assert_eq!((over.code, over.answered), (6, 4), "{over:?}");
@@ -77,7 +77,7 @@ fn a_client_learns_of_its_deadline_before_the_grace_of_the_server() {
     let mut site = SocketHost::of(Host::serving(1, &worker), &["--timeout", AMPLE]);
     let late = Reply::Failed(124, format!("the deadline of {AMPLE} passed"));
     assert_eq!(site.connect().ask(b"h"), late);
-    // After SIGTERM, the worker would give the server its long grace.
+    // Use SIGKILL, because after SIGTERM the worker would wait out the server's long grace period.
     site.host.take_worker().end_by(Signal::KILL);
     site.host.wait_for_handlers_to_end_except(site.listener.pid());
     site.stop();
@@ -118,7 +118,7 @@ fn a_workers_log_has_the_output_of_its_server() {
     site.stop();
 }
 
-/// Otherwise the author of a library would not learn why a caller was lost.
+/// Otherwise a library's author could not tell why a Hit was lost.
 #[test]
 fn a_crash_is_in_the_log_even_if_that_has_only_problems() {
     let mut host = Host::new();
@@ -136,7 +136,7 @@ fn a_crash_is_in_the_log_even_if_that_has_only_problems() {
     host.stop();
 }
 
-/// So a debugger shows which thread serves a caller.
+/// The name lets a debugger show which thread serves which caller.
 #[test]
 fn the_thread_of_a_hit_has_the_name_of_its_slot() {
     let site = SocketHost::new(1, &[], &[]);
@@ -152,7 +152,7 @@ fn the_thread_of_a_hit_has_the_name_of_its_slot() {
 #[test]
 fn a_worker_can_connect_to_a_running_server() {
     let started = SocketHost::new(2, &["--framing", "raw"], &["--framing", "raw"]);
-    // The second host uses the listener of the first one as its server.
+    // The second host uses the first host's listener as its server.
     let path = started.path();
     let worker = ["--connect", path.to_str().expect("a path")];
     let site = SocketHost::of(Host::serving(1, &worker), &[]);
@@ -190,7 +190,7 @@ fn progress_reaches_the_client() {
     site.stop();
 }
 
-/// One client exceeds its deadline in the middle of a request, one closes its connection, and one closes its writing side.
+/// Three clients stop in the middle of a request: one misses its deadline, one disconnects, and one shuts down writing.
 #[test]
 fn an_incomplete_request_never_runs() {
     let mut site = SocketHost::new(2, &[], &["--timeout", AMPLE]);
@@ -222,7 +222,7 @@ fn silent_connections_do_not_count_towards_the_limit() {
     assert!(text(first.ask(b"t")).ends_with("request 1"));
     let mut second = site.connect();
     second.send(b"t");
-    // The first Hit ends because it is idle. Then the second client gets its place.
+    // The first Hit ends because it is idle, which lets the second client in.
     assert_eq!(first.over().code, 124);
     assert!(text(second.reply()).ends_with("request 1"));
     drop(second);
@@ -236,8 +236,9 @@ fn a_worker_can_connect_to_a_port_and_reports_a_missing_server() {
     let site = SocketHost::of(Host::serving(1, &["--connect", &address]), &[]);
     let server = std::thread::spawn(move || {
         let (mut connection, _) = listener.accept().expect("a connection");
-        // The worker connects for the next Hit as soon as this one ends. Closing is not enough, because another test may just start a
-        // process, which has a copy of the port until it runs its program.
+        // Refuse further connections now, because the worker connects for the next Hit as soon as this one ends.
+        // Closing the socket would not be enough: a process that another test has just forked holds a copy until it
+        // execs.
         rustix::net::shutdown(&listener, rustix::net::Shutdown::Both).expect("an open port");
         connection.read_exact(&mut [0; 6]).expect("a request");
         connection.write_all(b"E\0\0\0\x02ok").expect("a reader");
@@ -253,7 +254,7 @@ fn a_worker_can_connect_to_a_port_and_reports_a_missing_server() {
     site.stop();
 }
 
-/// The server uses this socket without zhit, and the socket of a worker.
+/// Tests the server both on its own socket, without zhit, and behind a worker.
 #[test]
 fn a_client_that_has_sent_its_last_request_gets_the_reply() {
     let site = SocketHost::new(1, &[], &[]);
@@ -285,7 +286,7 @@ fn a_hung_server_is_detected_under_constant_requests() {
     });
     assert_eq!(ended.expect("the end of the Hit").code, 6);
     site.host.worker().wait_for_stderr("counts as hung");
-    // The broker may not know of the hung server yet. So only an alarm that stays is a failure.
+    // The broker may not have heard about the hung server yet, so an alarm is only a failure if it persists.
     eventually("the end of the alarm", || {
         let pong = site.host.pong_now()?;
         let worker = &pong.workers[0];

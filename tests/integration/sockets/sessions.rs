@@ -1,8 +1,8 @@
-//! A caller that continues a session counts its own requests.
+//! A caller that continues a session numbers its own requests from 1.
 
 use support::site::{Client, Reply, SocketHost, text};
 
-/// Returns the second caller of a session whose first caller has sent three requests.
+/// Opens a session, sends three requests as its first caller, and returns a second caller that continues it.
 fn second_caller(site: &SocketHost) -> Client {
     let mut first = site.connect();
     first.choose("ttl=1h");

@@ -1,4 +1,5 @@
-//! A server that waits for its caller is not hung. One that does not return afterwards is.
+//! A server that is waiting for a slow caller does not count as hung, unless its call still does not return after the
+//! caller is cut off.
 
 use std::fs;
 
@@ -7,12 +8,13 @@ use support::host::{AMPLE, Host, eventually};
 use support::reports::{stop, wait_for_text};
 use support::site::{Client, Reply, SocketHost, server, text};
 
-/// The start of a request that the server reads to its end, of one that it echoes, and of one that it stops reading.
+/// The beginnings of three requests: one that the server reads to the end, one that it echoes, and one that it stops
+/// reading.
 const UPLOAD: &[u8] = b"D\0\0\0\x01_";
 const ECHOED_UPLOAD: &[u8] = b"D\0\0\0\x01eD\0\x01\x80\0";
 const UNREAD_UPLOAD: &[u8] = b"D\0\0\0\x01g";
 
-/// A request whose reply fits into no buffer.
+/// A request whose reply is larger than any buffer.
 const DOWNLOAD: &[u8] = b"E\0\0\0\x09b20000000";
 
 #[derive(Clone, Copy)]
@@ -22,7 +24,7 @@ enum Route {
     Raw,
 }
 
-/// A site whose deadline is longer than its grace period.
+/// Starts a site whose deadline is longer than its grace period.
 fn site(route: Route, options: &[&str]) -> SocketHost {
     let mut host = Host::new();
     let records = host.room().join("records");
@@ -94,7 +96,7 @@ fn slow_uploads_do_not_turn_one_slow_call_into_a_hang() {
     stop_unblamed(site);
 }
 
-/// The server must get rid of the rest of its reply before `--kill-after` has passed.
+/// The server must be able to discard the rest of its reply before `--kill-after` expires.
 #[test(wide("real time"))]
 fn a_slow_raw_reader_costs_no_process() {
     let site = site(Route::Raw, &["--processes", "1", "--kill-after", "1s"]);
@@ -110,7 +112,7 @@ fn trial_ignores(route: Route, request: &[u8]) {
     let mut site = site(route, &["--slots", "1"]);
     let old = text(site.connect().ask(b"i"));
     site.host.worker().signal(Signal::HUP);
-    // A new server waits a second for its first Hit, so the old one may get the first of these.
+    // Stall twice. A new server waits a second for its first Hit, so the first caller may still go to the old one.
     for count in 1..=2 {
         let caller = stall(&site, request);
         wait_for_deadlines(&site, count);

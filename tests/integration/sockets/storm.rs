@@ -1,7 +1,9 @@
-//! Callers ask, cancel, miss deadlines, continue sessions and disconnect at any byte, over Unix sockets, TCP and TLS. Meanwhile servers,
-//! workers, listeners and brokers are killed or stopped at random, and servers
-//! exceed their memory. Every caller must learn the truth: no request runs twice or in part, and
-//! none runs that the caller believes never ran.
+//! A randomised stress test. Callers send requests, cancel them, miss deadlines, continue sessions and disconnect at
+//! any byte, over Unix sockets, TCP and TLS. Meanwhile servers, workers, listeners and brokers are killed or stopped at
+//! random, and servers exceed their memory limit.
+//!
+//! Every caller must be told the truth: no request runs twice or in part, and none runs if its caller was told that it
+//! did not.
 
 mod caller;
 mod cheats;
@@ -27,18 +29,19 @@ use crowd::Crowd;
 use faults::Faults;
 use processes::{Processes, SLOTS, Server};
 
-/// After its planned faults, the storm goes on until each kind of caller and of fault has happened. It gives up after this many callers.
+/// After its planned faults, the storm continues until every kind of caller and fault has occurred. It gives up after
+/// this many extra callers.
 const OVERTIME_CALLERS: u64 = 10_000;
 
-/// The shortest run without faults.
+/// The minimum duration of a run without faults.
 const CALM: Duration = Duration::from_secs(2);
 
-/// A new version gets its first caller after a second.
+/// The time between reloads. Longer than the second that a new version waits for its first caller.
 const RELOAD_EVERY: Duration = Duration::from_millis(1500);
 
 const ON_DEMAND: [&str; 6] = ["--processes", "8", "--min-processes", "0", "--shrink-after", "50ms"];
 
-/// Decides the plans of the callers and the order of the faults, but not how they interleave.
+/// Determines the callers' plans and the order of the faults, but not how they interleave.
 static SEED: LazyLock<u64> = LazyLock::new(|| {
     let seed =
         std::env::var("ZHIT_STORM_SEED").map_or(0, |seed| seed.parse().expect("ZHIT_STORM_SEED is not a number"));
@@ -46,7 +49,7 @@ static SEED: LazyLock<u64> = LazyLock::new(|| {
     seed
 });
 
-/// How many callers are served at the same time, and how many faults disturb them.
+/// Returns the number of concurrent callers and the number of faults to inject.
 fn scale() -> (u64, u64) {
     if std::env::var_os("ZHIT_STORM").is_some_and(|scale| scale == "full") {
         (50, 1000)
@@ -78,7 +81,7 @@ fn callers_learn_the_truth_in_a_sandbox() {
 fn storm(slots: u32, flags: &[&str]) {
     let (clients, planned_faults) = scale();
     let mut servers = Server::all();
-    // A second worker for C, so that callers can move to another worker.
+    // Add a second worker for the C server, so that callers can move between workers.
     servers.push(servers[0].clone());
     let limits = ["--grace", "1s", "--kill-memory", "96MiB"];
     let (mut all, addresses) = Processes::start(&servers, slots, &[&limits, flags].concat(), "honest");
@@ -123,7 +126,8 @@ fn storm(slots: u32, flags: &[&str]) {
     );
 }
 
-/// The storm accepts any loss that is reported truthfully. So only this test notices if zhit loses Hits needlessly.
+/// A storm with faults accepts any loss that is reported truthfully, so it takes a calm run to notice if zhit loses
+/// Hits needlessly.
 #[test(alone, wide("long storms"))]
 fn callers_keep_their_hits_when_no_process_fails() {
     calm(SLOTS, &[], None);
@@ -131,7 +135,8 @@ fn callers_keep_their_hits_when_no_process_fails() {
 
 #[test(alone, wide("long storms"))]
 fn callers_keep_their_hits_when_servers_sleep_wake_and_reload() {
-    // On a busy machine, a server could miss the usual time after a deadline. Then its Hit would be lost.
+    // Disable `--kill-after`. On a busy machine a server could take too long to end a call after its deadline, and lose
+    // its Hit.
     let flags = [&ON_DEMAND[..], &["--kill-after", NEVER]].concat();
     calm(8, &flags, Some(RELOAD_EVERY));
 }

@@ -1,4 +1,4 @@
-//! Only servers that take connections get Hits, and servers are replaced without a gap.
+//! Hits only go to servers that accept connections, and servers are replaced without downtime.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -77,10 +77,10 @@ fn stop_server(pid: &str) -> Pid {
     process
 }
 
-/// The next server of the same worker may need a minute to start.
+/// The caller should not wait for the same worker's next server, which may take a minute to start.
 #[test]
 fn a_caller_that_a_dead_server_has_not_taken_moves_to_another_worker() {
-    // With `--record`, the requests pass the slot, which has read the first one when the server dies.
+    // With `--record`, requests go through the slot, which has already read the first one when the server dies.
     for records in [false, true] {
         let mut host = Host::new();
         let script = r#"[ -e "$ROOM/broken" ] && exec sleep 1000; exec "$0""#;
@@ -110,7 +110,7 @@ fn a_caller_that_a_dead_server_has_not_taken_moves_to_another_worker() {
     }
 }
 
-/// With `--record`, the requests pass the worker, which cannot end them.
+/// With `--record`, requests go through the worker, which is stopped and so cannot enforce the deadline.
 #[test(wide("real time"))]
 fn a_caller_of_a_stopped_worker_ends_at_its_deadline() {
     let quick = short_silence("300ms");
@@ -133,7 +133,7 @@ fn a_caller_of_a_stopped_worker_ends_at_its_deadline() {
     site.stop();
 }
 
-/// Hits that it has taken go on when it does. The new server gets the others.
+/// Hits that the old server has already accepted continue when it resumes. The rest go to the new server.
 #[test(wide("real time"))]
 fn a_server_that_takes_no_more_connections_is_replaced() {
     let mut site = SocketHost::new(4, &short_patience("300ms"), &[]);
@@ -141,7 +141,7 @@ fn a_server_that_takes_no_more_connections_is_replaced() {
     let before = text(taken.ask(b"i"));
     let process = stop_server(&before);
     taken.send(b"i");
-    // With these, no slot is idle.
+    // These callers occupy all remaining slots.
     let mut waiting = [(); 3].map(|()| site.connect());
     for client in &mut waiting {
         client.send(b"i");
@@ -173,7 +173,8 @@ fn an_address_that_closes_connections_at_once_gets_no_hits() {
             if is_working.load(Ordering::Acquire) {
                 std::thread::spawn(move || answer(connection));
             } else {
-                // Closing is not enough: while another test starts a process, that process has a copy of the descriptor.
+                // Closing would not be enough, because a process that another test has just forked may hold a copy of
+                // the descriptor.
                 let _ = connection.shutdown(Shutdown::Both);
             }
         }
@@ -207,7 +208,7 @@ fn a_worker_finds_its_server_when_the_socket_appears_or_is_replaced() {
     host.stop();
 }
 
-/// Pid of the server that gets new Hits.
+/// Returns the pid of the server that gets new Hits.
 fn pid(site: &SocketHost) -> String {
     text(site.connect().ask(b"i"))
 }
@@ -245,7 +246,7 @@ fn the_old_server_stays_in_use_until_a_new_version_works() {
         ping.contains("1 slot: 1 idle") && ping.contains("stays in use"),
         "{ping}"
     );
-    // The worker tries again by itself.
+    // The worker retries without another reload.
     program(&site.host, server());
     wait_for_new_server(&site, &before);
     site.host
@@ -258,7 +259,7 @@ fn the_old_server_stays_in_use_until_a_new_version_works() {
     site.stop();
 }
 
-/// The server locks a file, and exits if it cannot.
+/// With `LOCK`, the server locks a file and exits if it is already locked.
 #[test]
 fn a_server_that_cannot_run_twice_is_stopped_first() {
     for flags in [&[][..], &["--stop-first"]] {
@@ -307,7 +308,7 @@ fn a_new_server_starts_in_the_latest_release() {
     site.stop();
 }
 
-/// A Hit that has reached a server may have run. All others get another server.
+/// A Hit that reached the killed server may have run, so it is lost. All others move to another server.
 #[test(wide("slow repetitions"))]
 fn killing_servers_under_load_loses_only_running_hits() {
     const SERVERS: usize = 5;
@@ -329,7 +330,7 @@ fn killing_servers_under_load_loses_only_running_hits() {
         while killed.len() < SERVERS {
             if let Reply::Answer(pid) = site.connect().ask(b"i") {
                 let pid: i32 = String::from_utf8(pid).expect("a text").parse().expect("a number");
-                // The server may have been killed in the last round.
+                // This fails if the server was already killed in the previous round.
                 let _ = kill_process(Pid::from_raw(pid).expect("a pid"), Signal::KILL);
                 killed.insert(pid);
             }
@@ -342,7 +343,7 @@ fn killing_servers_under_load_loses_only_running_hits() {
     site.stop();
 }
 
-/// Each process of the machine can have a thread with the name of a slot.
+/// Any process on the machine can give a thread the name of a slot, so the name alone proves nothing.
 #[test]
 fn ping_names_no_thread_of_a_server_that_the_worker_has_not_started() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -350,7 +351,7 @@ fn ping_names_no_thread_of_a_server_that_the_worker_has_not_started() {
     let serve = move || {
         for mut connection in listener.incoming().flatten() {
             answer(&mut connection);
-            // This returns when the Hit has ended.
+            // Blocks until the Hit ends.
             let _ = connection.read(&mut [0; 1]);
         }
     };

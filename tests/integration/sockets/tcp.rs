@@ -9,7 +9,7 @@ use support::cluster::addresses;
 use support::host::{Ended, Host, Process};
 use support::site::{Client, Reply, server, text};
 
-/// A host with the test server and a listener on a port.
+/// Starts a host with the test server, and a listener on a TCP port.
 fn site(slots: u32, options: &[&str]) -> (Host, Process, String) {
     let host = Host::serving(slots, &["--server", "--", server()]);
     let address = addresses(&["listener"]).remove(0);
@@ -39,7 +39,7 @@ fn a_tcp_client_has_one_thread_and_bodies_of_any_size() {
     stop(host, listener);
 }
 
-/// TCP does not tell whether a client that has closed its connection for writing still reads.
+/// Over TCP, the listener cannot tell whether a client that has shut down writing is still reading.
 #[test]
 fn a_tcp_client_that_closes_its_connection_gives_up() {
     let (host, listener, address) = site(1, &[]);
@@ -84,7 +84,7 @@ fn a_listener_exits_promptly_after_it_has_continued_a_session() {
     continue_session_elsewhere().sooner_than(Duration::from_secs(10));
 }
 
-/// Returns how the second listener has ended.
+/// Continues a session through a second listener, and returns how that listener exited.
 fn continue_session_elsewhere() -> Ended {
     let (host, listener, address) = site(2, &["--wait", "5s"]);
     let other = addresses(&["other"]).remove(0);

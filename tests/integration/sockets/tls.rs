@@ -1,4 +1,4 @@
-//! A listener with TLS, and certificates for it and its clients.
+//! A TLS listener, and test certificates for it and its clients.
 
 use std::error::Error;
 use std::fs::{self, Permissions};
@@ -26,7 +26,7 @@ pub(super) struct Tls {
 }
 
 impl Tls {
-    /// Writes the listener's files into this directory.
+    /// Generates the certificates, and writes the listener's files to `dir`.
     pub(super) fn new(dir: &Path) -> Result<Self, Box<dyn Error>> {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -1,4 +1,4 @@
-//! While many callers run, single ones hang, are cancelled or stay idle, and servers are replaced. The others notice nothing.
+//! Under load, individual callers hang, cancel or go idle, and servers are replaced. The other callers must not notice.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +13,7 @@ use zhit::os::Stat;
 
 const CLIENTS: u32 = 8;
 
-/// Connects callers until the sender has gone, and notes their servers.
+/// Connects one caller after another until the sender of `goes_on` is dropped, and records which servers answered.
 fn connect_callers(path: &Path, servers: &Mutex<BTreeSet<String>>, goes_on: &Receiver<()>) {
     while goes_on.try_recv() == Err(TryRecvError::Empty) {
         let mut caller = Client::connect(path);
@@ -24,7 +24,8 @@ fn connect_callers(path: &Path, servers: &Mutex<BTreeSet<String>>, goes_on: &Rec
     }
 }
 
-/// Connects callers while `act` runs. Its argument returns how many servers have answered so far.
+/// Keeps callers connecting while `act` runs. `act` receives a function that returns how many servers have answered so
+/// far.
 fn under_load(path: &Path, act: impl FnOnce(&dyn Fn() -> usize)) {
     let servers = &Mutex::default();
     std::thread::scope(|scope| {
@@ -54,7 +55,8 @@ fn each_sighup_replaces_the_server_and_disturbs_no_caller() {
     site.stop();
 }
 
-/// Writes a layout whose server is replaced after 200 Hits, and has this `VERSION` in its environment. Returns its path.
+/// Writes a layout whose server has `VERSION` in its environment and is replaced after 200 Hits. Returns the layout's
+/// path.
 fn write_layout(host: &Host, version: u32) -> String {
     let handler = format!("{{server: [env, VERSION={version}, '{}'], max_hits: 200}}", server());
     let layout = format!("cluster: default\npools:\n  default: {{handler: {handler}}}\n");
@@ -65,7 +67,7 @@ fn write_layout(host: &Host, version: u32) -> String {
 
 /// Returns the `VERSION` of the server that gets the next caller.
 fn version(site: &SocketHost) -> u32 {
-    // The server runs as long as it has this caller.
+    // Stay connected, so that the server cannot exit while its environment is being read.
     let mut caller = site.connect();
     let variables = fs::read(format!("/proc/{}/environ", text(caller.ask(b"i")))).expect("a server");
     let variables = String::from_utf8_lossy(&variables);

@@ -9,7 +9,7 @@ use support::site::{Client, SocketHost, text};
 
 const HOSTS: [&str; 3] = ["alpha", "beta", "web"];
 
-/// Two hosts with one slot each, and the listener.
+/// Starts two hosts with one slot each, and a listener on a third machine.
 fn start(listener: &[&str]) -> (Cluster, SocketHost) {
     start_in(Cluster::new(&HOSTS), listener)
 }
@@ -31,10 +31,12 @@ fn served_caller(site: &SocketHost) -> Client {
     caller
 }
 
-/// Rule Q3. The listener's interval is so long that a caller at the stopped broker would stay there.
+/// Rule Q3: a host whose workers have exited delays no caller. The listener's interval is so long that a caller sent to
+/// the stopped broker would be stuck there.
 #[test]
 fn no_caller_asks_a_host_whose_worker_has_ended() {
-    // The listener asks each broker only once, and a broker forgets it after twenty intervals of the layout.
+    // Use the default timing, because the listener asks each broker only once, and a broker forgets it after twenty of
+    // the layout's intervals.
     let cluster = Cluster::new(&HOSTS).with_default_timing();
     let (mut cluster, site) = start_in(cluster, &["--interval", "1h", "--patience", "1h"]);
     drop([served_caller(&site), served_caller(&site)]);
@@ -45,7 +47,7 @@ fn no_caller_asks_a_host_whose_worker_has_ended() {
     beta.wait_for("both workers", |pong| pong.workers.len() == 2);
     beta.take_first_worker().end_by(Signal::TERM);
     beta.wait_for("one worker", |pong| pong.workers.len() == 1);
-    // The broker tells the listener over another connection.
+    // Wait for the broker to tell the listener, which happens over a different connection.
     wait_until_asleep(&[broker, site.listener.pid()]);
     beta.worker().signal(Signal::STOP);
     signal(broker, Signal::STOP);
@@ -58,7 +60,7 @@ fn no_caller_asks_a_host_whose_worker_has_ended() {
     cluster.stop();
 }
 
-/// Two callers have slots, three wait at brokers, and four in the listener.
+/// Of the nine callers, two get slots, three wait at the brokers, and four wait in the listener.
 #[test]
 fn the_load_counts_each_caller_once_wherever_it_waits() {
     let (cluster, site) = start(&["--limit", "5"]);

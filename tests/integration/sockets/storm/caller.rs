@@ -1,4 +1,4 @@
-//! Plays a caller. Checks each frame that it gets, and records what the caller may conclude about its requests.
+//! Simulates one caller. Checks every frame that it receives, and records what it can conclude about each request.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ use super::wire::Wire;
 pub(super) const DEADLINE_PASSED: u32 = 124;
 const CANCELLED_BY_ZHIT: u32 = 125;
 
-/// Whether a request has run, as far as its caller knows.
+/// Whether a request ran, as far as its caller can tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ran {
     Yes,
@@ -25,15 +25,15 @@ pub(super) enum Ran {
     No,
 }
 
-/// How a request has ended.
+/// How a request ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Answered,
     Failed(u32),
-    /// The caller has disconnected.
+    /// The caller disconnected.
     Cut,
     Over(Over),
-    /// The connection has ended without `X`.
+    /// The connection closed without an `X` frame.
     Closed,
 }
 
@@ -45,17 +45,17 @@ impl End {
     }
 }
 
-/// What has happened to a caller.
+/// Everything that happened to one caller.
 #[derive(Debug)]
 pub(super) struct Record {
-    /// `CLIENT.HIT.CALLER`. The name of a request adds its number.
+    /// `CLIENT.HIT.CALLER`. A request's name is this followed by its number.
     pub(super) name: String,
     pub(super) caller: CallerPlan,
     /// Whether the caller continues a session.
     pub(super) continues: bool,
     /// The key of the session.
     pub(super) key: Option<String>,
-    /// One for each step that the caller has begun.
+    /// The outcome of each step that the caller started.
     pub(super) requests: Vec<(Ran, End)>,
 }
 
@@ -67,7 +67,7 @@ pub(super) struct Player<'a> {
 }
 
 impl Record {
-    /// `key` names the session that the caller continues.
+    /// `key` identifies the session to continue, if any.
     pub(super) fn new(name: String, caller: CallerPlan, key: Option<String>) -> Self {
         Self {
             name,
@@ -97,7 +97,7 @@ impl Record {
 }
 
 impl Player<'_> {
-    /// Plays all steps, or until the Hit is over. The caller disconnects.
+    /// Runs the caller's steps until they are done or the Hit ends.
     pub(super) fn play(mut self, ttl: &str) -> Result<Record, String> {
         match self.play_steps(ttl) {
             Ok(()) => Ok(self.record),
@@ -114,7 +114,7 @@ impl Player<'_> {
             return Ok(());
         };
         self.wire.write(&options);
-        // Without the key, no later caller could end the session.
+        // Read the key before disconnecting, or no later caller could end the session.
         if self.record.caller.keeps_hit && first.act.disconnects() {
             match self.wire.next()? {
                 Some(Frame::Key(key)) => self.take_key(key)?,
@@ -170,7 +170,8 @@ impl Player<'_> {
             (_, &End::LATE) => self.record.caller.deadline.is_some_and(is_due),
             (Act::Fail, End::Failed(code)) => *code == FAILED,
             (Act::CancelAtOnce, End::Failed(code)) => *code == CANCELLED_BY_ZHIT,
-            // `zhit.serve` itself ends a reply in pieces if the cancel comes between two of them.
+            // If the cancel arrives between two pieces of a streamed reply, Python's `zhit.serve` ends the reply
+            // itself.
             (Act::CancelRunning, End::Failed(CANCELLED_BY_ZHIT)) => self.record.caller.language == Language::Python,
             (Act::CancelRunning, End::Failed(code)) => *code == CANCELLED,
             (Act::Fail | Act::MissDeadline | Act::LoseHit | Act::CancelRunning, End::Answered)
@@ -183,7 +184,8 @@ impl Player<'_> {
         Ok((ran, end))
     }
 
-    /// Compares each byte with the expected reply, and so also notices a frame that another one interrupts.
+    /// Reads a reply and compares every byte with the expected one, which also detects a frame that is interrupted by
+    /// another.
     fn read_reply(&mut self, number: u64, act: Act, reply: &[u8]) -> Result<(Ran, End), String> {
         let mut read = 0;
         let end = loop {
@@ -217,17 +219,18 @@ impl Player<'_> {
         Ok((if has_run { Ran::Yes } else { Ran::Maybe }, end))
     }
 
-    /// Lets the server end a reply that it holds back.
+    /// Lets the server finish a reply that it is holding back.
     fn release(&self, number: u64) {
         let path = self.room.join(format!("{}.{number}", self.record.name));
         fs::write(path, "").expect("cannot write a file");
     }
 
-    /// Records the end of a request. After `X`, checks its numbers, and believes them.
+    /// Records how a request ended. For an `X` frame, checks that its request counts are plausible, and then updates
+    /// the record to match them.
     fn finish(&mut self, sent: u64, ran: Ran, end: End) -> Result<(), String> {
         self.record.requests.push((ran, end.clone()));
         let End::Over(over) = end else { return Ok(()) };
-        // The caller may have one reply more than `X` says.
+        // The caller may have received one more reply than `X` reports.
         let replies = sent.saturating_sub(1);
         if !(replies.saturating_sub(1)..=replies).contains(&over.answered)
             || !(over.answered..=sent).contains(&over.maybe)
@@ -245,7 +248,7 @@ impl Player<'_> {
     }
 }
 
-/// Does nothing, like a client that is stopped.
+/// Waits without reading or writing, like a stopped client.
 fn pause(length: Duration) {
     let until = clock::now() + length;
     eventually("the time", || (clock::now() >= until).then_some(()));

@@ -1,4 +1,4 @@
-//! Servers that cheat prove that the checks of the storm can fail.
+//! Runs servers that misbehave on purpose, to prove that the storm's checks can fail.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use super::plan::{Act, CallerPlan, Spot, Step, Transport};
 use super::processes::{Processes, SLOTS, Server};
 use super::verdict::check_truth;
 
-/// Plays a caller with one request, and returns the verdict.
+/// Runs one caller with one request against a cheating server, and returns the result of the storm's checks.
 fn verdict(server: Server, cheat: &str, act: Act) -> Result<(), String> {
     let step = Step {
         act,
-        // A server in Python reads pieces of 64 KiB.
+        // Larger than the 64 KiB that a Python server reads at a time.
         request_bytes: 100_000,
         reply_bytes: 100,
         frames: 1,
@@ -39,7 +39,7 @@ fn verdict(server: Server, cheat: &str, act: Act) -> Result<(), String> {
     }
     .play(NEVER);
     if cheat == "cut" {
-        // If the caller disconnected earlier, the server might get no byte.
+        // Wait until the server is reading. If the caller disconnected sooner, the server might receive nothing.
         all.hosts[0].wait_for_file("reading");
     }
     drop(connection);

@@ -1,4 +1,4 @@
-//! Clients that play one Hit after another, at the same time.
+//! Concurrent clients, each of which runs one Hit after another.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use super::kinds::Kinds;
 use super::plan::{self, CallerPlan, Language, Transport};
 use super::wire::Addresses;
 
-/// How many plans a client tries for one Hit.
+/// The maximum number of random plans that a client considers for one Hit.
 const PLANS_MAX: usize = 500;
 
 pub(super) struct Crowd<'a> {
@@ -35,13 +35,13 @@ impl Progress {
         self.kinds.lock().expect("a client has panicked")
     }
 
-    /// Whether a client has failed, or the test has ended the run.
+    /// Whether a client has failed or the test has ended the run.
     pub(super) fn is_over(&self) -> bool {
         self.is_over.load(Ordering::Relaxed)
     }
 }
 
-/// Ends all clients, also after a panic.
+/// Stops all clients when dropped, even during a panic.
 struct Ending<'a>(&'a Progress);
 
 impl Drop for Ending<'_> {
@@ -51,7 +51,7 @@ impl Drop for Ending<'_> {
 }
 
 impl Crowd<'_> {
-    /// Runs the clients until `meanwhile` returns. The callers of a session follow each other in the result.
+    /// Runs the clients until `meanwhile` returns. In the result, the callers of a session are adjacent and in order.
     pub(super) fn run(&self, clients: u64, meanwhile: impl FnOnce(&Progress)) -> Result<Vec<Record>, String> {
         let progress = &Progress {
             kinds: Mutex::new(Kinds::new(self.languages)),
@@ -91,7 +91,7 @@ impl Crowd<'_> {
             for (at, caller) in self.plan(progress, &mut rng).into_iter().enumerate() {
                 let record = self.play(Record::new(format!("{client}.{hit}.{at}"), caller, key), &mut rng)?;
                 progress.kinds().count(&record);
-                // After a loss, some visitors try their key once more.
+                // After a session is lost, some clients try its key once more.
                 let is_lost = matches!(record.requests.last(), Some((_, End::Over(_))));
                 key = record.key.clone().filter(|_| !is_lost || rng.chance(30.0));
                 records.push(record);
@@ -103,7 +103,8 @@ impl Crowd<'_> {
         Ok(records)
     }
 
-    /// Prefers a plan with a kind of caller that is still missing, so that rare kinds do not prolong the run.
+    /// Plans a Hit. Prefers plans with a kind of caller that has not occurred yet, so that rare kinds do not prolong
+    /// the run.
     fn plan(&self, progress: &Progress, rng: &mut Rng) -> Vec<CallerPlan> {
         let tries = if progress.kinds().missing().is_empty() {
             0

@@ -14,22 +14,22 @@ use zhit_core::protocol::Moment;
 
 use super::processes::Processes;
 
-/// The longest stop, with its weight. Some stops exceed the deadlines and the grace. Most are short, because soon all clients wait for
-/// the stopped process, and further faults then meet no request.
+/// Weighted upper limits for how long a process is stopped. Some stops outlast the deadlines and the grace period. Most
+/// are short, because all clients soon block on a stopped process, and further faults would then hit no requests.
 const STOPPED_MS_MAX: [(u64, u64); 2] = [(2, 300), (1, 2500)];
 const PAUSE_MS: Range<u64> = 1..300;
 
-/// The longest note of a server.
+/// The maximum length of a line in the servers' `notes` file.
 const NOTE_BYTES_MAX: i64 = 80;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Victim {
     Server,
-    /// With `--preload`.
+    /// Only exists with `--preload`.
     Template,
     Worker(usize),
     Listener(usize),
-    /// The broker of this host.
+    /// The broker of the host with this index.
     Broker(usize),
 }
 
@@ -48,12 +48,12 @@ pub(super) enum Harm {
 type Fault = (Victim, Harm);
 
 pub(super) struct Faults {
-    /// Each round has all these faults, in a random order.
+    /// The faults of one round, which are injected in random order.
     round: Vec<Fault>,
     rest_of_round: Vec<Fault>,
     pub(super) missing: BTreeSet<Fault>,
     pub(super) count: u64,
-    /// Stopped processes, and when they go on.
+    /// The pids of stopped processes, each with the time at which to resume it.
     stopped: Vec<(Moment, u32)>,
     rng: Rng,
 }
@@ -73,7 +73,7 @@ impl Default for Faults {
 }
 
 impl Faults {
-    /// The faults that each pool can have.
+    /// Plans the faults that apply to any pool, whatever its flags.
     pub(super) fn new(all: &Processes) -> Self {
         let workers = (0..all.workers.len()).map(Victim::Worker);
         let listeners = (0..all.listeners.len()).map(Victim::Listener);
@@ -98,7 +98,7 @@ impl Faults {
         self.missing.extend(faults);
     }
 
-    /// Causes one fault if its victim exists, and waits until the next one is due.
+    /// Injects the next fault if its victim exists, then waits until another is due.
     pub(super) fn cause_next(&mut self, all: &mut Processes) {
         if self.rest_of_round.is_empty() {
             self.rest_of_round.clone_from(&self.round);
@@ -121,7 +121,8 @@ impl Faults {
         let pid = match victim {
             Victim::Server => last_server(all)?,
             Victim::Template => self.any_template(all)?,
-            // Like every program, a worker that has just started dies of SIGHUP, because it has no handlers for signals yet.
+            // Skip a worker that has just started. SIGHUP would kill it, because it has not installed its signal
+            // handlers yet.
             Victim::Worker(at) if harm == Harm::Reload && !all.workers[at].process.has_logged() => return None,
             Victim::Worker(at) => all.workers[at].process.pid(),
             Victim::Listener(at) => all.listeners[at].process.pid(),
@@ -152,7 +153,8 @@ impl Faults {
         }
     }
 
-    /// Each process that runs the `main` of a server notes its pid. With `--preload`, only templates do this.
+    /// Picks a running template from the file `loaded`. Every process that runs a server's `main` writes its pid there,
+    /// and with `--preload` only templates do.
     fn any_template(&mut self, all: &Processes) -> Option<u32> {
         let loaded = fs::read_to_string(all.room().join("loaded")).ok()?;
         let pids = loaded.lines().filter_map(|pid| pid.parse().ok());
@@ -160,7 +162,7 @@ impl Faults {
         (!living.is_empty()).then(|| living[self.rng.within(0..living.len() as u64) as usize])
     }
 
-    /// Lets processes go on whose time has come.
+    /// Resumes the stopped processes that are due.
     fn resume(&mut self, now: Moment) {
         self.stopped.retain(|(until, pid)| {
             let is_due = *until <= now;
@@ -178,7 +180,7 @@ impl Drop for Faults {
     }
 }
 
-/// The server that has noted the last request, if it still runs.
+/// Returns the server that logged the most recent request, if it is still running.
 fn last_server(all: &Processes) -> Option<u32> {
     let mut notes = File::open(all.room().join("notes")).ok()?;
     let mut tail = String::new();
@@ -188,7 +190,7 @@ fn last_server(all: &Processes) -> Option<u32> {
     runs_in_room(pid, all).then_some(pid)
 }
 
-/// Whether this is a server of the storm, and not another process that has got its pid.
+/// Whether `pid` is still one of the storm's servers, rather than an unrelated process that has reused the pid.
 fn runs_in_room(pid: u32, all: &Processes) -> bool {
     let cwd = fs::read_link(format!("/proc/{pid}/cwd"));
     cwd.is_ok_and(|cwd| all.room().canonicalize().is_ok_and(|room| room == cwd))

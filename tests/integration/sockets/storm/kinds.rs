@@ -1,4 +1,5 @@
-//! Counts the kinds of callers that have really happened. A run goes on until it has seen each kind with each transport and server.
+//! Counts the kinds of callers that have actually occurred. A run continues until it has seen every kind with every
+//! transport and server language.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +9,13 @@ use super::request::FAILED;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// A request has ended as its act intends.
+    /// A request ended the way its `Act` intends.
     Act(Act),
-    /// A request of several frames was answered.
+    /// A request with several frames was answered.
     ManyFrames,
-    /// A later caller of a session got a reply.
+    /// A caller that continued a session got a reply.
     Session,
-    /// A caller has disconnected before its first request.
+    /// A caller disconnected before its first request.
     CutGreeting,
 }
 
@@ -66,7 +67,7 @@ impl Kinds {
             .collect()
     }
 
-    /// Whether one of the first steps of this Hit aims at a kind that has not happened yet.
+    /// Whether the first steps of this plan aim for a kind that has not occurred yet.
     pub(super) fn needs(&self, callers: &[CallerPlan]) -> bool {
         callers.iter().take(2).enumerate().any(|(at, caller)| {
             let is_missing = |kind| self.counts.get(&(kind, caller.transport, caller.language)) == Some(&0);

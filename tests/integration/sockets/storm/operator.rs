@@ -1,26 +1,27 @@
-//! Maintains one host after another while the callers go on: drains it, reloads it, and resumes it.
+//! Simulates an operator who drains, reloads and resumes one host after another while the callers keep running.
 
 use std::time::Duration;
 
 use support::host::{Ended, Host, Process, eventually, while_changing};
 use zhit::os::clock;
 
-/// The commands for one host. A drained host gets no Hit, so the reload does not wait for the trial of its servers.
+/// The commands to run on each host, in order. A drained host gets no Hits, so the reload does not wait for its
+/// servers' trial.
 const COMMANDS: [&str; 3] = ["drain", "reload", "resume"];
 
-/// The longest `--wait` of a command. It prints nothing meanwhile.
+/// The longest `--wait` of any command. Commands print nothing while they wait.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// `zhit ping` prints this if a trial has failed, and must wait a grace for its next Hit.
+/// What `zhit ping` prints if a server on trial has failed its Hit and must wait a grace period for the next one.
 const TRIAL_WAITS: &str = "and served none, so it gets one Hit every";
 
 pub(super) struct Operator {
     /// The names of the hosts.
     names: &'static [&'static str],
-    /// Whether each command must succeed. While processes are killed, a command may fail.
+    /// Whether every command must succeed. Commands may fail while processes are being killed.
     is_strict: bool,
     running: Option<Process>,
-    /// How many commands have ended.
+    /// The number of commands that have finished.
     ended: usize,
     /// How often each of [`COMMANDS`] has succeeded.
     succeeded: [usize; 3],
@@ -37,12 +38,12 @@ impl Operator {
         }
     }
 
-    /// Whether each command has succeeded as often as there are hosts.
+    /// Whether each command has succeeded at least as many times as there are hosts.
     pub(super) fn has_done_all(&self) -> bool {
         self.succeeded.iter().all(|count| *count >= self.names.len())
     }
 
-    /// Starts the next command on `desk` if the last one has ended.
+    /// Starts the next command on `desk`, the operator's machine, if the previous one has finished.
     pub(super) fn go_on(&mut self, desk: &Host) {
         if self.running.as_mut().is_some_and(Process::is_running) {
             return;
@@ -57,8 +58,8 @@ impl Operator {
         self.running = Some(command.start());
     }
 
-    /// Lets the last command end, resumes each host, and waits until all are healthy. Call this when no process is killed any more, and
-    /// while the callers go on.
+    /// Waits for the last command, resumes every host, and waits until all are healthy. Call this after the last fault,
+    /// while the callers are still running.
     pub(super) fn finish(mut self, desk: &Host) {
         self.wait_for_command();
         eprintln!(
@@ -66,12 +67,14 @@ impl Operator {
             self.ended, self.succeeded
         );
         for host in self.names {
-            // The code is 3 if a trial has failed its first caller, or a server was killed soon after its start.
+            // The exit code is 3 if a server on trial failed its first Hit, or if a server was killed soon after
+            // starting.
             let ready = desk.zhit(&["ping", host, "--wait-ready", "60s"]).run();
             assert!(matches!(ready.code, 0 | 3), "{}", ready.stderr);
             desk.zhit(&["resume", host]).run().code(0);
         }
-        // Kills can make a worker refuse a version. Its old servers then stay awake until another one has passed its trial.
+        // Kills can make a worker refuse a version, and its old servers then stay awake until another version passes
+        // its trial. So reload once more.
         if !self.is_strict {
             wait_for_end(desk.zhit(&["reload", "--all", "--wait", "60s"]).start()).code(0);
         }
@@ -83,7 +86,8 @@ impl Operator {
         });
     }
 
-    /// Some callers fail on purpose. If a trial gets one of them, it never gets another, because the calm storm's grace is endless.
+    /// Reloads hosts whose trial is stuck. Some callers fail on purpose, and a trial that gets one of them never gets
+    /// another Hit, because the grace period of the calm storm never expires.
     fn repeat_failed_trials(&self, desk: &Host) {
         for host in self.names {
             if desk.zhit(&["ping", host]).run().text().contains(TRIAL_WAITS) {
@@ -102,12 +106,13 @@ impl Operator {
         let at = self.ended % COMMANDS.len();
         let has_succeeded = ended.code == 0;
         self.succeeded[at] += usize::from(has_succeeded);
-        // A host must not stay drained, so a failed `resume` is repeated.
+        // Repeat a failed `resume`, because no host may stay drained.
         self.ended += usize::from(has_succeeded || COMMANDS[at] != "resume");
     }
 }
 
-/// Lets a command use its whole `--wait`. A drain waits for the callers of a session, and then perhaps for its ttl.
+/// Waits for a command, allowing it its whole `--wait`. A drain can take that long, because it waits for a session's
+/// callers and then possibly for its ttl.
 fn wait_for_end(mut command: Process) -> Ended {
     let until = clock::now() + WAIT_MAX;
     let has_ended = || (!command.is_running()).then_some(());

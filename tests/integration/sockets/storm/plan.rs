@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use support::rng::Rng;
 
-/// The deadline of callers with a request that the server holds back.
+/// The deadline for callers that send a request whose reply the server holds back.
 const SHORT_DEADLINE: Duration = Duration::from_millis(100);
 
-/// More than the buffer of `zhit.serve`, so that the caller gets the start of a reply that has not ended.
+/// Larger than the buffer of `zhit.serve`, so that the caller receives the start of a reply before it is complete.
 const FLUSHED_BYTES: usize = 20_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +35,7 @@ impl Language {
     }
 }
 
-/// Where a request is cut.
+/// Where a request is cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Spot {
     Head,
@@ -52,14 +52,15 @@ pub(super) enum Act {
     Fail,
     /// The server holds back the end of the reply until the deadline has passed.
     MissDeadline,
-    /// The caller sends `C` together with the request.
+    /// The caller sends a cancel (`C`) together with the request.
     CancelAtOnce,
-    /// The caller sends `C` when the reply has begun.
+    /// The caller sends `C` once the reply has begun.
     CancelRunning,
-    /// The server closes its connection. Only later callers of a session ask for this, to check the numbers in their `X`.
+    /// The server closes its connection. Only callers that continue a session use this, to check the request counts in
+    /// their `X` frame.
     LoseHit,
     CutRequest(Spot),
-    /// The caller disconnects before the reply, or within its first head.
+    /// The caller disconnects before the reply, or within the head of its first frame.
     CutReplyHead,
     CutReply,
 }
@@ -89,11 +90,11 @@ impl Act {
 #[derive(Clone, Debug)]
 pub(super) struct Step {
     pub(super) act: Act,
-    /// Bytes after the first line.
+    /// The size of the request, excluding its first line.
     pub(super) request_bytes: usize,
     pub(super) reply_bytes: usize,
     pub(super) frames: u64,
-    /// How long the caller does nothing after it has written.
+    /// How long the caller pauses after writing the request.
     pub(super) pause: Duration,
 }
 
@@ -106,7 +107,7 @@ impl Step {
         let (request_bytes, reply_bytes) = (size(), size());
         let has_many_frames = act == Act::CutRequest(Spot::BetweenFrames) || rng.chance(40.0);
         let pause = match act {
-            // The server has time to read the incomplete request.
+            // Give the server time to read the incomplete request.
             Act::CutRequest(_) if rng.chance(60.0) => rng.millis(1..30),
             Act::Ask if rng.chance(0.5) => rng.millis(1..1500),
             _ => Duration::ZERO,
@@ -121,7 +122,7 @@ impl Step {
     }
 }
 
-/// One connection.
+/// The plan for one connection.
 #[derive(Clone, Debug)]
 pub(super) struct CallerPlan {
     pub(super) transport: Transport,
@@ -129,11 +130,11 @@ pub(super) struct CallerPlan {
     pub(super) deadline: Option<Duration>,
     /// Whether the Hit outlives this caller, as a session.
     pub(super) keeps_hit: bool,
-    /// Without steps, the caller disconnects within its options or its TLS handshake.
+    /// If empty, the caller disconnects in the middle of its options or its TLS handshake.
     pub(super) steps: Vec<Step>,
 }
 
-/// Plans the callers of one Hit. Several callers form a session. `deadline` is for most callers.
+/// Plans the callers of one Hit. If there are several, they form a session. Most of them get `deadline`.
 pub(super) fn hit(languages: &[Language], deadline: Option<Duration>, rng: &mut Rng) -> Vec<CallerPlan> {
     let language = languages[rng.within(0..languages.len() as u64) as usize];
     let callers = if rng.chance(30.0) { rng.within(2..5) } else { 1 };
@@ -148,14 +149,15 @@ pub(super) fn hit(languages: &[Language], deadline: Option<Duration>, rng: &mut 
         while (steps.len() as u64) < count && !steps.last().is_some_and(|step| step.act.disconnects()) {
             let act = match rng.pick(&ACTS) {
                 Act::LoseHit if !continues => Act::Ask,
-                // The last caller of a session must reach the slot. Otherwise the slot stays busy for the ttl.
+                // The last caller of a session must reach the slot, or the slot would stay busy until the ttl expires.
                 act if act.disconnects() && continues && !keeps_hit && steps.is_empty() => Act::Ask,
                 act => act,
             };
             steps.push(Step::random(act, rng));
         }
         let misses_deadline = steps.iter().any(|step| step.act == Act::MissDeadline);
-        // If the deadline came first, a later request would get the `X`.
+        // Do not combine `LoseHit` with a short deadline. If the deadline passed first, a later request would get the
+        // `X` frame.
         for step in steps
             .iter_mut()
             .filter(|step| misses_deadline && step.act == Act::LoseHit)

@@ -1,4 +1,4 @@
-//! Starts and ends the workers and listeners.
+//! Starts and stops the storm's workers and listeners.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// The server in C, and the one in Python if this machine can run it.
+    /// Returns the C server, and the Python server if this machine can run it.
     pub(super) fn all() -> Vec<Self> {
         let c = Self {
             language: Language::C,
@@ -36,7 +36,7 @@ impl Server {
         [c].into_iter().chain(python).collect()
     }
 
-    /// The flags with which it works in a sandbox.
+    /// Returns the flags that this server needs in a sandbox.
     fn allowed(&self, room: &Path) -> Vec<String> {
         let mut flags = vec![
             format!("--allow-write={}", room.display()),
@@ -53,7 +53,8 @@ impl Server {
     }
 
     fn python() -> Option<Self> {
-        // `python3` may be a slow script that chooses a version, and servers start often.
+        // Find the real interpreter, because servers start often and `python3` may be a slow wrapper that selects a
+        // version.
         let script = "import sys, zlib; assert sys.version_info >= (3, 9); print(sys.executable, end='')";
         let found = Command::new("python3").args(["-c", script]).output().ok()?;
         let program = String::from_utf8(found.stdout)
@@ -67,10 +68,10 @@ impl Server {
     }
 }
 
-/// A process, and the arguments with which it starts again.
+/// A process, with the arguments to restart it.
 pub(super) struct Member {
     pub(super) process: Process,
-    /// The number of its host.
+    /// The index of the host that it runs on.
     host: usize,
     arguments: Vec<String>,
 }
@@ -99,19 +100,20 @@ pub(super) struct Processes {
     pub(super) listeners: Vec<Member>,
     pub(super) workers: Vec<Member>,
     pub(super) hosts: Vec<Host>,
-    /// Of each host.
+    /// The number of slots per host.
     slots: u32,
-    /// It keeps the layout of several hosts.
+    /// Keeps the shared layout file alive if there are several hosts.
     cluster: Option<Cluster>,
 }
 
 impl Processes {
-    /// Starts one host: a worker with these flags for each server, and a listener for each address.
+    /// Starts one host, with a worker for each server and a listener for each address. `flags` are passed to the
+    /// workers.
     pub(super) fn start(servers: &[Server], slots: u32, flags: &[&str], cheat: &str) -> (Self, Addresses) {
         Self::start_hosts(vec![Host::new()], servers, slots, flags, cheat)
     }
 
-    /// The same in a cluster. Each host gets all workers, and the hosts share the listeners.
+    /// Like `start`, but on a cluster. Every host runs all the workers, and the listeners are spread across the hosts.
     pub(super) fn start_on(mut cluster: Cluster, servers: &[Server], slots: u32, flags: &[&str]) -> (Self, Addresses) {
         let hosts = std::mem::take(&mut cluster.hosts);
         let (mut all, addresses) = Self::start_hosts(hosts, servers, slots, flags, "honest");
@@ -127,7 +129,7 @@ impl Processes {
         flags: &[&str],
         cheat: &str,
     ) -> (Self, Addresses) {
-        // `OLD:NEW` makes a mixed cluster: the hosts take the programs in turn.
+        // `ZHIT_STORM_PROGRAM=OLD:NEW` makes a mixed cluster, whose hosts alternate between the two binaries.
         if let Ok(programs) = std::env::var("ZHIT_STORM_PROGRAM") {
             for (host, program) in hosts.iter_mut().zip(programs.split(':').cycle()) {
                 host.use_build(program);
@@ -187,17 +189,17 @@ impl Processes {
         self.hosts.iter().for_each(|host| host.wait_for_slots(self.slots));
     }
 
-    /// The directory in which the servers of all hosts work.
+    /// The working directory that the servers of all hosts share.
     pub(super) fn room(&self) -> PathBuf {
         self.hosts[0].room()
     }
 
-    /// The notes of all servers so far.
+    /// Reads the file `notes`, in which the servers log every request that they run.
     pub(super) fn notes(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.room().join("notes")).unwrap_or_default()).into_owned()
     }
 
-    /// Checks that all slots become free and all processes exit in order. Returns the complete notes.
+    /// Checks that all slots become free and all processes exit cleanly. Returns the complete notes.
     pub(super) fn stop(mut self) -> String {
         self.wait_for_idle_slots();
         for member in self.listeners.drain(..).chain(self.workers.drain(..)) {

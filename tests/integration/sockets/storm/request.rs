@@ -21,13 +21,13 @@ use super::plan::{Act, Spot, Step};
 pub(super) const FAILED: u32 = 65;
 pub(super) const CANCELLED: u32 = 75;
 
-/// A prime, so that the pattern differs from one buffer to the next.
+/// The length of the repeating pattern. Prime, so that consecutive buffers have different contents.
 const PERIOD: usize = 251;
 
 static PATTERN: LazyLock<Vec<u8>> = LazyLock::new(|| (0..PERIOD as u8).collect::<Vec<_>>().repeat(4096));
 
 pub(super) struct Request {
-    /// Each with its head. The last one is `E`.
+    /// The encoded frames, including their heads. The last one is an `E` frame.
     frames: Vec<Vec<u8>>,
     pub(super) reply: Vec<u8>,
 }
@@ -63,7 +63,7 @@ impl Request {
         self.frames.concat()
     }
 
-    /// The bytes up to this spot. At least one byte is missing.
+    /// Returns the request's bytes, cut off at `spot`. At least one byte is always missing.
     pub(super) fn up_to(&self, spot: Spot, rng: &mut Rng) -> Vec<u8> {
         let frames = || self.frames.iter().enumerate();
         let choices: Vec<_> = match spot {

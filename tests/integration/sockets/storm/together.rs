@@ -1,4 +1,4 @@
-//! The storm on three hosts with keys, whose pools use all of these: preload, servers on demand, a sandbox, and both limits of memory.
+//! Runs the storm on three hosts with keys, combining preload, on-demand servers, a sandbox and both memory limits.
 //! Meanwhile an operator drains and reloads the hosts.
 
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use super::{OVERTIME_CALLERS, scale, verdict};
 
 const HOSTS: &[&str] = &["alpha", "beta", "gamma"];
 
-/// Of each worker. Two hosts have enough slots for the clients, but one has not.
+/// Slots per worker. Two hosts together have enough slots for the clients, but one alone does not.
 const SLOTS: u32 = 4;
 
 #[rustfmt::skip]
@@ -29,7 +29,7 @@ const FLAGS: [&str; 12] = [
     "--max-memory", "40MiB", "--kill-memory", "128MiB",
 ];
 
-/// A worker logs this text if it replaces a server that has leaked.
+/// What a worker logs when it replaces a server that has leaked memory.
 const REPLACED_FOR_MEMORY: &str = "has grown to";
 
 #[test(alone, wide("long storms"))]
@@ -42,14 +42,15 @@ fn callers_learn_the_truth_on_three_hosts_with_all_features() {
     check_notes(all, &records);
 }
 
-/// Leaks, reloads and drains cost no caller its Hit. No template is killed here, because that could make a worker refuse a reload.
+/// No caller may lose its Hit to a leak, reload or drain. No template is killed here, because that could make a worker
+/// refuse a reload.
 #[test(alone, wide("long storms"))]
 fn callers_keep_their_hits_on_three_hosts_with_all_features() {
     let (mut all, addresses) = start(&["--grace", NEVER, "--kill-after", NEVER]);
     let mut faults = Faults::default();
     faults.add(&[(Victim::Server, Harm::Leak); 9]);
     let records = run(&mut all, &addresses, faults, true);
-    // A leak keeps a server in Python busy, and some callers have a deadline of 100 ms.
+    // Allow missed deadlines: leaking keeps a Python server busy, and some callers have a deadline of only 100 ms.
     verdict::check_losses(&records, true).unwrap();
     let is_replaced = (all.workers.iter()).any(|worker| worker.process.has_said(REPLACED_FOR_MEMORY));
     assert!(is_replaced, "no server was replaced for its memory");
@@ -59,7 +60,7 @@ fn callers_keep_their_hits_on_three_hosts_with_all_features() {
 fn start(times: &[&str]) -> (Processes, Addresses) {
     let flags = [times, &FLAGS].concat();
     let cluster = Cluster::with_keys(HOSTS).with_default_timing();
-    // The callers with TLS have the certificate of this guest.
+    // This guest is the one named in the TLS callers' certificate.
     let file = cluster.hosts[0].room().join("web.key");
     let key = cluster.hosts[0]
         .zhit(&["keygen", "--out"])
@@ -73,7 +74,7 @@ fn start(times: &[&str]) -> (Processes, Addresses) {
     Processes::start_on(cluster, &Server::all(), SLOTS, &flags)
 }
 
-/// `is_calm`: no fault may cost a Hit, and no command may fail.
+/// Runs the callers, the faults and the operator. If `is_calm`, no fault may cost a Hit and no command may fail.
 fn run(all: &mut Processes, addresses: &Addresses, mut faults: Faults, is_calm: bool) -> Vec<Record> {
     let (clients, planned_faults) = scale();
     let crowd = Crowd {
@@ -81,7 +82,7 @@ fn run(all: &mut Processes, addresses: &Addresses, mut faults: Faults, is_calm: 
         room: &all.room(),
         languages: &Server::all().iter().map(|server| server.language).collect::<Vec<_>>(),
         deadline: (!is_calm).then_some(Duration::from_secs(1)),
-        // A drain waits for the sessions that callers have given up.
+        // The ttl must be finite, because a drain waits for abandoned sessions to expire.
         ttl: if is_calm { "15s" } else { "2s" },
     };
     let mut operator = Operator::new(HOSTS, is_calm);
@@ -100,7 +101,7 @@ fn run(all: &mut Processes, addresses: &Addresses, mut faults: Faults, is_calm: 
             operator.go_on(&all.hosts[0]);
             faults.cause_next(all);
         }
-        // This lets the stopped processes go on.
+        // Dropping `faults` resumes the stopped processes.
         drop(faults);
         operator.finish(&all.hosts[0]);
     };

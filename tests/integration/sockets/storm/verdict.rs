@@ -1,7 +1,8 @@
-//! Compares what the callers know with the notes of the servers.
+//! Compares what the callers were told with what the servers logged in their notes.
 //!
-//! A server notes each request that it runs, in a line `PID STATE ROUTE CHECK NAME`. STATE is a random name of the Hit's state in the
-//! server. ROUTE is `lent` or `passed`, CHECK is `intact` or `damaged`, and NAME is `CLIENT.HIT.CALLER.REQUEST`.
+//! A server writes a line `PID STATE ROUTE CHECK NAME` for each request that it runs. STATE is a random id for the
+//! Hit's state in the server, ROUTE is `lent` or `passed`, CHECK is `intact` or `damaged`, and NAME is
+//! `CLIENT.HIT.CALLER.REQUEST`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use super::plan::{self, Act, Language};
 
 const HIT_LOST: u32 = 6;
 
-/// Returns the first broken promise. These promises also hold while processes are killed.
+/// Checks the guarantees that hold even while processes are being killed, and returns the first violation.
 pub(super) fn check_truth(records: &[Record], notes: &str) -> Result<(), String> {
     let mut ran = requests_that_ran(notes)?;
     for record in records {
@@ -35,7 +36,7 @@ pub(super) fn check_truth(records: &[Record], notes: &str) -> Result<(), String>
     })
 }
 
-/// Checks that requests are intact, and run once, in order, and with the state of their own Hit.
+/// Returns the requests that ran. Checks that each was intact, and ran once, in order and with its own Hit's state.
 fn requests_that_ran(notes: &str) -> Result<BTreeSet<&str>, String> {
     let (mut ran, mut last_of_hits, mut hits_of_states) = (BTreeSet::new(), BTreeMap::new(), BTreeMap::new());
     for note in notes.lines() {
@@ -68,8 +69,9 @@ fn requests_that_ran(notes: &str) -> Result<BTreeSet<&str>, String> {
     Ok(ran)
 }
 
-/// Checks that no caller has lost its Hit without a cause. This holds only while no process is killed or stopped.
-/// `has_stalls`: the test keeps servers busy, so a caller with a deadline may give up its Hit.
+/// Checks that no caller lost its Hit without a reason. Only valid if no process was killed or stopped.
+///
+/// Set `has_stalls` if the test keeps servers busy, so that a caller with a deadline may give up its Hit.
 pub(super) fn check_losses(records: &[Record], has_stalls: bool) -> Result<(), String> {
     for (at, record) in records.iter().enumerate() {
         let previous = record.continues.then(|| &records[at - 1]);
@@ -93,7 +95,7 @@ pub(super) fn check_losses(records: &[Record], has_stalls: bool) -> Result<(), S
     Ok(())
 }
 
-/// Whether the caller has caused its own `X`.
+/// Whether the caller itself caused this `X` frame.
 fn has_ended_hit(record: &Record, over: &Over) -> bool {
     let act = record.caller.steps.get(record.requests.len() - 1).map(|step| step.act);
     let blames_server = over.text.contains("closed the connection before it had replied");
@@ -102,7 +104,8 @@ fn has_ended_hit(record: &Record, over: &Over) -> bool {
     (act == Some(Act::LoseHit) && blames_server) || is_upload_late
 }
 
-/// Whether the next caller may find that the session has ended: it was lost, or the server may have only a part of the last request.
+/// Whether the next caller may find the session over, either because it was lost or because the server may have
+/// received only part of the last request.
 fn may_have_ended_session(record: &Record) -> bool {
     matches!(
         record.requests.last(),

@@ -1,4 +1,5 @@
-//! The connection of a caller, over each transport. Unlike the client of other tests, it can stop at any byte, and returns errors.
+//! A caller's connection over any transport. Unlike the client in other tests, it can stop at any byte, and it returns
+//! errors instead of panicking.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -15,11 +16,11 @@ use zhit_core::frame::{Decoder, Frame};
 use super::plan::Transport;
 use crate::sockets::tls::Tls;
 
-/// Longer than a caller waits for its slot.
+/// The timeout for reads and writes. Longer than a caller waits for a slot.
 const SILENCE_MAX: Duration = Duration::from_secs(40);
 const READ_BYTES: usize = 64 * 1024;
 
-/// Where the listeners are.
+/// The listeners' addresses.
 pub(super) struct Addresses {
     pub(super) sockets: [PathBuf; 2],
     pub(super) tcp: String,
@@ -28,7 +29,7 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    /// Tries again while the listener is down.
+    /// Connects to a listener, retrying while it is down.
     pub(super) fn connect(&self, transport: Transport, rng: &mut Rng) -> Wire {
         let stream: Box<dyn Stream> = match transport {
             Transport::Unix => {
@@ -51,7 +52,7 @@ impl Addresses {
         }
     }
 
-    /// Disconnects within the first message of TLS, or directly after it.
+    /// Disconnects during the first TLS handshake message, or right after it.
     pub(super) fn cut_handshake(&self, rng: &mut Rng) {
         let mut hello = Vec::new();
         self.tls
@@ -82,12 +83,12 @@ pub(super) struct Wire {
     stream: Box<dyn Stream>,
     decoder: Decoder,
     input: Bytes,
-    /// How many more bytes the caller reads.
+    /// The number of bytes that the caller will still read before it stops.
     bytes_left: usize,
 }
 
 impl Wire {
-    /// Ignores errors, because the next read has the reason.
+    /// Ignores write errors, because the next read reports the cause.
     pub(super) fn write(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes).and_then(|()| self.stream.flush());
     }
