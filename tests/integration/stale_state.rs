@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use support::cluster::Cluster;
 
 #[test]
-fn check_calls_only_a_running_broker_outdated() {
+fn check_reports_a_broker_as_outdated_only_while_it_runs() {
     let mut cluster = Cluster::new(&["alpha"]);
     let host = &mut cluster.hosts[0];
     host.start_broker(&[]);

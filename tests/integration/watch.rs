@@ -58,7 +58,7 @@ fn the_terminal_is_restored_however_the_command_ends() {
 }
 
 #[test]
-fn without_a_terminal_it_prints_text() {
+fn top_prints_plain_text_without_a_terminal() {
     let host = Host::serving(2, &["--pool", "pages", "--builtin", "echo"]);
     host.client(&["--pool", "pages", "a", "b", "c"]).run().code(0);
     host.wait_for_slots(2);

@@ -72,7 +72,7 @@ fn a_deadline_ends_a_call_and_a_hung_call_ends_its_hit() {
 }
 
 #[test]
-fn a_client_learns_of_its_deadline_before_the_grace_of_the_server() {
+fn a_client_learns_of_its_deadline_without_waiting_for_the_servers_grace_period() {
     let worker = ["--grace", NEVER, "--server", "--", server()];
     let mut site = SocketHost::of(Host::serving(1, &worker), &["--timeout", AMPLE]);
     let late = Reply::Failed(124, format!("the deadline of {AMPLE} passed"));
@@ -120,7 +120,7 @@ fn a_workers_log_has_the_output_of_its_server() {
 
 /// Otherwise a library's author could not tell why a Hit was lost.
 #[test]
-fn a_crash_is_in_the_log_even_if_that_has_only_problems() {
+fn a_crash_is_logged_even_at_the_log_level_warn() {
     let mut host = Host::new();
     let arguments = ["worker", "--server", "--", server()];
     let worker = host

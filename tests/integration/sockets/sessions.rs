@@ -17,7 +17,7 @@ fn second_caller(site: &SocketHost) -> Client {
 }
 
 #[test]
-fn the_end_of_a_hit_has_the_numbers_of_the_caller() {
+fn the_end_of_a_hit_is_reported_in_the_callers_own_request_numbers() {
     let site = SocketHost::new(1, &[], &[]);
     let mut caller = second_caller(&site);
     assert!(text(caller.ask(b"t")).ends_with("request 4"));
@@ -33,7 +33,7 @@ fn the_end_of_a_hit_has_the_numbers_of_the_caller() {
 }
 
 #[test]
-fn a_caller_cancels_by_its_own_numbers() {
+fn a_caller_cancels_by_its_own_request_numbers() {
     let site = SocketHost::new(1, &[], &[]);
     let mut caller = second_caller(&site);
     caller.send(b"c");

@@ -98,7 +98,7 @@ fn slow_uploads_do_not_turn_one_slow_call_into_a_hang() {
 
 /// The server must be able to discard the rest of its reply before `--kill-after` expires.
 #[test(wide("real time"))]
-fn a_slow_raw_reader_costs_no_process() {
+fn a_slow_raw_reader_does_not_get_its_server_killed() {
     let site = site(Route::Raw, &["--processes", "1", "--kill-after", "1s"]);
     let pid = text(site.connect().ask(b"i"));
     let caller = stall(&site, DOWNLOAD);
@@ -156,7 +156,7 @@ fn a_server_that_stops_reading_is_hung() {
 }
 
 #[test(wide("real time"))]
-fn a_server_that_does_not_return_after_the_cut_is_reported_and_replaced() {
+fn a_server_that_does_not_return_after_its_caller_is_cut_off_is_reported_and_replaced() {
     for options in [["--slots", "1"], ["--processes", "1"]] {
         let site = site(Route::Lent, &options);
         let pid = text(site.connect().ask(b"i"));

@@ -79,7 +79,7 @@ fn stop_server(pid: &str) -> Pid {
 
 /// The caller should not wait for the same worker's next server, which may take a minute to start.
 #[test]
-fn a_caller_that_a_dead_server_has_not_taken_moves_to_another_worker() {
+fn a_caller_that_a_dead_server_never_accepted_moves_to_another_worker() {
     // With `--record`, requests go through the slot, which has already read the first one when the server dies.
     for records in [false, true] {
         let mut host = Host::new();
@@ -367,7 +367,7 @@ fn ping_names_no_thread_of_a_server_that_the_worker_has_not_started() {
 }
 
 #[test(wide("real time"))]
-fn a_slot_of_an_address_stays_taken_while_its_call_runs() {
+fn with_connect_a_slot_stays_busy_while_its_abandoned_call_runs() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("a port").to_string();
     let host = Host::serving(1, &["--grace", "200ms", "--connect", &address]);

@@ -55,7 +55,7 @@ fn a_tcp_client_that_closes_its_connection_gives_up() {
 }
 
 #[test]
-fn only_programs_of_this_machine_may_connect_without_encryption() {
+fn only_local_programs_may_connect_without_encryption() {
     let host = Host::new();
     let listen = |words: &[&str]| host.client(&[&["--listen"], words].concat()).run().code(2);
     listen(&["0.0.0.0:7501"]).says("--tls-cert");
