@@ -51,7 +51,7 @@ fn markdown(name: &str, blocks: &[Block]) -> String {
         let part = match block {
             Block::Section(heading) => {
                 section = heading;
-                // This last section only lists the other commands, as the manual's index does.
+                // Drop this last section, which only lists the other commands, as the manual's index already does.
                 if section == "SEE ALSO" {
                     break;
                 }

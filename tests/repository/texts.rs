@@ -109,7 +109,7 @@ fn with_names(shell: Shell, script: &str) -> String {
     }
 }
 
-/// Fish needs an explicit `complete` line for each argument that takes such a name.
+/// Returns a fish `complete` line for each argument that takes a name from the cluster. Fish offers names nowhere else.
 fn names_in_fish() -> String {
     let mut zhit = cli::command();
     zhit.build();

@@ -95,7 +95,7 @@ fn every_worker_answers_and_scale_json_has_the_current_rows() {
     } else {
         (&[2, 10][..], 3)
     };
-    // Measure the issuer's memory first. Later on it would reuse freed memory, which would hide its growth.
+    // Measure the issuer's memory first, before freed memory that it could reuse hides its growth.
     let books: Vec<_> = sizes
         .iter()
         .map(|hosts| (*hosts, issuer_cost::measure(*hosts, workers)))

@@ -1,7 +1,7 @@
 //! Runs a simulator with many seeds. If a seed fails, replays it and prints its events.
 //!
-//! `ZHIT_SIM_SEEDS=100000 cargo test --test simulation NAME` runs more seeds. `ZHIT_SIM_SEED=7` runs one seed and prints
-//! its events.
+//! `ZHIT_SIM_SEEDS=100000 cargo test --test simulation NAME` runs more seeds. `ZHIT_SIM_SEED=7` runs one seed and
+//! prints its events.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,10 +15,10 @@ use zhit_core::protocol::mutation::{Rule, switch_off};
 /// that does.
 const MUTATION_SEEDS: u64 = 1000;
 
-/// A guarantee that was violated during a seed's run.
+/// A promise that was broken during a seed's run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BrokenPromise {
-    /// The guarantee, in words.
+    /// The promise, in words.
     pub(crate) invariant: &'static str,
     /// The processes and values that broke it.
     pub(crate) detail: String,

@@ -134,8 +134,7 @@ fn clients_notice_when_the_container_with_the_only_broker_dies() {
 
 fn worker_and_client_find_each_other_in_a_container() {
     let host = Host::new();
-    // A container's first processes belong to a session that began outside it, so the kernel shows their session id as
-    // 0.
+    // A container's first processes belong to a session that began outside it, so their session id shows as 0.
     inside(&host, "cut -d' ' -f6 /proc/self/stat").code(0).wrote("0\n");
     let ran = inside(&host, "$ZHIT worker & $ZHIT client a; kill $!; wait $!");
     ran.code(0).wrote("World\n");

@@ -120,7 +120,7 @@ fn a_listener_says_that_it_may_not_create_its_socket() {
     let dir = host.room().join("theirs");
     fs::create_dir(&dir).expect("a directory");
     chown(&dir, Some(OTHER), Some(OTHER)).expect("another owner");
-    // With this capability, root may write to any directory.
+    // Drop the capability that lets root write to any directory.
     let without = ["--bounding-set=-dac_override", "--inh-caps=-dac_override"];
     let words = [&without[..], &[env!("CARGO_BIN_EXE_zhit"), "client", "--listen"]].concat();
     let refused = host.run_program("setpriv", &words).arg(dir.join("socket")).run();

@@ -25,8 +25,8 @@ pub(crate) fn trials() -> Vec<Test> {
     ]
 }
 
-/// A script that runs a command with the system calls numbered FIRST to LAST failing with ERROR. From 424 on, the
-/// numbers are the same on all Linux architectures.
+/// A script that runs a command while making the system calls FIRST to LAST fail with ERROR. From 424 on, their numbers
+/// are the same on all Linux architectures.
 const WITHOUT: &str = r#"
 import ctypes, os, struct, sys
 first, last, error = map(int, sys.argv[1:4])

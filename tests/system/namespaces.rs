@@ -261,8 +261,8 @@ fn send_large_body(network: &Network, flags: &[&str]) -> (Process, u64, usize) {
 
 /// Returns a body whose digest changes if chunks are lost, repeated or swapped.
 ///
-/// Computing every byte would take ten seconds in a debug build, so this repeats a pattern. Its length is a prime that exceeds the number
-/// of chunks, so no two chunks start at the same place in it.
+/// Computing every byte would take ten seconds in a debug build, so this repeats a pattern. The pattern's length is a
+/// prime larger than the number of chunks, so no two chunks start at the same offset in it.
 fn large_body() -> Vec<u8> {
     const PATTERN_BYTES: usize = 1_000_003;
     let pattern: Vec<u8> = (0..u64::MAX)

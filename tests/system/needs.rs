@@ -108,7 +108,7 @@ const PROBES: [(&str, &str, &str); 20] = [
     ),
 ];
 
-/// Returns the reason if a need is not met. A need is a name in [`PROBES`], or one that [`missing`] knows.
+/// Returns the reason if a need is not met. A need is either a name in [`PROBES`] or anything that [`missing`] accepts.
 ///
 /// Entering a Python environment restarts the test, so call this before the test does anything else.
 pub(crate) fn check(need: &str) -> Result<(), String> {

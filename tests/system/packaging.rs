@@ -80,7 +80,7 @@ fn systemd_accepts_the_units() {
         // Units must use the shell's `kill`: the program comes from procps, which a minimal Debian lacks.
         let mut reloads = text.lines().filter_map(|line| line.strip_prefix("ExecReload="));
         assert!(reloads.all(|command| command.starts_with("/bin/sh ")), "{name}");
-        // systemd looks for zhit where packages install it.
+        // zhit is not installed where systemd would look for it, so use the full path of this build.
         let unit = host.room().join(name);
         let text = text.replace(
             "ExecStart=zhit ",

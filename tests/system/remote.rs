@@ -247,7 +247,7 @@ fn callers_in_three_languages_share_a_session() {
     remote.stop();
 }
 
-/// Copies a file of the examples into a new directory of a site.
+/// Copies a file from examples/ into `directory`, which is created if necessary.
 fn install(source: &str, directory: &Path) {
     fs::create_dir_all(directory).expect("a directory");
     let name = Path::new(source).file_name().expect("a name");

@@ -184,7 +184,7 @@ impl StarvedCluster {
             Shortage::ReadOnly => [format!("mount --bind -o ro {dir} {dir}"), format!("umount -l {dir}")],
             Shortage::Quota => simulated("no-quota"),
             Shortage::Memory => simulated("no-memory"),
-            // poll(2) refuses more descriptors than the limit, so it must not be too low.
+            // poll(2) fails if it is given more descriptors than the limit, so the limit must not be too low.
             Shortage::Descriptors => limit("nofile", Resource::Nofile, 16),
             Shortage::Processes => limit("nproc", Resource::Nproc, 1),
         }
@@ -219,7 +219,7 @@ fn steps_back_and_recovers(shortage: Shortage, kind: Kind, cause: &str) {
     let server = site.worker()["processes"][0]["pid"].as_u64();
     let [begin, end] = site.scripts(shortage);
     site.inside(&begin);
-    // A running server needs nothing but descriptors, so make the worker start another one.
+    // A running server needs no resource except descriptors, so kill it to make the worker start a new one.
     if kind == Kind::Server && shortage != Shortage::Descriptors {
         signal(server.expect("a server") as u32, Signal::KILL);
         if shortage == Shortage::Disk {
@@ -248,7 +248,7 @@ fn steps_back_and_recovers(shortage: Shortage, kind: Kind, cause: &str) {
     });
     site.alpha().zhit(&["ping"]).run().code(3);
 
-    // No request reaches alpha until it has recovered.
+    // Alpha must recover on its own, without receiving any request.
     site.inside(&end);
     let ended_at = clock::now();
     site.alpha()

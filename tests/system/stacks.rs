@@ -1,4 +1,4 @@
-//! The stacks in reports about servers that crash or hang.
+//! Checks the stack traces in the reports about servers that crash or hang.
 
 use std::fs;
 

@@ -12,7 +12,7 @@ use support::site::{Client, SocketHost, compile, server, text};
 
 use crate::{path_of, prepared, release};
 
-/// This release.
+/// The binary of this release.
 const NEW: &str = env!("CARGO_BIN_EXE_zhit");
 
 /// A handler that logs which request it is running, then echoes the request.
@@ -333,7 +333,7 @@ fn an_old_worker_serves_with_the_new_header(old: &str) {
     site.stop();
 }
 
-/// The first caller gets a lease, and most others get an offer.
+/// Sends several callers, because the first one gets its slot through a lease and most later ones through an offer.
 fn listeners_pass_tcp_clients_to_workers_of_the_other_release(old: &str) {
     for (worker, listener) in [(old, NEW), (NEW, old)] {
         let mut host = Host::new();

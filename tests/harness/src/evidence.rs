@@ -10,7 +10,7 @@ use crate::process::FOR_TESTS;
 /// The folder in Cargo's target directory that holds one subfolder per failure.
 const FOLDER: &str = "test-failures";
 
-/// Only the end of a larger file is saved: tests also write core files and huge bodies.
+/// Only the last part of a larger file is saved, because tests also write core files and huge bodies.
 const FILE_BYTES_MAX: u64 = 8 << 20;
 
 /// Saves the report and the files in `room`. Returns the report, followed by their location and the command that repeats the test.

@@ -22,7 +22,7 @@ pub fn build_once(parent: impl AsRef<Path>, name: &str, inputs: impl Hash, build
         let lock = File::create(directory.with_added_extension("lock")).expect("cannot create a lock file");
         lock.lock().expect("cannot lock a file");
         if !done.exists() {
-            // An earlier build may have failed.
+            // Remove anything that a failed build left behind.
             let _ = fs::remove_dir_all(&directory);
             fs::create_dir(&directory).expect("cannot create a directory");
             build(&directory);

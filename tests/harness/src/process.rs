@@ -27,7 +27,7 @@ const SECONDS_WITH_BUILDS_MAX: u32 = 1800;
 /// If this variable names a file, each test's duration and name are appended to it.
 const TIMES: &str = "ZHIT_TEST_TIMES";
 
-/// The maximum number of rounds of killing a test's processes, which may start new ones in the meantime.
+/// How many times to repeat killing a test's processes, since they may start new ones in the meantime.
 const KILLS_MAX: usize = 100;
 
 /// A buffer of this size holds the environment of most processes.

@@ -90,7 +90,7 @@ pub fn without_time_limit<T>(run: impl FnOnce() -> T) -> T {
 
 /// Tells the harness that the test has made progress, which restarts its time limit.
 pub fn note_progress() {
-    // A failure is harmless: the time limit just is not restarted.
+    // If this fails, the time limit simply keeps running.
     let _ = own(NEXT_CASE).map(File::create);
 }
 

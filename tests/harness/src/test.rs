@@ -2,7 +2,7 @@
 
 use crate::tier::{RELEASE, Tier, WIDE};
 
-/// Follows the tier's prefix in the name of a test that runs alone. `.config/nextest.toml` also relies on it.
+/// Marks the name of a test that runs alone, right after the tier's prefix. `.config/nextest.toml` relies on this.
 const ALONE: &str = "alone::";
 
 /// A test's name, function and scheduling.

@@ -16,9 +16,9 @@ use super::views::View;
 use super::worker::Worker;
 use super::world::{Clock, INTERVAL, LIVENESS, PATIENCE, index_of};
 
-/// Two thresholds for a connection's outages. After working for the first duration, the connection counts as repaired.
-/// After failing for the second, the issuer may report that its patience has run out. That is less than the patience,
-/// because the issuer counts from its last question, which can predate the outage.
+/// Two thresholds for outages: how long a connection must work to count as repaired, and how long it must fail before
+/// the issuer may call it unreachable. The second is shorter than the patience, because the issuer counts from its last
+/// question, which can predate the outage.
 const SPANS: (Duration, Duration) = (Duration::from_millis(700), Duration::from_millis(1400));
 
 /// The same thresholds for seeds that lose messages.

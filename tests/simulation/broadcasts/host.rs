@@ -174,7 +174,7 @@ impl Host {
         }
     }
 
-    /// Ends a worker.
+    /// Ends a worker's process, which the broker notices a little later.
     pub(crate) fn end_worker(&mut self, clock: Clock, id: WorkerId) {
         if let Some(mut worker) = self.workers.remove(&id) {
             clock.trace(|| format!("{} ends", worker.name()));

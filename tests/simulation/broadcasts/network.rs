@@ -16,7 +16,7 @@ use super::world::{INTERVAL, LIVENESS};
 /// A TCP connection breaks after this time without contact.
 const SILENCE_MAX: Duration = Duration::from_millis(INTERVAL.as_millis() as u64 * LIVENESS as u64);
 
-/// The issuer's number as a caller. A broker that calls another one uses its host's index.
+/// Identifies the issuer as the connecting end of a TCP connection. Brokers use their host's index instead.
 pub(crate) const ISSUER: usize = 99;
 
 /// A message that has arrived, with its receiver.

@@ -6,7 +6,7 @@ use zhit_core::broadcast::stream::Limits;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::message::Pull;
 
-/// Small enough that commands often block, and that readers often count as gone.
+/// These limits are so small that commands often block, and readers often count as gone.
 pub(crate) const LIMITS: Limits = Limits {
     unread_stdout_bytes: 48,
     reader_absence: Duration::from_secs(1),

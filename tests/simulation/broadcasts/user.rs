@@ -17,7 +17,7 @@ pub(crate) struct User {
     /// When another user runs `--cancel`.
     pub(crate) cancel_at: Option<Moment>,
     is_behind: bool,
-    /// The stdout and stderr of each worker, by its place in the list.
+    /// The stdout and stderr of each worker, by its index in the roster.
     read: BTreeMap<usize, [Vec<u8>; 2]>,
 }
 

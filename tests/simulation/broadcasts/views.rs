@@ -13,7 +13,7 @@ use super::host::Host;
 use super::network::peer;
 use super::world::{INTERVAL, NAMES, STEP, index_of};
 
-/// The connection of a client that asks for slots on other hosts.
+/// The connection number of the client with which the checker asks brokers for hints.
 const CLIENT: u64 = 5000;
 
 /// A broker's view of another host.

@@ -14,7 +14,7 @@ use super::network::{Arrived, Network};
 use super::pipe::{LIMITS, Pipe};
 use super::world::{INTERVAL, NAMES, PATIENCE};
 
-/// How long after resuming a worker may still be reported as hung.
+/// How long a worker may still be reported as hung after it has resumed.
 const REPORT_DELAY_MAX: Duration = Duration::from_millis(1000);
 
 /// Two stops count as one if the worker ran for less than this in between. It reports its state only once per interval,
@@ -42,9 +42,9 @@ pub(crate) struct Worker {
     pub(crate) known: Option<Term>,
     heartbeat_at: Moment,
     pub(crate) turned_at: Moment,
-    /// Stops of the whole worker.
+    /// When the whole worker is stopped.
     pub(crate) paused: Stop,
-    /// Stops of its handler, as by SIGSTOP.
+    /// When only its handler is stopped, for example by SIGSTOP.
     pub(crate) stopped: Stop,
     pub(crate) alive: bool,
     pub(crate) left: bool,
@@ -83,7 +83,6 @@ impl Stop {
         now.since(self.long_until) < REPORT_DELAY_MAX && (lasts || self.long_until < self.until)
     }
 
-    /// Ends the stop.
     pub(crate) fn end(&mut self, now: Moment) {
         self.until = self.until.min(now);
     }

@@ -31,7 +31,7 @@ pub(crate) fn index_of(name: &str) -> Option<usize> {
     NAMES.iter().position(|one| *one == name)
 }
 
-/// How long faults continue at most.
+/// The maximum duration of the period with faults.
 const FAULTS_END: Duration = Duration::from_secs(12);
 
 /// Once the faults end, a broadcast must finish within this time, plus the patience and the handlers' running time.

@@ -15,7 +15,8 @@ const GETS_A_CHANCE: &str = "Q6: a failing worker gets a chance to recover";
 
 pub(super) const GRACE: Duration = Duration::from_millis(1500);
 
-/// How long a caller may wait while a failing slot is idle: the longest hold, plus the time until the next WANT.
+/// How long a caller may wait while a failing slot is idle: the longest that the broker holds it back to look for a
+/// healthy slot, plus the time until the next WANT.
 pub(super) const HOLD_MAX: Duration = INTERVAL.saturating_mul(2).saturating_add(DELAY_MAX);
 
 /// When each host last got a Hit.

@@ -267,7 +267,7 @@ impl World {
         Ok(())
     }
 
-    /// Records from OPENED which client now has the Hit, and the number of that client's first request.
+    /// Reads from OPENED which client now has the Hit and the number of its first request, and records both.
     fn record_attachment(&mut self, message: &Message) {
         if let Message::Opened(opened) = message {
             let hit = hit_index(opened.hit);

@@ -115,7 +115,7 @@ impl Io for Connections {
 }
 
 impl World {
-    /// A client connects to the listener.
+    /// Handles a caller that connects to the listener.
     pub(crate) fn caller_comes(&mut self, client: usize) -> Verdict {
         let (now, ticket, plan) = (self.now, (self.now, client), &self.clients[client].plan);
         let in_backlog_until = now + plan.wait.saturating_sub(ASKS_BEFORE);

@@ -50,7 +50,6 @@ pub(crate) struct Handler {
 pub(crate) enum Step {
     /// The handler waits for input, for room to write, or for this moment.
     Waits(Option<Moment>),
-    /// The handler has ended.
     Ended(Status, String),
 }
 

@@ -97,7 +97,6 @@ impl WorkerNode {
         SlotId { worker, number }
     }
 
-    /// Returns the process id.
     pub(crate) const fn pid(&self) -> u32 {
         self.incarnation.0 as u32
     }

@@ -160,7 +160,7 @@ enum Bodies {
     Mixed,
     /// Thousands of empty requests.
     Flood,
-    /// Several MiB each.
+    /// Requests of several MiB each.
     Big,
     /// One small request that fits in OPEN.
     OneShot,
@@ -401,7 +401,7 @@ impl Plan {
             for _ in 0..rng.within(2..8) {
                 clients.push(ClientPlan {
                     hit: clients.len(),
-                    // Messages take up to 800 µs.
+                    // Start the client around the time of the fault, allowing for messages that take up to 800 µs.
                     starts_at: at.before(Duration::from_millis(1)) + rng.micros(0..1500),
                     requests: vec![100; rng.within(1..3) as usize],
                     chunk_max: u64::MAX,

@@ -266,11 +266,9 @@ impl World {
         let brokers_die = !plan.broker_deaths.is_empty();
         match &client.outcome {
             Some(Outcome::Lost(Lost::Closed(ClosedReason::Unknown, _))) if !client.was_served => true,
-            // The ttl and the deadline really expired while the host was suspended, as its user would agree (rules A3,
-            // O5).
+            // The ttl and the deadline did expire while the host was suspended, which the user sees too (rules A3, O5).
             Some(Outcome::Lost(Lost::Unconfirmed) | Outcome::Deadline) if plan.suspends_host => false,
-            // When brokers die, a reply can miss the deadline that the user chose, which then rightly ends the wait
-            // (rule A2).
+            // When brokers die, a reply can legitimately miss the deadline that the user chose (rule A2).
             Some(Outcome::Deadline) if brokers_die => false,
             // The direct connection lost all messages, and the deadline passed before the client could notice.
             Some(Outcome::Deadline)

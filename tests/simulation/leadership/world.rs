@@ -82,7 +82,7 @@ struct Worker {
     stopped_until: Moment,
     next_turn_at: Moment,
     turned_at: Moment,
-    /// The end of the last long stop.
+    /// When the worker resumed after its last long stop.
     awake_since: Moment,
     /// `None` while the worker is in the middle of a turn, or after it has died.
     watcher: Option<Watcher<World>>,
@@ -93,7 +93,6 @@ struct Worker {
     ended_pid: Option<u32>,
 }
 
-/// The next event.
 enum Event {
     Worker(usize),
     Process(usize),
@@ -329,7 +328,7 @@ impl World {
         let worker = &mut self.workers[index];
         (worker.turned_at, worker.next_turn_at) = (now, NEVER);
         if worker.dir + 1 < self.dirs.len() {
-            // Rule L22.
+            // The worker's files are gone, so it starts over in the new directory (rule L22).
             worker.die();
             let highest_term = worker.highest_term;
             return self.add_worker(highest_term);
@@ -432,12 +431,12 @@ impl World {
         let workers = self.workers.iter().filter(|worker| worker.alive && worker.dir == dir);
         let highest_term = workers.map(|worker| worker.highest_term).max().unwrap_or_default();
         if highest_term > file.state().term {
-            // Rule L10.
+            // A broker that learns of a higher term exits (rule L10).
             file.raise_term(highest_term);
             return self.end_process(pid);
         }
         if dir < newest {
-            // Rule L22.
+            // A broker whose files are gone exits (rule L22).
             return self.end_process(pid);
         }
         process.turned_at = now;

@@ -112,8 +112,8 @@ impl Judge {
         true
     }
 
-    /// Records that the slot that a broker chose for this client has meanwhile taken another one. Only later clients
-    /// that are already on their way to other slots may overtake this client.
+    /// Records that the slot chosen for this client has meanwhile taken another client. Later clients may overtake this
+    /// one only if they are already on their way to other slots.
     pub(super) fn on_slot_missed(&mut self, now: Moment, client: Ticket) {
         self.missed_at.insert(client, now);
         self.invited.remove(&client);

@@ -82,7 +82,8 @@ impl Plan {
         }
     }
 
-    /// When the last worker thaws, or when it starts if that is after the brokers' first NEWS.
+    /// When the last worker in the plan unexpectedly becomes available, by thawing or by starting after the brokers'
+    /// first NEWS.
     pub(super) fn surprise_at(&self) -> Option<Moment> {
         let last = self.workers.last()?;
         let start = Some(last.starts_at).filter(|at| self.hosts > 1 && *at > START);

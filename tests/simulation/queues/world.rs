@@ -23,8 +23,7 @@ pub(super) enum Node {
     Worker(usize),
     Slot(usize),
     Listener(usize),
-    /// A shell client's process. For a caller, this node only has alarms, because its listener sends and receives for
-    /// it.
+    /// A shell client's process. A caller has only timers here, because its listener exchanges messages for it.
     Client(usize),
 }
 

@@ -53,7 +53,7 @@ pub(crate) struct Outcome {
     pub(crate) broker: Tally,
     pub(crate) other_broker: Tally,
     pub(crate) worker: Tally,
-    /// The messages between the issuer's broker and other brokers that do not belong to the broadcast.
+    /// The messages between the issuer's broker and other brokers that are unrelated to the broadcast.
     pub(crate) mesh: Tally,
     /// The number of workers that are still holding their answer, because the issuer has not confirmed it.
     pub(crate) unthanked: usize,

@@ -21,7 +21,7 @@ const LONG_TIMING: &str = "timing: {interval: 100ms, liveness: 40}\n";
 /// The layout's timing for tests that wait for a silent host or broker to be noticed.
 const SHORT_TIMING: &str = "timing: {interval: 100ms, patience: 1s}\n";
 
-/// Flags for frequent heartbeats, which a busy machine may delay for 4 s.
+/// Flags for frequent heartbeats with a silence limit of 4 s, which tolerates a busy machine.
 pub const LONG_SILENCE: [&str; 4] = ["--interval", "100ms", "--liveness", "40"];
 
 /// Flags for a silence limit of 300 ms. Use them only if the test waits until a silent process is noticed.
@@ -64,7 +64,7 @@ fn reserve(network: &str) -> bool {
     }
 }
 
-/// Returns a layout for these hosts, without encryption keys. It gives the slots ports for clients from other hosts.
+/// Returns a layout for these hosts, without encryption keys but with ports for direct connections to slots.
 pub fn layout(names: &[&str], addresses: &[String]) -> String {
     let hosts = names.iter().zip(addresses);
     let hosts: Vec<String> = hosts

@@ -116,7 +116,7 @@ impl Host {
         self.run_program(&self.program, arguments)
     }
 
-    /// Makes processes that start from now on run another build of this release.
+    /// Switches to another build of this release for all processes that start from now on.
     pub fn use_build(&mut self, program: &str) {
         program.clone_into(&mut self.program);
     }

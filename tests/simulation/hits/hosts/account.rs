@@ -35,8 +35,8 @@ fn numbered(statement: &str) -> Option<(RangeInclusive<u64>, String)> {
 }
 
 impl Case<'_> {
-    /// Checks that each claim that a request was answered, ran or never ran is true, and that the client reports every
-    /// request that did run.
+    /// Checks every claim in the client's message (that a request was answered, ran or never ran), and that the message
+    /// omits no request that did run.
     pub(super) fn check_account(&self) -> Verdict {
         self.check_earlier_requests()?;
         if self.client.ended_by == Some(Signal::Kill) {

@@ -15,7 +15,7 @@ use super::worker::slot_of;
 
 struct Link {
     line: Line,
-    /// Set while sending fails: the moment from which the host counts as unreachable.
+    /// While sending keeps failing, the moment from which the host counts as unreachable.
     unreachable_at: Option<Moment>,
 }
 
@@ -96,7 +96,7 @@ impl Client {
         Process::Client(self.index)
     }
 
-    /// Returns the host that the client is currently asking, or `None` if that is its own host and has no broker.
+    /// Returns the host that the client is asking. `None` means its own machine, which has no broker.
     pub(super) fn host(&self) -> Option<usize> {
         self.session.host().map(host_number).or(self.plan.home)
     }

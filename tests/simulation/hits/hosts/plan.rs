@@ -18,10 +18,11 @@ pub(super) const READY: Moment = Moment::from_micros(103_500_000);
 /// The ttl of `--open`, which exceeds a script's longest pause plus any brief faults.
 pub(super) const TTL_OF_OPEN: Duration = Duration::from_secs(40);
 
-/// Long enough even if every client leaves a slot waiting for the whole ttl.
+/// How soon a run must finish after the faults end. This suffices even if every client leaves a slot waiting for the
+/// whole ttl.
 const FINISH_WITHIN: Duration = Duration::from_secs(150);
 
-/// Long enough even if all scripts take turns at one slot, and each leaves it waiting for the whole ttl.
+/// The same limit for runs with scripts, which may all take turns at one slot and leave it waiting for the whole ttl.
 const SCRIPTS_FINISH_WITHIN: Duration = Duration::from_secs(400);
 
 pub(super) fn host_number(name: &str) -> usize {
@@ -252,7 +253,7 @@ impl Plan {
         plan.do_workers_die = plan.trouble == Trouble::Deaths;
         plan.close_faults = plan.connection_faults * 2.0;
         if rng.chance(50.0) {
-            // With shorter requests, more scripts reach their last command before the faults end.
+            // With faster handlers, more scripts reach their last command before the faults end.
             plan.work_max /= 20;
         }
         plan.crashes = rng.pick(&[(3, 0.0), (1, 20.0)]);

@@ -26,7 +26,7 @@ impl Ended {
         String::from_utf8_lossy(&self.stdout).into_owned()
     }
 
-    /// Asserts that the process exited with this code.
+    /// Asserts that the process ended with this code. Death by signal n counts as 128 + n.
     #[track_caller]
     pub fn code(self, code: i32) -> Self {
         assert_eq!(

@@ -16,7 +16,7 @@ use super::ended::Ended;
 /// How long a test waits without progress before it assumes that a process hangs.
 pub(super) const LIMIT: Duration = Duration::from_secs(40);
 
-/// Extra time that tests of speed allow, because the machine may be busy.
+/// Extra time that timing assertions allow, because the machine may be busy.
 pub(super) const SLACK: Duration = Duration::from_secs(4);
 
 /// A value for timeout flags that outlasts any test, so that a timeout cannot be the reason why a process exits.
@@ -26,8 +26,8 @@ pub const NEVER: &str = "1h";
 /// busy machine.
 pub const AMPLE: &str = "2s";
 
-/// Between checks, polling pauses for the time waited so far divided by this number, within the limits below. Long
-/// waits therefore leave the CPU to other tests.
+/// The pause between two checks is the time waited so far divided by this number, within the limits below. A long wait
+/// therefore leaves the CPU to other tests.
 const CHECK_PAUSE_DIVISOR: u32 = 16;
 const CHECK_PAUSE_MIN: Duration = Duration::from_millis(4);
 const CHECK_PAUSE_MAX: Duration = Duration::from_millis(40);
@@ -463,7 +463,7 @@ pub fn assert_sleeping(pids: &[u32]) {
     wait_for_quiet_pauses(pids, 20);
 }
 
-/// Waits until there have been `count` pauses between checks in which no thread woke up.
+/// Waits until all threads have slept through `count` of the pauses between checks.
 #[track_caller]
 fn wait_for_quiet_pauses(pids: &[u32], count: u32) {
     let (mut before, mut quiet) = (None, 0);

@@ -37,7 +37,7 @@ impl Client {
         Self::on(eventually("a connection", || UnixStream::connect(path).ok()))
     }
 
-    /// A client on a TCP connection.
+    /// Connects to a TCP address.
     #[track_caller]
     pub fn connect_to(address: &str) -> Self {
         let stream = eventually("a connection", || TcpStream::connect(address).ok());
