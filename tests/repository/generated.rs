@@ -114,7 +114,7 @@ fn gitattributes_marks_exactly_the_generated_files() {
 }
 
 #[test]
-fn searches_skip_exactly_the_joined_libraries() {
+fn search_tools_skip_exactly_the_generated_libraries() {
     let lines = include_str!("../../.ignore").lines();
     let skipped: BTreeSet<&str> = lines.filter_map(|line| line.strip_prefix('/')).collect();
     assert_eq!(skipped, joined().collect());

@@ -93,7 +93,7 @@ fn has_target(page: &Path, link: &str) -> bool {
 }
 
 #[test]
-fn each_link_has_its_target() {
+fn every_relative_link_resolves() {
     let mut broken = Vec::new();
     for (page, text) in texts(root()) {
         if !is_markdown(&page) {
