@@ -137,7 +137,7 @@ fn a_broadcast_names_the_result_of_each_worker_with_evidence() {
         "the handler still runs"
     );
     command.wait_for_stderr("alpha/w5 hung: ");
-    // A worker that is merely slow is not given up on.
+    // The broadcast keeps waiting for w6, which is slow but not hung.
     host.make_file("go");
     let ended = command.wait().code(3).says("alpha/w2 failed: exit 3: no disk\n");
     let ended = ended
@@ -276,7 +276,8 @@ fn a_rolling_broadcast_stops_after_failures_and_logs_each_job() {
     host.stop();
 }
 
-/// This happens in `zhit broadcast --joblog log x | head -1`. The formats differ in when they first write to stdout.
+/// This happens in `zhit broadcast --joblog log x | head -1`. Every output format is tested, because each first writes
+/// to stdout at a different time.
 #[test]
 fn the_job_log_is_complete_even_if_stdout_is_closed() {
     let host = Host::new();

@@ -59,8 +59,8 @@ fn a_queued_client_reports_that_nothing_ran_if_its_broker_exits() {
     host.start_broker(&[]);
     let mut client = host.client(&["--wait", "2s", "x"]).start();
     host.wait_for("the client in the queue", |pong| pong.queued == 1);
-    // The client only knows that nothing ran if the broker has answered every OPEN. So let it read the answer to its
-    // first OPEN, then stop it, so that it cannot send another while the broker is exiting.
+    // The client can only be sure that nothing ran if the broker has answered every OPEN. Let the client read the first
+    // answer, then stop the client so that it sends no further OPEN while the broker exits.
     let broker = host.take_broker();
     wait_until_asleep(&[broker.pid(), client.pid()]);
     client.signal(Signal::STOP);

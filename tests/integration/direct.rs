@@ -60,7 +60,8 @@ fn body() -> Vec<u8> {
     words.take(BODY_BYTES / 8).collect::<Vec<_>>().into_flattened()
 }
 
-/// Longer than all other traffic of one round trip, so the relay's byte counters show whether the line went through it.
+/// A line this long outweighs all other traffic of a round trip, so the relay's byte counters show whether it took the
+/// direct route.
 const LONG_LINE: usize = 2000;
 
 /// Starts a client and sends lines until both requests and replies take the direct route. Returns the client and the
@@ -200,8 +201,7 @@ fn a_client_returns_to_a_repaired_direct_route() {
 fn a_client_learns_that_its_worker_died_even_if_the_new_broker_does_not_know_the_client() {
     let mut host = echo_host();
     let relay = start_relay(&host);
-    // The interval is too long for a silence timeout, so only the closed connection can prompt the client to ask the
-    // broker.
+    // With this long interval the client never times out. Only the closed connection can prompt it to ask the broker.
     let (client, _) = client_on_direct_route_with(&host, &relay, &["--interval", "1m", "--patience", NEVER]);
     host.take_broker().end_by(Signal::KILL);
     host.wait_for("the Hit at the next broker", |pong| {
@@ -485,7 +485,7 @@ fn a_slot_keeps_serving_after_a_lent_hit_is_closed() {
     site.stop();
 }
 
-/// Checks protocol rule R2.
+/// Rule R2: on its own socket, a slot accepts only messages that carry its Hit's key and current attach number.
 #[test]
 fn a_slot_ignores_messages_without_its_key_and_attach_number() {
     let host = Host::with_script(1, &[], "echo ran >> $ROOM/ran; cat");

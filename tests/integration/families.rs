@@ -53,8 +53,8 @@ fn only_processes_with_zhit_keep_outlive_a_finished_request() {
     host.stop();
 }
 
-/// zhit recognises sandboxed processes by this limit, and ignores `ZHIT_KEEP` for them. The limit alone must not have
-/// that effect.
+/// zhit marks sandboxed processes with a file lock limit of 0, and does not let them outlive their request with
+/// `ZHIT_KEEP`. An ordinary process that happens to have this limit must still be kept.
 #[test]
 fn a_file_lock_limit_of_zero_does_not_kill_kept_processes() {
     let script = "prlimit --pid $$ --locks=0
@@ -100,8 +100,8 @@ fn a_symlink_that_replaces_the_scratch_directory_is_removed_with_its_hit() {
     host.stop();
 }
 
-/// Every background job is briefly in its request's process group, because setsid(1) only leaves the group after the
-/// fork.
+/// A job that is started with setsid(1) is briefly still in its request's process group, because it only leaves the
+/// group after the fork.
 #[test]
 fn a_finished_request_spares_a_kept_job_that_is_still_in_its_process_group() {
     let script = "sh -c 'echo $$ > $ROOM/left; sleep 1000; :' >/dev/null 2>&1 &

@@ -22,7 +22,8 @@ fn is_stopped(pid: u32) -> bool {
     Stat::of(pid).is_some_and(|stat| stat.state == 'T')
 }
 
-/// Starts a process that stops or dies, depending on `fault`, the first time it reaches `point`.
+/// Starts a process that stops or dies, depending on `fault`, when it reaches `point`. The fault fires only once per
+/// host, in the first process to get there.
 fn start_with_fault(host: &Host, start: Start, point: &str, fault: &str) -> Process {
     start
         .env("ZHIT_FAULT", format!("{point}={fault}"))
@@ -88,8 +89,8 @@ fn a_hit_survives_a_broker_that_dies_while_its_slot_is_stopped() {
 /// The broker reads the worker's state file, and the client reports which requests have run.
 #[test]
 fn a_client_learns_which_requests_a_dead_worker_ran() {
-    // The handler's output is streamed, so the client may print it. Without its end marker, it is still not a complete
-    // answer.
+    // The client may print the handler's output, because it is streamed. The request still counts as unanswered,
+    // because the end of the reply never arrives.
     for (point, message, logged, output_max) in [
         ("Started", "request 1 ran without a complete answer", &[][..], ""),
         ("Answered", "request 1 ran without a complete answer", &["1"], "a"),

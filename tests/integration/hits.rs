@@ -89,7 +89,7 @@ fn close_hit_of_client(wait_of_next: &str) {
     host.stop();
 }
 
-/// The caller's connection is lent to the server when the Hit is closed.
+/// The Hit is closed while the caller's connection is lent to the server.
 #[test]
 fn a_caller_learns_who_closed_its_hit() {
     let site = SocketHost::new(1, &[], &[]);

@@ -1,5 +1,5 @@
-//! Tests of the test harness. Each test runs itself again in a child process, where it behaves like the kind of test
-//! being examined, and then checks what the harness did.
+//! Tests of the test harness. Each test starts a copy of itself in a child process. The copy acts out a scenario, such
+//! as failing or hanging, and the parent checks how the harness handled it.
 
 use std::path::Path;
 use std::{env, fs};

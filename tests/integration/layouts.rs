@@ -75,7 +75,7 @@ fn ping_check_compares_a_new_layout_with_the_current_one() {
     check(&next, &cut)
         .code(2)
         .says("cut.yaml:2:27: pools.render.handler: the shell cannot read the command");
-    // These only get a warning, because the commands might work on other hosts.
+    // These handlers only cause a warning, because they might work on other hosts.
     let file = host.room().join("next.yaml");
     let file = file.to_str().expect("a plain name");
     for (command, doubt) in [

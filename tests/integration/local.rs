@@ -41,8 +41,8 @@ fn the_next_client_removes_the_directory_of_a_killed_client() {
     assert_eq!(left(&host), [] as [PathBuf; 0]);
 }
 
-/// The directory is named after the client's pid. A client that reuses the pid of a killed one finds the leftovers in
-/// its way.
+/// A local client's directory is named after its pid, so a client that reuses the pid of a killed one finds the path
+/// already taken.
 #[test]
 fn a_stale_directory_is_replaced_but_an_unrelated_file_is_left_alone() {
     let host = Host::new();

@@ -256,7 +256,8 @@ fn a_host_whose_address_is_in_use_serves_its_own_clients() {
         let ended = broadcast(&cluster.hosts[0], &["x"]).run();
         ended.stderr.contains("expected 2 = 2 ok").then_some(())
     });
-    // Wait for alpha's report that it can connect again, which arrives over a different connection.
+    // Beta's warning only clears once alpha reports that it can connect again, and that report uses a different
+    // connection.
     beta.wait_for("the end of its trouble", |pong| pong.trouble.is_empty());
     let seen = beta.zhit(&["ping", "beta"]).run().code(0).text();
     assert!(!seen.contains("local only"), "{seen}");
@@ -315,8 +316,8 @@ fn commands_without_a_working_broker_ask_through_another_host() {
     others.into_iter().for_each(Host::stop);
 }
 
-/// A command gives up on a host without a broker much sooner than on a silent broker, and tries the next host. If no
-/// host has a broker, it lists them all.
+/// A command gives up quickly on a host that has no broker, without waiting as it would for a silent broker, and tries
+/// the next host. If no host has a broker, the command lists them all.
 #[test]
 fn commands_skip_hosts_without_a_broker() {
     let mut cluster = Cluster::new(&["alpha", "beta", "delta", "gamma"]);
@@ -405,8 +406,8 @@ fn ping_shows_every_host_and_any_worker_or_slot() {
         let row = text.lines().find(|line| line.starts_with(&format!("{host} ")));
         row.map(|row| row.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
     };
-    // Alpha's broker waits a full patience before it reports gamma as unreachable. On a busy machine, beta may need
-    // just as long to answer.
+    // Retry: alpha's broker waits for `--patience` before it reports gamma as unreachable, and on a busy machine beta
+    // may need just as long to answer.
     let text = eventually("beta to answer, and gamma to be unreachable", || {
         let text = alpha.zhit(&["ping"]).run().code(3).text();
         let is_unreachable = row(&text, "gamma")?

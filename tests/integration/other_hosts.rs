@@ -73,7 +73,7 @@ fn clients_of_a_full_host_use_idle_slots_of_other_hosts() {
     cluster.stop();
 }
 
-/// The handler fails if another handler is running on the same slot.
+/// The handler fails if another handler is running on the same slot, which would mean that the slot was leased twice.
 #[test(alone, wide("floods"))]
 fn many_clients_of_all_hosts_share_all_slots() {
     let script = "mkdir $ROOM/${ZHIT_SLOT#*/} || exit 1; cat; rmdir $ROOM/${ZHIT_SLOT#*/}";

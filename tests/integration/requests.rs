@@ -260,8 +260,8 @@ fn a_full_disk_only_loses_log_lines_and_the_log_later_says_how_many() {
     host.stop();
 }
 
-/// In a systemd service, `/dev/stderr` is such a socket. A pipe may get a reader later, but opening a socket can never
-/// succeed.
+/// In a systemd service, `/dev/stderr` is a socket. Unlike a pipe, which may get a reader later, a socket can never be
+/// opened as a file.
 #[test]
 fn a_worker_refuses_a_socket_as_its_access_log() {
     let host = Host::new();

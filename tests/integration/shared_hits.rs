@@ -222,7 +222,8 @@ fn an_unused_hit_ends_after_its_ttl() {
     host.stop();
 }
 
-/// Anyone who can reach a broker can read the ids of its Hits, so an id is enough to close a Hit but not to use it.
+/// Anyone who can reach a broker can read the ids of its Hits, so an id must not allow sending requests. It does allow
+/// closing the Hit.
 #[test]
 fn the_id_that_ping_shows_can_close_a_hit_but_not_use_it() {
     let host = host_with_counter();

@@ -114,7 +114,7 @@ fn a_client_that_does_not_wait_gets_an_idle_slot_from_a_slow_broker() {
     host.broker().signal(Signal::STOP);
     let client = host.client(&["--liveness", "100", "--wait", "0s", "x"]).start();
     wait_until_asleep(&[client.pid()]);
-    // This second client keeps the broker stopped for longer than a client's minimum wait.
+    // Use a second client as a timer, so that the broker stays stopped for longer than a client's minimum wait.
     host.client(&["--wait", "500ms", "x"]).run().code(4);
     host.broker().signal(Signal::CONT);
     client.wait().code(0).quiet().wrote("World\n");

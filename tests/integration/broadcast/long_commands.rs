@@ -62,7 +62,7 @@ fn a_stopped_worker_does_not_start_a_command_after_its_deadline() {
         .code(124)
         .says("may still run on alpha/w2");
     // The worker's deadline is slightly later than the sender's, because the request took time to reach the broker.
-    // This second timeout lets it pass.
+    // Wait for it to pass by letting a second broadcast time out.
     patient_broadcast(&host, &["--timeout", "1s", "true"]).run().code(124);
     all[1].signal(Signal::CONT);
     patient_broadcast(&host, &["test -e w1 -a ! -e w2"]).run().code(0);

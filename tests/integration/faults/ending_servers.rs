@@ -113,7 +113,7 @@ fn end_worker_during_request(limit: Duration) {
     }
 }
 
-/// The handler already had the whole grace period to finish. It does not get as long again between SIGTERM and SIGKILL.
+/// The handler already had the whole grace period to finish, so SIGKILL follows SIGTERM after a shorter wait.
 #[test(wide("real time"))]
 fn a_handler_that_ignores_sigterm_gets_no_second_grace() {
     let mut host = Host::with_script(1, &["--grace", "5s"], IGNORES_SIGTERM);

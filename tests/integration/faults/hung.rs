@@ -94,8 +94,8 @@ fn stopped_workers_delay_the_kill_of_a_hung_broker() {
         worker.signal(Signal::STOP);
     }
     signal(broker, Signal::STOP);
-    // Three votes out of eight are not a majority. After twice the patience, the stopped workers no longer count (rule
-    // L13).
+    // Three votes out of eight are not a majority. After twice the `--patience`, the stopped workers no longer count
+    // (rule L13).
     let why = wait_for_incident(&host, "no majority");
     assert!(
         why.contains("of 8 workers") && why.contains("5 votes are needed"),

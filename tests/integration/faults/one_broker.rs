@@ -170,14 +170,14 @@ fn workers_replace_a_killed_broker_and_lose_no_hit() {
     host.stop();
 }
 
-/// Without the pause, the worker would spawn a process every few milliseconds.
+/// Without a backoff, the worker would spawn a broker every few milliseconds.
 #[test(wide("real time"))]
 fn a_worker_backs_off_and_logs_it_if_its_brokers_keep_dying() {
     let mut host = host_with_elected_broker("cat");
     let log = host.runtime_dir().join("broker.log");
     let note = format!("the reason may be in {}", log.display());
-    // A death only counts if the worker had reached that broker, so wait for it to register before each kill. On a busy
-    // machine, some brokers also live too long to count.
+    // Kill each broker once the worker has registered with it, because only then does the worker count it as having
+    // served. Keep trying, since on a busy machine some brokers live too long to trigger the backoff.
     let mut last = 0;
     eventually("the note on the pause", || {
         if host.worker().has_said(&note) {

@@ -234,7 +234,8 @@ fn a_hit_outlives_its_broker_and_the_removal_of_its_workers_files() {
     }
 }
 
-/// The first worker to notice the removal creates a new lock file and starts a broker. The other worker is not in that file yet.
+/// The first worker to notice the removal creates a new lock file and starts a broker. The other worker holds no lock
+/// in the new file yet, but must not be taken for dead.
 #[test]
 fn hits_outlive_the_removal_of_the_lock_file() {
     let mut host = Host::new();

@@ -29,7 +29,7 @@ pub(super) enum Verb {
     Chatter,
     /// Replies when SIGINT or SIGTERM arrives.
     TooLate,
-    /// Never replies, and dies of either signal.
+    /// Never replies, and dies of SIGINT or SIGTERM.
     Never,
     /// Never replies. Both the program and its child ignore SIGINT and SIGTERM.
     Deaf,

@@ -126,7 +126,8 @@ impl Settings {
         self.several_slots && (self.keep == Keep::Reset || self.warm)
     }
 
-    /// Whether the next request has to wait for a program to start, and that program survives if the client gives up.
+    /// Whether, with these settings, the next request has to wait for a program to start, and that program keeps
+    /// starting even if the client gives up.
     pub(super) fn spares_next_start(&self) -> bool {
         let has_start_up = self.ends == Ends::Mark || self.init;
         let may_find_another = self.warm || self.several_slots;

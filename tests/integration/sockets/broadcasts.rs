@@ -5,7 +5,7 @@ use support::cluster::short_patience;
 use support::host::{Ended, Host, eventually};
 use support::site::{Client, SocketHost, server, text};
 
-/// Worker flags that make it notice a hung server quickly.
+/// Flags that make a worker notice a hung server quickly.
 fn impatient() -> Vec<&'static str> {
     [&short_patience("300ms")[..], &["--broadcast-to-server"]].concat()
 }
@@ -130,8 +130,8 @@ fn a_broadcast_does_not_wait_for_a_new_server_while_the_old_one_serves() {
     host.stop();
 }
 
-/// The broadcast sits in the server's accept queue, which from the outside looks just like a Hit waiting for a hung
-/// server.
+/// The broadcast stays in the server's accept queue. The worker must not mistake that for a hung server that has
+/// stopped accepting Hits.
 #[test(wide("real time"))]
 fn a_server_without_a_thread_for_broadcasts_is_not_replaced() {
     let mut host = Host::new();

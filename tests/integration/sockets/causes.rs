@@ -25,8 +25,8 @@ fn a_report_does_not_rule_out_a_crash_behind_a_wrapper() {
     }
 }
 
-/// This caller learns the cause from the broker rather than the slot. The same happens to a caller if the slot's
-/// message is lost.
+/// The second caller learns the cause from the broker rather than from the slot. So would a caller whose message from
+/// the slot was lost.
 #[test]
 fn the_next_caller_of_a_session_on_another_host_learns_the_cause() {
     let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();

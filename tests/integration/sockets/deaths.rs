@@ -277,8 +277,9 @@ fn wait_until_passed(site: &SocketHost) {
     });
 }
 
-/// This build of the server dies as soon as it reads new bytes from the caller's connection. That tests the gap between
-/// a thread's first read and the start of the request, where threads are often preempted on a busy machine.
+/// This build of the server dies as soon as it reads new bytes from the caller's connection, so the first request only
+/// succeeds if it is delivered along with the connection. That matters because on a busy machine, a thread often stalls
+/// between its first read and the start of the request.
 #[test]
 fn the_first_request_reaches_the_server_together_with_the_connection() {
     let flags = ["-U_FORTIFY_SOURCE", "-Drecv=die_at_recv"];

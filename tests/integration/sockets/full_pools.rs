@@ -28,7 +28,7 @@ fn fill(site: &SocketHost, count: usize) -> Vec<Client> {
     first.send(b"t");
     let mut callers = vec![first, caller(site)];
     wait_for_waiting(site, 1);
-    // Wait for the listener to read its permit from the broker.
+    // Wait for the listener to read the broker's permit, which lets it queue further callers itself.
     wait_until_asleep(&[site.listener.pid()]);
     callers.extend((1..count).map(|_| caller(site)));
     wait_for_waiting(site, count);
@@ -60,8 +60,8 @@ fn finish_all(mut callers: Vec<Client>) -> Vec<usize> {
     (0..callers.len()).map(|_| finish_next(&mut callers)).collect()
 }
 
-/// If the machine stalls, the listener's permit expires. The broker then decides the order and gives each caller a
-/// lease, so only callers without one are checked.
+/// Only callers without a lease are checked. If the machine stalls, the listener's permit to queue callers expires, and
+/// the broker then decides the order and gives each caller a lease.
 #[test]
 fn a_caller_without_a_lease_overtakes_no_other() {
     let site = SocketHost::new(1, &[], &PATIENT);
@@ -80,7 +80,7 @@ fn a_caller_without_a_lease_overtakes_no_other() {
     site.stop();
 }
 
-/// Runs alone, because all callers must be served within the one second that the listener's permit lasts.
+/// Runs alone, because all callers must be served before the listener's one-second permit to queue them expires.
 #[test(alone, wide("real time"))]
 fn callers_are_served_in_order_and_most_need_no_lease() {
     let site = SocketHost::new(1, &[], &PATIENT);

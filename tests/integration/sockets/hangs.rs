@@ -17,7 +17,7 @@ fn callers_avoid_a_stopped_server_until_it_answers_again() {
     let path = path.to_str().expect("a path");
     let mut other = host.run_program(server(), &[path]).start();
     other.wait_for_stderr("server up");
-    // Disable the patience, or the worker would report a different reason once it expired.
+    // Make `--patience` unlimited, or the worker would report a different reason once it expired.
     let timing = ["--grace", "200ms", "--patience", NEVER];
     host.start_worker(&[&timing, &["--slots", "2", "--connect", path][..]].concat());
     host.wait_for("both servers", |pong| {

@@ -118,7 +118,7 @@ fn a_caller_for_the_slot_of_a_replaced_worker_gets_another_one() {
     site.host.wait_for_slots(1);
     site.host.take_worker().end_by(Signal::TERM).code(0);
     site.host.start_worker(&["--server", "--", server()]);
-    // Run one Hit, because the new slot only accepts connections from listeners after its first.
+    // Run one Hit first, because a slot does not accept connections from listeners until then.
     site.host.client(&["t"]).run().code(0);
     site.listener.signal(Signal::CONT);
     wait_until_asleep(&[site.listener.pid()]);
@@ -138,7 +138,7 @@ fn replace_worker_of_caller(site: &mut SocketHost, before: impl FnOnce(&mut Proc
     worker.signal(Signal::STOP);
     let mut client = site.connect();
     client.send(b"t");
-    // Let time pass: a second caller, which the listener handles after the first, waits for a pool that does not exist.
+    // Let several intervals pass, by waiting for a later caller to time out on a pool that does not exist.
     let mut second = site.connect();
     second.choose("pool=none\nwait=200ms");
     second.send(b"t");
@@ -150,7 +150,7 @@ fn replace_worker_of_caller(site: &mut SocketHost, before: impl FnOnce(&mut Proc
     assert!(text(client.reply()).ends_with("request 1"));
 }
 
-/// Repeated, because each dead worker leaves a state file behind and the next worker reuses its number.
+/// Runs several rounds, because each dead worker leaves a state file behind and the next worker reuses its number.
 #[test(wide("slow repetitions"))]
 fn a_caller_gets_another_slot_if_its_worker_dies_before_its_hit_begins() {
     let mut site = SocketHost::new(1, &[], &SHORT_INTERVAL);

@@ -31,8 +31,8 @@ fn a_crash_after_the_last_request_is_traced_to_its_caller() {
     let report = site.host.runtime_dir().join(format!("crashes/w1-{pid}.zhit.txt"));
     // The list of Hits ends with an empty line.
     let report = wait_for_text(&report, "\n\n");
-    // Match only the end of the line. If the worker notices the exit first, the slot is still reported as having the
-    // Hit.
+    // Match only part of the line, because its wording depends on a race: if the worker notices the exit first, the
+    // slot still has the Hit.
     assert!(report.contains(" after request 1 of Hit"), "{report}");
     stop(site);
 }

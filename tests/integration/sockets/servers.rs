@@ -36,14 +36,14 @@ fn a_hung_server_is_replaced_but_may_finish_its_other_hits() {
     site.stop();
 }
 
-/// Profilers and interval timers send signals to the server all the time.
+/// Profilers and interval timers send such signals to a server.
 #[test]
 fn a_signal_for_the_server_starts_no_thread() {
     let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
     let pid: i32 = text(client.ask(b"i")).parse().expect("a pid");
     let threads = || fs::read_dir(format!("/proc/{pid}/task")).expect("a process").count();
-    // Wait for the spare thread for the next Hit, which starts shortly after this Hit's thread.
+    // Wait until the server has started its spare thread for the next Hit, which happens shortly after this Hit begins.
     let before = eventually("the next thread", || Some(threads()).filter(|count| *count == 3));
     for _ in 0..20 {
         kill_process(Pid::from_raw(pid).expect("a pid"), Signal::USR1).expect("a running server");

@@ -1,5 +1,5 @@
-//! A server that is waiting for a slow caller does not count as hung, unless its call still does not return after the
-//! caller is cut off.
+//! A server that is waiting for a slow caller does not count as hung. It does if its call still has not returned after
+//! zhit has disconnected that caller.
 
 use std::fs;
 
@@ -112,7 +112,8 @@ fn trial_ignores(route: Route, request: &[u8]) {
     let mut site = site(route, &["--slots", "1"]);
     let old = text(site.connect().ask(b"i"));
     site.host.worker().signal(Signal::HUP);
-    // Stall twice. A new server waits a second for its first Hit, so the first caller may still go to the old one.
+    // Stall two callers. A new server only gets its first Hit after a second, so the first caller may still go to the
+    // old server.
     for count in 1..=2 {
         let caller = stall(&site, request);
         wait_for_deadlines(&site, count);

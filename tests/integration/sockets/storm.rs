@@ -36,7 +36,7 @@ const OVERTIME_CALLERS: u64 = 10_000;
 /// The minimum duration of a run without faults.
 const CALM: Duration = Duration::from_secs(2);
 
-/// The time between reloads. Longer than the second that a new version waits for its first caller.
+/// The time between reloads. It must exceed one second, because a new version waits that long for its first caller.
 const RELOAD_EVERY: Duration = Duration::from_millis(1500);
 
 const ON_DEMAND: [&str; 6] = ["--processes", "8", "--min-processes", "0", "--shrink-after", "50ms"];

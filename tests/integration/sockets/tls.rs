@@ -21,7 +21,7 @@ const LISTENER: &str = "listener";
 pub(super) struct Tls {
     pub(super) listener_flags: Vec<String>,
     client: Arc<ClientConfig>,
-    /// A client that trusts the listener, but has no certificate.
+    /// The configuration of a client that trusts the listener but has no certificate of its own.
     stranger: Arc<ClientConfig>,
 }
 

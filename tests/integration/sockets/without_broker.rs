@@ -35,8 +35,8 @@ fn served_caller(site: &SocketHost) -> Client {
 /// the stopped broker would be stuck there.
 #[test]
 fn no_caller_asks_a_host_whose_worker_has_ended() {
-    // Use the default timing, because the listener asks each broker only once, and a broker forgets it after twenty of
-    // the layout's intervals.
+    // Keep the default timing. The listener contacts each broker only once, and a broker forgets a listener after
+    // twenty intervals, as set in the layout.
     let cluster = Cluster::new(&HOSTS).with_default_timing();
     let (mut cluster, site) = start_in(cluster, &["--interval", "1h", "--patience", "1h"]);
     drop([served_caller(&site), served_caller(&site)]);

@@ -97,7 +97,7 @@ impl Record {
 }
 
 impl Player<'_> {
-    /// Runs the caller's steps until they are done or the Hit ends.
+    /// Runs the caller's steps until they are done or the Hit ends. Drop the `Wire` afterwards to disconnect.
     pub(super) fn play(mut self, ttl: &str) -> Result<Record, String> {
         match self.play_steps(ttl) {
             Ok(()) => Ok(self.record),

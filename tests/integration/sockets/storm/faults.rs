@@ -59,7 +59,6 @@ pub(super) struct Faults {
 }
 
 impl Default for Faults {
-    /// No faults.
     fn default() -> Self {
         Self {
             round: Vec::new(),

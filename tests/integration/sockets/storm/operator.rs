@@ -16,7 +16,6 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 const TRIAL_WAITS: &str = "and served none, so it gets one Hit every";
 
 pub(super) struct Operator {
-    /// The names of the hosts.
     names: &'static [&'static str],
     /// Whether every command must succeed. Commands may fail while processes are being killed.
     is_strict: bool,
@@ -86,8 +85,8 @@ impl Operator {
         });
     }
 
-    /// Reloads hosts whose trial is stuck. Some callers fail on purpose, and a trial that gets one of them never gets
-    /// another Hit, because the grace period of the calm storm never expires.
+    /// Reloads hosts on which a new server's trial is stuck. Some callers fail on purpose. A server that fails its
+    /// trial Hit waits one grace period for the next, and in the calm storm the grace period never expires.
     fn repeat_failed_trials(&self, desk: &Host) {
         for host in self.names {
             if desk.zhit(&["ping", host]).run().text().contains(TRIAL_WAITS) {
@@ -111,8 +110,8 @@ impl Operator {
     }
 }
 
-/// Waits for a command, allowing it its whole `--wait`. A drain can take that long, because it waits for a session's
-/// callers and then possibly for its ttl.
+/// Waits for a command to exit, for up to `WAIT_MAX`. A drain can take that long, because it waits for a session's
+/// callers and then possibly for the session's ttl.
 fn wait_for_end(mut command: Process) -> Ended {
     let until = clock::now() + WAIT_MAX;
     let has_ended = || (!command.is_running()).then_some(());

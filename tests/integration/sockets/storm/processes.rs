@@ -108,7 +108,7 @@ pub(super) struct Processes {
 
 impl Processes {
     /// Starts one host, with a worker for each server and a listener for each address. `flags` are passed to the
-    /// workers.
+    /// workers, and `cheat` to the servers.
     pub(super) fn start(servers: &[Server], slots: u32, flags: &[&str], cheat: &str) -> (Self, Addresses) {
         Self::start_hosts(vec![Host::new()], servers, slots, flags, cheat)
     }
