@@ -1,257 +1,175 @@
-//! Judges a worker by the results of its requests: how many have failed in a row, and whether it steps back (rule Q6). Pure.
+//! Decides whether a worker can serve (rules Q4 and Q6), and whether its last reload works. Pure.
 //!
-//! | event | failures in a row | stepping back |
+//! [`Health`] takes [`Event`]s from all of the worker's threads, and answers with one [`Report`].
+//!
+//! | module | knows | effect |
 //! |---|---|---|
-//! | a request succeeds | start over | ends |
-//! | a request fails | one more | ends, unless the disk is full |
-//! | the program crashes, or exits with 126 or 127 | one more | begins with the fifth such Hit in a row |
-//! | zhit cannot start the program, or refuses the request | one more | unchanged |
-//! | a failed Hit leaves no free space | | begins |
-//! | a reload | | ends, unless the disk is full |
+//! | `program` | whether the program can start | Hits go to any other worker |
+//! | `shortages` | what the host lacks | the same if a start failed; otherwise the worker steps back |
+//! | `results` | how requests have ended | the worker steps back after five crashed Hits |
+//! | `probes` | how often a worker that steps back gets a Hit | |
+//! | `start_test` | whether a reused program starts after a reload | the reload is refused |
+//! | `report` | how these combine with each other, and with the state of the servers | |
+
+mod probes;
+mod program;
+mod report;
+mod results;
+mod shortages;
+mod start_test;
 
 use std::time::Duration;
 
+pub use self::probes::PROBE_PAUSE_MAX;
+use self::probes::Probes;
+use self::program::Program;
+pub use self::report::{ReloadReport, Report, ServerCondition, Surroundings};
+use self::results::Results;
+pub use self::results::{IN_A_ROW, RequestResult};
+use self::shortages::Shortages;
+pub use self::start_test::{Availability, StartTest};
+use crate::protocol::Moment;
 use crate::protocol::message::{Failures, Setback};
-use crate::protocol::mutation::{Rule, is_off};
-use crate::protocol::{Moment, Status};
 
-/// This many failed requests in a row deserve a note, and this many crashed Hits make a worker step back. Fewer happen with bad input alone.
-pub const IN_A_ROW: u64 = 5;
-
-/// The shortest pause between two probes. Doubling a `grace` of zero would get nowhere.
-const PROBE_PAUSE_MIN: Duration = Duration::from_secs(1);
-
-/// The longest pause between two probes, which bounds how long a repaired worker stays unused.
-pub const PROBE_PAUSE_MAX: Duration = Duration::from_secs(300);
-
-/// How a request ended. A request that its client cancelled has no result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RequestResult {
-    /// The request succeeded.
-    Succeeded,
-    /// The program ran, and the request failed with this status. `None` means that the reply was lost.
-    Failed(Option<Status>),
-    /// The program crashed or could not run.
-    Crashed {
-        /// `None` if the reply was lost.
-        status: Option<Status>,
-        /// Whether this Hit or this crash has already been counted. Each counts only once.
-        is_repeat: bool,
+/// Something that one of the worker's threads has observed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// The program's file was checked. Contains why it cannot be started, or `None` if it looks fine.
+    FileChecked(Option<String>),
+    /// A start succeeded, or the worker switched to another program. Either makes the last failed start irrelevant.
+    FailureOutdated,
+    /// A start failed because of the program itself.
+    StartFailed(String),
+    /// A start failed because the host lacks a resource.
+    StartLacked(String),
+    /// A probe repeated the steps of a start. Contains the resource that is still lacking, if any.
+    ResourcesProbed(Option<String>),
+    /// zhit's directories were checked. Contains the one that is full, if any.
+    SpaceChecked(Option<String>),
+    /// This many requests in a row had this result.
+    Requests(u64, RequestResult),
+    /// A reload gives the new program a fresh start.
+    Reloaded {
+        /// The pause before the first probe, if the worker steps back.
+        grace: Duration,
     },
-    /// The request never reached the program.
-    NotRun(Status),
 }
 
-/// The requests that have failed since the last success.
-#[derive(Clone, Copy, Debug)]
-struct Streak {
-    count: u64,
-    first_at: Moment,
-    last_at: Moment,
-    last_status: Option<Status>,
+/// The effect of an event. The broker must hear of each, and all but [`Detail`](Self::Detail) belong in the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// The program's file cannot be started, for this reason.
+    FileUnusable(String),
+    /// The program's file looks fine again.
+    FileUsable,
+    /// Starts fail for lack of this resource.
+    ShortageBegan(String),
+    /// The host has the resources for a start again.
+    ShortageEnded,
+    /// The worker steps back, because this directory is full.
+    OutOfSpace(String),
+    /// The worker steps back, because its program keeps crashing.
+    KeepsCrashing,
+    /// The worker no longer steps back.
+    Recovered,
+    /// Another part of the report has changed.
+    Detail,
 }
 
-/// The pause between the probing Hits of a worker that steps back.
-#[derive(Clone, Copy, Debug)]
-struct Probes {
-    pause: Duration,
-    /// When the pause was last set.
-    since: Moment,
-}
-
-/// The recent results of one worker.
+/// What a worker knows about its own ability to serve.
 #[derive(Clone, Debug, Default)]
 pub struct Health {
-    grace: Duration,
-    streak: Option<Streak>,
-    crashed_hits: u64,
-    is_out_of_space: bool,
-    /// `None` unless the worker steps back.
-    probes: Option<Probes>,
+    program: Program,
+    shortages: Shortages,
+    results: Results,
+    probes: Probes,
 }
 
 impl Health {
     /// A healthy worker. If it steps back, its first probe follows after `grace`.
     pub fn new(grace: Duration) -> Self {
         Self {
-            grace,
+            probes: Probes::new(grace),
             ..Self::default()
         }
     }
 
-    /// Gives the new program a fresh start.
-    pub fn on_reload(&mut self, now: Moment, grace: Duration) {
-        self.grace = grace;
-        self.crashed_hits = 0;
-        self.probes = None;
-        self.update_probes(now);
-    }
-
-    /// Records `count` requests in a row that had this result.
-    pub fn on_requests(&mut self, now: Moment, count: u64, result: RequestResult) {
-        match result {
-            RequestResult::Succeeded => {
-                self.streak = None;
-                self.crashed_hits = 0;
-                self.is_out_of_space = false;
+    /// Handles an event, and returns its effect if it has one.
+    pub fn on(&mut self, now: Moment, event: Event) -> Option<Change> {
+        let (setback, pause) = (self.setback(), self.probe_pause());
+        match event {
+            Event::FileChecked(problem) => return self.program.on_file_checked(problem),
+            Event::FailureOutdated => return self.program.forget_failure(),
+            Event::StartFailed(cause) => return Some(self.program.on_start_failed(now, cause)),
+            Event::StartLacked(cause) => return self.shortages.on_start_lacked(cause),
+            Event::ResourcesProbed(lacking) => return self.shortages.on_probe(lacking),
+            Event::SpaceChecked(full) => self.shortages.full_directory = full,
+            Event::Requests(count, result) => self.on_requests(now, count, result),
+            Event::Reloaded { grace } => {
+                self.results.on_reload();
+                self.probes = Probes::new(grace);
             }
-            RequestResult::Failed(status) => {
-                self.add_failures(now, count, status);
-                self.crashed_hits = 0;
-            }
-            RequestResult::Crashed { status, is_repeat } => {
-                self.add_failures(now, count, status);
-                self.crashed_hits += u64::from(!is_repeat);
-            }
-            RequestResult::NotRun(status) => self.add_failures(now, count, Some(status)),
         }
-        self.lengthen_pause(now);
-        self.update_probes(now);
-    }
-
-    /// Records whether zhit's directories are full. Check this after removing a failed Hit's files, and regularly while they are full.
-    pub fn on_space(&mut self, now: Moment, is_full: bool) {
-        self.is_out_of_space = is_full;
-        self.update_probes(now);
-    }
-
-    fn add_failures(&mut self, now: Moment, count: u64, last_status: Option<Status>) {
-        let (before, first_at) = self.streak.map_or((0, now), |streak| (streak.count, streak.first_at));
-        self.streak = Some(Streak {
-            count: before.saturating_add(count),
-            first_at,
-            last_at: now,
-            last_status,
-        });
-    }
-
-    /// Doubles the pause after a failed probe. The worker also gets Hits for which no healthy slot is free, and a burst of those must not
-    /// count as many probes. Half a pause suffices as the distance, because a probe may fail faster than the Hit before it.
-    fn lengthen_pause(&mut self, now: Moment) {
-        if let Some(probes) = &mut self.probes
-            && now.since(probes.since) >= probes.pause / 2
-            && !is_off(Rule::SteadyProbes)
-        {
-            probes.pause = (probes.pause * 2).min(PROBE_PAUSE_MAX);
-            probes.since = now;
+        self.probes.follow(now, self.setback().is_some());
+        if self.setback() == setback {
+            return (self.probe_pause() != pause).then_some(Change::Detail);
         }
+        Some(match &self.shortages.full_directory {
+            Some(directory) => Change::OutOfSpace(directory.clone()),
+            None if self.results.keeps_crashing() => Change::KeepsCrashing,
+            None => Change::Recovered,
+        })
     }
 
-    fn update_probes(&mut self, now: Moment) {
-        if self.setback().is_none() {
-            self.probes = None;
-        } else if self.probes.is_none() {
-            let pause = self.grace.clamp(PROBE_PAUSE_MIN, PROBE_PAUSE_MAX);
-            self.probes = Some(Probes { pause, since: now });
+    fn on_requests(&mut self, now: Moment, count: u64, result: RequestResult) {
+        self.results.on_requests(now, count, result);
+        if result == RequestResult::Succeeded {
+            self.shortages.full_directory = None;
         }
+        self.probes.on_failure(now);
     }
 
-    /// Why the worker steps back, if it does.
+    /// Whether a start is likely to succeed. If not, new Hits should go to other workers (rule Q4).
+    pub fn can_start(&self, now: Moment) -> bool {
+        self.program.can_start(now) && !self.needs_resource_probe()
+    }
+
+    /// Whether a slot may offer itself to a listener. If not, the broker must choose the slots (rules Q4 and Q6).
+    pub fn may_offer(&self, now: Moment, are_servers_failing: bool) -> bool {
+        self.can_start(now) && self.setback().is_none() && !are_servers_failing
+    }
+
+    /// Whether the worker must keep probing for the resource that a start lacked.
+    pub const fn needs_resource_probe(&self) -> bool {
+        self.shortages.of_start().is_some()
+    }
+
+    /// Whether the worker must keep checking its free space.
+    pub const fn needs_space_check(&self) -> bool {
+        self.shortages.full_directory.is_some()
+    }
+
+    /// Why the worker steps back, unless the reason is a refused version.
     pub const fn setback(&self) -> Option<Setback> {
-        if self.is_out_of_space {
+        if self.shortages.full_directory.is_some() {
             Some(Setback::NoSpace)
-        } else if self.crashed_hits >= IN_A_ROW {
+        } else if self.results.keeps_crashing() {
             Some(Setback::CannotRun)
         } else {
             None
         }
     }
 
-    /// How long the broker should wait between two Hits while healthy workers have room; `None` unless the worker steps back.
+    /// How long the broker should wait between two Hits while healthy workers have room; `None` without a [setback](Self::setback).
     pub fn probe_pause(&self) -> Option<Duration> {
-        self.probes.map(|probes| probes.pause)
+        self.probes.pause()
     }
 
     /// The failures since the last success, for a heartbeat.
     pub fn failures(&self, now: Moment) -> Option<Failures> {
-        self.streak.map(|streak| Failures {
-            count: streak.count,
-            first_ago_ms: now.since(streak.first_at).as_millis() as u64,
-            last_ago_ms: now.since(streak.last_at).as_millis() as u64,
-            last_status: streak.last_status.map(Status::to_wire),
-        })
+        self.results.failures(now)
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::RequestResult::{Crashed, Failed, NotRun, Succeeded};
-    use super::*;
-
-    const GRACE: Duration = Duration::from_secs(10);
-    const CRASH: RequestResult = Crashed {
-        status: Some(Status::Exit(127)),
-        is_repeat: false,
-    };
-
-    const fn at(seconds: u64) -> Moment {
-        Moment::from_micros(seconds * 1_000_000)
-    }
-
-    fn after(results: &[RequestResult]) -> Health {
-        let mut health = Health::new(GRACE);
-        for result in results {
-            health.on_requests(at(100), 1, *result);
-        }
-        health
-    }
-
-    #[test]
-    fn five_crashed_hits_count_unless_the_program_answers_in_between() {
-        let repeat = Crashed {
-            status: None,
-            is_repeat: true,
-        };
-        for (between, steps_back) in [
-            (Succeeded, false),
-            (Failed(Some(Status::Exit(1))), false),
-            (Failed(Some(Status::Deadline)), false),
-            (NotRun(Status::Refused), true),
-            (repeat, true),
-        ] {
-            assert_eq!(after(&[CRASH, CRASH, between, CRASH, CRASH]).setback(), None);
-            let health = after(&[CRASH, CRASH, between, CRASH, CRASH, CRASH]);
-            assert_eq!(health.setback().is_some(), steps_back, "{between:?}");
-        }
-    }
-
-    #[test]
-    fn only_probes_double_the_pause_and_a_reload_ends_it() {
-        let mut health = after(&[CRASH; 50]);
-        let mut now = at(100);
-        for seconds in [10, 20, 40, 80, 160, 300, 300] {
-            assert_eq!(health.probe_pause(), Some(Duration::from_secs(seconds)));
-            now += Duration::from_secs(seconds);
-            health.on_requests(now, 1, CRASH);
-            health.on_requests(now, 1, CRASH);
-        }
-        health.on_reload(now, GRACE);
-        assert_eq!((health.setback(), health.probe_pause()), (None, None));
-    }
-
-    #[test]
-    fn a_full_disk_outlasts_failures_and_reloads() {
-        let mut health = after(&[]);
-        health.on_space(at(100), true);
-        health.on_requests(at(101), 1, Failed(Some(Status::Exit(1))));
-        health.on_reload(at(102), GRACE);
-        assert_eq!(health.setback(), Some(Setback::NoSpace));
-        let mut freed = health.clone();
-        freed.on_space(at(103), false);
-        health.on_requests(at(103), 1, Succeeded);
-        assert_eq!([health.probe_pause(), freed.probe_pause()], [None; 2]);
-    }
-
-    #[test]
-    fn failures_add_up_until_a_success() {
-        let mut health = after(&[Failed(None), Succeeded, CRASH]);
-        health.on_requests(at(103), 4, Failed(Some(Status::Exit(2))));
-        let failures = Failures {
-            count: 5,
-            first_ago_ms: 4000,
-            last_ago_ms: 1000,
-            last_status: Some(2),
-        };
-        assert_eq!(health.failures(at(104)), Some(failures));
-    }
-}
+mod tests;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tracing::{info, warn};
 use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
+use zhit_core::health;
 use zhit_core::protocol::limits::{LIVENESS_MIN, MESSAGES_PER_TURN_MAX};
 use zhit_core::protocol::message::{
     Answer, Demand, Disconnect, LayoutState, Manage, Ping, Register, Registered, ServerState, Setback,
@@ -86,7 +87,6 @@ struct Report {
     trouble: String,
     unstarted: u32,
     is_exiting: bool,
-    is_failing: bool,
     setback: Option<Setback>,
     probe_pause: Option<Duration>,
     layout: LayoutState,
@@ -173,7 +173,7 @@ impl Control {
         }
         self.servers.turn();
         if let Some(test) = &self.worker.reloadable().start_test {
-            test.turn(clock::now(), self.slots.len());
+            test.lock().on_tick(clock::now(), self.slots.len());
         }
         self.check_state();
         if let Some(watch) = &mut self.watch {
@@ -345,20 +345,21 @@ impl Control {
     /// Notifies the broker as soon as the worker's state changes, so that new Hits go to slots that can serve them.
     fn check_state(&mut self) {
         let servers = self.worker.servers.readiness();
-        let lacks_program = self.worker.program.is_missing(clock::now());
+        let health::Report {
+            server,
+            trouble,
+            setback,
+            probe_pause,
+            reload,
+        } = self.reloads.report();
         let report = Report {
-            server: if lacks_program {
-                ServerState::NoProgram
-            } else {
-                servers.state
-            },
-            trouble: self.reloads.trouble().unwrap_or(servers.trouble),
+            server,
+            trouble,
             unstarted: servers.unstarted,
             is_exiting: servers.is_exiting,
-            is_failing: self.worker.servers.is_failing(),
-            setback: self.worker.journals.health.setback(),
-            probe_pause: self.worker.journals.health.probe_pause(),
-            layout: self.reloads.state(),
+            setback,
+            probe_pause,
+            layout: self.reloads.state(reload),
             is_quiet: self.worker.host_drain.is_quiet(),
             demand: servers.demand,
             existing: servers.existing,
@@ -382,7 +383,7 @@ impl Control {
         }
         let mut processes = self.servers.describe();
         processes.setback = self.report.setback;
-        processes.probe_pause_ms = self.report.probe_pause.map(milliseconds).or(processes.probe_pause_ms);
+        processes.probe_pause_ms = self.report.probe_pause.map(milliseconds);
         Register {
             server: self.report.server,
             trouble,

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use super::start_test::StartTest;
+use super::start_test::SharedStartTest;
 use super::{ProgramDir, ReloadableOptions};
 
 /// The reloadable options, together with the resources that were created for them.
@@ -11,7 +11,7 @@ pub(super) struct Generation {
     pub(super) options: ReloadableOptions,
     pub(super) dir: ProgramDir,
     /// `None` before the first reload, and for handlers that cannot be tested.
-    pub(super) start_test: Option<Arc<StartTest>>,
+    pub(super) start_test: Option<Arc<SharedStartTest>>,
 }
 
 impl Generation {
@@ -24,8 +24,8 @@ impl Generation {
     }
 
     /// The start test, if no slot has taken it on yet.
-    pub(super) fn unclaimed_test(&self) -> Option<&Arc<StartTest>> {
-        self.start_test.as_ref().filter(|test| test.needs_slot())
+    pub(super) fn unclaimed_test(&self) -> Option<&Arc<SharedStartTest>> {
+        self.start_test.as_ref().filter(|test| test.lock().needs_slot())
     }
 }
 

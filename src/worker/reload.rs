@@ -4,12 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tracing::{error, info, warn};
-use zhit_core::protocol::message::{LayoutState, Outcome, Setback};
+use zhit_core::health::{Event, Health, ReloadReport, Report};
+use zhit_core::protocol::message::{LayoutState, Outcome};
 
 use super::generation::Generation;
 use super::handler::{cannot_start_handler, cannot_start_server};
 use super::shared::Worker;
-use super::start_test::StartTest;
+use super::start_test::SharedStartTest;
 use super::{FixedOptions, ProgramDir, WorkerOptions};
 use crate::layout::{Handler, OnBroadcast, Tracker, read_file};
 use crate::os::{clock, start_dir};
@@ -102,7 +103,7 @@ impl Reloads {
         }
         self.worker.check_program(&self.worker.reloadable());
         self.worker.probe_resources();
-        self.worker.journals.health.recheck_space();
+        self.worker.health.recheck_space();
     }
 
     /// Whether a waiting update may still take effect, which it must not after the link to its directory was switched back.
@@ -159,13 +160,14 @@ impl Reloads {
     }
 
     /// Begins a test of this handler, if it needs one. A missing file is reported without a test.
-    fn new_test(&self, handler: &Handler, dir: &ProgramDir) -> Option<Arc<StartTest>> {
-        if !StartTest::applies_to(handler) || cannot_start_handler(&self.worker.fixed, handler, dir).is_some() {
+    fn new_test(&self, handler: &Handler, dir: &ProgramDir) -> Option<Arc<SharedStartTest>> {
+        if !SharedStartTest::applies_to(handler) || cannot_start_handler(&self.worker.fixed, handler, dir).is_some() {
             return None;
         }
-        let test = StartTest::new(clock::now());
-        if self.worker.program.needs_probe() || self.worker.journals.health.lacks_space() {
-            test.skip_for_shortage();
+        let test = SharedStartTest::new(clock::now());
+        let health = &self.worker.health;
+        if health.read(Health::needs_resource_probe) || health.full_directory().is_some() {
+            test.lock().on_shortage();
         }
         Some(test)
     }
@@ -179,7 +181,7 @@ impl Reloads {
         let pool = &worker.fixed.pool;
         let is_server = matches!(options.handler, Handler::Server(_));
         let is_changed = before.handler != options.handler || (is_server && before.grace != options.grace);
-        self.has_new_settings = is_changed || (self.has_new_settings && self.renewal().0 != Outcome::Done);
+        self.has_new_settings = is_changed || (self.has_new_settings && !self.report().reload.has_passed);
         // The program may have changed even if its name is the same.
         if is_changed || !is_layout_only {
             worker.servers.set(&options.handler, options.grace);
@@ -194,19 +196,19 @@ impl Reloads {
         let is_testing = before
             .start_test
             .as_ref()
-            .is_some_and(|test| test.outcome().0 == Outcome::Pending);
+            .is_some_and(|test| test.lock().outcome().0 == Outcome::Pending);
         let start_test = if is_changed || !is_layout_only || is_testing {
             self.new_test(&options.handler, &dir)
         } else {
             before.start_test.clone()
         };
-        worker.journals.health.on_reload(options.grace);
+        worker.health.on(clock::now(), Event::Reloaded { grace: options.grace });
         worker.set_reloadable(Generation {
             options,
             dir,
             start_test,
         });
-        worker.program.forget_failure();
+        worker.health.on(clock::now(), Event::FailureOutdated);
         // The new handler may need fewer resources.
         worker.probe_resources();
         // Log last, because a script that reads the log may send its next request immediately.
@@ -220,62 +222,28 @@ impl Reloads {
         worker.check_program(&worker.reloadable());
     }
 
-    /// Why the worker is not running the program from its layout, if it is not.
-    pub(super) fn trouble(&self) -> Option<String> {
-        let waiting = self.waiting.as_ref().map(|(_, cause)| cause.clone());
-        self.worker.program.trouble().or(waiting)
+    /// Whether the worker can serve, and whether its new handler works.
+    pub(super) fn report(&self) -> Report {
+        self.worker
+            .report(self.waiting.as_ref().map(|(_, cause)| cause.clone()))
     }
 
     /// The layout state to report to the broker.
-    pub(super) fn state(&self) -> LayoutState {
+    pub(super) fn state(&self, handler: ReloadReport) -> LayoutState {
         let state = self.layout.state();
         let is_applied = self.waiting.is_none() && !self.has_new_settings;
         if state.outcome == Outcome::Refused || (state.reloads.is_empty() && is_applied) {
             return state;
         }
-        let (outcome, cause) = self.handler_outcome();
+        let notes: Vec<String> = self.dir_note.iter().cloned().chain(handler.notes).collect();
         LayoutState {
-            outcome: outcome.min(state.outcome),
-            cause,
+            outcome: handler.outcome.min(state.outcome),
+            cause: handler.cause,
             is_applied,
             is_settling: self.worker.servers.is_settling(),
-            note: self.notes(),
+            note: notes.join("; "),
             ..state
         }
-    }
-
-    /// The progress of the new program's test, or of the new servers' trial.
-    fn renewal(&self) -> (Outcome, String) {
-        match &self.worker.reloadable().start_test {
-            Some(test) => test.outcome(),
-            None => self.worker.servers.renewal(),
-        }
-    }
-
-    /// Whether the new handler works. A shortage does not count, because it says nothing about the next host.
-    fn handler_outcome(&self) -> (Outcome, String) {
-        if let Some((_, cause)) = &self.waiting {
-            return (Outcome::Refused, cause.clone());
-        }
-        // A test decides alone. Another start may have failed only because an old program had not exited yet.
-        let has_test = self.worker.reloadable().start_test.is_some();
-        match (self.renewal(), self.worker.program.fault()) {
-            ((Outcome::Done, _), Some(fault)) if !has_test => (Outcome::Refused, fault),
-            (renewal, _) => renewal,
-        }
-    }
-
-    /// What the operator should know about the last reload, besides its outcome.
-    fn notes(&self) -> String {
-        let test = self.worker.reloadable().start_test.clone();
-        let is_out_of_space = self.worker.journals.health.setback() == Some(Setback::NoSpace);
-        let notes = [
-            self.dir_note.clone(),
-            test.and_then(|test| test.note()),
-            self.worker.program.shortage(),
-            is_out_of_space.then(|| "zhit's directories have no free space".to_owned()),
-        ];
-        notes.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
 }
 

@@ -15,7 +15,6 @@ use super::generation::Generation;
 use super::health::SharedHealth;
 use super::journal::Journals;
 use super::kept;
-use super::program::Program;
 use super::program_dir::ProgramDir;
 use super::server::Servers;
 use super::shared::{HostDrain, ShutdownOrder, Worker};
@@ -189,8 +188,8 @@ impl Entry {
         let id = presence.member().worker;
         let mut directories = vec![dir.path().to_owned()];
         directories.extend(sandbox.as_ref().map(|sandbox| sandbox.parent().to_owned()));
-        let health = SharedHealth::new(reloadable.grace, directories, control_waker.clone());
-        let journals = Journals::start(fixed, health)?;
+        let health = Arc::new(SharedHealth::new(reloadable.grace, directories, control_waker.clone()));
+        let journals = Journals::start(fixed, Arc::clone(&health))?;
         if let Some(log) = &journals.access_log {
             log.add_lost_hits(&dir, presence.member(), &fixed.pool);
         }
@@ -231,7 +230,7 @@ impl Entry {
             context: context.clone(),
             broker_socket: dir.broker_socket(),
             servers,
-            program: Program::new(control_waker.clone()),
+            health,
             sandbox,
             journals,
             order: AtomicU8::new(0),

@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use zhit_core::health::{Event, Health, Report, Surroundings};
 use zhit_core::protocol::message::{Register, ServerState, Work};
-use zhit_core::protocol::{Member, SlotId};
+use zhit_core::protocol::{Member, Moment, SlotId};
 
 use super::generation::Generation;
 use super::handler::{HandlerProcess, RequestContext, cannot_start_handler, memory_kills};
+use super::health::SharedHealth;
 use super::journal::Journals;
-use super::program::Program;
 use super::scratch::Scratch;
 use super::server::Servers;
 use super::{FixedOptions, Foreground};
@@ -43,7 +44,7 @@ pub(super) struct Worker {
     pub(super) context: Context,
     pub(super) broker_socket: PathBuf,
     pub(super) servers: Arc<Servers>,
-    pub(super) program: Program,
+    pub(super) health: Arc<SharedHealth>,
     pub(super) sandbox: Option<Arc<Sandbox>>,
     pub(super) journals: Arc<Journals>,
     /// The highest [`ShutdownOrder`] so far, or 0 for none. Each slot reads it in every turn of its loop.
@@ -136,7 +137,7 @@ impl Worker {
             slot,
             scratch,
             sandbox: self.sandbox.as_ref(),
-            program: None,
+            health: None,
             grace,
             timeout: None,
             kill_memory: None,
@@ -148,15 +149,15 @@ impl Worker {
 
     /// Checks the program in these options, and returns whether it can start.
     pub(super) fn check_program(&self, options: &Generation) -> bool {
-        self.program.on_look(
-            clock::now(),
-            cannot_start_handler(&self.fixed, &options.handler, &options.dir),
-        )
+        let now = clock::now();
+        let problem = cannot_start_handler(&self.fixed, &options.handler, &options.dir);
+        self.health.on(now, Event::FileChecked(problem));
+        self.health.read(|health| health.can_start(now))
     }
 
     /// If a start failed for lack of a resource, checks whether that resource is available again.
     pub(super) fn probe_resources(&self) {
-        if !self.program.needs_probe() {
+        if !self.health.read(Health::needs_resource_probe) {
             return;
         }
         let options = self.reloadable();
@@ -167,12 +168,23 @@ impl Worker {
         let scratch = Arc::new(Scratch::new(self.presence.scratch(), control, "probe", &""));
         let context = self.request_context(control, &scratch, options.grace);
         let shortage = HandlerProcess::probe(&options.handler, &context, clock::now());
-        self.program.on_probe(shortage);
+        self.health.on(clock::now(), Event::ResourcesProbed(shortage));
     }
 
-    /// Whether healthy workers should get this one's Hits (rule Q6).
-    pub(super) fn steps_back(&self) -> bool {
-        self.journals.health.steps_back() || self.servers.is_failing()
+    /// See [`Health::may_offer`].
+    pub(super) fn may_offer(&self, now: Moment) -> bool {
+        let are_servers_failing = self.servers.is_failing();
+        self.health.read(|health| health.may_offer(now, are_servers_failing))
+    }
+
+    /// Whether this worker can serve. `held_back` is the reason why it keeps its old handler, if it does.
+    pub(super) fn report(&self, held_back: Option<String>) -> Report {
+        let surroundings = Surroundings {
+            servers: self.servers.condition(),
+            start_test: self.reloadable().start_test.as_ref().map(|test| test.lock().clone()),
+            held_back,
+        };
+        self.health.read(|health| health.report(clock::now(), &surroundings))
     }
 
     /// Whether the control thread has given this order, or a later one.
@@ -186,7 +198,7 @@ impl Worker {
         Work {
             hits,
             memory_kills: memory_kills().0,
-            failures: self.journals.health.failures(),
+            failures: self.health.read(|health| health.failures(clock::now())),
             peak_memory: self.reloadable().kill_memory.map_or(0, |_| crate::os::memory::peak()),
             ..self.journals.work().clone()
         }

@@ -1,54 +1,17 @@
-//! Tests whether a reused program still starts after a reload, which means that it answers its start-up mark and `--init`.
-//!
-//! Any new program can pass the test, including one that was started for a Hit. Only the *candidate* can fail it. An idle slot starts the
-//! candidate after its old programs have exited, so they cannot be holding a lock or a licence that the candidate needs.
+//! Shares a reload's [`StartTest`] between the control thread and the slots, and logs its result.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use tracing::{error, info};
+use zhit_core::health::{Availability, StartTest};
 use zhit_core::protocol::Moment;
-use zhit_core::protocol::message::Outcome;
 
 use crate::layout::{Ends, Handler};
 
-/// How long to wait for an idle slot. Short Hits end within this time, and long ones must not hold up a rollout.
-const IDLE_SLOT_WAIT: Duration = Duration::from_millis(500);
-
-/// Whether a slot can start the candidate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Availability {
-    /// It is serving a Hit or running `--reset`.
-    Busy,
-    /// It is idle, but an old program has yet to exit.
-    Clearing,
-    /// It is idle, and its old programs have exited.
-    Cleared,
-    /// It has never run a program. Other slots are preferred, because there the candidate replaces a program instead of adding one.
-    Unused,
-}
-
 #[derive(Debug)]
-enum State {
-    /// Contains the latest report of each slot, by its number.
-    SeekingSlot(BTreeMap<u32, Availability>),
-    /// This unused slot may start the candidate.
-    Assigned(u32),
-    Starting,
-    Passed,
-    Failed(String),
-    Skipped(&'static str),
-}
+pub(super) struct SharedStartTest(Mutex<StartTest>);
 
-/// One reload's test, shared by the control thread and the slots.
-#[derive(Debug)]
-pub(super) struct StartTest {
-    state: Mutex<State>,
-    seek_until: Moment,
-}
-
-impl StartTest {
+impl SharedStartTest {
     /// Whether this handler is a reused program that shows when its start-up has succeeded.
     pub(super) fn applies_to(handler: &Handler) -> bool {
         let Handler::Coprocess { framing, lifecycle, .. } = handler else {
@@ -59,39 +22,17 @@ impl StartTest {
     }
 
     pub(super) fn new(now: Moment) -> Arc<Self> {
-        Arc::new(Self {
-            state: Mutex::new(State::SeekingSlot(BTreeMap::new())),
-            seek_until: now + IDLE_SLOT_WAIT,
-        })
+        Arc::new(Self(Mutex::new(StartTest::new(now))))
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn needs_slot(&self) -> bool {
-        matches!(*self.lock(), State::SeekingSlot(_) | State::Assigned(_))
+    pub(super) fn lock(&self) -> MutexGuard<'_, StartTest> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records a slot's availability. Returns the candidate's reporter if this slot must start it now.
     pub(super) fn on_slot(self: &Arc<Self>, slot: u32, availability: Availability) -> Option<StartReporter> {
-        let mut state = self.lock();
-        match &mut *state {
-            State::SeekingSlot(_) if availability == Availability::Cleared => {}
-            State::SeekingSlot(slots) => {
-                slots.insert(slot, availability);
-                return None;
-            }
-            State::Assigned(assigned) if *assigned == slot => {
-                if availability != Availability::Unused {
-                    *state = State::SeekingSlot(BTreeMap::new());
-                    return None;
-                }
-            }
-            _ => return None,
-        }
-        *state = State::Starting;
-        Some(StartReporter {
+        let is_chosen = self.lock().on_slot(slot, availability);
+        is_chosen.then(|| StartReporter {
             test: Arc::clone(self),
             is_candidate: true,
         })
@@ -104,49 +45,12 @@ impl StartTest {
             is_candidate: false,
         }
     }
-
-    /// Falls back to an unused slot, or skips the test, once all `running_slots` have reported and none is about to start the candidate.
-    pub(super) fn turn(&self, now: Moment, running_slots: usize) {
-        let mut state = self.lock();
-        let State::SeekingSlot(slots) = &*state else { return };
-        let first = |wanted| slots.iter().find(|(_, availability)| **availability == wanted);
-        let is_worth_waiting = first(Availability::Busy).is_some() && now < self.seek_until;
-        if slots.len() < running_slots || first(Availability::Clearing).is_some() || is_worth_waiting {
-            return;
-        }
-        *state = match first(Availability::Unused) {
-            Some((slot, _)) => State::Assigned(*slot),
-            None => State::Skipped("no slot was idle"),
-        };
-    }
-
-    pub(super) fn skip_for_shortage(&self) {
-        *self.lock() = State::Skipped("the host lacks the resources to start it");
-    }
-
-    /// The outcome for `zhit reload`, with its cause.
-    pub(super) fn outcome(&self) -> (Outcome, String) {
-        match &*self.lock() {
-            State::SeekingSlot(_) => (Outcome::Pending, "its old programs are still running".to_owned()),
-            State::Assigned(_) | State::Starting => (Outcome::Pending, "its new program is starting".to_owned()),
-            State::Passed | State::Skipped(_) => (Outcome::Done, String::new()),
-            State::Failed(cause) => (Outcome::Refused, cause.clone()),
-        }
-    }
-
-    /// Says that the test was skipped, if it was.
-    pub(super) fn note(&self) -> Option<String> {
-        match *self.lock() {
-            State::Skipped(why) => Some(format!("the program was not tested, because {why}")),
-            _ => None,
-        }
-    }
 }
 
 /// Reports how one program's start-up ended. If the candidate's reporter is dropped first, the test counts as skipped.
 #[derive(Debug)]
 pub(super) struct StartReporter {
-    test: Arc<StartTest>,
+    test: Arc<SharedStartTest>,
     is_candidate: bool,
 }
 
@@ -156,28 +60,24 @@ impl StartReporter {
     }
 
     pub(super) fn pass(self) {
-        let before = std::mem::replace(&mut *self.test.lock(), State::Passed);
-        if !matches!(before, State::Passed) {
+        if self.test.lock().on_started() {
             info!("the reloaded program has started");
         }
     }
 
     pub(super) fn fail(self, cause: &str) {
-        let mut state = self.test.lock();
-        if self.is_candidate && matches!(*state, State::Starting) {
-            // The cause comes last, because a long note is truncated.
-            let cause = format!("the old programs are gone, and the new one failed: {cause}");
-            error!("{cause}");
-            *state = State::Failed(cause);
+        if self.is_candidate
+            && let Some(refusal) = self.test.lock().on_candidate_failed(cause)
+        {
+            error!("{refusal}");
         }
     }
 }
 
 impl Drop for StartReporter {
     fn drop(&mut self) {
-        let mut state = self.test.lock();
-        if self.is_candidate && matches!(*state, State::Starting) {
-            *state = State::Skipped("it was stopped while starting");
+        if self.is_candidate {
+            self.test.lock().on_candidate_gone();
         }
     }
 }

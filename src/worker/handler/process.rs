@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rustix::process::Signal;
+use zhit_core::health::Event;
 use zhit_core::protocol::message::{Channel, Progress, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, Status};
@@ -108,17 +109,22 @@ impl HandlerProcess {
             command.current_dir(dir);
         }
         let started = Self::prepare_and_spawn(&mut command, handler, context, now);
+        let report = |event| {
+            if let Some(health) = context.health {
+                health.on(now, event);
+            }
+        };
         match started.map_err(|error| error.classify(&dir.unwrap_or_default(), command.get_program(), context)) {
             Ok(process) => {
-                context.program.inspect(|program| program.forget_failure());
+                report(Event::FailureOutdated);
                 Ok(process)
             }
             Err(FailedStart::Shortage(cause)) => {
-                context.program.inspect(|program| program.on_shortage(&cause));
+                report(Event::StartLacked(cause.clone()));
                 Err(cause)
             }
             Err(FailedStart::Program(cause)) => {
-                context.program.inspect(|program| program.on_own_failure(now, &cause));
+                report(Event::StartFailed(cause.clone()));
                 Err(cause)
             }
             Err(FailedStart::BeingWritten(cause)) => Err(cause),

@@ -17,7 +17,7 @@ use zhit_core::slot::End;
 use crate::net::Poll;
 use crate::os::Words;
 use crate::sandbox::Sandbox;
-use crate::worker::program::Program;
+use crate::worker::health::SharedHealth;
 use crate::worker::scratch::Scratch;
 
 /// The maximum output per turn, which keeps the slot's loop responsive (rule A1).
@@ -45,7 +45,7 @@ pub struct RequestContext<'a> {
     /// The sandbox of a new process.
     pub sandbox: Option<&'a Arc<Sandbox>>,
     /// Notified of whether a new process could be started; `None` if the process is not the pool's program.
-    pub program: Option<&'a Program>,
+    pub health: Option<&'a SharedHealth>,
     /// Time from SIGTERM to SIGKILL.
     pub grace: Duration,
     /// How long after its start the handler is sent SIGTERM.

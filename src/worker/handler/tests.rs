@@ -104,7 +104,7 @@ const fn context<'a>(scratch: &'a Arc<Scratch>, limits: &Limits) -> RequestConte
         kill_memory: None,
         adds_newline: false,
         group_record: None,
-        program: None,
+        health: None,
         label: "",
     }
 }

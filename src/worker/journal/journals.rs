@@ -15,14 +15,14 @@ pub(in crate::worker) struct Journals {
     pub(in crate::worker) recorder: Option<Arc<Recorder>>,
     /// `None` if requests are not logged.
     pub(in crate::worker) access_log: Option<AccessLog>,
-    pub(in crate::worker) health: SharedHealth,
+    pub(super) health: Arc<SharedHealth>,
     /// The totals of all slots, except the number of Hits, which the state file counts.
     work: Mutex<Work>,
 }
 
 impl Journals {
     /// Opens the files that the options name.
-    pub(in crate::worker) fn start(options: &FixedOptions, health: SharedHealth) -> Result<Arc<Self>, String> {
+    pub(in crate::worker) fn start(options: &FixedOptions, health: Arc<SharedHealth>) -> Result<Arc<Self>, String> {
         Ok(Arc::new(Self {
             recorder: Recorder::start(options)?,
             access_log: AccessLog::start(options)?,

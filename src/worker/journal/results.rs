@@ -1,6 +1,6 @@
 //! Reports the results of one Hit's requests to the worker's health.
 
-use zhit_core::health::RequestResult;
+use zhit_core::health::{Event, RequestResult};
 use zhit_core::protocol::{Moment, Status};
 
 use crate::worker::health::SharedHealth;
@@ -60,6 +60,6 @@ impl Results {
     fn report(&mut self, health: &SharedHealth, now: Moment, count: u64, result: RequestResult) {
         self.has_failed = result != RequestResult::Succeeded;
         self.has_just_crashed = matches!(result, RequestResult::Crashed { .. });
-        health.on_requests(now, count, result);
+        health.on(now, Event::Requests(count, result));
     }
 }

@@ -89,7 +89,7 @@ impl Question {
             kill_memory: None,
             adds_newline: false,
             group_record: None,
-            program: None,
+            health: None,
             label: "",
         }
     }

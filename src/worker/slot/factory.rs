@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use zhit_core::health::{Availability, Health};
 use zhit_core::protocol::message::Readiness;
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId};
@@ -16,7 +17,6 @@ use crate::os::clock;
 use crate::worker::generation::Generation;
 use crate::worker::handler::{self, Coprocess, RequestContext, RunningHandler};
 use crate::worker::shared::{ShutdownOrder, Worker};
-use crate::worker::start_test::Availability;
 
 /// The result of asking for a handler.
 pub(super) enum Provided {
@@ -142,7 +142,7 @@ impl HandlerFactory {
                 program.start_reporter = Some(reporter);
                 self.kept.keep_new(clock::now(), program, &options);
             }
-            Err(_) if self.worker.program.needs_probe() => test.skip_for_shortage(),
+            Err(_) if self.worker.health.read(Health::needs_resource_probe) => test.lock().on_shortage(),
             Err(cause) => reporter.fail(&cause),
         }
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::{debug, warn};
+use zhit_core::health::Event;
 use zhit_core::protocol::{Moment, SlotId, Status};
 
 use crate::os::clock;
@@ -69,7 +70,7 @@ impl KeptProgram {
                     if let Some(cause) = program.start_failure()
                         && !circumstances.is_outdated
                     {
-                        self.worker.program.on_own_failure(now, cause);
+                        self.worker.health.on(now, Event::StartFailed(cause.to_owned()));
                     }
                     self.log(&program, &reason);
                     self.exiting.push(program);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use humantime::format_duration;
 use tracing::warn;
+use zhit_core::health::Event;
 use zhit_core::protocol::message::{Channel, Readiness, State, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
@@ -282,7 +283,7 @@ impl Runner {
             kill_memory: options.kill_memory,
             adds_newline: options.adds_newline,
             group_record: Some(self.file.group()),
-            program: Some(&worker.program),
+            health: Some(&worker.health),
             ..worker.request_context(slot, self.scratch.get_or_insert_with(new_scratch), options.grace)
         };
         let began_at = hit.running().map_or_else(clock::now, |(_, began_at, _)| began_at);
@@ -556,7 +557,7 @@ impl Runner {
             if let Some(cause) = program.start_failure()
                 && self.worker.is_current(&self.options)
             {
-                self.worker.program.on_own_failure(now, cause);
+                self.worker.health.on(now, Event::StartFailed(cause.to_owned()));
             }
         }
         if self.handler.get().is_some_and(RunningHandler::may_have_missed_request) {

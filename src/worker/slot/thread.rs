@@ -198,7 +198,7 @@ impl SlotThread {
     /// the broker must choose the slots (rules Q4 to Q6).
     fn follow_host(&mut self, now: Moment) -> Result<bool, NetError> {
         let is_drained = self.worker.host_drain.is_drained();
-        let may_offer = !is_drained && !self.worker.program.is_missing(now) && !self.worker.steps_back();
+        let may_offer = !is_drained && self.worker.may_offer(now);
         if !may_offer {
             self.withdraw_offer()?;
         }

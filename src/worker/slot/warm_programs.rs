@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::warn;
+use zhit_core::health::Event;
 use zhit_core::protocol::{Moment, SlotId};
 
 use crate::layout::Handler;
@@ -13,7 +14,7 @@ use crate::worker::generation::Generation;
 use crate::worker::handler::{Coprocess, RequestContext};
 use crate::worker::scratch::Scratch;
 use crate::worker::shared::{ShutdownOrder, Worker};
-use crate::worker::start_test::StartTest;
+use crate::worker::start_test::SharedStartTest;
 
 /// How often the warm co-processes are checked. One that exits immediately is replaced no more often than this.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -72,12 +73,12 @@ impl WarmPrograms {
         let scratch = Arc::new(Scratch::new(worker.presence.scratch(), slot, "ahead-", &self.started));
         let context = RequestContext {
             kill_memory: options.kill_memory,
-            program: Some(&worker.program),
+            health: Some(&worker.health),
             group_record: Some(group_record),
             ..worker.request_context(slot, &scratch, options.grace)
         };
         let mut program = Coprocess::start(&options.handler, &options.dir, &context, now)?;
-        program.start_reporter = options.start_test.as_ref().map(StartTest::reporter);
+        program.start_reporter = options.start_test.as_ref().map(SharedStartTest::reporter);
         Ok(program)
     }
 
@@ -171,7 +172,7 @@ impl WarmPrograms {
         if let Some(note) = too_large {
             warn!(%slot, "before its first request, {note}; raise the limit");
         } else if let Some(cause) = failed_init {
-            self.worker.program.on_own_failure(now, &cause);
+            self.worker.health.on(now, Event::StartFailed(cause));
         } else if has_lost_some {
             warn!(%slot, "a warm handler exited or wrote output before its first request");
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use zhit_core::broker::{Action, Config, EarlierState, Machine};
-use zhit_core::health::{Health, RequestResult};
+use zhit_core::health::{Event, Health, RequestResult};
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, PATIENCE};
 use zhit_core::protocol::message::{DeclineReason, Drain, Register, ServerState};
 use zhit_core::protocol::time::milliseconds;
@@ -229,7 +229,7 @@ impl Host {
                 }
             }
             if let Some(result) = thread.turn(world, self.number, number) {
-                self.health.on_requests(now, 1, result);
+                self.health.on(now, Event::Requests(1, result));
             }
         }
         let pause_ms = self.health.probe_pause().map(milliseconds);

@@ -172,11 +172,13 @@ fn a_start_without_a_request_has_a_time_limit() {
 
 #[test]
 fn the_start_that_a_reload_tests_may_take_longer() {
-    use crate::worker::start_test::{Availability, StartTest};
+    use zhit_core::health::Availability;
+
+    use crate::worker::start_test::SharedStartTest;
 
     let marks = Marks::new(Some("echo {mark}".into()), None, false).unwrap().unwrap();
     let mut hit = Served::with_ends("exec sleep 1000", Ends::Marked(Arc::new(marks)), NO_LIMITS);
-    hit.process.start_reporter = StartTest::new(now()).on_slot(1, Availability::Cleared);
+    hit.process.start_reporter = SharedStartTest::new(now()).on_slot(1, Availability::Cleared);
     hit.process.keep_unused(now());
     let later = now() + Duration::from_secs(600);
     assert_eq!(hit.process.check_kept(later, Circumstances::default()), None);

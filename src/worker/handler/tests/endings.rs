@@ -99,7 +99,7 @@ fn the_note_on_a_missing_scratch_directory_names_it() {
     std::fs::write(room.0.join("file"), "").unwrap();
     let (pool, host, grace) = ("default", "alpha", Duration::ZERO);
     let context = RequestContext {
-        program: None,
+        health: None,
         kill_memory: None,
         broadcast: None,
         hit: Some(HIT),

@@ -1,6 +1,7 @@
 //! Questions about the servers, for the slots, the broker, `zhit ping` and `zhit reload`.
 
 use zhit_core::fleet::{ServerId, Standing, TemplateId};
+use zhit_core::health::ServerCondition;
 use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
 use zhit_core::protocol::message::{Outcome, Processes, ServerProcess, ServerState, TemplateProcess};
 use zhit_core::protocol::{Moment, SocketFraming};
@@ -37,10 +38,17 @@ impl Servers {
         self.read(|state| !state.starts_processes() || state.fleet().is_renewed())
     }
 
-    /// The progress of the servers from the last call to [`set`](Self::set), and a description of their problem, which is empty if there is
-    /// none.
-    pub fn renewal(&self) -> (Outcome, String) {
-        self.read(State::renewal)
+    /// The servers' part in the worker's health.
+    pub fn condition(&self) -> ServerCondition {
+        self.read(|state| {
+            let (readiness, fleet) = (state.readiness(), state.fleet());
+            ServerCondition {
+                state: readiness.state,
+                trouble: readiness.trouble,
+                probe_pause: fleet.is_failing().then_some(fleet.policy().grace),
+                renewal: state.renewal(),
+            }
+        })
     }
 
     /// Whether a server on trial does not accept its first Hit yet.
@@ -91,7 +99,7 @@ impl Servers {
                 is_sandboxed: self.context.sandbox.is_some(),
                 history: Some(Box::new(history)),
                 demand: state.demand().map(Box::new),
-                probe_pause_ms: state.probe_pause_ms(),
+                probe_pause_ms: None,
                 setback: None,
                 is_frozen: state.is_frozen(now),
                 refused_template: state.fleet().refused_template().and_then(template_of).map(Box::new),
@@ -109,15 +117,6 @@ impl State {
     /// immediately with the reason if none have changed.
     const fn needs_no_server(&self) -> bool {
         self.wanted.is_none() || self.attempt.failure.is_some()
-    }
-
-    /// The grace period in milliseconds, if only a failing version is left.
-    fn probe_pause_ms(&self) -> Option<u32> {
-        if !self.fleet().is_failing() {
-            return None;
-        }
-        let millis = self.fleet().policy().grace.as_millis();
-        Some(u32::try_from(millis).unwrap_or(u32::MAX))
     }
 
     /// Whether no slot can serve, because the server has not ended any of their Hits even after the grace period. A server that is merely

@@ -336,7 +336,7 @@ impl World {
                 claim.report_success();
             }
         }
-        assert_eq!(self.servers.renewal().0, Outcome::Done);
+        assert_eq!(self.servers.condition().renewal.0, Outcome::Done);
     }
 
     /// A control thread that sleeps without a pending wake-up must have nothing to do, and must know the current state.
@@ -351,7 +351,7 @@ impl World {
 
     /// What the worker says about its old servers must agree with the processes that it lists. Returns whether it said anything.
     fn check_claims_about_old_servers(&self, seed: u64) -> bool {
-        let said = self.servers.readiness().trouble + &self.servers.renewal().1;
+        let said = self.servers.readiness().trouble + &self.servers.condition().renewal.1;
         let mut old = self.servers.describe(|_| None, |_| None).list;
         old.retain(|process| process.release < self.releases && process.state != ProcessState::Waiting);
         let is_none_left = said.contains("no old server is left");

@@ -1,0 +1,60 @@
+//! The pause between the probing Hits of a worker that steps back (rule Q6).
+
+use std::time::Duration;
+
+use crate::protocol::Moment;
+use crate::protocol::mutation::{Rule, is_off};
+
+/// The shortest pause between two probes. Doubling a `grace` of zero would get nowhere.
+const PROBE_PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// The longest pause between two probes, which bounds how long a repaired worker stays unused.
+pub const PROBE_PAUSE_MAX: Duration = Duration::from_secs(300);
+
+#[derive(Clone, Copy, Debug)]
+struct Pause {
+    length: Duration,
+    set_at: Moment,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Probes {
+    first_pause: Duration,
+    /// `None` unless the worker steps back.
+    pause: Option<Pause>,
+}
+
+impl Probes {
+    pub(super) fn new(grace: Duration) -> Self {
+        Self {
+            first_pause: grace.clamp(PROBE_PAUSE_MIN, PROBE_PAUSE_MAX),
+            pause: None,
+        }
+    }
+
+    /// Begins or ends the probes.
+    pub(super) fn follow(&mut self, now: Moment, steps_back: bool) {
+        let first = Pause {
+            length: self.first_pause,
+            set_at: now,
+        };
+        self.pause = steps_back.then_some(self.pause.unwrap_or(first));
+    }
+
+    /// Doubles the pause after a failed probe. The worker also gets Hits for which no healthy slot is free, and a burst
+    /// of those must not count as many probes. Half a pause suffices as the distance, because a probe may fail faster
+    /// than the Hit before it.
+    pub(super) fn on_failure(&mut self, now: Moment) {
+        if let Some(pause) = &mut self.pause
+            && now.since(pause.set_at) >= pause.length / 2
+            && !is_off(Rule::SteadyProbes)
+        {
+            pause.length = (pause.length * 2).min(PROBE_PAUSE_MAX);
+            pause.set_at = now;
+        }
+    }
+
+    pub(super) fn pause(&self) -> Option<Duration> {
+        self.pause.map(|pause| pause.length)
+    }
+}

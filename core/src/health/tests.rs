@@ -1,0 +1,214 @@
+use super::RequestResult::{Crashed, Failed, NotRun, Succeeded};
+use super::program::TRY_AGAIN_AFTER;
+use super::*;
+use crate::protocol::Status;
+use crate::protocol::message::{Outcome, ServerState};
+
+const GRACE: Duration = Duration::from_secs(10);
+const RELOAD: Event = Event::Reloaded { grace: GRACE };
+const CRASH: RequestResult = Crashed {
+    status: Some(Status::Exit(127)),
+    is_repeat: false,
+};
+const NOW: Moment = at(100);
+
+const fn at(seconds: u64) -> Moment {
+    Moment::from_micros(seconds * 1_000_000)
+}
+
+fn after(results: &[RequestResult]) -> Health {
+    after_events(results.iter().map(|result| Event::Requests(1, *result)))
+}
+
+fn after_events(events: impl IntoIterator<Item = Event>) -> Health {
+    let mut health = Health::new(GRACE);
+    for event in events {
+        health.on(NOW, event);
+    }
+    health
+}
+
+fn missing_file() -> Event {
+    Event::FileChecked(Some("no file".to_owned()))
+}
+
+fn failed_start() -> Event {
+    Event::StartFailed("no loader".to_owned())
+}
+
+fn shortage() -> Event {
+    Event::StartLacked("no descriptors".to_owned())
+}
+
+fn full_disk() -> Event {
+    Event::SpaceChecked(Some("/run".to_owned()))
+}
+
+#[test]
+fn five_crashed_hits_count_unless_the_program_answers_in_between() {
+    let repeat = Crashed {
+        status: None,
+        is_repeat: true,
+    };
+    for (between, steps_back) in [
+        (Succeeded, false),
+        (Failed(Some(Status::Exit(1))), false),
+        (Failed(Some(Status::Deadline)), false),
+        (NotRun(Status::Refused), true),
+        (repeat, true),
+    ] {
+        assert_eq!(after(&[CRASH, CRASH, between, CRASH, CRASH]).setback(), None);
+        let health = after(&[CRASH, CRASH, between, CRASH, CRASH, CRASH]);
+        assert_eq!(health.setback().is_some(), steps_back, "{between:?}");
+    }
+}
+
+#[test]
+fn only_probes_double_the_pause_and_a_reload_ends_it() {
+    let mut health = after(&[CRASH; 50]);
+    let mut now = NOW;
+    for seconds in [10, 20, 40, 80, 160, 300, 300] {
+        assert_eq!(health.probe_pause(), Some(Duration::from_secs(seconds)));
+        now += Duration::from_secs(seconds);
+        health.on(now, Event::Requests(1, CRASH));
+        assert_eq!(health.on(now, Event::Requests(1, CRASH)), None);
+    }
+    assert_eq!(health.on(now, RELOAD), Some(Change::Recovered));
+    assert_eq!((health.setback(), health.probe_pause()), (None, None));
+}
+
+#[test]
+fn a_full_disk_outlasts_failures_and_reloads() {
+    let failure = Event::Requests(1, Failed(Some(Status::Exit(1))));
+    let health = after_events([full_disk(), failure, RELOAD]);
+    assert_eq!(health.setback(), Some(Setback::NoSpace));
+    for cure in [Event::SpaceChecked(None), Event::Requests(1, Succeeded)] {
+        let mut cured = health.clone();
+        assert_eq!(cured.on(NOW, cure), Some(Change::Recovered));
+        assert_eq!(cured.probe_pause(), None);
+    }
+}
+
+#[test]
+fn failures_add_up_until_a_success() {
+    let mut health = after(&[Failed(None), Succeeded, CRASH]);
+    health.on(at(103), Event::Requests(4, Failed(Some(Status::Exit(2)))));
+    let failures = Failures {
+        count: 5,
+        first_ago_ms: 4000,
+        last_ago_ms: 1000,
+        last_status: Some(2),
+    };
+    assert_eq!(health.failures(at(104)), Some(failures));
+}
+
+#[test]
+fn each_change_is_announced_once() {
+    let mut health = after(&[CRASH; 4]);
+    for (event, change) in [
+        (missing_file(), Change::FileUnusable("no file".to_owned())),
+        (Event::FileChecked(None), Change::FileUsable),
+        (shortage(), Change::ShortageBegan("no descriptors".to_owned())),
+        (Event::ResourcesProbed(Some("no memory".to_owned())), Change::Detail),
+        (Event::ResourcesProbed(None), Change::ShortageEnded),
+        (Event::Requests(1, CRASH), Change::KeepsCrashing),
+        (full_disk(), Change::OutOfSpace("/run".to_owned())),
+        (Event::SpaceChecked(None), Change::KeepsCrashing),
+    ] {
+        assert_eq!(health.on(NOW, event.clone()), Some(change));
+        assert_eq!(health.on(NOW, event), None);
+    }
+}
+
+#[test]
+fn a_failed_start_is_retried_after_a_while_but_reported_until_it_is_outdated() {
+    let health = after_events([failed_start(), Event::FileChecked(None)]);
+    let reports = [NOW, NOW + TRY_AGAIN_AFTER].map(|now| health.report(now, &Surroundings::default()));
+    assert_eq!(reports[0].server, ServerState::NoProgram);
+    assert_eq!(reports[1].server, ServerState::Working);
+    assert!(reports[1].trouble.starts_with("no loader"));
+    for cure in [
+        vec![Event::FailureOutdated],
+        vec![missing_file(), Event::FileChecked(None)],
+    ] {
+        let health = after_events([failed_start()].into_iter().chain(cure));
+        assert_eq!(health.report(NOW, &Surroundings::default()).trouble, "");
+    }
+}
+
+#[test]
+fn only_a_probe_ends_a_shortage() {
+    let mut health = after_events([
+        shortage(),
+        Event::FailureOutdated,
+        Event::Requests(1, Succeeded),
+        RELOAD,
+    ]);
+    assert!(!health.can_start(at(1000)) && health.needs_resource_probe());
+    health.on(NOW, Event::ResourcesProbed(None));
+    assert!(health.can_start(NOW));
+}
+
+#[test]
+fn any_problem_leaves_the_choice_of_slots_to_the_broker() {
+    assert_eq!(
+        [false, true].map(|fails| after(&[]).may_offer(NOW, fails)),
+        [true, false]
+    );
+    assert!(!after(&[CRASH; 5]).may_offer(NOW, false));
+    for event in [missing_file(), failed_start(), shortage(), full_disk()] {
+        assert!(!after_events([event.clone()]).may_offer(NOW, false), "{event:?}");
+    }
+}
+
+#[test]
+fn the_report_names_the_most_basic_problem() {
+    let mut surroundings = Surroundings::default();
+    surroundings.servers.trouble = "no server".to_owned();
+    let mut health = after(&[]);
+    assert_eq!(health.report(NOW, &surroundings).trouble, "no server");
+    surroundings.held_back = Some("no new file".to_owned());
+    assert_eq!(health.report(NOW, &surroundings).trouble, "no new file");
+    for (event, trouble) in [
+        (failed_start(), "no loader"),
+        (shortage(), "no descriptors"),
+        (missing_file(), "no file"),
+    ] {
+        health.on(NOW, event);
+        assert!(health.report(NOW, &surroundings).trouble.starts_with(trouble));
+    }
+}
+
+#[test]
+fn a_refused_version_sets_the_pause_unless_the_worker_has_its_own() {
+    let mut surroundings = Surroundings::default();
+    surroundings.servers.probe_pause = Some(GRACE * 3);
+    let reports = [after(&[]), after(&[CRASH; 5])].map(|health| health.report(NOW, &surroundings));
+    assert_eq!(
+        reports.map(|report| (report.setback, report.probe_pause)),
+        [(None, Some(GRACE * 3)), (Some(Setback::CannotRun), Some(GRACE))]
+    );
+}
+
+#[test]
+fn a_reload_is_refused_for_faults_of_the_program_but_not_of_the_host() {
+    let untested = Surroundings::default();
+    let (mut tested, mut held_back) = (untested.clone(), untested.clone());
+    tested.start_test.insert(StartTest::new(NOW)).on_started();
+    held_back.held_back = Some("no new file".to_owned());
+    for (event, surroundings, outcome, cause, notes) in [
+        (missing_file(), &untested, Outcome::Refused, "no file", 0),
+        (failed_start(), &untested, Outcome::Refused, "no loader", 0),
+        (failed_start(), &tested, Outcome::Done, "", 0),
+        (failed_start(), &held_back, Outcome::Refused, "no new file", 0),
+        (shortage(), &untested, Outcome::Done, "", 1),
+        (full_disk(), &untested, Outcome::Done, "", 1),
+    ] {
+        let reload = after_events([event]).report(NOW, surroundings).reload;
+        assert_eq!(
+            (reload.outcome, &*reload.cause, reload.notes.len()),
+            (outcome, cause, notes)
+        );
+        assert!(reload.has_passed);
+    }
+}
