@@ -251,7 +251,7 @@ fn a_reload_names_the_private_pools_that_it_skips() {
 }
 
 #[test]
-fn other_hosts_reach_it_only_if_it_has_a_pool() {
+fn other_hosts_can_reach_the_server_only_if_it_has_a_named_pool() {
     let mut cluster = Cluster::with_keys(&["alpha", "beta"]);
     cluster.hosts[1].start_worker(&[]);
     let (alpha, beta) = (&cluster.hosts[0], &cluster.hosts[1]);

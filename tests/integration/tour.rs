@@ -31,7 +31,7 @@ fn output_of<'a>(text: &'a str, command: &str) -> Vec<&'a str> {
 
 /// Runs alone, because the tour uses a short patience to demonstrate hangs.
 #[test(alone, wide("real time"))]
-fn the_tour_shows_what_it_says() {
+fn the_tour_prints_the_expected_results() {
     let host = Host::new();
     let text = tour(&host).run().code(0).text();
     let has = |command: &str, start: &str| {

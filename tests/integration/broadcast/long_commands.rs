@@ -133,7 +133,7 @@ fn a_command_finishes_while_its_reader_is_stopped_and_the_gap_is_reported() {
 }
 
 #[test]
-fn ctrl_c_cancels_a_stream_that_nobody_reads() {
+fn ctrl_c_cancels_a_stream_whose_output_is_not_read() {
     let host = Host::new();
     let all = workers(&host, 1, SHELL);
     let mut stream = patient_broadcast(&host, &["--stream", &format!("seq 100000; {HANG}")])

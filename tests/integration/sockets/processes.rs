@@ -83,13 +83,13 @@ fn a_process_that_retires_finishes_its_hit_and_gets_no_other() {
 }
 
 #[test]
-fn a_crash_costs_one_hit() {
+fn a_crash_loses_only_one_hit() {
     crash_beside_a_caller(1);
 }
 
 /// If the worker paused before each restart, this many crashes would exceed the test's time limit.
 #[test(wide("slow repetitions"))]
-fn a_crash_costs_one_hit_and_causes_no_pause() {
+fn repeated_crashes_lose_one_hit_each_and_cause_no_pause() {
     crash_beside_a_caller(50);
 }
 

@@ -65,7 +65,7 @@ fn a_hung_request_is_named_even_if_the_caller_has_sent_later_ones() {
 
 /// The report about a killed process is written after its slot has moved on to the next Hit.
 #[test(wide("real time"))]
-fn a_hung_hit_is_named_although_its_slot_has_the_next_hit() {
+fn a_hung_hit_is_named_even_if_its_slot_has_started_the_next() {
     let script = r#"ulimit -S -c 0; exec "$0""#;
     let host = Host::serving(1, &["--processes", "1", "--server", "--", "sh", "-c", script, server()]);
     let pid = host.client(&["i"]).run().code(0).text();

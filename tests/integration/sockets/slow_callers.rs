@@ -71,17 +71,17 @@ fn slow_uploads_fail_alone(route: Route) {
 }
 
 #[test(wide("real time"))]
-fn slow_lent_uploads_fail_alone() {
+fn slow_lent_uploads_fail_without_blaming_the_server() {
     slow_uploads_fail_alone(Route::Lent);
 }
 
 #[test(wide("real time"))]
-fn slow_relayed_uploads_fail_alone() {
+fn slow_relayed_uploads_fail_without_blaming_the_server() {
     slow_uploads_fail_alone(Route::Relayed);
 }
 
 #[test(wide("real time"))]
-fn slow_raw_uploads_fail_alone() {
+fn slow_raw_uploads_fail_without_blaming_the_server() {
     slow_uploads_fail_alone(Route::Raw);
 }
 
