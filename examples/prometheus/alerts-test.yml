@@ -47,6 +47,42 @@ tests:
               summary: The certificate of pool pages on alpha expires within two weeks
               description: Replace its file. The listener rereads it automatically.
 
+  - name: Nearly all calls of a pool raise exceptions
+    interval: 30s
+    input_series:
+      # Each Hit creates an instance, calls one method and closes the instance.
+      - {series: 'zhit_method_calls_total{job="zhit", instance="alpha", pool="shop", worker="w1", method="__init__"}', values: 0+100x40}
+      - {series: 'zhit_method_raised_total{job="zhit", instance="alpha", pool="shop", worker="w1", method="__init__"}', values: 0x40}
+      - {series: 'zhit_method_calls_total{job="zhit", instance="alpha", pool="shop", worker="w1", method="price"}', values: 0+100x40}
+      - {series: 'zhit_method_raised_total{job="zhit", instance="alpha", pool="shop", worker="w1", method="price"}', values: 0+95x40}
+      - {series: 'zhit_method_calls_total{job="zhit", instance="alpha", pool="shop", worker="w1", method="close"}', values: 0+100x40}
+      - {series: 'zhit_method_raised_total{job="zhit", instance="alpha", pool="shop", worker="w1", method="close"}', values: 0x40}
+      # The constructor raises, so no method runs.
+      - {series: 'zhit_method_calls_total{job="zhit", instance="alpha", pool="maps", worker="w1", method="__init__"}', values: 0+100x40}
+      - {series: 'zhit_method_raised_total{job="zhit", instance="alpha", pool="maps", worker="w1", method="__init__"}', values: 0+100x40}
+      - {series: 'zhit_method_calls_total{job="zhit", instance="alpha", pool="maps", worker="w1", method="route"}', values: 0x40}
+      - {series: 'zhit_method_raised_total{job="zhit", instance="alpha", pool="maps", worker="w1", method="route"}', values: 0x40}
+      # No alert: one of two methods raises, and a quiet pool has a single exception.
+      - {series: 'zhit_method_calls_total{job="zhit", instance="alpha", pool="forms", worker="w1", method="check"}', values: 0+100x40}
+      - {series: 'zhit_method_raised_total{job="zhit", instance="alpha", pool="forms", worker="w1", method="check"}', values: 0+100x40}
+      - {series: 'zhit_method_calls_total{job="zhit", instance="alpha", pool="forms", worker="w1", method="save"}', values: 0+100x40}
+      - {series: 'zhit_method_raised_total{job="zhit", instance="alpha", pool="forms", worker="w1", method="save"}', values: 0x40}
+      - {series: 'zhit_method_calls_total{job="zhit", instance="alpha", pool="quiet", worker="w1", method="price"}', values: 0x16 1x24}
+      - {series: 'zhit_method_raised_total{job="zhit", instance="alpha", pool="quiet", worker="w1", method="price"}', values: 0x16 1x24}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ZhitCallsRaise}
+      - eval_time: 15m
+        alertname: ZhitCallsRaise
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zhit, pool: shop}
+            exp_annotations:
+              summary: 95% of the calls to pool shop raise an exception
+              description: The callers receive the exceptions, and the access log names their types.
+          - exp_labels: {severity: warning, job: zhit, pool: maps}
+            exp_annotations:
+              summary: 100% of the calls to pool maps raise an exception
+              description: The callers receive the exceptions, and the access log names their types.
+
   - name: A broker that does not answer, and a host that is off
     interval: 30s
     input_series:

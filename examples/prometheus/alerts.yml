@@ -43,6 +43,24 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the requests to pool {{ $labels.pool }} fail"
           description: The logs of the workers have the reasons.
 
+      # An exception is a reply, so the two alerts around this one miss it. The first ratio leaves out constructors and cleanup, which
+      # succeed even if every method raises; if a function creates your instances, add its name. The second catches a constructor that raises.
+      - alert: ZhitCallsRaise
+        expr: >-
+          (
+            sum by (job, pool) (rate(zhit_method_raised_total{method!~"__init__|__exit__|close"}[10m]))
+            / sum by (job, pool) (rate(zhit_method_calls_total{method!~"__init__|__exit__|close"}[10m])) > 0.9
+          or
+            sum by (job, pool) (rate(zhit_method_raised_total[10m]))
+            / sum by (job, pool) (rate(zhit_method_calls_total[10m])) > 0.9
+          )
+          and sum by (job, pool) (increase(zhit_method_raised_total[10m])) >= 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls to pool {{ $labels.pool }} raise an exception"
+          description: The callers receive the exceptions, and the access log names their types.
+
       # This also catches one broken worker in a large or quiet pool. Exclude pools whose program fails routinely, such as grep.
       - alert: ZhitWorkerKeepsFailing
         expr: zhit_failures_in_a_row >= 5
