@@ -160,7 +160,6 @@ fn require_other_slots(host: &mut Host<'_, '_>, pools: &[&str]) -> Result<(), Fa
     if last.is_empty() {
         return Ok(());
     }
-    let is_failing = |pool: &&str| answers.pongs().any(|pong| has_slot(pong, Some(pool)));
     let is_broken = |pool: &&str| {
         let mut workers = answers.pongs().flat_map(|pong| workers_of(pong, Some(pool)));
         workers.any(|worker| {
@@ -172,14 +171,28 @@ fn require_other_slots(host: &mut Host<'_, '_>, pools: &[&str]) -> Result<(), Fa
         let mut workers = answers.pongs().flat_map(|pong| workers_of(pong, Some(pool)));
         workers.any(|worker| worker.processes.setback.is_some())
     };
+    let zhit = shell::zhit();
+    // A worker that has stepped back may be healthy by now, but without traffic only a reload resets it.
+    let stepped_back = |pool: &&str| answers.pongs().find(|pong| has_slot(pong, Some(pool)));
+    let hosts: BTreeSet<&str> = last.iter().filter_map(stepped_back).map(|pong| &*pong.host).collect();
+    let reloads: Vec<String> = hosts.iter().map(|host| format!("{zhit} reload {host}")).collect();
+    let reloads = reloads.join(" and ");
+    let is_failing = |pool: &&str| stepped_back(pool).is_some();
     let why = if last.iter().all(is_failing) && !last.iter().any(has_setback) {
         format!(
-            "the other hosts have only a failing version of pool {pools}; reload a working one there, or add --force"
+            "the other hosts have only a failing version of pool {pools}; install a working one and run {reloads}, or add --force"
         )
-    } else if last.iter().all(|pool| is_broken(pool) || has_setback(pool)) {
-        let zhit = shell::zhit();
+    } else if last
+        .iter()
+        .all(|pool| is_broken(pool) || has_setback(pool) || is_failing(pool))
+    {
+        let then = if hosts.is_empty() {
+            String::new()
+        } else {
+            format!(" and run {reloads}")
+        };
         format!(
-            "the other hosts have only broken workers of pool {pools}; fix what {zhit} ping reports, or add --force"
+            "the other hosts have only broken workers of pool {pools}; fix what {zhit} ping reports{then}, or add --force"
         )
     } else {
         format!("no other host has slots of pool {pools}; start a worker on another host, or add --force")

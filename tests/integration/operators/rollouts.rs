@@ -149,7 +149,8 @@ fn a_worker_with_only_a_failing_version_steps_back_until_a_request_succeeds() {
     beta.zhit(&["drain"])
         .run()
         .code(3)
-        .says("only a failing version of pool default");
+        .says("only a failing version of pool default")
+        .says("zhit reload alpha, or add --force");
     send(&["--on", "alpha", "1"]).code(0);
     eventually("the recovery", || (!is_failing()).then_some(()));
     beta.zhit(&["drain"]).run().code(0);

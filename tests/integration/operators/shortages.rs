@@ -145,7 +145,11 @@ fn a_worker_whose_program_cannot_run_steps_back_until_a_reload() {
     );
     let metrics = alpha.zhit(&["ping", "--format", "prometheus"]).run().code(0).text();
     assert!(metrics.contains("zhit_failures_in_a_row{pool=\"default\",worker=\"w1\"} 5"));
-    beta.zhit(&["drain"]).run().code(3).says("only broken workers");
+    beta.zhit(&["drain"])
+        .run()
+        .code(3)
+        .says("only broken workers")
+        .says("zhit reload alpha, or add --force");
     alpha.write_program("program", "755", PROGRAM);
     alpha.zhit(&["reload", "--wait", LONG]).run().code(0);
     assert_eq!(ping(alpha)[0]["workers"][0]["steps_back"], Value::Null);
