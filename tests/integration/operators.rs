@@ -2,6 +2,7 @@
 
 mod releases;
 mod rollouts;
+mod setbacks;
 mod shortages;
 
 use std::fs;
