@@ -1,4 +1,5 @@
-//! Finishing a rollout: `--layout-only`, `--except`, JSON, and workers that step back.
+//! Finishing a rollout: `--layout-only`, `--except`, JSON output, and failing workers that leave new Hits to other
+//! hosts.
 
 use std::fs;
 
@@ -9,7 +10,7 @@ use support::site::server;
 
 use super::{Deployment, LONG};
 
-/// Starts both hosts with this handler, which runs the script `server`.
+/// Starts both hosts with `handler` in the layout, and writes the script `server` for it to run.
 fn start_servers(site: &mut Deployment, handler: &str) {
     site.change("[./program]", handler);
     for host in site.hosts() {
@@ -20,7 +21,7 @@ fn start_servers(site: &mut Deployment, handler: &str) {
     site.hosts()[0].zhit(&ready).run().code(0);
 }
 
-/// Runs a command with `--format json`, and expects this exit code.
+/// Runs a command with `--format json`, checks its exit code, and returns the objects that it printed.
 fn objects(host: &Host, command: &str, code: i32) -> Vec<Value> {
     let words: Vec<&str> = command.split(' ').chain(["--format", "json"]).collect();
     let text = host.zhit(&words).run().code(code).text();
@@ -35,7 +36,8 @@ fn a_reload_of_the_layout_revokes_a_guest_and_replaces_only_changed_servers() {
     let [alpha, beta] = site.hosts();
     let reload = || alpha.zhit(&["reload", "--all", "--layout-only", "--wait", LONG]).run();
     web.client(&["--on", "beta", "--wait", LONG, "1"]).run().code(0);
-    // The trial on alpha never ends, and a new server on beta would be refused.
+    // Set up two obstacles for a full reload: a trial on alpha that never ends, and a server on beta that would fail to
+    // start.
     alpha.zhit(&["reload", "--wait", LONG]).run().code(0);
     fs::write(beta.room().join("server"), "exit 9").unwrap();
     site.change("access:\n  web:", "# web:");
@@ -136,7 +138,7 @@ fn a_worker_with_only_a_failing_version_steps_back_until_a_request_succeeds() {
     };
     send(&["--on", "alpha", "1"]).code(0);
     alpha.zhit(&["reload", "--wait", LONG]).run().code(0);
-    // The request `x` ends the server.
+    // The request `x` makes the server exit.
     eventually("the refusal", || {
         drop(send(&["--on", "alpha", "x"]));
         is_failing().then_some(())

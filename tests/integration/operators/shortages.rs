@@ -1,11 +1,11 @@
-//! A host that is alive but cannot start requests. The wide run tries every resource.
+//! A host that is running but cannot start requests. The wide tests cover the other resources that can run out.
 
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 use super::*;
 use crate::metrics;
 
-/// Fewer than a worker has open, but enough for its calls of poll(2).
+/// Fewer file descriptors than a worker already has open, but enough for its poll(2) calls to succeed.
 const FEW_DESCRIPTORS: u64 = 16;
 
 #[test]
@@ -85,7 +85,7 @@ fn a_program_that_is_being_overwritten_fails_only_that_request() {
 fn a_reload_succeeds_as_soon_as_the_program_has_been_overwritten() {
     let site = Deployment::started();
     let [alpha, _] = site.hosts();
-    // A regular probe may happen to run just before one of the reloads.
+    // Repeat, because the worker's periodic check could happen to run just before one reload and hide a bug.
     for _ in 0..5 {
         alpha.wait_for_slots(2);
         let deployment = fs::File::options().append(true).open(alpha.room().join("program"));
@@ -105,7 +105,7 @@ fn a_drain_that_cannot_be_stored_takes_effect_and_is_stored_later() {
     let file = alpha.runtime_dir().join("drained");
     fs::create_dir(&file).unwrap();
     let warning = "a broker restart would undo it";
-    // The second command finds the host drained already.
+    // The second command finds the host already drained, and must still warn.
     for _ in 0..2 {
         let drain = beta.zhit(&["drain", "alpha", "--format", "json"]).run().code(0);
         let object: Value = serde_json::from_str(&drain.says(warning).text()).unwrap();
