@@ -47,7 +47,7 @@ fn a_worker_without_descriptors_fails_one_request_and_recovers_by_itself() {
 }
 
 #[test]
-fn any_failed_start_breaks_a_worker_but_a_few_exit_statuses_do_not() {
+fn any_failed_start_marks_a_worker_as_broken_but_a_few_failed_requests_do_not() {
     let site = Deployment::started();
     let [alpha, _] = site.hosts();
     alpha.write_program(
