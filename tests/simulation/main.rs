@@ -12,6 +12,7 @@ extern crate harness;
 mod all_orders;
 mod broadcasts;
 mod codec;
+mod deadlines;
 mod departures;
 mod hits;
 mod leadership;

@@ -154,6 +154,9 @@ pub struct Reattach {
     /// The trace that this client belongs to.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub trace: TraceId,
+    /// Whether the client acts for a socket caller (rule D1), as `tell` shows in OPEN.
+    #[cbor(n(4), skip_if = "fields::is_default")]
+    pub is_listener: bool,
 }
 
 /// OCCUPIED: another client uses the Hit.
@@ -308,6 +311,31 @@ pub struct Working {
     /// The progress reported by the handler.
     #[n(3)]
     pub progress: Option<Progress>,
+    /// Set if the listener must disconnect its caller, which stalled after request `seq` missed its deadline (rule D1).
+    #[n(4)]
+    pub too_slow: Option<Stall>,
+}
+
+wire_enum! {
+    /// What a socket caller leaves undone after its request has failed at the deadline.
+    pub enum Stall {
+        /// It has not ended the request.
+        Request = 1,
+        /// It has not read the reply up to the failure.
+        Reply = 2,
+    } or Reply
+}
+
+impl Stall {
+    /// The reason for the caller and the access log.
+    pub const fn describe(self) -> &'static str {
+        match self {
+            Self::Request => {
+                "the caller was too slow: it had not ended its request after the deadline and the grace period"
+            }
+            Self::Reply => "the caller was too slow: it had not read its reply after the deadline and the grace period",
+        }
+    }
 }
 
 wire_enum! {

@@ -99,6 +99,10 @@ pub const SETTLE_WITHIN: Duration = Duration::from_millis(250);
 /// The default of `--grace`: the time for running Hits after SIGTERM, from SIGTERM to SIGKILL for a handler, and for a server to end a Hit.
 pub const GRACE: Duration = Duration::from_secs(10);
 
+/// After a missed deadline, a socket caller has at least this many intervals, however short the grace is (rule D1). Its
+/// listener reports once per interval, and one report may be out of date.
+pub const SLOW_CALLER_INTERVALS_MIN: u32 = 2;
+
 /// How long an exiting process waits until its sockets have sent their last bytes.
 pub const LINGER: Duration = Duration::from_millis(500);
 

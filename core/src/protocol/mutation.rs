@@ -98,6 +98,12 @@ pub enum Rule {
     A2,
     /// A process that was stopped itself immediately blames others for the silence.
     A3,
+    /// A socket caller may stall forever after a missed deadline.
+    D1,
+    /// D1: a reply counts as read once the listener has acknowledged it.
+    AckedIsRead,
+    /// D1: the caller's time runs while its listener cannot be heard.
+    SilenceCounts,
     /// A client stays on a dead direct route.
     R1,
     /// Each ROSTER replaces the issuer's list of workers.

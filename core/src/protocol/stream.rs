@@ -137,6 +137,8 @@ pub struct Sender {
     /// The position of the first unacknowledged byte.
     acked_position: u64,
     limit: u64,
+    /// The most credit that the receiver has given beyond the bytes that it had. This is at most its window.
+    credit_max: u64,
     pace: Pace,
     /// When the receiver last made progress. Only meaningful while data is in flight.
     stalled_since: Moment,
@@ -160,6 +162,7 @@ impl Sender {
             furthest: start,
             acked: start,
             limit: limit.min(WINDOW_BYTES),
+            credit_max: limit.min(WINDOW_BYTES),
             ..Self::default()
         }
     }
@@ -352,6 +355,7 @@ impl Sender {
         };
         let limit = ack.limit.min(kept_from + WINDOW_BYTES);
         self.limit = if is_off(Rule::S1) { limit } else { self.limit.max(limit) };
+        self.credit_max = self.credit_max.max(self.limit.saturating_sub(self.acked_position));
         if !forward {
             return Ok(());
         }
@@ -490,6 +494,11 @@ impl Sender {
     /// Whether all written bytes are acknowledged.
     pub fn is_all_acked(&self) -> bool {
         self.kept.is_empty()
+    }
+
+    /// Whether the receiver has renewed all credit, which it does when its reader has taken everything.
+    pub const fn is_all_read(&self) -> bool {
+        self.limit >= self.position + self.credit_max
     }
 
     /// The last message that was sent, at least partly. If there is none, one less than the first number.
@@ -643,6 +652,13 @@ impl Receiver {
     /// Takes the oldest piece if it `fits`.
     pub fn take_if(&mut self, fits: impl FnOnce(&Piece) -> bool) -> Option<Piece> {
         self.inbox.pop_front_if(|piece| fits(piece))
+    }
+
+    /// Drops the pieces of this message and of later ones. Returns whether there were any.
+    pub fn drop_from(&mut self, seq: u64) -> bool {
+        let before = self.inbox.len();
+        self.inbox.retain(|piece| piece.seq < seq);
+        self.inbox.len() < before
     }
 
     /// Records that the reader has finished with these bytes and, if `ended` is set, with the end of a message.

@@ -3,11 +3,11 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use super::{Ledger, Lost, NoSlot, Outcome, Session};
+use super::{Leave, Ledger, Lost, NoSlot, Outcome, Session};
 use crate::Exit;
 use crate::frame::Busy;
 use crate::protocol::limits::{SEQ_UNKNOWN, WAIT};
-use crate::protocol::message::{Closed, ClosedReason, RefusalReason};
+use crate::protocol::message::{Closed, ClosedReason, RefusalReason, Stall};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::text::human::count;
 use crate::text::one_line;
@@ -47,11 +47,24 @@ pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str
         }
         // Needed by: scripts for releases up to 0.9.0, in which `--close` succeeds as soon as it has sent CLOSE.
         Outcome::Lost(why @ Lost::CloseUnconfirmed) => (Exit::Success, lost(why, zhit)),
+        Outcome::Lost(Lost::TooSlow(stall)) => (Exit::Deadline, too_slow(*stall, session)),
         Outcome::Lost(why) => {
             let text = format!("the Hit was lost: {}; {}", lost(why, zhit), ledger(session));
             (Exit::Lost, text)
         }
     })
+}
+
+/// Explains why a listener disconnects its caller (rule D1).
+fn too_slow(stall: Stall, session: &Session) -> String {
+    let why = stall.describe();
+    match stall {
+        Stall::Request => format!("the Hit is over: {why}; raise the timeout, or store the upload in a file first"),
+        Stall::Reply if session.config.leave == Leave::Keep => {
+            format!("this connection is over: {why}; its session is kept for the ttl")
+        }
+        Stall::Reply => format!("the Hit is over: {why}; raise the timeout, or store the reply in a file first"),
+    }
 }
 
 /// Explains which requests may have run when a signal interrupts the client. Returns `None` if no request is in doubt.
@@ -90,7 +103,7 @@ pub(super) fn has_read_requests(reason: ClosedReason) -> bool {
 
 /// Lists which requests were answered, which may have run, and which never ran.
 pub fn ledger(session: &Session) -> String {
-    if session.config.leave == super::Leave::Hold {
+    if session.config.leave == Leave::Hold {
         return "--hold cannot see which requests ran, so check the result of each zhit client in the command"
             .to_owned();
     }
@@ -259,6 +272,7 @@ fn lost(why: &Lost, zhit: &str) -> String {
         // The note says who ended the Hit.
         Lost::Closed(ClosedReason::Done | ClosedReason::HandlerEnded, note) => one_line(note).into_owned(),
         Lost::Closed(reason, note) => format!("{} ({})", closed(*reason), one_line(note)),
+        Lost::TooSlow(stall) => stall.describe().to_owned(),
         Lost::Silence(ttl) => format!("no broker answered for {} s", ttl.as_secs_f32()),
         Lost::Unconfirmed => {
             format!("no broker has confirmed whether a slot serves it; run {zhit} ping to see the brokers")

@@ -10,7 +10,7 @@ use super::phase::{Asking, OpenHit, Phase, SilentLease, Step};
 use super::{Lost, NoSlot, Outbox, Outcome, Session, describe};
 use crate::protocol::limits::{DIRECT_AFTER, LAST_BYTES_WITHIN, SEQ_UNKNOWN};
 use crate::protocol::message::{
-    Closed, ClosedReason, Data, Direction, Message, Opened, Placement, RefusalReason, WorkState, Working,
+    Closed, ClosedReason, Data, Direction, Message, Opened, Placement, RefusalReason, Stall, WorkState, Working,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::{Route, Routing};
@@ -37,7 +37,7 @@ impl Session {
                 self.on_data(now, &data);
             }
             Message::Opened(opened) => self.on_opened(now, route, opened, out),
-            Message::Working(working) => self.on_working(now, working),
+            Message::Working(working) => self.on_working(now, working, out),
             Message::Closed(closed) if self.ends_by(closed.attach) => {
                 match self.phase.open_hit_mut().filter(|hit| hit.direct == Direct::Up) {
                     // The slot's last bytes may still be on their way on the direct route.
@@ -165,7 +165,7 @@ impl Session {
         }
     }
 
-    fn on_working(&mut self, now: Moment, working: Working) {
+    fn on_working(&mut self, now: Moment, working: Working, out: &mut Outbox) {
         if !self.is_mine(working.attach) {
             return;
         }
@@ -176,6 +176,8 @@ impl Session {
             if matches!(working.state, WorkState::Ending | WorkState::Killing) {
                 self.end(Outcome::Done);
             }
+        } else if let Some(stall) = working.too_slow {
+            self.on_too_slow(stall, working.seq, out);
         } else if let Err(violation) = self.exchange.requests.on_ack(now, working.ack, false) {
             self.end_by_violation(&violation);
         } else if let Some(hit) = self.phase.open_hit_mut() {
@@ -187,6 +189,16 @@ impl Session {
                 hit.oldest_request_at = now;
             }
             hit.work = Some(working);
+        }
+    }
+
+    /// Gives up a caller that has stalled after request `seq` missed its deadline (rule D1). The unread reply is invalid
+    /// and may be megabytes long, so the caller gets only the reason. An incomplete request still gets its failure.
+    fn on_too_slow(&mut self, stall: Stall, seq: u64, out: &mut Outbox) {
+        let is_cut = stall == Stall::Reply && self.exchange.replies.drop_from(seq);
+        self.end_early(Outcome::Lost(Lost::TooSlow(stall)), out);
+        if is_cut && let Phase::Ended { ledger, .. } = &mut self.phase {
+            ledger.answered = ledger.answered.min(seq.saturating_sub(1));
         }
     }
 

@@ -108,6 +108,7 @@ impl Session {
                 label: (self.config.counts_from_one || !self.config.label.is_empty())
                     .then(|| self.config.label.clone()),
                 trace: self.config.trace,
+                is_listener: self.config.is_listener,
             })
         };
         out.push((Route::Broker, message));
@@ -257,7 +258,9 @@ impl Session {
             return;
         }
         // After liveness × interval of silence, other clients may take over the Hit (rule O8).
-        let is_idle = !self.is_outstanding() && !self.is_holder();
+        // The slot needs a report every interval to judge a caller that is behind (rule D1).
+        let is_behind = self.is_mid_request() || self.exchange.replies.peek().is_some();
+        let is_idle = !self.is_outstanding() && !self.is_holder() && !is_behind;
         let intervals = if is_idle { self.config.liveness - 1 } else { 1 };
         self.send_at = now + (self.config.interval * intervals).min(self.config.ttl / 3);
         let (hit, attach, ack) = (self.key, self.attach, self.exchange.replies.ack());

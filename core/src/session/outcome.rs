@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::protocol::message::{ClosedReason, RefusalReason};
+use crate::protocol::message::{ClosedReason, RefusalReason, Stall};
 
 /// How a Hit ended, from the client's point of view.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +68,8 @@ impl NoSlot {
 pub enum Lost {
     /// The slot or the broker ended it.
     Closed(ClosedReason, String),
+    /// The listener's caller stalled after a missed deadline (rule D1).
+    TooSlow(Stall),
     /// Slot and broker were silent for this long.
     Silence(Duration),
     /// No broker confirmed whether a slot was leased for an OPEN.

@@ -327,6 +327,7 @@ fn events() -> Vec<(&'static str, Event)> {
                 state: WorkState::Running,
                 seq: 1,
                 progress: None,
+                too_slow: None,
             }));
         }),
         ("CLOSED", |b| b.receive(closed(b.hit.attach.0))),
@@ -1035,6 +1036,7 @@ fn runs(bench: &mut Bench, seq: u64, intervals: u32) {
             state: WorkState::Running,
             seq,
             progress: None,
+            too_slow: None,
         }));
         bench.pass(INTERVAL);
     }
@@ -1083,6 +1085,7 @@ fn the_deadline_begins_anew_when_a_debugger_lets_the_handler_go_on() {
             state,
             seq: 1,
             progress: None,
+            too_slow: None,
         }));
         bench.hit.request_deadline().map(|at| at.since(bench.now))
     };

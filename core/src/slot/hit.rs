@@ -16,6 +16,7 @@
 
 mod client;
 mod messages;
+mod slow_caller;
 
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ use bytes::Bytes;
 
 use self::client::Client;
 pub use self::client::PassedClient;
+use self::slow_caller::Overdue;
 use super::Action;
 use crate::protocol::limits::{NOTE_BYTES_MAX, WINDOW_BYTES};
 use crate::protocol::message::{Channel, ClosedReason, Direction, Open, Opened, Progress, State, WorkState};
@@ -216,7 +218,7 @@ impl Hit {
             began_at: now,
             idle_since: now,
             holder_heard_at: Some(now),
-            client: Client::new(now),
+            client: Client::new(now, lease.tell),
             requests: Receiver::new(1, WINDOW_BYTES, true),
             replies: Sender::new(1, packet.ack.limit),
             started: 0,
@@ -343,6 +345,7 @@ impl Hit {
     /// Starts a request, given the number of bytes already transferred in each direction.
     fn start(&mut self, seq: u64, started_at: Moment, [bytes_in, bytes_out]: [u64; 2], out: &mut Vec<Action>) {
         self.started = seq;
+        self.client.overdue = None;
         self.phase = Phase::Running(Request {
             started_at,
             may_kill: false,
@@ -509,6 +512,9 @@ impl Hit {
             };
             self.replies.write(Channel::Note, status::note(&note).into(), None);
             self.replies.write(last_channel, Bytes::new(), Some(status));
+            if status == Status::Deadline && self.client.is_listener {
+                self.client.overdue = Some(Overdue::HandlerRuns);
+            }
         }
         self.idle_since = now;
         self.answered = self.started;

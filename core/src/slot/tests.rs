@@ -255,6 +255,7 @@ fn attach(number: u32, client: u64) -> Message {
         timeout_ms: 0,
         label: None,
         trace: TraceId::NONE,
+        is_listener: false,
     })
 }
 
@@ -433,6 +434,7 @@ fn client_events() -> Vec<(&'static str, Event)> {
                 timeout_ms: 0,
                 label: None,
                 trace: TraceId::NONE,
+                is_listener: false,
             }));
         }),
     ]

@@ -492,6 +492,7 @@ fn life() -> Vec<Sample> {
         state: WorkState::Idle,
         seq: 0,
         progress: None,
+        too_slow: None,
     };
     let running = Working {
         state: WorkState::Running,
@@ -506,6 +507,7 @@ fn life() -> Vec<Sample> {
     let stopped = Working {
         state: WorkState::Stopped,
         seq: u64::MAX,
+        too_slow: Some(Stall::Reply),
         ..idle.clone()
     };
     let ending = Working {
@@ -537,6 +539,7 @@ fn life() -> Vec<Sample> {
                 timeout_ms: 2500,
                 label: Some("/orders".into()),
                 trace: TraceId([7; 16]),
+                is_listener: true,
             }),
         ),
         sample(

@@ -44,6 +44,7 @@ fn working(bench: &Bench) -> Working {
         state: WorkState::Idle,
         seq: 0,
         progress: None,
+        too_slow: None,
     }
 }
 

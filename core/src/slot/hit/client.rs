@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Hit, Phase, Resume};
+use super::{Hit, Overdue, Phase, Resume};
 use crate::protocol::limits::{
     CALLER_BYTES_MAX, PASSED_WITHIN, REPEATABLE_BYTES_MAX, SERVED_REPLY_BYTES_MAX, WINDOW_BYTES,
 };
@@ -43,10 +43,14 @@ pub(super) struct Client {
     has_left: bool,
     /// Whether the listener has passed the client's connection. The connection may still be waiting for the server.
     has_come: bool,
+    /// Whether the client acts for a socket caller.
+    pub(super) is_listener: bool,
+    /// Set while that caller has to deal with a missed deadline (rule D1).
+    pub(super) overdue: Option<Overdue>,
 }
 
 impl Client {
-    pub(super) const fn new(now: Moment) -> Self {
+    pub(super) const fn new(now: Moment, is_listener: bool) -> Self {
         Self {
             route: None,
             last_message_at: now,
@@ -54,6 +58,8 @@ impl Client {
             heartbeat_due_at: None,
             has_left: false,
             has_come: false,
+            is_listener,
+            overdue: None,
         }
     }
 
@@ -107,7 +113,10 @@ impl Hit {
                 self.on_holder(now, message, out);
                 Ok(())
             }
-            _ if self.is_attached(attach) || is_off(Rule::O8) => self.on_client(now, route, message, out),
+            _ if self.is_attached(attach) || is_off(Rule::O8) => {
+                let result = self.on_client(now, route, message, out);
+                result.map(|()| self.judge_caller(now, registration.interval, out))
+            }
             _ => Ok(()),
         };
         self.end_on_violation(result, out);
@@ -139,7 +148,7 @@ impl Hit {
             Message::Close(Close { ack, reason, .. }) => {
                 self.replies.on_ack(now, *ack, false)?;
                 match reason {
-                    CloseReason::Done | CloseReason::Abandoned => self.end(ClosedReason::Done, String::new(), out),
+                    CloseReason::Done | CloseReason::Abandoned => self.end_for_client(out),
                     CloseReason::Detached if is_off(Rule::H1) => self.end(ClosedReason::Done, String::new(), out),
                     CloseReason::Detached => self.detach(out),
                     CloseReason::CancelRequest => {
@@ -250,7 +259,7 @@ impl Hit {
             if let Some(label) = &reattach.label {
                 self.lease.label.clone_from(label);
             }
-            self.client = Client::new(now);
+            self.client = Client::new(now, reattach.is_listener);
         } else {
             out.push(Action::Send(Message::Occupied(Occupied {
                 hit: reattach.hit,
@@ -271,6 +280,7 @@ impl Hit {
             return;
         }
         self.client.has_left = true;
+        self.client.overdue = None;
         self.client.route = None;
         let (seq, offset) = self.requests.next();
         self.opened.left = Left {

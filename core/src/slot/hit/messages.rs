@@ -27,6 +27,7 @@ impl Hit {
             state: if self.may_kill() { WorkState::Killing } else { state },
             seq: self.started,
             progress,
+            too_slow: self.too_slow(),
         })
     }
 

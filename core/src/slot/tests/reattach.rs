@@ -59,6 +59,7 @@ fn each_client_sets_the_deadline_of_its_own_requests() {
         timeout_ms: 250,
         label: None,
         trace: TraceId::NONE,
+        is_listener: false,
     }));
     bench.ask(2, b"x", true);
     let timeout = bench.out.iter().find_map(|action| match action {
