@@ -79,6 +79,7 @@ fn run_in(
             // The worker exits right after the Hit, and must not cut `--exit-wait` short.
             grace: GRACE + settings.program.exit_wait.unwrap_or_default(),
             timeout_max: None,
+            timeout_default: None,
             kill_memory: options.kill_memory,
             adds_newline: settings.worker.adds_newline,
         },

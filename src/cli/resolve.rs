@@ -111,6 +111,7 @@ pub(super) fn worker_options(
             lacks_handler: false,
             grace: settings.worker.grace.unwrap_or(limits::GRACE),
             timeout_max: pool.and_then(|pool| pool.timeout),
+            timeout_default: None,
             kill_memory: settings.upkeep.kill_memory,
             adds_newline: settings.worker.adds_newline,
             doubts: doubts.into_iter().map(|(_, warning)| warning).collect(),

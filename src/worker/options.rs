@@ -91,6 +91,8 @@ pub struct ReloadableOptions {
     pub grace: Duration,
     /// The maximum duration of a request, even if its client allows more or sets no deadline.
     pub timeout_max: Option<Duration>,
+    /// The deadline of a request whose client sets none: the `--timeout` of a `zhit serve` with a private pool.
+    pub timeout_default: Option<Duration>,
     /// A server or handler that allocates more than this many bytes is killed. A server's [`Upkeep`](crate::layout::Upkeep) contains the
     /// same value.
     pub kill_memory: Option<u64>,
