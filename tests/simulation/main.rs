@@ -1,5 +1,5 @@
-//! Tests of the state machines without processes, sockets or a real clock: simulators that run random seeds, a search
-//! through all orders of events, and the messages as bytes.
+//! Tests the state machines without processes, sockets or a real clock. Includes seeded simulators, an exhaustive
+//! search of event orderings, and tests of the wire format.
 #![allow(
     clippy::unwrap_used,
     clippy::wildcard_imports,

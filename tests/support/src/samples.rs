@@ -12,12 +12,12 @@ use zhit_core::protocol::{Attach, Attempt, DirId, HitKey, Incarnation, SlotId, S
 
 /// A message and its name in the tests.
 pub struct Sample {
-    /// The name: COMMAND.what-is-special.
+    /// Has the form `COMMAND.what-is-special`.
     pub name: &'static str,
     pub message: Message,
 }
 
-/// The key in all samples with one Hit.
+/// The key of every sample that concerns a single Hit.
 pub const HIT: HitKey = HitKey::from_bytes(*b"\x00\x11\x22\x33\x44\x55\x66\x77\x88\x99\xaa\xbb\xcc\xdd\xee\xff");
 
 const OTHER: HitKey = HitKey::from_bytes([0xff; 16]);
@@ -818,7 +818,7 @@ fn probes() -> Vec<Sample> {
     ]
 }
 
-/// Returns samples with the greatest allowed lengths.
+/// Returns samples of the maximum allowed size.
 pub fn large_samples() -> Vec<Sample> {
     let name = "n".repeat(NAME_BYTES_MAX);
     let hints = vec![
