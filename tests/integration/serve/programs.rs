@@ -1,4 +1,4 @@
-//! `zhit serve` with a program: one for each request, an interactive one, or one with a pipe framing.
+//! `zhit serve` with an ordinary program: run once per request, interactive, or with framing on its pipes.
 
 use std::fs;
 use std::path::Path;
