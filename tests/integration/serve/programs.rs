@@ -68,7 +68,7 @@ fn each_slot_has_its_own_program_and_a_failure_has_its_status_and_stderr() {
 }
 
 #[test]
-fn callers_speak_frames_whatever_the_framing_of_the_pipes() {
+fn callers_use_socket_frames_whatever_the_framing_of_the_pipes() {
     let host = Host::new();
     for (framing, request) in [("lines", "a b"), ("netstring", "a\nb"), ("u32", "a\0\nb")] {
         let serve = serve(&host, &["--framing", framing, "--warm", "1", "--", "cat"]);
@@ -186,7 +186,7 @@ fn init_runs_once_and_reset_runs_between_connections() {
 }
 
 #[test]
-fn a_caller_that_leaves_during_a_request_does_not_pass_its_program_on() {
+fn a_program_is_not_reused_if_its_caller_leaves_during_a_request() {
     let host = Host::new();
     let serve = serve_shell(&host, &["--reuse"]);
     let mut caller = connect(&host);
