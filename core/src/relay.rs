@@ -36,6 +36,8 @@ enum Probe {
 pub struct RelayChoice {
     own_host: String,
     named: BTreeSet<String>,
+    /// The hosts that the command has left in this round.
+    tried: BTreeSet<String>,
     probes: BTreeMap<String, Probe>,
 }
 
@@ -45,6 +47,7 @@ impl RelayChoice {
         Self {
             own_host: own_host.to_owned(),
             named: BTreeSet::new(),
+            tried: BTreeSet::new(),
             probes: BTreeMap::new(),
         }
     }
@@ -54,12 +57,15 @@ impl RelayChoice {
         self.named = named.into_iter().collect();
     }
 
-    /// Returns to the usual order, and says whether that differs. Call this when a host refuses the command's key, because the other named
-    /// hosts may not know it either.
-    pub fn stop_preferring<T>(&mut self, others: &BTreeMap<String, T>) -> bool {
-        let preferred = self.in_order(others);
+    /// Returns to the usual order. Call this when a host refuses the command's key, because the other named hosts may
+    /// not know it either.
+    pub fn stop_preferring(&mut self) {
         self.named.clear();
-        preferred != self.in_order(others)
+    }
+
+    /// Makes [`next`](Self::next) offer every host again.
+    pub fn begin_round(&mut self) {
+        self.tried.clear();
     }
 
     fn in_order<'a, T>(&self, others: &'a BTreeMap<String, T>) -> Vec<&'a String> {
@@ -119,19 +125,20 @@ impl RelayChoice {
         self.accepts(now, host) == Some(false) && self.probes.keys().any(|other| self.accepts(now, other) == Some(true))
     }
 
-    /// The host to dial after `current`: the next one that is known to be up, or else the next that may be. `None` stands for the own
-    /// host, which begins each round.
+    /// The host to dial after `current`: the first one not yet tried in this round that is known to be up, or else the
+    /// first that may be. `None` stands for the own host, which begins each round.
     pub fn next<'a, T>(
-        &self,
+        &mut self,
         now: Moment,
         current: Option<&str>,
         others: &'a BTreeMap<String, T>,
     ) -> Option<&'a String> {
-        let hosts = self.in_order(others);
-        let rest = match current {
-            None => &hosts[..],
-            Some(current) => &hosts[hosts.iter().position(|host| *host == current)? + 1..],
-        };
+        match current {
+            None => self.begin_round(),
+            Some(current) => _ = self.tried.insert(current.to_owned()),
+        }
+        let mut rest = self.in_order(others);
+        rest.retain(|host| !self.tried.contains(*host));
         let first_with = |result| rest.iter().find(|host| self.accepts(now, host) == result);
         first_with(Some(true)).or_else(|| first_with(None)).copied()
     }
@@ -149,7 +156,7 @@ mod tests {
     }
 
     fn round(choice: &RelayChoice, now: Moment) -> String {
-        let others = others();
+        let (others, mut choice) = (others(), choice.clone());
         let first = choice.next(now, None, &others);
         let hosts = std::iter::successors(first, |host| choice.next(now, Some(host), &others));
         hosts.map(String::as_str).collect()
@@ -166,6 +173,17 @@ mod tests {
     }
 
     #[test]
+    fn a_round_offers_each_host_once_even_if_the_order_changes() {
+        let (others, mut choice) = (others(), RelayChoice::new("c"));
+        choice.prefer(["e".to_owned()]);
+        let named = choice.next(DIALLED_AT, None, &others);
+        choice.stop_preferring();
+        choice.on_probe(DIALLED_AT, "b".to_owned(), true);
+        let hosts = std::iter::successors(named, |host| choice.next(DIALLED_AT, Some(host), &others));
+        assert_eq!(hosts.map(String::as_str).collect::<String>(), "ebda");
+    }
+
+    #[test]
     fn dead_hosts_are_skipped_until_their_results_expire() {
         let mut choice = RelayChoice::new("c");
         let now = DIALLED_AT + HEAD_START;
@@ -174,7 +192,7 @@ mod tests {
         assert!(!choice.should_skip(now, "d"), "no host is known to be better");
         choice.on_probe(now, "a".to_owned(), true);
         assert!(choice.should_skip(now, "d") && !choice.should_skip(now, "e"));
-        assert_eq!(round(&choice, now), "ab");
+        assert_eq!(round(&choice, now), "aeb");
         let later = now + RESULT_LIFETIME;
         assert_eq!(round(&choice, later), "deab");
         assert_eq!(choice.begin_probes(later, DIALLED_AT, &others(), 9), ["b", "d", "a"]);

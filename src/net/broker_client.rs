@@ -248,13 +248,19 @@ impl BrokerClient {
         self.search.begin();
     }
 
-    /// Connects to the broker of the next host that may be up, wrapping around to the local one after the last. Returns `false` if there
-    /// are no other hosts.
+    /// Makes [`connect_to_next_host`](Self::connect_to_next_host) try all other hosts, even those that failed earlier.
+    pub fn begin_round(&mut self) {
+        self.search.choice.begin_round();
+    }
+
+    /// Connects to the broker of the next untried host that may be up, wrapping around to the local one after the last.
+    /// Returns `false` if there are no other hosts.
     pub fn connect_to_next_host(&mut self) -> Result<bool, NetError> {
         self.search.begin();
-        let was_refused = self.link.dealer.refusal().is_some();
-        let starts_over = was_refused && self.search.choice.stop_preferring(&self.others);
-        let current = if starts_over { None } else { self.other_host() };
+        if self.link.dealer.refusal().is_some() {
+            self.search.choice.stop_preferring();
+        }
+        let current = self.other_host.as_deref();
         let next = self.search.choice.next(clock::now(), current, &self.others).cloned();
         self.connect_to_host(next.as_deref())?;
         Ok(!self.others.is_empty())

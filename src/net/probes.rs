@@ -5,11 +5,11 @@
 use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::CONNECT_TIMEOUT;
 
 use super::{Address, dial};
-use crate::os::descriptors_max;
 
 /// The maximum number of hosts that are probed at a time. Each may need a thread for its name lookup.
 const PROBES_MAX: usize = 128;
@@ -72,7 +72,11 @@ pub(super) struct Probes(Vec<Probe>);
 impl Probes {
     /// How many more probes may begin now.
     pub(super) fn room(&self) -> usize {
-        let affordable = descriptors_max() / DESCRIPTOR_SHARE / ADDRESSES_PER_HOST;
+        // The soft limit counts, because commands that only send requests do not raise it.
+        let allowed = getrlimit(Resource::Nofile)
+            .current
+            .and_then(|limit| usize::try_from(limit).ok());
+        let affordable = allowed.unwrap_or(usize::MAX) / DESCRIPTOR_SHARE / ADDRESSES_PER_HOST;
         PROBES_MAX.min(affordable).saturating_sub(self.0.len())
     }
 
@@ -95,5 +99,22 @@ impl Probes {
             }
         }
         results
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::process::{Rlimit, setrlimit};
+
+    use super::*;
+
+    #[test]
+    fn probes_fit_into_the_soft_limit_on_descriptors() {
+        let lowered = Rlimit {
+            current: Some(64),
+            ..getrlimit(Resource::Nofile)
+        };
+        setrlimit(Resource::Nofile, lowered).unwrap();
+        assert_eq!(Probes::default().room(), 8);
     }
 }

@@ -19,7 +19,8 @@ pub enum Presence {
     NoBroker,
     /// The other host is not connected.
     Unconnected,
-    /// The other host is [down, while a third one is up](super::RelayChoice::should_skip).
+    /// The other host is [down, while a third one is up](super::RelayChoice::should_skip), or it does not know
+    /// the command's key.
     Down,
 }
 

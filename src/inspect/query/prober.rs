@@ -121,6 +121,7 @@ impl<'a> Prober<'a> {
         wait: Duration,
         uses_own_broker: bool,
     ) -> Result<Inquiry, NetError> {
+        self.brokers.begin_round();
         // Keep using a broker that has just answered, because another one may not have noticed yet that a host is back.
         if !uses_own_broker && self.brokers.other_host().is_none() {
             self.brokers.connect_to_next_host()?;
