@@ -60,6 +60,7 @@ impl Report<'_> {
         let members = all.members();
         let books = all.books();
         let took = now.since(all.began_at());
+        let without_command = members.iter().filter(|member| member.lacks_command).count();
         match self.format {
             ReportFormat::Json => {
                 let whole = json!({
@@ -67,6 +68,7 @@ impl Report<'_> {
                     "id": all.config().id.to_string(),
                     "elapsed_ms": json::millis(took),
                     "books": books,
+                    "without_command": without_command,
                     "members": members.iter().map(|member| object(now, member)).collect::<Vec<_>>(),
                 });
                 text.out.extend(json::line(&whole).into_bytes());
@@ -97,6 +99,18 @@ impl Report<'_> {
         let asleep = members.iter().filter_map(|member| member.asleep).map(u64::from).sum();
         if asleep > 0 {
             let _ = writeln!(text.err, "{} asleep, and not asked", count(asleep, "server"));
+        }
+        if without_command > 0 {
+            let workers = count(without_command as u64, "worker");
+            let advice = if all.config().is_strict {
+                ""
+            } else {
+                "; to count that as a failure, use --strict"
+            };
+            let _ = writeln!(
+                text.err,
+                "{workers} had no command, and did not run the request{advice}"
+            );
         }
         let _ = writeln!(text.err, "{} in {seconds}.{hundredths:02}s", self.balance(books));
     }
@@ -350,6 +364,7 @@ fn object(now: Moment, member: &Member) -> Value {
         "reply": String::from_utf8_lossy(&member.reply),
         "bytes": member.reply_bytes(),
         "warning": Some(&member.warning).filter(|warning| !warning.is_empty()),
+        "without_command": member.lacks_command,
         "failed_servers": member.failed_servers.as_ref().map(|all| all.iter().map(server_object).collect::<Value>()),
     });
     if let Some(asleep) = member.asleep {

@@ -29,10 +29,6 @@ const STDERR_SHOWN_BYTES: usize = 1000;
 
 const SIGKILL: u8 = 9;
 
-/// The warning that a worker sends when it answers a request other than `stats` with statistics.
-const NOT_HANDLED: &str =
-    "sent statistics instead of running the request: the worker has neither --on-broadcast nor --broadcast-to-server";
-
 /// Answers broadcasts by running the `--on-broadcast` program or asking the worker's servers. If neither is configured, the builtin `stats`
 /// answers.
 pub(super) struct BroadcastRunner {
@@ -79,10 +75,12 @@ impl BroadcastRunner {
         let asleep = worker.servers.asleep();
         if worker.fixed.settings.on_broadcast() == OnBroadcast::Stats {
             let is_wanted = matches!(ask.body.trim_ascii(), b"" | b"stats");
+            let warning = || format!("sent statistics instead of running the request: {}", Answer::NO_COMMAND);
             return Some(Answer {
                 id,
                 status: Some(Status::Ok),
-                note: if is_wanted { "" } else { NOT_HANDLED }.to_owned(),
+                note: if is_wanted { String::new() } else { warning() },
+                is_without_command: !is_wanted,
                 body: stats::stats(worker, now.since(self.started_at)).into(),
                 asleep,
                 ..Answer::default()

@@ -50,6 +50,8 @@ pub struct Config {
     pub stop_after: Option<u32>,
     /// The minimum number of matching workers. If fewer match, none is asked.
     pub expect: Option<u32>,
+    /// Whether a worker without a command for broadcasts counts as failed.
+    pub is_strict: bool,
     /// What to ask of the workers.
     pub mode: Mode,
 }
@@ -253,11 +255,15 @@ impl Coordinator {
             }
             self.members[place].behind.take_if(|_| answer.note != EXPIRED);
             self.members[place].has_unread_output = false;
+            self.members[place].lacks_command = answer.lacks_command();
             self.members[place].reply = answer.body;
             self.members[place].failed_servers = answer.failed_servers;
             self.members[place].may_have_missed_request = answer.may_have_missed_request;
             self.members[place].asleep = answer.asleep;
             let verdict = match (status, answer.state) {
+                (Status::Ok, _) if self.config.is_strict && self.members[place].lacks_command => {
+                    BroadcastVerdict::Failed(Status::Refused, answer.note)
+                }
                 (Status::Ok, _) => {
                     self.members[place].warning = answer.note;
                     BroadcastVerdict::Ok

@@ -37,6 +37,7 @@ pub enum BroadcastVerdict {
 
 /// A worker on the list, or a whole host if its workers are unknown.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Member {
     /// The worker's host.
     pub host: String,
@@ -56,6 +57,8 @@ pub struct Member {
     pub reply: Bytes,
     /// Any warning that came with a successful answer, such as the command's stderr. May be empty.
     pub warning: String,
+    /// Whether it sent statistics instead of running the request.
+    pub lacks_command: bool,
     /// Whether its command printed nothing, perhaps because the request lacked a final newline.
     pub may_have_missed_request: bool,
     /// The worker's server processes that did not succeed, or `None` if the worker did not list them.

@@ -225,9 +225,25 @@ pub struct Answer {
     /// Whether the command exited without any output, and the request lacked the final newline that `read` needs.
     #[cbor(n(11), skip_if = "fields::is_default")]
     pub may_have_missed_request: bool,
+    /// Whether the worker sent statistics instead of running the request. Read it with [`Answer::lacks_command`].
+    #[cbor(n(12), skip_if = "fields::is_default")]
+    pub is_without_command: bool,
     /// The reply.
     #[cbor(skip)]
     pub body: Bytes,
+}
+
+impl Answer {
+    /// How the note of a worker without a command ends. Do not reword it while [`Self::lacks_command`] reads it.
+    pub const NO_COMMAND: &str = "the worker has neither --on-broadcast nor --broadcast-to-server";
+
+    /// Whether the worker did not run the request, because it has no command for broadcasts.
+    pub fn lacks_command(&self) -> bool {
+        // Needed by: workers of 0.11.0 or older, and their brokers, which drop the field. The answer of a command has a
+        // list of servers, so its stderr cannot be mistaken for this note.
+        let has_note = self.failed_servers.is_none() && self.note.ends_with(Self::NO_COMMAND);
+        self.is_without_command || has_note
+    }
 }
 
 /// A server process that has failed a broadcast, or has not answered in time.

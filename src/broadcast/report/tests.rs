@@ -71,6 +71,30 @@ fn each_line_starts_with_the_name_of_its_worker() {
 }
 
 #[test]
+fn a_worker_of_an_older_release_without_a_command_is_recognised_by_its_note() {
+    let note = "sent statistics instead of running the request: the worker has neither --on-broadcast nor --broadcast-to-server";
+    for (is_strict, verdict) in [(false, Exit::Success), (true, Exit::HandlerFailed)] {
+        let mut coordinator = Coordinator::new(
+            at(0),
+            Config {
+                is_strict,
+                ..config(&["alpha"])
+            },
+        );
+        for message in [
+            roster(2),
+            answer(1, Status::Ok, note, ""),
+            answer(2, Status::Ok, "", ""),
+        ] {
+            coordinator.on_message(at(0), 0, message, &mut Vec::new());
+        }
+        let (_, err) = closed(report(ReportFormat::Text, false, Screen::PLAIN), &coordinator);
+        assert!(err.starts_with("1 worker had no command"), "{err}");
+        assert_eq!(exit(&coordinator, false), verdict);
+    }
+}
+
+#[test]
 fn control_characters_are_escaped_on_a_terminal_only() {
     let coordinator = coordinator(&[Some((Status::Ok, "a\x1b[2Jb\n"))]);
     let shown = |out| settled(report(ReportFormat::Text, false, out), &coordinator.members()[0]).out;
