@@ -115,9 +115,11 @@ fn tip(words: &[OsString]) -> Option<String> {
     let is_call = before
         .iter()
         .any(|word| word == "--call" || word.as_encoded_bytes().starts_with(b"--call="));
+    let has_slots = before.iter().any(|word| word == "worker" || word == "serve");
     let tip = match Cli::try_parse_from(before).ok().map(|cli| cli.role) {
         Some(CommandArgs::Client(_)) if is_call => CALL_TIP,
         _ if is_long_flag && name == "--config" => "zhit's configuration file is the layout: use --layout FILE",
+        _ if is_long_flag && name == "--threads" && has_slots => "a worker's threads are called slots: use --slots N",
         _ if is_long_flag => return None,
         None if words[at - 1] == "--to" => "--to does not exclude workers; use --except",
         Some(CommandArgs::Broadcast(args)) if args.request.is_some() => {

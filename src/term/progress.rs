@@ -34,8 +34,12 @@ const HIDDEN: &str = "";
 const WAITING: &str = "{prefix}  {wide_msg}";
 const SENDING: &str = "{prefix}  {binary_bytes_per_sec}  {elapsed}  {wide_msg}";
 const COUNTING: &str = "{prefix}  [{bar:20}] {wide_msg}";
+const TRANSFERRING: &str = "{prefix}  [{bar:10}] {wide_msg}";
 const STARTING: &str = "{prefix}  [{bar:30}] {percent:>3}%  {elapsed}  {wide_msg}";
 const WORKING: &str = "{prefix}  [{bar:30}] {percent:>3}%  {eta} left  {elapsed}  {wide_msg}";
+
+/// The columns of [`TRANSFERRING`] before its text, in a client.
+const TRANSFERRING_COLUMNS: usize = "client  [==========] ".len();
 
 /// When to show a progress bar on stderr.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -275,11 +279,25 @@ impl Bar {
                 match (self.extent.share(), self.extent.answered, &self.place) {
                     // The sizes would not fit into 80 columns.
                     (Some(_), Some(_), Place::Screen(_)) => (COUNTING, format!("{}{work}", extent.trim_end())),
-                    (Some(_), None, Place::Screen(_)) => (COUNTING, format!("{extent}received {received}{work}")),
+                    (Some(_), None, Place::Screen(_)) => {
+                        let upload = format!("{extent}sent {sent}  {}/s", bytes(self.rate(now)));
+                        let download = format!("  received {received}");
+                        // A number that is cut off would be misleading.
+                        let needed = TRANSFERRING_COLUMNS + upload.len() + download.len();
+                        let fits = Screen::stderr().columns().is_none_or(|columns| needed <= columns);
+                        let download = if fits { download.as_str() } else { "" };
+                        (TRANSFERRING, format!("{upload}{download}{work}"))
+                    }
                     _ => (SENDING, format!("{extent}sent {sent}  received {received}{work}")),
                 }
             }
         }
+    }
+
+    /// The bytes sent per second since the wait for a slot ended.
+    fn rate(&self, now: Moment) -> u64 {
+        let millis = now.since(self.began_at).as_millis() as u64;
+        self.sent.saturating_mul(1000).checked_div(millis).unwrap_or(0)
     }
 
     /// Hides the bar and runs `write`, which writes `bytes` to this stream. The bar appears again at the next tick

@@ -25,6 +25,8 @@ fn an_unexpected_word_gets_the_tip_that_fits() {
         (&["worker", "yq", "shop.yaml"], "worker -- yq shop.yaml"),
         (&["worker", "--config", "shop.yaml"], "use --layout FILE"),
         (&["--config=shop.yaml", "ping"], "use --layout FILE"),
+        (&["worker", "--threads", "4"], "use --slots N"),
+        (&["serve", "--threads=4", "--", "cat"], "use --slots N"),
         (&["client", "--pol", "a"], "'--pool'"),
         (&["broadcast", "x", "--pol", "a"], "'--pool'"),
     ] {

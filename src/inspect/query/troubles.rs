@@ -21,11 +21,13 @@ pub(crate) const SERVERS: &str = ">SERVERS";
 /// A worker's problem, if it has one: a word for tables, and the reason.
 pub(crate) fn trouble(worker: &PongWorker) -> Option<(&'static str, String)> {
     let stopped = Duration::from_millis(worker.loop_stopped_ms.into());
+    let resume = || match worker.pid {
+        0 => String::new(),
+        pid => format!("; if a signal has stopped it: kill -CONT {pid}"),
+    };
     Some(if worker.hung > 0 && stopped >= INTERVAL * LIVENESS {
         let span = span(stopped);
-        let pid = worker.pid;
-        let text = format!("hung: its loop has stopped for {span}; if a signal has stopped it: kill -CONT {pid}");
-        ("hung", text)
+        ("hung", format!("hung: its loop has stopped for {span}{}", resume()))
     } else if worker.processes.stuck > 0 {
         ("hung", worker.trouble.clone())
     } else if worker.hung > 0 {
@@ -38,7 +40,7 @@ pub(crate) fn trouble(worker: &PongWorker) -> Option<(&'static str, String)> {
         let silence = span(Duration::from_millis(worker.silent_ms.into()));
         (
             "silent",
-            format!("silent: no heartbeat for {silence}, so it gets no new Hits"),
+            format!("silent: no heartbeat for {silence}, so it gets no new Hits{}", resume()),
         )
     } else if !worker.trouble.is_empty() && !worker.draining {
         let has_server = worker.server == ServerState::Working;

@@ -156,10 +156,16 @@ fn the_bar_shows_how_much_of_the_input_is_done() {
         (Some(0), Some(12), None, "] 0%  0 of 12 requests"),
         (Some(3), Some(12), None, "] 25%  30s left  3 of 12 requests"),
         (Some(3), None, Some((50, 100)), "] 50%  10s left  3 requests done"),
-        (None, Some(1), Some((20, 100)), "] 20%  40s left  received 0 B"),
-        (Some(1), None, None, "s  1 request done  sent 0 B  received 0 B"),
+        (
+            None,
+            Some(1),
+            Some((20, 100)),
+            "] 20%  40s left  sent 20.00 MiB  2.00 MiB/s  received 0 B",
+        ),
+        (Some(1), None, None, "s  1 request done  sent 20.00 MiB  received 0 B"),
     ] {
         let (mut bar, line) = bar(Progress::Auto, true);
+        bar.sent(20 << 20);
         let mut extent = Extent {
             answered,
             requests,

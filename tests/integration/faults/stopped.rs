@@ -63,6 +63,7 @@ fn ping_shows_a_stopped_idle_worker_as_silent_and_its_slots_as_not_idle() {
     host.wait_for("its silence", |pong| pong.workers.iter().all(|worker| worker.silent));
     let shown = host.zhit(&["ping"]).run().code(3).text();
     assert!(shown.contains("alpha/w1: silent: no heartbeat for "), "{shown}");
+    assert!(shown.contains("if a signal has stopped it: kill -CONT "), "{shown}");
     assert!(
         shown.contains("\n1 worker, 2 slots: 0 idle, 0 busy, 2 silent; 0 waiting\n"),
         "{shown}"
