@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tracing::info;
 
-pub use self::lookup::find_private_pool;
+pub use self::lookup::{find_private_pool, pool_socket, wait_for_private_pool};
 pub use self::options::ServeOptions;
 pub use self::private::private_pool;
 use crate::layout::{Handler, Place};

@@ -48,6 +48,8 @@ pub struct BroadcastOptions {
     pub known_hosts: Vec<String>,
     /// Whether this machine is outside the cluster.
     pub is_outside: bool,
+    /// The socket that `--pool` names. Its private pool becomes the target before the command runs.
+    pub socket: Option<PathBuf>,
     /// Succeed even if no worker matches.
     pub allow_none: bool,
     /// The error to report if no worker serves the pool. Set only if the layout does not list the pool.

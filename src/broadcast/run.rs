@@ -24,7 +24,7 @@ use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE};
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock};
-use crate::runtime::{RuntimePath, advice_without_broker, broker_of};
+use crate::runtime::{RuntimePath, advice_without_broker, broker_of, expects_broker};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Bar, Folder, Output, Screen, Stdin, error, fold, note, shell};
 
@@ -32,7 +32,12 @@ use crate::term::{Bar, Folder, Output, Screen, Stdin, error, fold, note, shell};
 const NAMES_FOLDED_MAX: usize = 256;
 
 /// Sends the broadcast, prints the replies, and returns the exit code.
-pub fn run(options: &BroadcastOptions, context: &Context, home: &RuntimePath, stop: &Stop) -> Result<Exit, Failure> {
+pub fn run(mut options: BroadcastOptions, context: &Context, home: &RuntimePath, stop: &Stop) -> Result<Exit, Failure> {
+    // A workstation that runs neither a broker nor workers is not a missing host.
+    if options.is_outside && !expects_broker(home).unwrap_or(true) {
+        options.config.hosts.retain(|host| *host != options.place.host);
+    }
+    let options = &options;
     let log_failed = |error| {
         let path = options.joblog.as_deref().unwrap_or("".as_ref());
         format!("cannot write the job log {}: {error}", path.display())
@@ -84,9 +89,9 @@ fn request(options: &BroadcastOptions, stop: &Stop, waker: &Waker) -> Result<Byt
     Ok(bytes.into())
 }
 
-/// Explains why `host` is unreachable, if it is this machine and the machine is outside a cluster that uses no keys. Such a machine may
-/// have workers, so the broadcast includes it even if it has no broker. The cluster's brokers would mistake it for a host that is missing
-/// from their layout, and advise adding it.
+/// Explains why `host` is unreachable, if it is this machine and the machine is outside a cluster that uses no keys. The broadcast
+/// includes such a machine if it runs a broker or workers. The cluster's brokers would mistake it for a host that is
+/// missing from their layout, and advise adding it.
 fn explain_outside(options: &BroadcastOptions, host: &str) -> Option<String> {
     (options.is_outside && host == options.place.host).then(|| {
         let why = "this machine is not a host of the cluster, and no local broker answered";
@@ -106,7 +111,7 @@ fn presence(brokers: &mut BrokerClient, home: &RuntimePath) -> Result<Presence, 
     if brokers.other_host().is_none() {
         return Ok(broker_of(home)?.map_or(Presence::NoBroker, |_| Presence::Present));
     }
-    Ok(if brokers.is_down() {
+    Ok(if brokers.is_down() || brokers.explain_unknown_key().is_some() {
         Presence::Down
     } else if brokers.has_route() || brokers.is_promising() {
         Presence::Present

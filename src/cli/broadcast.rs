@@ -13,25 +13,27 @@ use zhit_core::protocol::ids::BroadcastId;
 use zhit_core::text::{one_line, quoted};
 
 use super::flags::{JsonArgs, TimingArgs};
-use super::hosts::{is_guest, is_outside, other_hosts, unknown_host};
+use super::hosts::{is_guest, is_outside, local_socket, other_hosts, unknown_host};
 use super::settings::default_pool;
 use super::texts;
-use super::values::{batch, choice};
+use super::values::{batch, choice, pool_or_socket};
 use crate::broadcast::{BroadcastOptions, ReportFormat};
-use crate::layout::{AtLeastOne, BROADCAST_VARIABLE, Kind as _, Layout, Name, Place, Span, names};
+use crate::layout::{AtLeastOne, BROADCAST_VARIABLE, Kind as _, Layout, Place, Span, names};
 use crate::term::{Progress, shell};
 
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 #[command(after_help = texts::after_help("broadcast"), after_long_help = texts::after_long_help("broadcast"))]
 pub(super) struct BroadcastArgs {
-    /// Text to send, without a final newline [default: all of stdin]
+    /// Text to send, at most 1 MiB, without a final newline [default: all of stdin]
     ///
     /// If the workers' command uses the shell's read, which needs that newline, start them with --add-newline.
     #[arg(value_name = "REQUEST")]
     pub(super) request: Option<OsString>,
     /// Pool whose workers to ask [default: the layout's, or default]
-    #[arg(long, value_name = "NAME", value_parser = Name::read, conflicts_with = "all")]
+    ///
+    /// A NAME with a slash, such as ./app.sock, means the private pool of the zhit serve at that socket.
+    #[arg(long, value_name = "NAME", value_parser = pool_or_socket, conflicts_with = "all")]
     pool: Option<String>,
     /// Ask the workers of all pools
     #[arg(long)]
@@ -58,6 +60,11 @@ pub(super) struct BroadcastArgs {
     /// Run nothing and exit with code 3 if fewer than N workers match
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read, conflicts_with = "allow_none")]
     expect: Option<u32>,
+    /// Count a worker without --on-broadcast or --broadcast-to-server as failed
+    ///
+    /// By default such a worker returns statistics and counts as ok. The request "stats" and an empty request are exempt.
+    #[arg(long, conflicts_with = "cancel")]
+    strict: bool,
     /// Print lines as they are written, with no output limit; Ctrl-C then cancels the broadcast
     #[arg(long)]
     stream: bool,
@@ -147,8 +154,9 @@ pub(super) fn options(
         return Err(text.to_owned());
     }
     let all = args.all || (mode == Mode::Cancel && args.pool.is_none());
+    let socket = local_socket(args.pool.as_deref(), [], &place)?;
     let pool = args.pool.unwrap_or_else(|| default_pool(layout));
-    let is_listed = all || layout.pools.is_empty() || layout.pools.contains_key(&pool);
+    let is_listed = all || socket.is_some() || layout.pools.is_empty() || layout.pools.contains_key(&pool);
     let unlisted_pool = (!is_listed).then(|| {
         let listed = names(&layout.pools);
         format!("the layout has no pool {pool}, and no worker of this pool matches; there are: {listed}")
@@ -161,21 +169,23 @@ pub(super) fn options(
         ..targets((!all).then_some(pool), &args.to, &place.host, layout)?
     };
     let others = layout.hosts.keys().filter(|host| **host != place.host);
-    let known_hosts = std::iter::once(&place.host).chain(others.clone()).cloned().collect();
-    // A guest's machine runs none of the cluster's workers.
-    let own_host = if is_guest(&place, layout) {
-        None
-    } else {
-        Some(&place.host)
-    };
-    let hosts = own_host.into_iter().chain(others);
+    let known_hosts: Vec<String> = std::iter::once(&place.host).chain(others).cloned().collect();
+    let mut hosts = known_hosts.clone();
+    hosts.retain(|host| targets.may_match_host(host));
+    if socket.is_some() {
+        hosts.retain(|host| *host == place.host);
+    } else if is_guest(&place, layout) {
+        // A guest's machine runs none of the cluster's workers.
+        hosts.retain(|host| *host != place.host);
+    }
     Ok(BroadcastOptions {
         others: other_hosts(&place, layout),
         known_hosts,
         is_outside: is_outside(&place, layout),
+        socket,
         timing,
         config: coordinator::Config {
-            hosts: hosts.filter(|host| targets.may_match_host(host)).cloned().collect(),
+            hosts,
             targets,
             patience: timing.patience,
             interval: timing.interval,
@@ -183,6 +193,7 @@ pub(super) fn options(
             batch: args.batch,
             stop_after: args.stop_after,
             expect: args.expect,
+            is_strict: args.strict,
             mode,
             id: args.cancel.unwrap_or_default(),
             ..coordinator::Config::default()

@@ -20,11 +20,11 @@ use super::values::{self, choice, shell_text};
 use super::{Command, ping, resolve, texts};
 use crate::client::{ClientOptions, Expected, HitToClose, HitUse, Input, PoolSocket};
 use crate::inspect::{PingOptions, Target};
-use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, MemoryBytes, Name, Place, Role, ServerAddress};
+use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, MemoryBytes, Name, Place, Role};
 use crate::manage::Operation;
 use crate::net::{Others, Remote};
 use crate::os::memory;
-use crate::serve::private_pool;
+use crate::serve;
 use crate::sockets::recording::{FILE_MIB_MAX, PIPE_MIB_MAX, RecordedHit};
 use crate::term::{Format, Progress};
 
@@ -66,7 +66,7 @@ pub(super) struct ClientArgs {
     /// A NAME with a slash, such as ./app.sock, means the private pool of the zhit serve at that socket.
     ///
     /// With --hit or under --hold, this must be the pool of that Hit. Otherwise no request runs, and the exit code is 2.
-    #[arg(long, value_name = "NAME", value_parser = pool_or_socket)]
+    #[arg(long, value_name = "NAME", value_parser = values::pool_or_socket)]
     pool: Option<String>,
     /// Run the Hit on this host [default: any host with a free slot]
     ///
@@ -308,14 +308,6 @@ fn plain_input(requests: Vec<OsString>, has_lines: bool, stdin_is_terminal: bool
     }
 }
 
-fn pool_or_socket(text: &str) -> Result<String, String> {
-    if text.contains('/') {
-        Ok(text.to_owned())
-    } else {
-        Name::read(text)
-    }
-}
-
 /// The socket that `--pool` names, if it has a slash.
 fn pool_socket(args: &ClientArgs, hit: &Config) -> Result<Option<PoolSocket>, String> {
     let Some(text) = args.pool.as_ref().filter(|pool| pool.contains('/')) else {
@@ -327,10 +319,7 @@ fn pool_socket(args: &ClientArgs, hit: &Config) -> Result<Option<PoolSocket>, St
             "cannot use --pool {text} with {flag}: a socket belongs to a zhit serve on this host; omit {flag}"
         ));
     }
-    let path = PathBuf::from(text);
-    let target = path.canonicalize().unwrap_or_else(|_| path.clone());
-    let pool = private_pool(&ServerAddress::Path(target));
-    Ok(Some(PoolSocket { path, pool }))
+    Ok(Some(serve::pool_socket(Path::new(text))))
 }
 
 /// Returns the host named by `--on`, if the client can run its Hit there.

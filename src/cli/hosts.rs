@@ -1,5 +1,7 @@
 //! The hosts that a command can name and reach.
 
+use std::path::PathBuf;
+
 use crate::inspect::Target;
 use crate::layout::{Layout, Place, names};
 use crate::net::Others;
@@ -23,6 +25,23 @@ pub(super) fn known_target(target: Target, place: &Place, layout: &Layout) -> Re
         return Err(unknown_host(&target.host, &place.host, layout));
     }
     Ok(target)
+}
+
+/// The socket that `--pool` names, if it has a slash. Fails if the command also names other `hosts` than this one.
+pub(super) fn local_socket<'a>(
+    pool: Option<&str>,
+    hosts: impl IntoIterator<Item = &'a String>,
+    place: &Place,
+) -> Result<Option<PathBuf>, String> {
+    let Some(path) = pool.filter(|pool| pool.contains('/')) else {
+        return Ok(None);
+    };
+    match hosts.into_iter().find(|host| **host != place.host) {
+        Some(host) => Err(format!(
+            "cannot use --pool {path} on {host}: a socket belongs to a zhit serve on this host; run this command there"
+        )),
+        None => Ok(Some(path.into())),
+    }
 }
 
 /// Whether this machine is outside the cluster, and needs a key to use it.

@@ -6,8 +6,8 @@ use clap::Args;
 use zhit_core::protocol::Timing;
 
 use super::flags::JsonArgs;
-use super::hosts::known_target;
-use super::values::choice;
+use super::hosts::{known_target, local_socket};
+use super::values::{choice, pool_or_socket};
 use super::{Command, ping, texts};
 use crate::inspect::{PingOptions, Target};
 use crate::layout::{Kind as _, Layout, Name, Place, Span, SpanOrZero};
@@ -32,7 +32,7 @@ pub(super) struct ReloadArgs {
     #[arg(long)]
     layout_only: bool,
     /// Reload only the workers and listeners of this pool [default: all, and the broker]
-    #[arg(long, value_name = "NAME", value_parser = Name::read)]
+    #[arg(long, value_name = "NAME", value_parser = pool_or_socket)]
     pool: Option<String>,
     /// How long to wait for each host [default: 1m]
     #[arg(long, value_name = "TIME", default_value = "1m", hide_default_value = true, value_parser = Span::read)]
@@ -92,6 +92,7 @@ pub(super) fn reload(place: Place, args: ReloadArgs, timing: Timing, layout: &La
     for host in &args.except {
         known_target(Target::host(host.clone()), &place, layout)?;
     }
+    let socket = local_socket(args.pool.as_deref(), &hosts, &place)?;
     let reload = ReloadOptions {
         hosts: (!args.all).then_some(hosts),
         except: args.except,
@@ -101,6 +102,7 @@ pub(super) fn reload(place: Place, args: ReloadArgs, timing: Timing, layout: &La
     let format = args.json.choose(Format::Json, args.format);
     let options = PingOptions {
         pool: args.pool,
+        socket,
         ..options(place, None, format, timing, layout)?
     };
     Ok(Command::Manage(Operation::Reload(reload), options))

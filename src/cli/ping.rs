@@ -9,12 +9,12 @@ use zhit_core::protocol::{Timing, limits};
 
 use super::find::DEFAULT;
 use super::flags::JsonArgs;
-use super::hosts::{is_guest, is_outside, known_target, other_hosts};
+use super::hosts::{is_outside, known_target, local_socket, other_hosts};
 use super::settings::default_pool;
 use super::values::{self, choice};
 use super::{Command, texts};
 use crate::inspect::{HopsOptions, PingFormat, PingOptions, Target, Task};
-use crate::layout::{AtLeastOne, Kind as _, Layout, Name, Place, Span};
+use crate::layout::{AtLeastOne, Kind as _, Layout, Place, Span};
 use crate::term::Format;
 use crate::term::shell::zhit;
 
@@ -62,7 +62,9 @@ pub(super) struct PingArgs {
     request: Option<OsString>,
     /// With --hops: pool of the slot [default: the layout's, or default]. With --hits or --wait-ready: only this
     /// pool [default: any]
-    #[arg(long, value_name = "NAME", value_parser = Name::read, requires = "of a pool")]
+    ///
+    /// A NAME with a slash, such as ./app.sock, means the private pool of the zhit serve at that socket.
+    #[arg(long, value_name = "NAME", value_parser = values::pool_or_socket, requires = "of a pool")]
     pool: Option<String>,
     /// How to print the answers [default: text]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<PingFormat>())]
@@ -91,12 +93,14 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
             here = place.host
         ));
     }
+    let socket = local_socket(args.pool.as_deref(), target.iter().map(|target| &target.host), &place)?;
     if args.hops {
         return Ok(Command::Hops(HopsOptions {
             is_outside: is_outside(&place, layout),
             place,
             timing,
             pool: args.pool.unwrap_or_else(|| default_pool(layout)),
+            socket,
             request: args.request.map(OsString::into_vec),
             count: args.count.unwrap_or(HOPS_ROUNDS),
             interval: args.interval.unwrap_or_default(),
@@ -105,7 +109,6 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
         }));
     }
     let defaults = defaults(place, timing, layout);
-    let waits_outside = args.wait_ready.is_some() && defaults.is_outside;
     let task = match task {
         _ if args.vote => Task::Votes,
         _ if args.hits => Task::Hits,
@@ -114,7 +117,6 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
     Ok(Command::Inspect(
         task,
         PingOptions {
-            is_guest: defaults.is_guest || waits_outside,
             target,
             count: args.count.unwrap_or(defaults.count),
             interval: args.interval.unwrap_or(defaults.interval),
@@ -122,6 +124,7 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
             wait_ready: args.wait_ready,
             workers: args.workers,
             pool: args.pool,
+            socket,
             format,
             ..defaults
         },
@@ -131,7 +134,6 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
 /// The defaults of `zhit ping`.
 pub(super) fn defaults(place: Place, timing: Timing, layout: &Layout) -> PingOptions {
     PingOptions {
-        is_guest: is_guest(&place, layout),
         is_outside: is_outside(&place, layout),
         others: other_hosts(&place, layout),
         place,
@@ -144,6 +146,7 @@ pub(super) fn defaults(place: Place, timing: Timing, layout: &Layout) -> PingOpt
         wait_ready: None,
         workers: None,
         pool: None,
+        socket: None,
         format: Format::Text,
     }
 }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tracing::info;
 use zhit_core::Exit;
@@ -24,7 +25,7 @@ use crate::os::kernel;
 use crate::os::signals::{Hangup, Stop, Unfinished, run_role};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{HostLog, RuntimeDir, RuntimeError};
-use crate::serve::ServeOptions;
+use crate::serve::{ServeOptions, pool_socket, wait_for_private_pool};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{self, Format, Output};
 use crate::worker::{self, WorkerOptions};
@@ -89,10 +90,10 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
             Command::Worker(options) => worker(&options, &stop),
             Command::Client(options, settings) => client(*options, &settings, &stop),
             Command::Listen(options) => listen(&options, &stop),
-            Command::Broadcast(options) => broadcast(&options, &stop),
-            Command::Inspect(task, options) => inspect(&task, &options, &stop),
-            Command::Manage(operation, options) => manage(&operation, &options, &stop),
-            Command::Hops(options) => hops(&options, &stop),
+            Command::Broadcast(options) => broadcast(options, &stop),
+            Command::Inspect(task, options) => inspect(&task, options, &stop),
+            Command::Manage(operation, options) => manage(&operation, options, &stop),
+            Command::Hops(options) => hops(options, &stop),
             Command::Keygen(options) => keygen(&options),
             Command::Check(options) => check(&options),
             Command::Completions(script) => term::print(&mut Output::Stdout, script).map(|()| Exit::Success),
@@ -190,31 +191,71 @@ fn listen(options: &ListenOptions, stop: &Stop) -> Result<Exit, Failure> {
     Ok(command.unwrap_or_else(|| exit_of(stop)))
 }
 
-fn broadcast(options: &BroadcastOptions, stop: &Stop) -> Result<Exit, Failure> {
+fn broadcast(mut options: BroadcastOptions, stop: &Stop) -> Result<Exit, Failure> {
     let context = Context::small()?.with_key(key_of(&options.place));
-    broadcast::run(options, &context, &runtime_path(&options.place)?, stop)
+    let home = runtime_path(&options.place)?;
+    if let Some(socket) = &options.socket {
+        // A broadcast asks the workers that exist now, and waits for no others.
+        let pool = match wait_for_private_pool(socket, Duration::ZERO, Exit::Incomplete, &home, stop) {
+            Ok((pool, _)) => pool,
+            Err(_) if options.allow_none => pool_socket(socket).pool,
+            Err(failure) => return Err(failure),
+        };
+        options.config.targets.pool = Some(pool);
+    }
+    broadcast::run(options, &context, &home, stop)
 }
 
-fn inspect(task: &Task, options: &PingOptions, stop: &Stop) -> Result<Exit, Failure> {
+fn inspect(task: &Task, mut options: PingOptions, stop: &Stop) -> Result<Exit, Failure> {
     if matches!(task, Task::Serve(_)) {
         log();
     }
     let context = Context::small()?.with_key(key_of(&options.place));
-    let result = inspect::run(task, options, &context, &runtime_path(&options.place)?, stop);
+    let home = runtime_path(&options.place)?;
+    // `--hits` reports an unknown pool as an incomplete list.
+    let missing = if *task == Task::Hits {
+        Exit::Incomplete
+    } else {
+        Exit::NoSlot
+    };
+    resolve_socket(&mut options, missing, &home, stop)?;
+    let result = inspect::run(task, &options, &context, &home, stop);
     if options.format == Format::Text && options.target.is_none() && *task == Task::Ping {
         print(&layout_in_force(&options.place))?;
     }
     result
 }
 
-fn manage(operation: &Operation, options: &PingOptions, stop: &Stop) -> Result<Exit, Failure> {
+fn manage(operation: &Operation, mut options: PingOptions, stop: &Stop) -> Result<Exit, Failure> {
     let context = Context::small()?.with_key(key_of(&options.place));
-    manage::run(operation, options, &context, &runtime_path(&options.place)?, stop)
+    let home = runtime_path(&options.place)?;
+    resolve_socket(&mut options, Exit::NoSlot, &home, stop)?;
+    manage::run(operation, &options, &context, &home, stop)
 }
 
-fn hops(options: &HopsOptions, stop: &Stop) -> Result<Exit, Failure> {
+/// If `--pool` names a socket, replaces it with its private pool. The search counts towards `--wait-ready`.
+fn resolve_socket(
+    options: &mut PingOptions,
+    missing: Exit,
+    home: &runtime::RuntimePath,
+    stop: &Stop,
+) -> Result<(), Failure> {
+    if let Some(socket) = &options.socket {
+        let longest = options.wait_ready.unwrap_or(options.wait);
+        let (pool, waited) = wait_for_private_pool(socket, longest, missing, home, stop)?;
+        options.pool = Some(pool);
+        options.wait_ready = options.wait_ready.map(|patience| patience.saturating_sub(waited));
+    }
+    Ok(())
+}
+
+fn hops(mut options: HopsOptions, stop: &Stop) -> Result<Exit, Failure> {
     let dealer = Dealer::new(&Context::small()?)?;
-    inspect::hops(options, dealer, &runtime_path(&options.place)?, stop)
+    let home = runtime_path(&options.place)?;
+    if let Some(socket) = &options.socket {
+        (options.pool, _) = wait_for_private_pool(socket, options.wait, Exit::NoSlot, &home, stop)?;
+    }
+    inspect::hops(&options, dealer, &home, stop)
 }
 
 fn keygen(options: &KeygenOptions) -> Result<Exit, Failure> {

@@ -5,10 +5,10 @@ use std::time::Duration;
 use clap::Args;
 use zhit_core::protocol::Timing;
 
-use super::hosts::known_target;
+use super::hosts::{known_target, local_socket};
 use super::{Command, ping, texts, values};
 use crate::inspect::{PingOptions, Target, Task};
-use crate::layout::{AtLeastOne, Kind as _, Layout, Name, Place, Span};
+use crate::layout::{AtLeastOne, Kind as _, Layout, Place, Span};
 
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("top"), after_long_help = texts::after_long_help("top"))]
@@ -17,7 +17,9 @@ pub(super) struct TopArgs {
     #[arg(value_name = "TARGET", value_parser = values::parse::<Target>)]
     target: Option<Target>,
     /// Show only this pool [default: all pools]
-    #[arg(long, value_name = "NAME", value_parser = Name::read)]
+    ///
+    /// A NAME with a slash, such as ./app.sock, means the private pool of the zhit serve at that socket.
+    #[arg(long, value_name = "NAME", value_parser = values::pool_or_socket)]
     pool: Option<String>,
     /// Time between updates [default: 1s]
     #[arg(long, value_name = "TIME", value_parser = Span::read)]
@@ -32,13 +34,16 @@ pub(super) struct TopArgs {
 
 pub(super) fn options(place: Place, args: TopArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
     let target = args.target.map(|target| known_target(target, &place, layout));
+    let target = target.transpose()?;
+    let socket = local_socket(args.pool.as_deref(), target.iter().map(|target| &target.host), &place)?;
     let defaults = ping::defaults(place, timing, layout);
     let options = PingOptions {
-        target: target.transpose()?,
+        target,
         count: args.count.unwrap_or(u32::MAX),
         interval: args.interval.unwrap_or(defaults.interval),
         wait: args.wait,
         pool: args.pool,
+        socket,
         ..defaults
     };
     Ok(Command::Inspect(Task::Top, options))

@@ -25,6 +25,15 @@ pub(super) fn host(typed: &str) -> Result<String, String> {
     }
 }
 
+/// The name of a pool or, if it has a slash, the path of a socket.
+pub(super) fn pool_or_socket(typed: &str) -> Result<String, String> {
+    if typed.contains('/') {
+        Ok(typed.to_owned())
+    } else {
+        Name::read(typed)
+    }
+}
+
 /// Parses a value of any type that implements `FromStr`.
 pub(super) fn parse<T: FromStr>(typed: &str) -> Result<T, T::Err> {
     text::value(typed).parse()

@@ -1,5 +1,6 @@
 //! The options of `zhit ping`, without clap.
 
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -116,8 +117,6 @@ pub struct PingOptions {
     pub timing: Timing,
     /// The host, worker or slot to ping. `None` shows this host in detail and the others in a table.
     pub target: Option<Target>,
-    /// Whether this machine needs no broker, because it is outside the cluster.
-    pub is_guest: bool,
     /// The brokers of the cluster's other hosts.
     pub others: Others,
     /// Number of pings; at least 1.
@@ -132,6 +131,8 @@ pub struct PingOptions {
     pub workers: Option<u32>,
     /// The pool to wait for, to list or watch the Hits of, or to reload. `None` means any pool.
     pub pool: Option<String>,
+    /// The socket that `--pool` names. Its private pool replaces `pool` before the command runs.
+    pub socket: Option<PathBuf>,
     /// Whether this machine is outside the cluster, with or without keys.
     pub is_outside: bool,
     /// The command that starts a worker here.
@@ -151,6 +152,8 @@ pub struct HopsOptions {
     pub is_outside: bool,
     /// Name of the pool whose slot is measured.
     pub pool: String,
+    /// The socket that `--pool` names. Its private pool replaces `pool` before the command runs.
+    pub socket: Option<PathBuf>,
     /// The request to send to the handler once per round on each route. Without one, the handler is not measured.
     pub request: Option<Vec<u8>>,
     /// Number of rounds; at least 1.

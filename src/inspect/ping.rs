@@ -42,7 +42,7 @@ struct Series<'a> {
     rollout: Rollout,
     /// The hosts that have running or waiting broadcasts.
     broadcasting: BTreeSet<String>,
-    /// Set if this is a guest's machine without a broker, in which case only the cluster's hosts are asked.
+    /// Set if this machine is outside the cluster and has no broker. Only the cluster's hosts are asked then.
     is_without_broker: bool,
     /// Set if the target's broker answered a ping, or is excused because its host was drained.
     is_answered: bool,

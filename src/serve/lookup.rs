@@ -1,4 +1,4 @@
-//! Finds the private pool that serves a socket, for `zhit client --pool ./app.sock`.
+//! Finds the private pool that serves a socket, for `--pool ./app.sock`.
 
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -11,8 +11,9 @@ use zhit_core::Exit;
 use zhit_core::protocol::limits::WAIT;
 use zhit_core::session::Config;
 
-use super::private::living_workers;
+use super::private::{living_workers, private_pool};
 use crate::client::PoolSocket;
+use crate::layout::ServerAddress;
 use crate::os::clock;
 use crate::os::signals::Stop;
 use crate::runtime::{RuntimeDir, RuntimePath};
@@ -26,6 +27,15 @@ enum Listener {
     Unknown,
 }
 
+/// The socket at this path, with the name that a `zhit serve` gives to its private pool there.
+pub fn pool_socket(path: &Path) -> PoolSocket {
+    let target = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    PoolSocket {
+        path: path.to_owned(),
+        pool: private_pool(&ServerAddress::Path(target)),
+    }
+}
+
 /// Directs the Hit to the private pool that serves the socket now. The search counts towards the Hit's wait.
 pub fn find_private_pool(
     socket: &PoolSocket,
@@ -33,23 +43,40 @@ pub fn find_private_pool(
     home: &RuntimePath,
     stop: &Stop,
 ) -> Result<(), Failure> {
+    let (pool, waited) = wait_for_private_pool(&socket.path, hit.wait.unwrap_or(WAIT), Exit::NoSlot, home, stop)?;
+    hit.pool = pool;
+    hit.wait = hit.wait.map(|wait| wait.saturating_sub(waited));
+    hit.hosts.others.clear();
+    hit.hosts.may_join = false;
+    Ok(())
+}
+
+/// Returns the private pool that serves the socket, and how long the search waited for it.
+///
+/// # Errors
+/// Ends the command with the exit code `missing` if no such pool appears within `longest`.
+pub fn wait_for_private_pool(
+    path: &Path,
+    longest: Duration,
+    missing: Exit,
+    home: &RuntimePath,
+    stop: &Stop,
+) -> Result<(String, Duration), Failure> {
     let started_at = clock::now();
     let mut waited = Duration::ZERO;
     while stop.stage() == 0 {
-        if let Some(pool) = RuntimeDir::open_existing(home)?.and_then(|dir| serving_pool(socket, &dir)) {
-            hit.pool = pool;
-            hit.wait = hit.wait.map(|wait| wait.saturating_sub(waited));
-            hit.hosts.others.clear();
-            hit.hosts.may_join = false;
-            return Ok(());
+        // The name depends on where the path leads, and its directory or link may not exist yet.
+        let socket = pool_socket(path);
+        if let Some(pool) = RuntimeDir::open_existing(home)?.and_then(|dir| serving_pool(&socket, &dir)) {
+            return Ok((pool, waited));
         }
-        if waited >= hit.wait.unwrap_or(WAIT) {
-            let path = socket.path.display();
+        if waited >= longest {
+            let path = path.display();
             let why = format!(
                 "cannot use --pool {path}: no private pool serves this socket; start zhit serve --listen {path}, \
                  or name a pool that zhit ping shows"
             );
-            return Err(Ended::with(Exit::NoSlot, why));
+            return Err(Ended::with(missing, why));
         }
         clock::pause();
         waited = Duration::from_millis(clock::now().since(started_at).as_millis() as u64);

@@ -117,6 +117,21 @@ fn the_advice_for_another_cluster_has_its_layout() {
     }
 }
 
+#[test]
+fn a_machine_outside_is_asked_only_while_it_runs_workers() {
+    let cluster = cluster();
+    let mut lap = Host::of_cluster("lap", &cluster.layout, None);
+    let rollout = "zhit broadcast --batch 1 --stop-after 1 x";
+    sh(&lap, rollout).code(0).says("expected 2 = 2 ok");
+    sh(&lap, "zhit ping && zhit ping --hits").code(0).quiet();
+    lap.start_worker(&["--on-broadcast", "echo done", "--", "cat"]);
+    lap.wait_for_slots(1);
+    let answers = sh(&lap, "zhit broadcast --to lap x").code(0);
+    answers.wrote("lap/w1: done\n");
+    lap.stop();
+    cluster.stop();
+}
+
 #[test(wide("long waits"))]
 fn a_machine_outside_waits_for_any_host_and_is_not_told_to_become_one() {
     let cluster = cluster();
@@ -139,18 +154,9 @@ fn a_machine_outside_waits_for_any_host_and_is_not_told_to_become_one() {
     sh(&lap, "zhit --host lap ping --wait-ready 2s --workers 3")
         .code(5)
         .says("; start a worker on a host of the cluster\n");
-    let outside = "lap: this machine is not a host of the cluster";
-    sh(&lap, "zhit ping --hits").code(3).says(outside);
     sh(&lap, "zhit ping --hops --wait 1s")
         .code(4)
         .says("cannot measure the hops from this machine");
-    let all = sh(&lap, "zhit broadcast x")
-        .code(3)
-        .says("lap unreachable: this machine is not a host");
-    let flags = between(&all.stderr, "to ask only the cluster, use ", "\n");
-    sh(&lap, &format!("zhit broadcast x {flags}"))
-        .code(0)
-        .says("expected 2 = 2 ok");
     let misspelt = sh(&lap, "zhit client --pool defualt --wait 2s x").code(5);
     assert!(!misspelt.stderr.contains("lap"), "{}", misspelt.stderr);
     cluster.stop();

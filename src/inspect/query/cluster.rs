@@ -29,7 +29,7 @@ impl Prober<'_> {
         by: String,
         wait: Duration,
     ) -> Result<Inquiry, Failure> {
-        let is_without_broker = options.is_guest && !expects_broker(self.home())?;
+        let is_without_broker = options.is_outside && !expects_broker(self.home())?;
         let hosts: Vec<String> = if let Some(target) = &options.target {
             vec![target.host.clone()]
         } else {
@@ -43,7 +43,7 @@ impl Prober<'_> {
 
     /// Whether this machine is outside the cluster and has no broker, in which case the command asks only the cluster's hosts.
     pub(crate) fn needs_no_broker(&self, options: &PingOptions) -> Result<bool, Failure> {
-        let is_outside = options.is_guest && options.target.is_none() && !options.others.is_empty();
+        let is_outside = options.is_outside && options.target.is_none() && !options.others.is_empty();
         Ok(is_outside && !expects_broker(self.home())?)
     }
 
