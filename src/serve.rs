@@ -17,6 +17,7 @@ use crate::listener;
 use crate::net::Context;
 use crate::os::RoleThread;
 use crate::os::notify::notify;
+use crate::os::notify::watchdog::{self, WatchedLoop};
 use crate::os::signals::{self, Stop};
 use crate::os::watched::WatchedFiles;
 use crate::runtime::{RuntimeDir, RuntimeError};
@@ -37,6 +38,10 @@ pub fn run(
     context: &Context,
     stop: &Arc<Stop>,
 ) -> Result<(), Failure> {
+    // The socket of a kept pool leads to its keeper, and any watchdog belongs to the application.
+    if !options.is_kept {
+        watchdog::start()?;
+    }
     // A worker would wait for a missing program, but here a user is waiting for "ready".
     if let Some(cause) = cannot_start_handler(
         &options.worker.fixed,
@@ -91,9 +96,11 @@ pub fn run(
     };
     let (listener_context, worker_context) = (context.clone(), context.clone());
     let listener = RoleThread::start("listener", stop, move |stop| {
+        let _watched = WatchedLoop::of_this_thread();
         listener::listen_on(socket, &listen, read, &dir, &listener_context, stop)
     })?;
     let worker = RoleThread::start("worker", stop, move |stop| {
+        let _watched = WatchedLoop::of_this_thread();
         worker::serve(&worker, Some(&of_worker), open, reload, &worker_context, stop)
     });
     let worker = match worker {

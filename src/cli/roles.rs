@@ -22,6 +22,7 @@ use crate::manage::{self, Operation};
 use crate::net::keys::file as keys;
 use crate::net::{self, Context, Dealer, KeyPair};
 use crate::os::kernel;
+use crate::os::notify::watchdog::{self, WatchedLoop};
 use crate::os::signals::{Hangup, Stop, Unfinished, run_role};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{HostLog, RuntimeDir, RuntimeError};
@@ -122,6 +123,7 @@ fn serve(options: ServeOptions, stop: &Arc<Stop>) -> Result<Exit, Failure> {
 }
 
 fn broker(options: &BrokerOptions, stop: &Stop) -> Result<Exit, Failure> {
+    let _watched = feed_watchdog()?;
     let dir = open(&options.place)?;
     match options.origin {
         Origin::Dedicated(_) => log(),
@@ -154,6 +156,7 @@ fn stop_broker(place: &Place, stop: &Stop) -> Result<Exit, Failure> {
 }
 
 fn worker(options: &WorkerOptions, stop: &Stop) -> Result<Exit, Failure> {
+    let _watched = feed_watchdog()?;
     net::return_free_memory();
     term::log::mark_own_lines(options.reloadable.handler.upkeep().has_plain_output);
     log();
@@ -180,6 +183,7 @@ fn client(mut options: ClientOptions, settings: &Settings, stop: &Arc<Stop>) -> 
 }
 
 fn listen(options: &ListenOptions, stop: &Stop) -> Result<Exit, Failure> {
+    let _watched = feed_watchdog()?;
     log();
     let dir = open(&options.place)?;
     let context = Context::new()?.with_key(key_of(&options.place));
@@ -291,6 +295,12 @@ fn check(options: &CheckOptions) -> Result<Exit, Failure> {
 fn print(text: &str) -> Result<Exit, Failure> {
     term::print(&mut Output::Stdout, format!("{}\n", without_secrets(text)))?;
     Ok(Exit::Success)
+}
+
+/// Feeds systemd's watchdog, if there is one, while the loop on this thread makes progress.
+fn feed_watchdog() -> Result<WatchedLoop, Failure> {
+    watchdog::start()?;
+    Ok(WatchedLoop::of_this_thread())
 }
 
 /// The exit code of a broker or worker that was asked to exit. A second signal means that running Hits were killed.

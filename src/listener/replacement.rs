@@ -17,6 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use rustix::stdio::{dup2_stdin, stdin};
 use zhit_core::protocol::Moment;
 
+use crate::os::notify::watchdog;
 use crate::os::{signals, spawn};
 use crate::sockets::Listening;
 
@@ -57,6 +58,7 @@ impl Successor {
             .env("LISTEN_FDS", "1")
             .env("LISTEN_FDNAMES", socket.inherited_name())
             .stdin(OwnedFd::from(theirs));
+        watchdog::pass_on(&mut command);
         spawn::succeed_this_process(&mut command, socket.as_fd().try_clone_to_owned()?)?;
         let mut launcher = signals::unblocked(|| command.spawn())?;
         // The launcher has already exited. If SIGCHLD is ignored, there is no exit status.

@@ -14,6 +14,7 @@ use zmq::{PollEvents, Socket};
 
 use super::{Dealer, NetError, Router};
 use crate::os::clock;
+use crate::os::notify::watchdog;
 
 /// The events to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +128,7 @@ impl<'a> Poll<'a> {
         let until = timeout.map(|timeout| clock::now() + timeout);
         let mut left = timeout;
         // A socket's state can change without producing an event that this poll is waiting for.
-        while !self.check(left)? {
+        while !watchdog::while_waiting(until, || self.check(left))? {
             left = until.map(|until| until.since(clock::now()));
             if self.found.is_empty() || left == Some(Duration::ZERO) {
                 return Ok(Ready(Vec::new()));

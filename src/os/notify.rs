@@ -1,7 +1,9 @@
 //! Tells systemd when this process is ready, and when it begins to exit (`Type=notify`). The protocol is `sd_notify(3)`:
 //! one datagram to the socket in `$NOTIFY_SOCKET`.
 
-use std::ffi::OsStr;
+pub mod watchdog;
+
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
@@ -27,6 +29,7 @@ pub fn ready() {
 /// Reports that another process has taken over the service. After that this process reports nothing, because the service
 /// manager accepts messages only from the service's main process.
 pub fn continued_by(pid: u32) {
+    watchdog::hand_over();
     if READY.swap(false, Ordering::AcqRel) {
         notify(format!("MAINPID={pid}\n").as_bytes());
     }
@@ -46,13 +49,17 @@ pub fn stopping() {
 
 /// Sends these lines to the service manager, if there is one.
 pub fn notify(state: &[u8]) {
-    let Some(socket) = std::env::var_os(VARIABLE).filter(|socket| !socket.is_empty()) else {
+    let Some(socket) = socket() else {
         return;
     };
     // If the message is lost, the service manager waits until its own timeout, but this process keeps running.
     if let Err(error) = send(&socket, state) {
         warn!(%error, "cannot notify the service manager");
     }
+}
+
+fn socket() -> Option<OsString> {
+    std::env::var_os(VARIABLE).filter(|socket| !socket.is_empty())
 }
 
 fn send(socket: &OsStr, state: &[u8]) -> io::Result<()> {

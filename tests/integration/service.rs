@@ -4,7 +4,7 @@ use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use support::host::{Host, eventually};
+use support::host::{Host, Process, eventually, signal};
 
 /// Waits for the next message to the service manager.
 fn next_message(manager: &UnixDatagram) -> String {
@@ -36,5 +36,69 @@ fn broker_and_worker_notify_the_service_manager_when_they_serve_and_when_they_st
         assert_eq!(next_message(&manager), "STOPPING=1\n", "{command:?}");
         service.wait().code(0);
     }
+    host.stop();
+}
+
+/// Starts a service whose watchdog is meant for the process `pid`, as the service's shell expands it.
+fn start_with_watchdog(host: &Host, arguments: &str, pid: &str) -> (Process, UnixDatagram) {
+    let socket = host.room().join("manager");
+    let _ = std::fs::remove_file(&socket);
+    let manager = UnixDatagram::bind(&socket).expect("a socket");
+    manager.set_nonblocking(true).expect("a mode");
+    let script = format!("cd \"$ROOM\" && WATCHDOG_PID={pid} exec \"$0\" {arguments}");
+    let service = host.run_program("sh", &["-c", &script, env!("CARGO_BIN_EXE_zhit")]);
+    let service = service.env("NOTIFY_SOCKET", &socket).env("WATCHDOG_USEC", "200000");
+    (service.start(), manager)
+}
+
+/// Waits for a message with this beginning, and returns its rest.
+fn wait_for_message(manager: &UnixDatagram, beginning: &str) -> String {
+    eventually(beginning, || {
+        Some(next_message(manager).strip_prefix(beginning)?.trim().to_owned())
+    })
+}
+
+#[test]
+fn each_service_feeds_the_watchdog_even_while_its_server_starts() {
+    let host = Host::new();
+    for arguments in [
+        "broker",
+        "worker",
+        "listen a.sock",
+        "serve --listen b.sock -- sleep 3600",
+    ] {
+        let (service, manager) = start_with_watchdog(&host, arguments, "$$");
+        // These messages span longer than a loop may be late.
+        for _ in 0..5 {
+            wait_for_message(&manager, "WATCHDOG=1");
+        }
+        service.end_by(Signal::TERM).code(0);
+    }
+    host.stop();
+}
+
+#[test]
+fn the_successor_of_a_listener_takes_over_the_watchdog() {
+    let host = Host::new();
+    let (mut first, manager) = start_with_watchdog(&host, "listen a.sock", "$$");
+    wait_for_message(&manager, "READY=1");
+    first.signal(Signal::HUP);
+    let successor: u32 = wait_for_message(&manager, "MAINPID=").parse().expect("a pid");
+    eventually("the end of the first process", || (!first.is_running()).then_some(()));
+    while manager.recv(&mut [0; 64]).is_ok() {}
+    wait_for_message(&manager, "WATCHDOG=1");
+    signal(successor, Signal::TERM);
+    first.wait().code(0);
+    host.stop();
+}
+
+#[test]
+fn a_watchdog_of_another_process_is_left_alone() {
+    let host = Host::new();
+    let (service, manager) = start_with_watchdog(&host, "broker", "1");
+    assert_eq!(next_message(&manager), "READY=1\n");
+    let threads = zhit::os::heritage::other_threads(service.pid());
+    assert!(!threads.contains(&"watchdog".to_owned()), "{threads:?}");
+    service.end_by(Signal::TERM).code(0);
     host.stop();
 }
