@@ -68,7 +68,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         Command::Worker(_) => ("worker", Hangup::of_server()),
         Command::Client(..) => ("client", Hangup::End),
         // If the listener runs a command, SIGHUP is meant for that command.
-        Command::Listen(options) if !options.command.is_empty() => ("listen", Hangup::Reload),
+        Command::Listen(options) if !options.command.is_empty() => ("listen", Hangup::Forward),
         Command::Listen(_) => ("listen", Hangup::of_server()),
         Command::Broadcast(_) => ("broadcast", Hangup::End),
         Command::Inspect(task, _) => (task.command(), Hangup::End),

@@ -10,7 +10,7 @@
 use std::fs::File;
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -47,6 +47,15 @@ const HANDLED: [Signal; 4] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, S
 /// any thread unblocked it.
 static WITHOUT_HANDLERS: Mutex<()> = Mutex::new(());
 
+/// Set if this process handles SIGHUP although it was started with that signal ignored.
+static OVERRIDES_NOHUP: AtomicBool = AtomicBool::new(false);
+
+/// Whether a new process must be made to ignore SIGHUP, which it would have inherited if zhit did not handle the signal.
+/// This only reads an atomic, so a child may call it before its exec.
+pub(super) fn overrides_nohup() -> bool {
+    OVERRIDES_NOHUP.load(Ordering::Acquire)
+}
+
 /// Blocks these signals in this thread, and returns the previous signal mask.
 fn block_handled() -> io::Result<SigSet> {
     let handled: SigSet = HANDLED.into_iter().collect();
@@ -58,8 +67,10 @@ fn block_handled() -> io::Result<SigSet> {
 pub enum Hangup {
     /// The terminal was closed: finish.
     End,
-    /// Reload the layout.
+    /// Reload the layout, even under `nohup`.
     Reload,
+    /// Request a reload, which the role passes on to its command.
+    Forward,
 }
 
 impl Hangup {
@@ -230,7 +241,7 @@ where
         before.thread_set_mask().map_err(io::Error::from)?;
         return result.or_else(|panicked| panic::resume_unwind(panicked));
     }
-    let mut signals = SignalsInfo::<WithOrigin>::new(handled_signals())?;
+    let mut signals = SignalsInfo::<WithOrigin>::new(handled_signals(hangup))?;
     drop(without_handlers);
     before.thread_set_mask().map_err(io::Error::from)?;
     let handle = signals.handle();
@@ -240,7 +251,7 @@ where
         for Origin { signal, cause, .. } in signals.wait() {
             match signal {
                 SIGCHLD => while let Ok(Some(_)) = rustix::process::wait(WaitOptions::NOHANG | OWN_CHILDREN) {},
-                SIGHUP if hangup == Hangup::Reload => stop.reload(),
+                SIGHUP if hangup != Hangup::End => stop.reload(),
                 // Signals from the keyboard are reported as coming from the kernel.
                 SIGINT if cause == Cause::Kernel && stop.requests().shares_terminal => {}
                 _ if is_another(&mut last, clock::now(), signal) => stop.raise(signal),
@@ -300,11 +311,18 @@ pub fn keep_exit_statuses() -> io::Result<()> {
 }
 
 /// The signals that this process handles. Signals that were ignored at startup stay ignored, because `nohup` and the shell's `&` rely on
-/// that. SIGTERM is always handled, so `kill -9` is never necessary.
-fn handled_signals() -> Vec<i32> {
+/// that. SIGTERM is always handled, so `kill -9` is never necessary. So is a SIGHUP that reloads: without a terminal,
+/// only an operator sends it.
+fn handled_signals(hangup: Hangup) -> Vec<i32> {
     let ignored = ignored_at_start().unwrap_or(0);
-    let mut caught = vec![SIGTERM, SIGINT, SIGHUP];
-    caught.retain(|signal| *signal == SIGTERM || ignored >> (signal - 1) & 1 == 0);
+    let is_ignored = |signal: i32| ignored >> (signal - 1) & 1 == 1;
+    let mut caught = vec![SIGINT, SIGHUP];
+    caught.retain(|signal| !is_ignored(*signal));
+    caught.push(SIGTERM);
+    if hangup == Hangup::Reload && is_ignored(SIGHUP) {
+        OVERRIDES_NOHUP.store(true, Ordering::Release);
+        caught.push(SIGHUP);
+    }
     if std::process::id() == INIT {
         caught.push(SIGCHLD);
     }

@@ -24,7 +24,7 @@ use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stdin};
 
 use super::confinement::Confinement;
 use super::exec::{Image, add_listen_pid};
-use super::{Words, vfork};
+use super::{Words, signals, vfork};
 use crate::os::Stat;
 use crate::os::descriptors::{limit_for_slots, original_limit};
 
@@ -139,6 +139,7 @@ pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Con
             // SAFETY: signal(2) takes numbers, and the child has its own table of handlers.
             unsafe { libc::signal(libc::SIGINT, libc::SIG_DFL) };
         }
+        restore_nohup();
         tie(parent, Signal::KILL)?;
         restore_file_limit(file_limit);
         keep_no_files_from(FIRST_OTHER_FD);
@@ -167,6 +168,7 @@ pub fn end_with_this_thread(command: &mut Command) {
     unsafe {
         command.pre_exec(move || {
             restore_file_limit(file_limit);
+            restore_nohup();
             tie(parent, Signal::TERM)
         });
     }
@@ -179,6 +181,7 @@ pub fn in_own_session(command: &mut Command) {
     unsafe {
         command.pre_exec(|| {
             setsid()?;
+            restore_nohup();
             keep_no_files_from(CONTROL_FD);
             Ok(())
         });
@@ -213,6 +216,7 @@ pub fn succeed_this_process(command: &mut Command, listener: OwnedFd) -> io::Res
                 _ => libc::_exit(0),
             }
             restore_file_limit(file_limit);
+            restore_nohup();
             rustix::io::write(stdin(), &getpid().as_raw_pid().to_ne_bytes())?;
             keep_no_files_from(FIRST_OTHER_FD);
             give_control(listener.as_raw_fd())
@@ -242,6 +246,14 @@ fn restore_file_limit(original: Option<Rlimit>) {
     if let Some(original) = original {
         // Lowering a soft limit is always allowed.
         let _ = setrlimit(Resource::Nofile, original);
+    }
+}
+
+/// Runs in the child: ignores SIGHUP if zhit was started that way.
+fn restore_nohup() {
+    if signals::overrides_nohup() {
+        // SAFETY: signal(2) takes numbers, and the child has its own table of handlers.
+        unsafe { libc::signal(libc::SIGHUP, libc::SIG_IGN) };
     }
 }
 

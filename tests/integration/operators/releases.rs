@@ -81,6 +81,21 @@ fn only_a_full_reload_moves_new_hits_and_broadcasts_to_the_new_release() {
 }
 
 #[test]
+fn sighup_reloads_under_nohup_and_other_processes_still_ignore_it() {
+    let mut host = Host::new();
+    let program = ["sed", "-n", "s/^SigIgn:.//p", "/proc/self/status"];
+    let words = [&["nohup", env!("CARGO_BIN_EXE_zhit"), "worker", "--"], &program[..]].concat();
+    let worker = host.run_program("setsid", &words).start();
+    host.add_worker(worker);
+    host.wait_for_slots(1);
+    host.worker().signal(Signal::HUP);
+    host.worker().wait_for_stderr("reloading pool default");
+    let ignored = u64::from_str_radix(&run(&host, "x"), 16).unwrap();
+    assert_eq!(ignored & 1, 1, "SIGHUP is the lowest bit");
+    host.stop();
+}
+
+#[test]
 fn the_old_directory_stays_until_there_is_a_new_one_with_the_program() {
     let host = serving(1, "-- ./sh");
     fs::rename(host.room().join("one"), host.room().join("old")).unwrap();
