@@ -1,0 +1,38 @@
+//! An operator's commands find their target: through any host that knows the key, or by the path of a socket.
+
+use super::*;
+
+#[test]
+fn commands_from_outside_find_the_only_host_that_knows_their_key() {
+    let mut site = Deployment(Cluster::with_keys(&["alpha", "beta", "gamma"]).with_default_timing());
+    for host in &mut site.0.hosts {
+        host.start_broker(&[]);
+    }
+    site.0.wait_until_connected();
+    let ann = site.guest("ann", "operator: true");
+    site.0.hosts[2].zhit(&["reload"]).run().code(0);
+    let shown = ann.zhit(&["ping", "beta"]).run().code(0).text();
+    assert!(shown.starts_with("beta  broker"), "{shown}");
+    site.0.stop();
+}
+
+#[test]
+fn commands_accept_the_socket_of_a_private_pool() {
+    let host = Host::new();
+    let zhit = |words: &str| start_in_room(&host, &format!("{words} --pool ./later/app.sock"));
+    zhit("broadcast x").wait().code(3).says("no private pool serves this socket");
+    zhit("broadcast x --allow-none --to 'nobody*'").wait().code(0);
+    let waiting = zhit(&format!("ping --wait-ready {LONG}"));
+    fs::create_dir(host.room().join("later")).unwrap();
+    let serve = "serve --listen later/app.sock --on-broadcast 'echo done' --per-request -- cat";
+    let serve = start_in_room(&host, serve);
+    waiting.wait().code(0);
+    zhit("broadcast x").wait().code(0).wrote("alpha/w1: done\n");
+    zhit("ping --hits").wait().code(0).quiet();
+    zhit("ping --hops --count 1").wait().code(0);
+    let shown = zhit("top --count 1 --interval 10ms").wait().code(0).text();
+    assert!(shown.contains("app.sock-"), "{shown}");
+    zhit("reload").wait().code(5).says("send SIGHUP to its zhit serve");
+    serve.end_by(Signal::TERM).code(0);
+    host.stop();
+}
