@@ -426,6 +426,16 @@ impl Family {
         self.found.insert((pid, start_ticks(pid).unwrap_or(0)), None);
     }
 
+    /// The pids and names of the running processes that [`end`](Self::end) would kill now.
+    pub fn leftovers(&mut self, leader: u32, pipes: &[BorrowedFd<'_>]) -> Vec<(u32, String)> {
+        self.find_orphans(Some(leader), pipes);
+        let runs = |(pid, started): &&(u32, u64)| {
+            Stat::of(*pid).is_some_and(|stat| stat.start_ticks == *started && !stat.has_ended() && !stat.is_exiting)
+        };
+        let running = self.found.keys().filter(runs);
+        running.map(|(pid, _)| (*pid, program_name(*pid))).collect()
+    }
+
     /// Kills the processes that remain after the leader has exited, and waits briefly for them to exit. `pipes` are this
     /// process's ends of the handler's pipes.
     pub fn end(&mut self, leader: u32, pipes: &[BorrowedFd<'_>]) {

@@ -51,6 +51,8 @@ struct Running {
     is_streamed: bool,
     /// The end of the handler's standard error.
     stderr: BytesMut,
+    /// zhit's own warning about the command.
+    warning: String,
     stall: Stall,
     state: WorkState,
     /// How many servers were asleep when the broadcast started.
@@ -125,6 +127,7 @@ impl BroadcastRunner {
                 .reply_max
                 .map_or(BROADCAST_BYTES_MAX, |max| BROADCAST_BYTES_MAX.min(max as usize)),
             stderr: BytesMut::new(),
+            warning: String::new(),
             stall: Stall::new(now, worker.fixed.timing.patience),
             state: WorkState::Running,
             asleep,
@@ -169,7 +172,12 @@ impl BroadcastRunner {
         let (status, note, body) = conclude(ended, (running.reply, running.reply_max), stderr.trim(), advice);
         let has_failed = matches!(status, Status::Exit(_) | Status::Signal(_)) && failed_servers.is_empty();
         let sandbox = if has_failed { self.worker.sandbox.as_ref() } else { None };
-        let note = kill.unwrap_or_else(|| explain(sandbox, note));
+        let mut note = kill.unwrap_or_else(|| explain(sandbox, note));
+        if !note.is_empty() && !running.warning.is_empty() {
+            // The issuer prints a warning line by line, but the reason for a failure on one line.
+            note += if status.is_ok() { "\n" } else { "; " };
+        }
+        note += &running.warning;
         Some(Answer {
             id: running.id,
             status: Some(status),
@@ -224,6 +232,7 @@ impl Running {
         let mut done = TurnResult::default();
         let readable = self.readable(room);
         self.handler.turn(now, readable, &mut done);
+        self.warning += &done.advice;
         let read: usize = done.output.iter().map(|(_, bytes)| bytes.len()).sum();
         for (channel, bytes) in done.output {
             if self.is_streamed && channel != Channel::Note {

@@ -1,7 +1,7 @@
 //! `zhit broadcast` reports what its exit code does not show.
 
 use rustix::process::Signal;
-use support::host::{Host, wait_until_asleep};
+use support::host::{Host, signal, wait_until_asleep};
 
 #[test]
 fn the_stderr_of_a_command_that_succeeds_is_shown() {
@@ -33,6 +33,25 @@ fn a_worker_without_a_command_says_that_it_has_not_run_the_request() {
         .stdin("stats\n");
     let json = stats.run().code(0).text();
     assert!(json.contains(r#""warning":null"#), "{json}");
+    host.stop();
+}
+
+#[test]
+fn a_daemon_that_the_clean_up_kills_is_named_unless_it_is_kept_or_has_ended() {
+    let host = Host::serving(1, &["--on-broadcast", "sh"]);
+    let run = |script: &str| host.zhit(&["broadcast", script]).run();
+    let daemon = "setsid --fork sh -c 'echo $$ >$ROOM/pid; exec sleep 3600' >/dev/null 2>&1 3>&-
+        until [ -s $ROOM/pid ]; do sleep 0.01; done; mv $ROOM/pid $ROOM/started; echo up";
+    let advice = "which the command left running; to keep a daemon, start it with ZHIT_KEEP=1\n";
+    run(daemon).code(0).says("alpha/w1: zhit killed ").says(advice);
+    run(&format!("{daemon}; echo no >&2; exit 3"))
+        .code(1)
+        .says("exit 3: no; zhit killed ");
+    for script in ["true & wait; echo up".to_owned(), format!("ZHIT_KEEP=1 {daemon}")] {
+        let ended = run(&script).code(0);
+        assert!(ended.stderr.starts_with("expected 1 = 1 ok"), "{}", ended.stderr);
+    }
+    signal(host.wait_for_file("started").trim().parse().unwrap(), Signal::KILL);
     host.stop();
 }
 

@@ -13,9 +13,10 @@ use rustix::io::{Errno, retry_on_intr};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus};
 use tracing::warn;
 use zhit_core::protocol::Status;
+use zhit_core::text::one_line;
 
 use super::guard::{Excess, Guard};
-use crate::os::family::{Family, copies, has_orphans_in, leaders};
+use crate::os::family::{Family, copies, has_orphans_in, leaders, outlives_handler};
 use crate::os::spawn::{self, Outfit};
 use crate::os::{Stat, Words, memory, resident_bytes, start_ticks, watch_child};
 use crate::sandbox::{Cell, Home};
@@ -244,6 +245,17 @@ impl Leader {
         self.forget();
     }
 
+    /// Like [`kill_group_and_reap`](Self::kill_group_and_reap), but returns a warning about any processes that were
+    /// still running.
+    pub(super) fn kill_leftovers_and_reap(&mut self, pipes: &[BorrowedFd<'_>]) -> String {
+        let pid = self.pid();
+        let mut leftovers = self.family.get_mut().leftovers(pid, pipes);
+        self.kill_group_and_reap(pipes);
+        // A shell sets a command's variables only after the fork, so a process may have been spared after all.
+        leftovers.retain(|(pid, _)| !outlives_handler(*pid));
+        describe_killed(&leftovers, self.home.is_some())
+    }
+
     /// Gives up on a process that survives SIGKILL, and adds it to the [remains](Self::remains).
     pub(super) fn give_up(&mut self) {
         let pid = self.pid();
@@ -283,6 +295,24 @@ impl Leader {
     fn wait(&self, options: WaitIdOptions) -> rustix::io::Result<Option<WaitIdStatus>> {
         retry_on_intr(|| rustix::process::waitid(WaitId::Pid(self.pid), options))
     }
+}
+
+/// The warning that zhit killed these processes after their command had exited. Empty if there were none.
+fn describe_killed(leftovers: &[(u32, String)], is_sandboxed: bool) -> String {
+    let Some(((pid, name), others)) = leftovers.split_first() else {
+        return String::new();
+    };
+    let others = match others.len() {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    let advice = if is_sandboxed {
+        "in a sandbox, not even ZHIT_KEEP=1 lets a process outlive its command"
+    } else {
+        "to keep a daemon, start it with ZHIT_KEEP=1"
+    };
+    let name = one_line(name);
+    format!("zhit killed {name} (pid {pid}){others}, which the command left running; {advice}")
 }
 
 /// Removes `$ZHIT_KEY` if the process would be unable to read that file. The worker may have been given a key that only it can read, or

@@ -77,6 +77,8 @@ pub struct HandlerProcess {
     #[expect(dead_code, reason = "the directory is removed when its last owner is dropped")]
     scratch: Arc<Scratch>,
     sandbox: Option<Arc<Sandbox>>,
+    /// Set for a broadcast, whose command often restarts a daemon.
+    warns_of_leftovers: bool,
 }
 
 enum Phase {
@@ -198,6 +200,7 @@ impl HandlerProcess {
             linger: Duration::ZERO,
             scratch: Arc::clone(context.scratch),
             sandbox: context.sandbox.cloned(),
+            warns_of_leftovers: context.broadcast.is_some(),
         })
     }
 
@@ -309,7 +312,7 @@ impl HandlerProcess {
             done.output.push((Channel::Stderr, remark));
         }
         self.narrow_idle_pipes(now, taken > 0 || read > 0);
-        self.end_if_drained(now, room, read);
+        self.end_if_drained(now, room, read, done);
         read
     }
 
@@ -390,7 +393,7 @@ impl HandlerProcess {
     }
 
     /// When all output is read, kills the rest of the process group and reaps the leader.
-    fn end_if_drained(&mut self, now: Moment, room: usize, read: usize) {
+    fn end_if_drained(&mut self, now: Moment, room: usize, read: usize, done: &mut TurnResult) {
         let has_unread = self.has_unread();
         let is_closed = !self.outlets.iter().any(Outlet::is_open);
         let is_killed = self.is_killed();
@@ -401,7 +404,12 @@ impl HandlerProcess {
         if is_closed || is_killed || drain.over_at().is_some_and(|at| now >= at) {
             let outlets = self.outlets.iter().chain([self.control.outlet()]);
             let pipes: Vec<_> = outlets.filter_map(Outlet::fd).collect();
-            self.leader.kill_group_and_reap(&pipes);
+            let has_ended_by_itself = self.stopping.is_none() && exit.excess(self.guard.as_deref()).is_none();
+            if self.warns_of_leftovers && has_ended_by_itself {
+                done.advice += &self.leader.kill_leftovers_and_reap(&pipes);
+            } else {
+                self.leader.kill_group_and_reap(&pipes);
+            }
             self.phase = Phase::Ended(*exit);
         }
     }
