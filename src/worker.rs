@@ -13,6 +13,7 @@ pub mod health;
 mod journal;
 pub mod kept;
 mod options;
+mod pool_mates;
 mod program_dir;
 mod reload;
 mod scratch;

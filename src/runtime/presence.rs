@@ -76,6 +76,18 @@ impl Presence {
         self.scratch.path()
     }
 
+    /// Finds a living worker of this pool that runs [something else](WorkerFile::set_program), and what that is.
+    pub fn other_program_in_pool(&self, dir: &RuntimeDir) -> Option<(WorkerId, String)> {
+        let (pool, own) = (self.file.pool(), self.file.program()?);
+        Workers::with_file(dir).ok()?.into_iter().find_map(|member| {
+            let file = WorkerFile::open(dir, member).ok()??;
+            let program = file
+                .program()
+                .filter(|program| *program != own && file.pool() == pool)?;
+            (life_of_worker(dir, member) == Life::Runs).then_some((member.worker, program))
+        })
+    }
+
     /// Whether other processes can see this worker. If not, its files were removed and it must register again (rule L22).
     pub fn is_in_place(&self) -> bool {
         self.lock.is_in_place() && self.file.is_in_place()

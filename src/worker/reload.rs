@@ -11,7 +11,7 @@ use super::generation::Generation;
 use super::handler::{cannot_start_handler, cannot_start_server};
 use super::shared::Worker;
 use super::start_test::SharedStartTest;
-use super::{FixedOptions, ProgramDir, WorkerOptions};
+use super::{FixedOptions, ProgramDir, WorkerOptions, pool_mates};
 use crate::layout::{Handler, OnBroadcast, Tracker, read_file};
 use crate::os::{clock, start_dir};
 
@@ -186,6 +186,10 @@ impl Reloads {
         if is_changed || !is_layout_only {
             worker.servers.set(&options.handler, options.grace);
         }
+        worker
+            .presence
+            .file()
+            .set_program(&pool_mates::program_name(&options.handler));
         options.warn_of_memory_limit();
         options.log_doubts(&before.doubts);
         crate::term::log::mark_own_lines(options.handler.upkeep().has_plain_output);

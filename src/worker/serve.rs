@@ -14,11 +14,11 @@ use super::crashes::{self, CrashReports};
 use super::generation::Generation;
 use super::health::SharedHealth;
 use super::journal::Journals;
-use super::kept;
 use super::program_dir::ProgramDir;
 use super::server::Servers;
 use super::shared::{HostDrain, ShutdownOrder, Worker};
 use super::slot::SlotThread;
+use super::{kept, pool_mates};
 use crate::layout::Place;
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::{Context, Interest, KeyChecker, Poll};
@@ -182,6 +182,7 @@ impl Entry {
             .map(|allowed| Sandbox::new(allowed, &reloadable.handler, &fixed.place, dir.path()));
         let sandbox = sandbox.transpose()?.map(Arc::new);
         let presence = Arc::new(Presence::enter(&dir, &info)?);
+        pool_mates::join(&presence, &dir, &fixed.pool, &reloadable.handler);
         reloadable.log_default_handler(&fixed.pool);
         reloadable.warn_of_memory_limit();
         reloadable.log_doubts(&[]);
@@ -348,6 +349,8 @@ impl Entry {
         let control = &mut self.control;
         let worker = Arc::clone(&control.worker);
         let interval = worker.fixed.timing.interval;
+        // A worker that replaces this one may rightly run another program.
+        worker.presence.file().set_program("");
         control.drain()?;
         worker.servers.drain();
         let mut until = None;

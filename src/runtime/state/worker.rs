@@ -42,7 +42,10 @@ const SERVER_GROUP: usize = BROADCAST + BROADCASTS_IN_STATE_FILE * 3;
 const CONTAINER: usize = SERVER_GROUP + SERVERS_IN_STATE_FILE * 2;
 /// 1 once another worker has logged the Hits that this worker was serving when it died.
 const LOGGED: usize = CONTAINER + 1;
-const HEADER: usize = LOGGED + 1;
+/// What the worker runs, as a string; empty if that is unknown, or the worker accepts no more Hits.
+const PROGRAM: usize = LOGGED + 1;
+const PROGRAM_WORDS: usize = 16;
+const HEADER: usize = PROGRAM + PROGRAM_WORDS;
 
 /// Index of this broadcast's words. The worker's first broadcast has the number 0.
 const fn broadcast(number: u64) -> usize {
@@ -212,6 +215,21 @@ impl WorkerFile {
     /// log such Hits.
     pub fn may_log_hits(&self) -> bool {
         self.0.shape.header > LOGGED && self.0.header().replace(LOGGED, 0, 1)
+    }
+
+    /// Tells workers that join the pool later what this one runs. An empty name withdraws that.
+    pub fn set_program(&self, name: &str) {
+        self.0.header().store_text(PROGRAM, PROGRAM_WORDS, name);
+    }
+
+    /// What the worker runs; `None` if that is unknown, as with release 0.11.0 and older.
+    pub(in crate::runtime) fn program(&self) -> Option<String> {
+        Some(self.0.header().text(PROGRAM, PROGRAM_WORDS)).filter(|name| !name.is_empty())
+    }
+
+    /// The name of the worker's pool.
+    pub(in crate::runtime) fn pool(&self) -> String {
+        self.0.header().text(POOL, POOL_WORDS)
     }
 
     /// Records that the worker is exiting cleanly.

@@ -17,6 +17,23 @@ fn commands_from_outside_find_the_only_host_that_knows_their_key() {
 }
 
 #[test]
+fn a_worker_warns_if_its_pool_runs_another_program() {
+    let mut host = Host::serving(1, &["--", "sort", "--key=1"]);
+    let mut log_of = |arguments: &[&str]| {
+        host.start_worker(arguments).wait_for_stderr("serves pool");
+        host.take_worker().end_by(Signal::TERM).code(0).stderr
+    };
+    let log = log_of(&["--", "wc", "-l"]);
+    let warning = "worker w1 of pool default runs sort, but this one runs wc, and";
+    assert_eq!(log.matches(warning).count(), 1, "{log}");
+    for arguments in [&["--", "/usr/bin/sort", "-r"][..], &["--pool", "other", "--", "wc"]] {
+        let log = log_of(arguments);
+        assert!(!log.contains("but this one runs"), "{log}");
+    }
+    host.stop();
+}
+
+#[test]
 fn commands_accept_the_socket_of_a_private_pool() {
     let host = Host::new();
     let zhit = |words: &str| start_in_room(&host, &format!("{words} --pool ./later/app.sock"));
