@@ -1,5 +1,6 @@
 //! An operator's day: programs that are missing, `zhit reload`, `zhit drain`, `zhit resume` and `zhit client --on`.
 
+mod reaching;
 mod releases;
 mod rollouts;
 mod setbacks;

@@ -37,7 +37,10 @@ fn a_worker_warns_if_its_pool_runs_another_program() {
 fn commands_accept_the_socket_of_a_private_pool() {
     let host = Host::new();
     let zhit = |words: &str| start_in_room(&host, &format!("{words} --pool ./later/app.sock"));
-    zhit("broadcast x").wait().code(3).says("no private pool serves this socket");
+    zhit("broadcast x")
+        .wait()
+        .code(3)
+        .says("no private pool serves this socket");
     zhit("broadcast x --allow-none --to 'nobody*'").wait().code(0);
     let waiting = zhit(&format!("ping --wait-ready {LONG}"));
     fs::create_dir(host.room().join("later")).unwrap();
