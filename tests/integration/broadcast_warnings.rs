@@ -1,4 +1,4 @@
-//! `zhit broadcast` reports what its exit code does not show.
+//! Warnings from `zhit broadcast` about problems that do not affect its exit code.
 
 use rustix::process::Signal;
 use support::host::{Host, signal, wait_until_asleep};

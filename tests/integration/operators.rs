@@ -1,4 +1,4 @@
-//! An operator's day: programs that are missing, `zhit reload`, `zhit drain`, `zhit resume` and `zhit client --on`.
+//! Everyday operations: missing programs, `zhit reload`, `zhit drain`, `zhit resume` and `zhit client --on`.
 
 mod reaching;
 mod releases;
@@ -17,10 +17,10 @@ use support::host::{Host, Process, eventually, signal};
 use support::site::server;
 use zhit_core::protocol::message::ServerState;
 
-/// A limit for waits that must succeed.
+/// A generous timeout for waits that are expected to succeed.
 const LONG: &str = "2m";
 
-/// Prints the name of its host. The request `wait` runs until the file `go` exists.
+/// A handler that prints its host's name. The request `wait` blocks until the file `go` exists.
 const PROGRAM: &str = r#"#!/bin/sh
 read -r word
 if [ "$word" = wait ]; then
@@ -71,7 +71,7 @@ impl Deployment {
         fs::rename(next, &self.0.layout).unwrap();
     }
 
-    /// A machine outside the cluster, with these rights.
+    /// Creates a machine outside the cluster, and grants it `rights` under `access` in the layout.
     fn guest(&self, name: &str, rights: &str) -> Host {
         let guest = Host::of_cluster(name, &self.0.layout, None);
         let key = guest.zhit(&["keygen"]).run().code(0).text();
@@ -102,7 +102,7 @@ fn ask(host: &Host, flags: &[&str]) -> String {
     host.client(&words).run().code(0).text().trim_end().to_owned()
 }
 
-/// Sends a request over a socket with `--framing raw`.
+/// Sends a request to the `--framing raw` listener at `app.sock`, and returns the reply.
 fn caller(host: &Host) -> String {
     let mut socket = eventually("the listener", || {
         UnixStream::connect(host.room().join("app.sock")).ok()
@@ -114,7 +114,7 @@ fn caller(host: &Host) -> String {
     reply
 }
 
-/// The objects of `zhit ping`, which must exit with 0.
+/// Runs `zhit ping`, checks that it exits with 0, and returns its JSON objects.
 fn ping(host: &Host) -> Vec<Value> {
     let text = host.zhit(&["ping", "--format", "json"]).run().code(0).text();
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
@@ -146,7 +146,7 @@ fn a_worker_without_its_program_gets_no_hits_until_the_program_is_back() {
     let metrics = alpha.zhit(&["ping", "--format", "prometheus"]).run().code(3).text();
     assert!(metrics.contains("state=\"without_server\"} 2"), "{metrics}");
     alpha.client(&["--on", "alpha", "x"]).run().code(1).says("cannot start");
-    // Without any program, requests fail at once. A missing interpreter counts, too.
+    // Once no host can start the program, requests fail immediately. A missing interpreter counts as a missing program.
     beta.write_program("program", "755", "#!/no/such/shell\n");
     for host in [alpha, beta, alpha] {
         host.client(&["--wait", LONG, "x"]).run().code(1).says("cannot start");
@@ -292,7 +292,7 @@ fn a_drain_waits_for_hits_and_sessions_and_outlives_broker_and_workers() {
     start_worker(alpha);
     let [alpha, beta] = site.hosts();
     alpha.zhit(&["ping", "alpha", "--wait-ready", LONG]).run().code(0);
-    // A worker is ready with its first slot.
+    // `--wait-ready` returns as soon as the first slot is ready, so wait for the second.
     alpha.wait_for_slots(2);
     assert_eq!(
         (&ping(alpha)[0]["drained"], &ping(alpha)[0]["slots"]["drained"]),

@@ -1,4 +1,4 @@
-//! Broker and worker as services of systemd (`Type=notify`).
+//! The broker and worker as systemd services (`Type=notify`).
 
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Commands say what they have not asked or used, and their advice works.
+//! Commands report the hosts that they skipped and the flags that they ignored, and the fixes that they suggest work.
 
 use std::fs;
 
@@ -6,12 +6,12 @@ use rustix::process::Signal;
 use support::cluster::Cluster;
 use support::host::{Ended, Host};
 
-/// Runs a command of the shell on this host.
+/// Runs a shell command on this host.
 fn sh(host: &Host, script: &str) -> Ended {
     host.run_program("sh", &["-c", script]).run()
 }
 
-/// alpha and beta have a worker each, and gamma has only a broker.
+/// Starts a cluster in which alpha and beta have one worker each, and gamma has only a broker.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]);
     for host in &mut cluster.hosts {
@@ -25,7 +25,7 @@ fn cluster() -> Cluster {
     cluster
 }
 
-/// The text between two others.
+/// Returns the part of `text` between `start` and `end`.
 #[track_caller]
 fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
     let found = text.split_once(start).and_then(|(_, rest)| rest.split_once(end));
@@ -71,7 +71,7 @@ fn hosts_that_only_the_broker_knows_are_named_and_the_advice_reaches_them() {
     }
     without_layout("ping alpha").code(0).quiet();
 
-    // A machine outside has an old copy of the layout.
+    // A machine outside the cluster has an outdated copy of the layout.
     let text = fs::read_to_string(&cluster.layout).unwrap();
     let old: Vec<&str> = text.lines().filter(|line| !line.contains("beta")).collect();
     let file = alpha.room().join("old.yaml");
@@ -87,7 +87,7 @@ fn hosts_that_only_the_broker_knows_are_named_and_the_advice_reaches_them() {
 fn the_advice_for_another_cluster_has_its_layout() {
     let mut host = Host::new();
     let file = host.room().join("two clusters.yaml");
-    // The advice names this cluster first, although other tests have brokers on this machine.
+    // A unique name, so that the advice lists this cluster first even though other tests have brokers on this machine.
     let name = format!("farm{}", std::process::id());
     fs::write(&file, format!("cluster: {name}\n---\ncluster: other\n")).unwrap();
     host.start_worker(&["--layout", file.to_str().unwrap(), "--cluster", &name]);
@@ -165,7 +165,7 @@ fn a_machine_outside_waits_for_any_host_and_is_not_told_to_become_one() {
 #[test]
 fn another_pool_than_that_of_a_held_hit_is_an_error_and_the_hit_goes_on() {
     let cluster = cluster();
-    // The Hit is on this host for alpha, and on another one for gamma.
+    // From alpha the Hit is local, and from gamma it is on another host.
     for host in [&cluster.hosts[0], &cluster.hosts[2]] {
         let script = "echo one | zhit client --pool mail --lines; echo $?; zhit client --pool default --ttl 1h two";
         let held = host.zhit(&["client", "--wait", "2m", "--hold", "--", "sh", "-c", script]);

@@ -1,4 +1,4 @@
-//! Processes that are stopped (SIGSTOP) and continue later.
+//! Processes that are stopped with SIGSTOP and resumed later.
 
 use rustix::process::Signal;
 use support::cluster::short_patience;
@@ -6,7 +6,7 @@ use support::host::{AMPLE, Host, signal};
 
 use super::{SECOND, WAITS_FOR_GO};
 
-/// For the tests about handlers, in which no process of zhit is silent.
+/// A short patience, for tests in which the handler is stopped or slow but all zhit processes keep responding.
 const SHORT_PATIENCE: [&str; 6] = short_patience("500ms");
 
 #[test]
@@ -17,7 +17,8 @@ fn a_client_warns_about_a_silent_worker_and_waits() {
     host.wait_for_slots(1);
     let mut client = host.client(&["--patience", AMPLE, "x"]).start();
     host.wait_for_file("started");
-    // The slot has sent its first message to the client before it answers this ping. Both pass the broker, in order.
+    // The slot's first message to the client goes through the broker ahead of its answer to this ping, so it has been
+    // sent by the time the ping returns.
     host.zhit(&["ping", "alpha/w1/1"]).run().code(0);
     host.worker().signal(Signal::STOP);
     client.wait_for_stderr("alpha/w1/1 has been silent for");
@@ -35,7 +36,7 @@ fn a_client_warns_about_a_stopped_handler_and_waits() {
     let handler = host.wait_for_file("started");
     signal(handler.parse().expect("a pid"), Signal::STOP);
     client.wait_for_stderr("the handler on alpha/w1/1 was stopped");
-    // Rule A2 (b).
+    // Rule A2 (b): a slot counts as hung if a signal has stopped its handler.
     host.wait_for("the hung slot", |pong| {
         pong.workers.iter().any(|worker| worker.hung == 1)
     });
@@ -55,7 +56,8 @@ fn a_client_warns_about_a_stopped_handler_and_waits() {
 #[test(wide("long waits"))]
 fn ping_shows_a_stopped_idle_worker_as_silent_and_its_slots_as_not_idle() {
     let mut host = Host::new();
-    // The timing is the default one, because a broker that stalls for an interval counts the silence anew (rule A3).
+    // Keep the default timing. With a short interval, every brief stall of the broker would restart its silence timer
+    // (rule A3).
     host.start_broker(&[]);
     host.start_worker(&["--slots", "2", "--builtin", "echo"]);
     host.wait_for_slots(2);
@@ -78,7 +80,8 @@ fn ping_shows_a_stopped_idle_worker_as_silent_and_its_slots_as_not_idle() {
 
 #[test]
 fn a_stopped_worker_is_shown_as_hung_and_gets_no_hit() {
-    // The timing is the default one, because a broker that stalls for an interval counts the silence anew (rule A3).
+    // Keep the default timing. With a short interval, every brief stall of the broker would restart its silence timer
+    // (rule A3).
     let mut host = Host::new();
     host.start_broker(&[]);
     host.start_worker(&["--slots", "2", "--", "sh", "-c", WAITS_FOR_GO]);
@@ -91,7 +94,7 @@ fn a_stopped_worker_is_shown_as_hung_and_gets_no_hit() {
     });
     let shown = host.zhit(&["ping"]).run().code(3);
     assert!(shown.text().contains("hung"), "{}", shown.text());
-    // The worker's other slot is idle. The broker does not lease it, because the worker could not serve.
+    // The worker's other slot is idle, but the broker does not lease it while the worker is stopped.
     let second = host.client(&["--wait", AMPLE, "x"]).run().code(5);
     second.says("1 of 2 are leased");
     host.make_file("go");
@@ -136,7 +139,7 @@ fn a_stopped_client_continues() {
 
 #[test]
 fn a_briefly_stopped_broker_continues() {
-    // With this liveness, the worker does not suspect that the broker hangs.
+    // The high `--liveness` keeps the worker from suspecting that the broker hangs.
     let mut host = Host::with_script(1, &["--liveness", "100"], WAITS_FOR_GO);
     let client = host.client(&["x"]).start();
     host.wait_for_file("started");

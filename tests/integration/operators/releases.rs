@@ -1,4 +1,5 @@
-//! Programs follow a reload: they move to the new release's directory, and a reused one must prove that it starts.
+//! How a reload affects programs: they switch to the new release's directory, and a reused program must pass a test
+//! start.
 
 use std::os::unix::fs::symlink;
 
@@ -12,7 +13,7 @@ const REUSED: &str = "--reuse --init '. ./library' --request-end 'echo {mark} $?
 /// Shell code that runs until the test creates the file `go`.
 const UNTIL_GO: &str = "echo >$ROOM/began; until [ -e $ROOM/go ]; do sleep 0.01; done";
 
-/// Creates a release, and points the link `current` to it.
+/// Creates a release directory and points the symlink `current` at it.
 fn deploy(host: &Host, version: &str, library: &str) {
     let dir = host.room().join(version);
     fs::create_dir(&dir).unwrap();
@@ -23,7 +24,7 @@ fn deploy(host: &Host, version: &str, library: &str) {
     fs::rename(host.room().join("next"), host.room().join("current")).unwrap();
 }
 
-/// A host whose worker was started in release `one`.
+/// Starts a host whose worker runs in the release `one`.
 fn serving(slots: u32, arguments: &str) -> Host {
     let mut host = Host::new();
     deploy(&host, "one", "");
@@ -275,7 +276,7 @@ fn a_missing_server_does_not_replace_a_program() {
 fn a_shortage_is_a_note_and_does_not_stop_the_rollout() {
     let site = Deployment::started();
     let [alpha, beta] = site.hosts();
-    // Like a full disk, this file prevents new scratch directories.
+    // Replace the scratch directory with a file, so that creating a subdirectory fails as it would on a full disk.
     let scratch = alpha.runtime_dir().join("scratch");
     let aside = scratch.with_extension("aside");
     fs::create_dir_all(&scratch).unwrap();
