@@ -56,7 +56,7 @@ fn a_daemon_that_the_clean_up_kills_is_named_unless_it_is_kept_or_has_ended() {
 }
 
 #[test]
-fn a_pool_need_not_be_in_the_layout_if_it_runs() {
+fn a_running_pool_need_not_be_in_the_layout() {
     let host = Host::serving(1, &["--pool", "ann"]);
     let ask = |pool| {
         let start = host.zhit(&["--layout", "-", "broadcast", "--pool", pool, "stats"]);
@@ -70,7 +70,7 @@ fn a_pool_need_not_be_in_the_layout_if_it_runs() {
 }
 
 #[test]
-fn a_signal_ends_the_wait_for_stdin() {
+fn a_signal_interrupts_the_wait_for_stdin() {
     let host = Host::new();
     let reading = host.zhit(&["broadcast"]).hold_stdin().start();
     wait_until_asleep(&[reading.pid()]);

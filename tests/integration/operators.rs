@@ -213,7 +213,7 @@ fn ping_shows_a_rollout_until_each_process_has_the_layout() {
 }
 
 #[test]
-fn a_rollout_goes_on_only_after_the_trial_of_a_new_server() {
+fn a_rollout_continues_only_after_the_trial_of_a_new_server() {
     let mut site = Deployment::new();
     site.change("[./program]", "{server: [sh, server]}");
     for host in &site.0.hosts {
@@ -308,7 +308,7 @@ fn a_drain_waits_for_hits_and_sessions_and_outlives_broker_and_workers() {
 }
 
 #[test]
-fn two_drains_at_the_same_time_leave_a_host() {
+fn two_simultaneous_drains_leave_one_host_serving() {
     let site = Deployment::started();
     for _ in 0..5 {
         let drains = site.hosts().map(|host| host.zhit(&["drain"]).start());
@@ -350,7 +350,7 @@ fn ping_does_not_fail_for_a_drained_host_that_is_switched_off() {
 }
 
 #[test]
-fn only_hosts_and_operators_may_give_orders_and_the_log_names_them() {
+fn only_hosts_and_operators_may_reload_drain_or_resume_and_the_log_names_them() {
     let mut site = Deployment::new();
     let (ann, web) = (
         site.guest("ann", "operator: true"),

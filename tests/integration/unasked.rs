@@ -133,7 +133,7 @@ fn a_machine_outside_is_asked_only_while_it_runs_workers() {
 }
 
 #[test(wide("long waits"))]
-fn a_machine_outside_waits_for_any_host_and_is_not_told_to_become_one() {
+fn a_machine_outside_the_cluster_waits_for_any_host_and_is_not_told_to_become_one() {
     let cluster = cluster();
     let lap = Host::of_cluster("lap", &cluster.layout, None);
     sh(
@@ -163,7 +163,7 @@ fn a_machine_outside_waits_for_any_host_and_is_not_told_to_become_one() {
 }
 
 #[test]
-fn another_pool_than_that_of_a_held_hit_is_an_error_and_the_hit_goes_on() {
+fn using_a_held_hit_with_another_pool_is_an_error_and_the_hit_continues() {
     let cluster = cluster();
     // From alpha the Hit is local, and from gamma it is on another host.
     for host in [&cluster.hosts[0], &cluster.hosts[2]] {

@@ -273,7 +273,7 @@ fn a_missing_server_does_not_replace_a_program() {
 }
 
 #[test]
-fn a_shortage_is_a_note_and_does_not_stop_the_rollout() {
+fn a_resource_shortage_is_reported_but_does_not_stop_the_rollout() {
     let site = Deployment::started();
     let [alpha, beta] = site.hosts();
     // Replace the scratch directory with a file, so that creating a subdirectory fails as it would on a full disk.
