@@ -48,8 +48,16 @@ pub(super) struct CallArgs {
     ///
     /// A regular file is replaced only on success. If the method produces text or a collection instead of bytes, the exit code is 1.
     /// With -, the bytes go to stdout and no other value is printed.
+    ///
+    /// zhit syncs a temporary file and renames it, keeping the old file's mode and ACL. If that is impossible, as for a
+    /// single-file mount, it overwrites FILE instead. If that fails too, the error says where the result is.
     #[arg(hide_short_help = true, long, value_name = "FILE", requires = "call", conflicts_with_all = NO_CALL)]
     into: Option<PathBuf>,
+    /// With --into, fail and keep the file if the method produces no bytes
+    ///
+    /// Otherwise, a result of null, true or 0 counts as an empty stream, and empties the file with a warning.
+    #[arg(hide_short_help = true, long, requires = "into", conflicts_with = "methods", conflicts_with_all = NO_CALL)]
+    no_empty: bool,
 }
 
 impl CallArgs {
@@ -88,6 +96,7 @@ impl CallArgs {
             arguments,
             object: self.object,
             download: self.into.map(download),
+            refuses_empty: self.no_empty,
             closes: owns_hit || self.last,
         }))
     }

@@ -1,4 +1,5 @@
-//! `--call` and `--methods`: calls a served library in the format of docs/calls.md. Only this file and `destination` do any I/O.
+//! `--call` and `--methods`: calls a served library in the format of docs/calls.md. Only this file, `destination` and
+//! `replacement` do any I/O.
 
 mod arguments;
 mod arrays;
@@ -8,6 +9,7 @@ mod integers;
 mod json;
 mod printing;
 mod reader;
+mod replacement;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -23,13 +25,14 @@ use zhit_core::session::Session;
 pub use self::arguments::{Arguments, Request};
 pub use self::conversation::{Call, Conversation, Download, Step};
 use self::destination::Destination;
+use self::printing::Arrival;
 pub use self::printing::Stream;
 use super::input::Source;
 use super::output::Sink;
 use super::printer::Printer;
 use crate::os::signals::Stop;
 use crate::term::exit::{Ended, Failure};
-use crate::term::{Format, Output, print};
+use crate::term::{Format, Output, note, print};
 
 /// Connects a [`Conversation`] to the client's input and output.
 pub(super) struct Caller {
@@ -37,6 +40,7 @@ pub(super) struct Caller {
     /// What to send next, until the source has taken it.
     step: Option<Step>,
     file: Option<Destination>,
+    refuses_empty: bool,
 }
 
 impl Caller {
@@ -46,11 +50,13 @@ impl Caller {
             Some(Download::File(path)) => Some(Destination::open(path, stop)?),
             Some(Download::Stdout) | None => None,
         };
+        let refuses_empty = call.refuses_empty;
         let (conversation, first) = Conversation::start(call, format);
         Ok(Self {
             conversation,
             step: Some(first),
             file,
+            refuses_empty,
         })
     }
 
@@ -124,12 +130,32 @@ impl Caller {
         if !self.conversation.is_over() {
             return Err(Ended::with(Exit::Lost, "cannot finish the call: its Hit has ended"));
         }
-        if self.conversation.lacks_download() {
-            let why =
-                "cannot use --into: the method ran, but neither streamed nor returned bytes; redirect stdout instead";
-            return Err(Ended::with(Exit::HandlerFailed, why));
-        }
-        self.file.take().map(Destination::keep).transpose()?;
+        self.keep_download()?;
         Ok(Exit::Success)
+    }
+
+    fn keep_download(&mut self) -> Result<(), Failure> {
+        let refuse = |why: &str| Err(Ended::with(Exit::HandlerFailed, why));
+        let arrival = self.conversation.arrival();
+        if arrival == Arrival::OtherValues {
+            return refuse(
+                "cannot use --into: the method ran, but neither streamed nor returned bytes; redirect stdout instead",
+            );
+        }
+        if self.refuses_empty && arrival != Arrival::Bytes {
+            return refuse(
+                "cannot store the result: the method ran, but produced no bytes; to accept that, omit --no-empty",
+            );
+        }
+        let Some(file) = self.file.take() else { return Ok(()) };
+        let emptied = file.path_with_content().filter(|_| arrival == Arrival::Nothing);
+        file.keep()?;
+        if let Some(path) = emptied {
+            note(&format_args!(
+                "client: emptied {}, because the method produced no bytes; to fail and keep the file instead, add --no-empty",
+                path.display()
+            ));
+        }
+        Ok(())
     }
 }

@@ -66,9 +66,40 @@ fn only_a_result_that_fits_an_empty_stream_empties_the_file() {
         for value in values {
             fs::write(&file, "old").unwrap();
             fs::write(host.room().join("reply"), format!("{{\"value\":{value}}}\n")).unwrap();
-            host.client(&["--call", "export", "--into", &file]).run().code(code);
+            let ended = host.client(&["--call", "export", "--into", &file]).run().code(code);
+            if code == 0 {
+                ended.says("emptied").says("add --no-empty");
+            }
             assert_eq!(fs::read_to_string(&file).unwrap(), content, "{value}");
         }
+    }
+    host.stop();
+}
+
+#[test]
+fn no_empty_keeps_the_file_unless_bytes_arrive() {
+    let server = r#"if grep -q export; then cat "$ROOM/pieces"; fi; echo '{"value":null}'"#;
+    let host = Host::serving(1, &["--", "sh", "-c", server]);
+    let file = host.room().join("out").display().to_string();
+    let export = |pieces: &str, flags: &[&str]| {
+        fs::write(host.room().join("pieces"), pieces).unwrap();
+        host.client(&[&["--call", "export", "--into", &file], flags].concat())
+            .run()
+    };
+    let empty_piece = "{\"piece\":0}\n";
+    fs::write(&file, "old").unwrap();
+    for pieces in ["", empty_piece] {
+        export(pieces, &["--no-empty"]).code(1).says("produced no bytes");
+        assert_eq!(fs::read_to_string(&file).unwrap(), "old");
+    }
+    export(&format!("{{\"piece\":3}}\nnew{empty_piece}"), &["--no-empty"])
+        .code(0)
+        .quiet();
+    assert_eq!(fs::read_to_string(&file).unwrap(), "new");
+    // There is no warning if the method sends an empty piece, or if the file was empty anyway.
+    for pieces in [empty_piece, ""] {
+        export(pieces, &[]).code(0).quiet();
+        assert_eq!(fs::read_to_string(&file).unwrap(), "");
     }
     host.stop();
 }

@@ -41,6 +41,8 @@ pub struct Call {
     pub object: Option<u64>,
     /// Where pieces go. Without it, the call does not accept them.
     pub download: Option<Download>,
+    /// Whether an empty download is an error (`--no-empty`).
+    pub refuses_empty: bool,
     /// Whether to close the instance afterwards.
     pub closes: bool,
 }
@@ -191,9 +193,8 @@ impl Conversation {
         self.printing.failure(why);
     }
 
-    /// Whether `--into` was used with a method that produces something other than bytes.
-    pub(super) fn lacks_download(&self) -> bool {
-        self.printing.arrival == Arrival::OtherValues
+    pub(super) const fn arrival(&self) -> Arrival {
+        self.printing.arrival
     }
 
     pub(super) const fn has_raised(&self) -> bool {

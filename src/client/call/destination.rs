@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,13 +10,11 @@ use rustix::fs::{Access, Mode, OFlags, access, fcntl_setfl};
 use rustix::io::Errno;
 use zhit_core::Exit;
 
+use super::replacement::Replacement;
 use crate::client::output::{NamedFile, cannot_write};
 use crate::os::clock;
 use crate::os::signals::Stop;
 use crate::term::exit::{Ended, Failure};
-
-/// The longest chain of symbolic links, as in Linux.
-const LINKS_MAX: usize = 40;
 
 /// These paths name open descriptors, whose files must stay in place.
 const DESCRIPTORS: [&str; 4] = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc"];
@@ -24,8 +22,8 @@ const DESCRIPTORS: [&str; 4] = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc"
 /// An open destination. Dropping it leaves a regular file as it was.
 pub(super) struct Destination {
     file: Arc<NamedFile>,
-    /// The temporary file, and the path that it will replace.
-    rename: Option<(PathBuf, PathBuf)>,
+    /// Set if `file` is a temporary file.
+    replacement: Option<Replacement>,
 }
 
 impl Destination {
@@ -70,51 +68,33 @@ impl Destination {
     }
 
     fn replacing(path: &Path, old: Option<&Metadata>) -> io::Result<Self> {
-        let mut target = path.to_owned();
-        for _ in 0..LINKS_MAX {
-            let Ok(link) = fs::read_link(&target) else { break };
-            target.pop();
-            target.push(link);
-        }
-        let temporary = target.with_file_name(format!(".zhit-{:x}.part", getrandom::u64()?));
-        let mode = old.map_or(0o666, |old| old.mode() & 0o700);
-        let file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(mode)
-            .open(&temporary)?;
-        if let Some(old) = old {
-            // Only root may give a file away, and some file systems have neither owners nor modes.
-            let _ = fchown(&file, Some(old.uid()), Some(old.gid())).or_else(|_| fchown(&file, None, Some(old.gid())));
-            let _ = file.set_permissions(fs::Permissions::from_mode(old.mode() & 0o777));
-        }
-        Ok(Self::new(path, file, Some((temporary, target))))
+        let (replacement, file) = Replacement::create(path, old)?;
+        Ok(Self::new(path, file, Some(replacement)))
     }
 
-    fn new(path: &Path, file: File, rename: Option<(PathBuf, PathBuf)>) -> Self {
+    fn new(path: &Path, file: File, replacement: Option<Replacement>) -> Self {
         let path = path.to_owned();
         let file = Arc::new(NamedFile { path, file });
-        Self { file, rename }
+        Self { file, replacement }
     }
 
     pub(super) fn writer(&self) -> Arc<NamedFile> {
         Arc::clone(&self.file)
     }
 
-    /// Puts the file in place. Everything must have been written.
-    pub(super) fn keep(mut self) -> Result<(), Failure> {
-        if let Some((temporary, target)) = &self.rename {
-            fs::rename(temporary, target).map_err(|error| cannot_write(&self.file.path, &error))?;
-        }
-        self.rename = None;
-        Ok(())
+    /// The path of the file, if [`keep`](Self::keep) would replace any content.
+    pub(super) fn path_with_content(&self) -> Option<PathBuf> {
+        let has_content = self.replacement.as_ref()?.target_has_content();
+        has_content.then(|| self.file.path.clone())
     }
-}
 
-impl Drop for Destination {
-    fn drop(&mut self) {
-        if let Some((temporary, _)) = &self.rename {
-            let _ = fs::remove_file(temporary);
-        }
+    /// Puts the file in place. Everything must have been written.
+    pub(super) fn keep(self) -> Result<(), Failure> {
+        let Some(replacement) = self.replacement else {
+            return Ok(());
+        };
+        replacement
+            .commit(&self.file.file)
+            .map_err(|error| cannot_write(&self.file.path, &error))
     }
 }

@@ -30,6 +30,7 @@ pub enum Stream {
 pub(super) enum Arrival {
     Unwanted,
     Nothing,
+    EmptyPieces,
     Bytes,
     OtherValues,
 }
@@ -75,7 +76,12 @@ impl Printing {
         if self.arrival == Arrival::Unwanted {
             return Err("it has pieces, which only --into accepts".to_owned());
         }
-        self.arrival = Arrival::Bytes;
+        let has_bytes = self.arrival == Arrival::Bytes || !bytes.is_empty();
+        self.arrival = if has_bytes {
+            Arrival::Bytes
+        } else {
+            Arrival::EmptyPieces
+        };
         self.push(Stream::Download, bytes);
         Ok(())
     }
