@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use zhit_core::Exit;
 
 use crate::os::signals::Stop;
-use crate::os::{signals, spawn, watch_child};
+use crate::os::{exec, signals, spawn, watch_child};
 use crate::term::exit::{Ended, Failure};
 
 /// Exit codes for a missing command, and for a command that cannot be started. Shells and env(1) use the same.
@@ -55,6 +55,7 @@ impl Command {
             .args(arguments)
             .envs(variables.iter().map(|(name, value)| (name, value)));
         spawn::end_with_this_thread(&mut command);
+        exec::refuse_foreign_binary(&mut command)?;
         let mut child = signals::unblocked(|| command.spawn())?;
         match watch_child(Pid::from_child(&child)) {
             Ok(end) => Ok(Self {

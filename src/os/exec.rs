@@ -20,6 +20,9 @@ use super::user_files::search_path;
 
 const ELF_MAGIC: &[u8; 4] = b"\x7fELF";
 
+/// Like bash, zhit examines this many bytes to tell a binary from a script.
+const SAMPLE_BYTES: usize = 128;
+
 const NAME: &[u8] = b"LISTEN_PID=";
 
 /// A pid has at most ten digits, followed by a NUL byte.
@@ -93,13 +96,13 @@ impl Image {
     pub(super) fn run(&mut self) -> io::Error {
         write_number(getpid().as_raw_pid().unsigned_abs(), &mut self.listen_pid[NAME.len()..]);
         let (arguments, variables) = (self.arguments.as_ptr(), self.variables.as_ptr());
-        // execvpe(3) passes every file that the kernel rejects to /bin/sh, even a binary for another processor, so try the files first.
+        // execvpe(3) passes every file that the kernel rejects to /bin/sh, even a binary for another system, so try the files first.
         for file in &self.candidates {
             // SAFETY: both arrays end with a null pointer, and all other pointers refer to NUL-terminated strings. If the call succeeds,
             // it never returns.
             unsafe { libc::execve(file.as_ptr(), arguments, variables) };
             match io::Error::last_os_error().raw_os_error() {
-                Some(libc::ENOEXEC) if is_elf(file) => return io::Error::from_raw_os_error(libc::ENOEXEC),
+                Some(libc::ENOEXEC) if is_binary(file) => return io::Error::from_raw_os_error(libc::ENOEXEC),
                 Some(libc::ENOENT | libc::ENOTDIR | libc::EACCES) => {}
                 _ => break,
             }
@@ -126,11 +129,15 @@ fn candidates(program: &OsStr) -> io::Result<Vec<CString>> {
     Ok(names.collect::<Result<_, _>>()?)
 }
 
-/// Whether the file is an ELF binary. Allocates nothing.
-fn is_elf(file: &CStr) -> bool {
-    let mut start = [0; ELF_MAGIC.len()];
+/// Whether the file is an ELF binary or has a zero byte in its first line, as those of macOS and Windows do. Later lines
+/// do not count, because a script may carry an archive. Allocates nothing.
+fn is_binary(file: &CStr) -> bool {
+    let mut sample = [0; SAMPLE_BYTES];
     let file = rustix::fs::open(file, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
-    file.and_then(|file| rustix::io::read(file, &mut start)).is_ok() && start == *ELF_MAGIC
+    let length = file.and_then(|file| rustix::io::read(file, &mut sample)).unwrap_or(0);
+    let sample = &sample[..length];
+    let mut first_line = sample.iter().take_while(|byte| **byte != b'\n');
+    sample.starts_with(ELF_MAGIC) || first_line.any(|byte| *byte == 0)
 }
 
 /// Adds `LISTEN_PID` to the environment of `command`. Call this after all other functions that prepare the command.
@@ -138,7 +145,16 @@ fn is_elf(file: &CStr) -> bool {
 /// # Errors
 /// If a word of the command contains a zero byte.
 pub(super) fn add_listen_pid(command: &mut Command) -> io::Result<()> {
-    let mut image = Image::new(command, true)?;
+    replace_exec(command, true)
+}
+
+/// Keeps `command` from passing a binary for another system to /bin/sh. Otherwise like [`add_listen_pid`].
+pub(super) fn refuse_foreign_binary(command: &mut Command) -> io::Result<()> {
+    replace_exec(command, false)
+}
+
+fn replace_exec(command: &mut Command, has_listen_pid: bool) -> io::Result<()> {
+    let mut image = Image::new(command, has_listen_pid)?;
     // SAFETY: the closure runs in the forked child. It writes into memory that was allocated before, and makes system
     // calls.
     unsafe {

@@ -1,5 +1,8 @@
 //! The mistakes of a first script: `read` without a newline, a worker without its program, and misplaced quotes.
 
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
 use support::host::Host;
 use zhit_core::text::NEWLINE_HINT;
 
@@ -19,6 +22,33 @@ fn add_newline_lets_read_see_requests_and_broadcasts() {
     lines.code(0).wrote("hello ann\nhello bob\n");
     let broadcast = host.zhit(&["broadcast", "all"]).run();
     broadcast.code(0).wrote("alpha/w1: hello all\n");
+    host.stop();
+}
+
+#[test]
+fn a_binary_for_another_system_is_not_run_as_a_script() {
+    let host = Host::serving(1, &["--builtin", "echo"]);
+    let install = |name: &str, bytes: &[u8]| {
+        let path = host.room().join(name);
+        fs::write(&path, bytes).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        path.display().to_string()
+    };
+    let with_archive = install("script", b"echo unpacked; exit\n\0\0");
+    host.client(&["--hold", "--", &with_archive])
+        .run()
+        .code(0)
+        .wrote("unpacked\n");
+    for (name, start) in [("mac", &b"\xcf\xfa\xed\xfe\x0c\0"[..]), ("windows", b"MZ\x90\0")] {
+        let binary = install(name, &[start, b"\necho ran\n"].concat());
+        host.client(&["--hold", "--", &binary])
+            .run()
+            .code(126)
+            .wrote("")
+            .says("cannot start");
+        let served = host.zhit(&["serve", "--listen", &format!("{binary}.sock"), "--", &binary]);
+        served.run().code(2).says("another processor or operating system");
+    }
     host.stop();
 }
 
@@ -145,7 +175,7 @@ fn a_layout_may_keep_anchors_under_extension_keys() {
         "x-script: &script\n  add_newline: true\ncluster: default\nx-more: [1, {{a: b}}]\npools:\n  greet: {{<<: *script, handler: '{LOOP}'}}\n"
     );
     let file = host.room().join("layout.yaml").display().to_string();
-    std::fs::write(&file, layout).unwrap();
+    fs::write(&file, layout).unwrap();
     let without_pool = host.zhit(&["worker", "--layout", &file]).run();
     without_pool
         .code(2)

@@ -145,7 +145,7 @@ pub(super) fn start_error_in(dir: &Path, program: &OsStr, host: &str, error: &io
         io::ErrorKind::PermissionDenied if is_on_noexec_mount(dir, program) => NOEXEC.to_owned(),
         io::ErrorKind::PermissionDenied => "it may not be executed; check its mode (chmod +x) and owner".to_owned(),
         _ if error.raw_os_error() == Some(Errno::ENOEXEC as i32) => {
-            "it is damaged, or was built for another processor; install a build for this host".to_owned()
+            "it is damaged, or was built for another processor or operating system; install a build for this host".to_owned()
         }
         io::ErrorKind::ArgumentListTooLong => {
             "arguments and environment are too long; pass fewer or shorter ones".to_owned()
