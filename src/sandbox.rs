@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex, Once, OnceLock, PoisonError, Weak};
 
 use rustix::fs::{Access, access};
 use tracing::warn;
+use zhit_core::text::SANDBOX_HINT;
 
 use self::paths::Link;
 use self::resolved::Resolved;
@@ -28,9 +29,6 @@ use crate::os::confinement::{Confinement, Grant, Guards};
 use crate::os::spawn::{FIRST_OTHER_FD, KEEPER_VARIABLE};
 use crate::os::{path_of, remove_tree, signals, start_dir};
 use crate::runtime::TemporaryBase;
-
-/// Appended to the message about a failure in a sandbox.
-const ADVICE: &str = "it runs in a sandbox; to list what this refuses: strace -fZ zhit … 2>&1 | grep -E 'EACCES|EPERM'";
 
 /// A sandbox inherits these variables, and each variable that begins with `LC_`.
 const VARIABLES: [&str; 3] = ["PATH", "LANG", "TZ"];
@@ -338,7 +336,7 @@ impl Sandbox {
     pub fn explain_in_log(&self) {
         if self.allowed.keeper.is_none() {
             self.has_advised
-                .call_once(|| warn!("the server has failed a request; {ADVICE}"));
+                .call_once(|| warn!("the server has failed a request; {SANDBOX_HINT}"));
         }
     }
 }
@@ -346,10 +344,10 @@ impl Sandbox {
 /// Adds a hint to a failure message that the `sandbox` may be the cause. Python pools give their own advice.
 pub fn explain(sandbox: Option<&Arc<Sandbox>>, failure: String) -> String {
     match sandbox.filter(|sandbox| sandbox.allowed.keeper.is_none()) {
-        Some(_) if failure.is_empty() => ADVICE.to_owned(),
+        Some(_) if failure.is_empty() => SANDBOX_HINT.to_owned(),
         // The message about a refused template already says how to fix the problem.
         Some(_) if failure.contains(" it in setup") || failure.contains(" them in setup") => failure,
-        Some(_) if !failure.contains(ADVICE) => format!("{failure}; {ADVICE}"),
+        Some(_) if !failure.contains(SANDBOX_HINT) => format!("{failure}; {SANDBOX_HINT}"),
         _ => failure,
     }
 }

@@ -16,6 +16,10 @@ pub use self::escape::{Escaper, one_line};
 pub const NEWLINE_HINT: &str = "the program printed nothing; if it uses read, which needs a final newline that this request lacks, \
                                 start it with zhit's --add-newline";
 
+/// Ends the message about a failure in a sandbox.
+pub const SANDBOX_HINT: &str =
+    "it runs in a sandbox; to list what this refuses: strace -fZ zhit … 2>&1 | grep -E 'EACCES|EPERM'";
+
 /// The maximum number of characters of an invalid value that a message quotes.
 const QUOTED_CHARS_MAX: usize = 60;
 

@@ -15,6 +15,7 @@ use zhit_core::protocol::stream::Piece;
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SocketFraming, Status};
 use zhit_core::session::{Leave, Outbox, Outcome, Session, describe};
+use zhit_core::text::SANDBOX_HINT;
 use zhit_core::{Exit, frame};
 
 use super::leaving::Leaving;
@@ -605,7 +606,11 @@ pub fn failure(status: Status, note: &[u8], stderr: &[u8]) -> String {
         ("", "") => status.to_string(),
         ("", said) => said.to_owned(),
         (note, "") => note.to_owned(),
-        (note, said) => format!("{}: {said}", note.trim_end()),
+        // The program's own message usually names the real cause, so it comes before the hint.
+        (note, said) => match note.strip_suffix(SANDBOX_HINT).and_then(|note| note.strip_suffix("; ")) {
+            Some(note) => format!("{note}: {said}; {SANDBOX_HINT}"),
+            None => format!("{}: {said}", note.trim_end()),
+        },
     }
 }
 
@@ -614,4 +619,20 @@ pub fn keep_tail(tail: &mut BytesMut, bytes: &[u8], most: usize) {
     tail.extend_from_slice(bytes);
     let excess = tail.len().saturating_sub(most);
     let _ = tail.split_to(excess);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hint_of_a_sandbox_follows_the_message_of_the_program() {
+        let note = format!("convert: exit 1; {SANDBOX_HINT}");
+        let text = |stderr: &str| failure(Status::Exit(1), note.as_bytes(), stderr.as_bytes());
+        assert_eq!(
+            text("not a JPEG\n"),
+            format!("convert: exit 1: not a JPEG; {SANDBOX_HINT}")
+        );
+        assert_eq!(text(""), note);
+    }
 }
