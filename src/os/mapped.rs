@@ -6,7 +6,7 @@ use std::ptr::{self, NonNull};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setflags};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 
@@ -54,6 +54,7 @@ impl Words {
     /// An error of the system, such as a full disk. Without the reservation, that would be a SIGBUS later.
     pub fn reserve(mut file: &File, count: usize) -> io::Result<Self> {
         let bytes = count * WORD_BYTES;
+        disable_copy_on_write(file);
         match retry_on_intr(|| fallocate(file, FallocateFlags::empty(), 0, bytes as u64)) {
             // This file system cannot reserve space, so write the zeros.
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.write_all(&vec![0; bytes])?,
@@ -133,6 +134,13 @@ impl Words {
         let word = self.source.all().get(self.first + index);
         word.map_or(0, |word| word.load(Ordering::SeqCst))
     }
+}
+
+/// On btrfs, each store would otherwise need new space despite the reservation. The file must still be empty.
+fn disable_copy_on_write(file: &File) {
+    // Other file systems refuse or ignore the flag, and btrfs does not combine it with compression.
+    let without_copies = |flags: IFlags| flags.difference(IFlags::COMPRESSED) | IFlags::NOCOW;
+    let _ = ioctl_getflags(file).and_then(|flags| ioctl_setflags(file, without_copies(flags)));
 }
 
 /// Creates numbers in the memory of this process.
