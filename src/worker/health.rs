@@ -4,12 +4,21 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use rustix::fs::{Mode, OFlags, open, statvfs};
+use rustix::io::{Errno, write};
+use rustix::process::geteuid;
 use tracing::{info, warn};
 use zhit_core::health::{Change, Event, Health, IN_A_ROW};
 use zhit_core::protocol::Moment;
 
 use crate::os::flood::may_log_line;
 use crate::os::{Waker, clock};
+
+/// A file system with less available space than this may be full.
+const LOW_SPACE_BYTES: u64 = 1 << 20;
+
+/// The usual size of a block, which is too large for a file system to store with the file's metadata.
+const BLOCK_BYTES: usize = 4096;
 
 /// The [`Health`] of this worker.
 #[derive(Debug)]
@@ -88,12 +97,27 @@ fn log(now: Moment, change: &Change) {
     }
 }
 
-/// Whether this process cannot write another block there. A file system without a size, such as ramfs, reports no blocks at all.
+/// Whether this process cannot write another block there. The counts of ext4 and XFS never reach zero, so if they are
+/// low, only an attempt can tell.
 fn is_full(directory: &Path) -> bool {
-    let Ok(space) = rustix::fs::statvfs(directory) else {
+    let Ok(space) = statvfs(directory) else {
         return false;
     };
-    let may_use_reserve = rustix::process::geteuid().is_root();
-    let free = if may_use_reserve { space.f_bfree } else { space.f_bavail };
-    space.f_blocks > 0 && free == 0
+    // A file system without a size, such as ramfs, reports no blocks at all.
+    if space.f_blocks == 0 || space.f_bavail.saturating_mul(space.f_frsize) >= LOW_SPACE_BYTES {
+        return false;
+    }
+    match write_one_block(directory) {
+        Err(Errno::NOSPC | Errno::DQUOT) => true,
+        // This file system has no unnamed files, as with NFS, so its counts must do.
+        Err(Errno::OPNOTSUPP) if geteuid().is_root() => space.f_bfree == 0,
+        Err(Errno::OPNOTSUPP) => space.f_bavail == 0,
+        _ => false,
+    }
+}
+
+fn write_one_block(directory: &Path) -> Result<(), Errno> {
+    let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
+    let file = open(directory, flags, Mode::WUSR)?;
+    write(&file, &[1; BLOCK_BYTES]).map(drop)
 }
