@@ -1,4 +1,4 @@
-//! The mistakes of a first script: `read` without a newline, a worker without its program, and misplaced quotes.
+//! Common mistakes in a first script: `read` without a newline, a worker without a program, and misplaced quotes.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,7 +8,7 @@ use zhit_core::text::NEWLINE_HINT;
 
 const LOOP: &str = r#"while read -r name; do echo "hello $name"; done"#;
 
-/// What a zhit command prints on a terminal.
+/// Runs a zhit command in a terminal and returns its output.
 fn on_terminal(host: &Host, words: &str) -> String {
     let command = format!("{} {words}", env!("CARGO_BIN_EXE_zhit"));
     let script = host.run_program("script", &["-qec", &command, "/dev/null"]);
@@ -55,7 +55,7 @@ fn a_binary_for_another_system_is_not_run_as_a_script() {
 #[test]
 fn a_newline_is_added_only_on_request_and_only_if_it_is_missing() {
     let host = Host::new();
-    // This is more than a client may send without further credit.
+    // Larger than a client's initial flow control credit.
     let large = "x".repeat(9 << 20);
     for request in ["", "a", "a\n", "a\nb", &large] {
         let local = |flags: &[&str]| {
