@@ -151,7 +151,7 @@ fn a_worker_that_finds_no_program_for_its_pool_warns() {
 }
 
 #[test]
-fn a_program_that_is_not_found_gets_the_likely_cause() {
+fn a_missing_program_gets_a_hint_about_the_likely_cause() {
     let mut host = Host::new();
     host.start_broker(&[]);
     host.write_program("job.sh", "755", "#!/bin/sh\n");
