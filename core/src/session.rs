@@ -94,6 +94,8 @@ pub struct Config {
     pub server_speaks_first: bool,
     /// Whether the user numbers its requests from 1, even in a Hit that earlier clients have used.
     pub counts_from_one: bool,
+    /// Whether the user sends just one request, so that messages need not mention later ones.
+    pub has_one_request: bool,
 }
 
 impl Default for Config {
@@ -118,6 +120,7 @@ impl Default for Config {
             listener: 0,
             server_speaks_first: false,
             counts_from_one: false,
+            has_one_request: false,
         }
     }
 }

@@ -89,6 +89,11 @@ impl Client {
         stop: &Stop,
     ) -> Result<Self, Failure> {
         let is_typed = options.input == Input::Lines && io::stdin().is_terminal();
+        options.hit.has_one_request = match &options.input {
+            Input::Stdin => true,
+            Input::Arguments(requests) => requests.len() == 1,
+            Input::Lines | Input::Replay(_) | Input::Call(_) => false,
+        };
         let source = Source::new(&mut options.input, options.widens_pipes);
         let mode = Mode::new(&options.hit_use, options.input, options.format, stop)?;
         let mut started_at = clock::now();

@@ -181,3 +181,13 @@ fn the_bar_makes_no_estimate_before_the_first_answer() {
     assert!(start.contains(" 0%") && !start.contains("left"), "{screen}");
     host.stop();
 }
+
+#[test]
+fn an_interrupted_single_request_mentions_no_later_ones() {
+    let host = Host::with_script(1, &[], "echo >$ROOM/began; exec sleep 3600");
+    let client = host.patient_client(&[]).stdin(vec![0; 32 << 20]).start();
+    host.wait_for_file("began");
+    let ended = client.end_by(Signal::TERM).says("request 1 ");
+    assert!(!ended.stderr.contains("request 2"), "{}", ended.stderr);
+    host.stop();
+}

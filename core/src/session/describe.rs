@@ -123,7 +123,8 @@ pub fn ledger(session: &Session) -> String {
         NONE_ANSWERED
     };
     let next = all.maybe + 1;
-    if session.is_complete() && next + session.number_offset() >= session.seq() {
+    let has_sent_all = session.is_complete() && next + session.number_offset() >= session.seq();
+    if has_sent_all || (session.config.has_one_request && all.maybe >= all.first) {
         return results(&all, none_answered);
     }
     format!("{}; request {next} and later never ran", results(&all, none_answered))
