@@ -1,5 +1,5 @@
-//! The simulator of callers that stall around a deadline (rule D1). A real slot and a real session talk over a link
-//! that has a delay and may stand still. A seed decides who the client is, how its request ends, and how it stalls.
+//! Simulates callers that stall around a deadline (rule D1). A real slot and a real session talk over a link that has a
+//! delay and may suffer an outage. The seed determines the kind of client, how its request ends, and how it stalls.
 
 mod plan;
 mod world;
@@ -66,7 +66,7 @@ fn check_dismissed(plan: &Plan, world: &World) -> Verdict {
         .dismissed_at
         .unwrap_or_default()
         .since(world.handler.stopped_at.unwrap_or_default());
-    // The clock starts and ends with a report of the listener, and an outage stops it.
+    // The slot starts and checks its timer only when the listener reports, and pauses it during an outage.
     let longest = plan.allowance() + INTERVAL * 2 + plan.slack() + plan.outage_cost();
     require(
         (plan.allowance()..=longest).contains(&took),

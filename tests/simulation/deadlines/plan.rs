@@ -1,4 +1,4 @@
-//! What a seed decides.
+//! The choices that a seed makes.
 
 use std::time::Duration;
 
@@ -50,9 +50,9 @@ pub(super) enum Upload {
 pub(super) struct Plan {
     pub(super) client: Client,
     pub(super) upload: Upload,
-    /// Whether the caller reads its reply before it resumes.
+    /// Whether the caller keeps reading its reply while it stalls.
     pub(super) reads: bool,
-    /// When the caller stops stalling, counted from the handler's stop.
+    /// How long after the handler has stopped the caller resumes, if it ever does.
     pub(super) resumes_after: Option<Duration>,
     /// The credit that the client gives for replies.
     pub(super) window: u64,
@@ -65,7 +65,7 @@ pub(super) struct Plan {
     pub(super) stops_after: Duration,
     pub(super) grace: Duration,
     pub(super) delay: Duration,
-    /// When the link stands still, counted from the end of the request, and for how long.
+    /// How long after the end of the request an outage of the link begins, and how long it lasts.
     pub(super) outage: Option<(Duration, Duration)>,
 }
 
@@ -103,12 +103,12 @@ impl Plan {
         plan
     }
 
-    /// The time that the manual promises to a caller.
+    /// How long the manual promises that a caller may stall.
     pub(super) fn allowance(&self) -> Duration {
         self.grace.max(INTERVAL * 2)
     }
 
-    /// The time that messages and the steps of the clock may add.
+    /// The extra time that message delays and the clock's steps may add.
     pub(super) fn slack(&self) -> Duration {
         (self.delay + STEP) * 6
     }
@@ -118,7 +118,7 @@ impl Plan {
         self.outage.map_or(Duration::ZERO, |(_, span)| span + INTERVAL)
     }
 
-    /// How long the seed runs. This leaves time for any verdict that is merely late.
+    /// How long the seed runs, which leaves enough time to observe even a late dismissal.
     pub(super) fn length(&self) -> Duration {
         self.ends_after + self.stops_after + self.allowance() + self.outage_cost() + INTERVAL * LIVENESS * 2
     }

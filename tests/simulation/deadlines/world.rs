@@ -20,7 +20,7 @@ const TERM: Term = Term(1);
 /// Longer than any seed, so that only rule D1 can end a Hit.
 const TTL: Duration = Duration::from_secs(600);
 
-/// Messages on their way, each with the time of its arrival.
+/// Messages in flight, each with its arrival time.
 type Lane = VecDeque<(Moment, Message)>;
 
 #[derive(Default)]
@@ -35,7 +35,7 @@ pub(super) struct Handler {
 pub(super) struct Caller {
     has_begun: bool,
     has_ended_request: bool,
-    /// The failure that it has read.
+    /// The failure status that the caller has read, if any.
     pub(super) failure: Option<Status>,
 }
 
@@ -70,7 +70,7 @@ fn new_slot(now: Moment, client: Client) -> Slot {
     };
     slot.on_message(now, Message::Registered(registered), out);
     if client.attaches() {
-        // The other kind of client has opened the Hit and left it.
+        // Begin with a Hit that the other kind of client opened and left behind.
         let open = Open {
             hit: KEY,
             attach: Attach(1),
@@ -139,7 +139,7 @@ impl World {
         }
     }
 
-    /// When a message that is sent now arrives.
+    /// Returns the arrival time of a message that is sent now.
     fn arrival(&self) -> Moment {
         let at = self.now + self.plan.delay;
         match (self.handler.ended_at, self.plan.outage) {
