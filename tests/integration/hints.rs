@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use support::host::{Host, eventually, signal};
 use zhit_core::text::NEWLINE_HINT;
 
-/// What zhit says about an invalid command line.
+/// Runs an invalid command line and returns the error message.
 fn usage_error(host: &Host, words: &[&str]) -> String {
     host.zhit(words).run().code(2).stderr_without_slow_notes()
 }
