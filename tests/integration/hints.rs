@@ -10,7 +10,7 @@ fn usage_error(host: &Host, words: &[&str]) -> String {
 }
 
 #[test]
-fn an_unexpected_word_gets_the_tip_that_fits() {
+fn an_unexpected_argument_gets_a_fitting_tip() {
     let host = Host::new();
     for (words, tip) in [
         (&["client", "-json\nphoto.jpg"][..], "put it last, after --"),
@@ -91,7 +91,7 @@ fn an_empty_layout_flag_gets_a_warning_but_an_empty_variable_does_not() {
 }
 
 #[test]
-fn a_key_of_a_server_belongs_under_handler() {
+fn a_misplaced_server_key_gets_a_hint_to_move_it_under_handler() {
     let host = Host::new();
     for key in ["processes", "min_processes"] {
         let layout = format!("cluster: a\npools:\n  p:\n    handler: [cat]\n    {key}: 2\n");
