@@ -483,6 +483,11 @@ impl Dialogue {
         }
     }
 
+    /// Whether the Hit is over and the server owes no reply, so that it only has to free the Hit's state.
+    pub const fn is_closing(&self) -> bool {
+        matches!(self.phase, Phase::Retiring) && self.late.is_none()
+    }
+
     /// Whether the next turn would read from the server, given this much `room` for the reply.
     pub fn listens(&self, room: usize) -> bool {
         match self.phase {

@@ -8,12 +8,14 @@
 //! | `position` | how one position replaces its server |
 //! | `versions` | which version each position runs |
 //! | `trial` | how many Hits a new version gets |
+//! | `proof` | when one of these Hits passes the trial |
 //! | `verdict` | whether a version is refused, and what messages say about it |
 //! | `templates` | when the templates of `--preload` load, fork and end |
 //! | `demand` | when positions sleep and wake (`--min-processes`) |
 
 mod demand;
 mod position;
+mod proof;
 mod templates;
 mod trial;
 mod verdict;
@@ -24,6 +26,7 @@ use std::time::Duration;
 use self::demand::Orders;
 pub use self::demand::Shrinking;
 pub use self::position::Position;
+pub use self::proof::{HitEvent, Proof};
 use self::templates::Templates;
 pub use self::templates::{Loss, Preload, TemplateAction, TemplateId};
 use self::trial::Trial;
@@ -64,7 +67,7 @@ pub enum Event {
     Stalled,
     /// The server began its first reply in a Hit.
     Replied,
-    /// A request succeeded for the first time in its Hit.
+    /// A Hit has [shown](Proof) that the server works.
     Succeeded,
     /// A Hit ended while the server was waiting for its caller to send or read. This event precedes `Released`.
     HeldUp {
@@ -155,7 +158,7 @@ pub struct Fleet {
     renewed: Vec<Option<ServerId>>,
     /// The position that was most recently allowed to upgrade, and its first server on that version.
     turn: Option<(usize, ServerId)>,
-    /// `None` once a request has succeeded on the latest version, or if that version needs no trial.
+    /// `None` once a Hit has succeeded on the latest version, or if that version needs no trial.
     trial: Option<Trial>,
     attempts: Attempts,
     /// See [`is_failing`](Self::is_failing).

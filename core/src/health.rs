@@ -6,11 +6,13 @@
 //! |---|---|---|
 //! | `program` | whether the program can start | Hits go to any other worker |
 //! | `shortages` | what the host lacks | the same if a start failed; otherwise the worker steps back |
+//! | `hit` | what the requests of one Hit show | |
 //! | `results` | how requests have ended | the worker steps back after five crashed Hits |
 //! | `probes` | how often a worker that steps back gets a Hit | |
 //! | `start_test` | whether a reused program starts after a reload | the reload is refused |
 //! | `report` | how these combine with each other, and with the state of the servers | |
 
+mod hit;
 mod probes;
 mod program;
 mod report;
@@ -20,6 +22,7 @@ mod start_test;
 
 use std::time::Duration;
 
+pub use self::hit::{Crash, HitResults};
 pub use self::probes::PROBE_PAUSE_MAX;
 use self::probes::Probes;
 use self::program::Program;
@@ -48,6 +51,8 @@ pub enum Event {
     SpaceChecked(Option<String>),
     /// This many requests in a row had this result.
     Requests(u64, RequestResult),
+    /// A Hit has [shown](HitResults) that the program runs.
+    ProgramRuns,
     /// A reload gives the new program a fresh start.
     Reloaded {
         /// The pause before the first probe, if the worker steps back.
@@ -105,8 +110,9 @@ impl Health {
             Event::ResourcesProbed(lacking) => return self.shortages.on_probe(lacking),
             Event::SpaceChecked(full) => self.shortages.full_directory = full,
             Event::Requests(count, result) => self.on_requests(now, count, result),
+            Event::ProgramRuns => self.results.on_program_runs(),
             Event::Reloaded { grace } => {
-                self.results.on_reload();
+                self.results = Results::default();
                 self.probes = Probes::new(grace);
             }
         }
@@ -126,7 +132,11 @@ impl Health {
         if result == RequestResult::Succeeded {
             self.shortages.full_directory = None;
         }
-        self.probes.on_failure(now);
+        // After crashes, a reply is no failed probe, because its Hit may still end well.
+        let has_run = matches!(result, RequestResult::Succeeded | RequestResult::Failed(_));
+        if !has_run || self.shortages.full_directory.is_some() {
+            self.probes.on_failure(now);
+        }
     }
 
     /// Whether a start is likely to succeed. If not, new Hits should go to other workers (rule Q4).

@@ -11,4 +11,3 @@ mod tape;
 
 pub(super) use hit::{HandlerAccount, HitClient, Journal};
 pub(super) use journals::Journals;
-pub(super) use results::Crash;

@@ -240,6 +240,24 @@ fn the_stderr_of_a_program_that_fails_to_start_is_logged_even_after_its_client_l
 }
 
 #[test]
+fn a_program_that_exits_before_its_first_mark_counts_as_crashed_whatever_its_code() {
+    for script in ["exit 0", "exit 1"] {
+        let host = Host::serving(
+            1,
+            &["--reuse", "--request-end", "echo {mark}", "--", "sh", "-c", script],
+        );
+        for _ in 0..5 {
+            host.patient_client(&["x"]).run().code(1);
+        }
+        host.wait_for("a setback", |pong| pong.workers[0].processes.setback.is_some());
+        host.zhit(&["reload", "--wait", "2m"]).run().code(3);
+        let worker = host.pong_now().expect("an answer").workers.remove(0);
+        assert_eq!((worker.processes.setback, worker.work.unwrap().failures), (None, None));
+        host.stop();
+    }
+}
+
+#[test]
 fn ping_quotes_no_output_of_a_failed_init() {
     let host = shells(1, &["--reuse", "--init", "echo secret; echo fail 3 secret >&3"]);
     host.patient_client(&["x"]).run().code(1).says("secret");

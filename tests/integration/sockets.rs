@@ -34,6 +34,7 @@ mod supervision;
 mod tcp;
 mod tls;
 mod under_load;
+mod whole_hits;
 mod without_broker;
 
 use std::fs;

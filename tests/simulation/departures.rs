@@ -86,6 +86,17 @@ fn each_missing_rule_is_noticed() {
         let is_noticed = result.is_err_and(|broken| broken.invariant == crashes::FEW_FAILURES);
         assert!(is_noticed, "a quiet pool does not notice {rule:?}");
     }
+    // These seeds have Hits of three requests, which crash in the first, second and last.
+    for seed in [2, 4, 6] {
+        switch_off(Some(Rule::AnyResultResets));
+        let result = crashes::run_broken_host(seed, false);
+        switch_off(None);
+        let is_noticed = result.is_err_and(|broken| broken.invariant == crashes::FEW_FAILURES);
+        assert!(
+            is_noticed,
+            "seed {seed} does not notice that any result resets the count"
+        );
+    }
     for rule in [Rule::Q4, Rule::Q5] {
         switch_off(Some(rule));
         let breaks = |seed| world::run_maintenance(seed, false).is_err_and(|broken| broken.invariant == world::NO_HIT);

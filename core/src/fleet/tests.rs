@@ -1,6 +1,7 @@
 mod demand;
 mod matrix;
 mod positions;
+mod proofs;
 mod restarts;
 mod simulator;
 mod templates;

@@ -1,9 +1,9 @@
-//! The trial of a new version. It lasts until one of its requests has succeeded. Pure.
+//! The trial of a new version. It lasts until one of its Hits has [succeeded](super::Proof). Pure.
 //!
 //! | on a server of the new version | then |
 //! |---|---|
 //! | a Hit begins | the next one follows after the grace period, even if the server crashes meanwhile |
-//! | a request succeeds | the trial is over, and the new version replaces the old one |
+//! | a Hit succeeds | the trial is over, and the new version replaces the old one |
 //! | a Hit ends with failed requests only, or exceeds `--kill-memory` | the trial continues, because the visitor may be at fault |
 //! | the server crashes or hangs in a Hit | the same, until this has happened [`LOST_MAX`] times; then the version is refused |
 //! | a Hit ends while the server is waiting for its caller | the Hit does not count, and the next one follows at once unless an earlier one failed |

@@ -18,7 +18,7 @@ pub enum Standing {
     Starting,
     /// It fails to start. The fleet retries, unless it [has given up](Fleet::has_given_up).
     CannotStart,
-    /// It has started, and none of its requests has succeeded yet.
+    /// It has started, and none of its Hits has succeeded yet.
     OnTrial,
     /// It has lost requests and served none, and no old server is left. The next requests decide whether it is refused.
     Losing,
@@ -62,7 +62,7 @@ impl Fleet {
             && self.renewed_positions().all(|position| position.untried().is_none())
     }
 
-    /// Whether a refused version was the only one left, and no request has succeeded since. Other workers should then get the Hits.
+    /// Whether a refused version was the only one left, and no Hit has succeeded since. Other workers should then get the Hits.
     pub const fn is_failing(&self) -> bool {
         self.is_failing
     }

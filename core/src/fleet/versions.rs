@@ -114,7 +114,7 @@ impl Fleet {
         }
     }
 
-    /// Ends the trial, because a request succeeded on the latest version.
+    /// Ends the trial, because a Hit succeeded on the latest version.
     pub(super) fn pass_trial(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.trial = None;
         if let (Some(_), Some(first)) = (self.fallback.take(), self.candidate.take()) {

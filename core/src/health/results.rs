@@ -2,11 +2,12 @@
 //!
 //! | event | failures in a row | crashed Hits |
 //! |---|---|---|
-//! | a request succeeds | start over | start over |
-//! | a request fails | one more | start over |
-//! | the program crashes, or exits with 126 or 127 | one more | one more |
+//! | a request succeeds | start over | |
+//! | a request fails | one more | |
+//! | the program crashes, or exits with 126 or 127 | one more | one more, but only one per Hit |
 //! | zhit cannot start the program, or refuses the request | one more | |
-//! | a reload | | start over |
+//! | a Hit shows that the program runs | | start over |
+//! | a reload | start over | start over |
 
 use crate::protocol::message::Failures;
 use crate::protocol::{Moment, Status};
@@ -50,14 +51,8 @@ pub(super) struct Results {
 impl Results {
     pub(super) fn on_requests(&mut self, now: Moment, count: u64, result: RequestResult) {
         match result {
-            RequestResult::Succeeded => {
-                self.streak = None;
-                self.crashed_hits = 0;
-            }
-            RequestResult::Failed(status) => {
-                self.add_failures(now, count, status);
-                self.crashed_hits = 0;
-            }
+            RequestResult::Succeeded => self.streak = None,
+            RequestResult::Failed(status) => self.add_failures(now, count, status),
             RequestResult::Crashed { status, is_repeat } => {
                 self.add_failures(now, count, status);
                 self.crashed_hits += u64::from(!is_repeat);
@@ -66,7 +61,7 @@ impl Results {
         }
     }
 
-    pub(super) const fn on_reload(&mut self) {
+    pub(super) const fn on_program_runs(&mut self) {
         self.crashed_hits = 0;
     }
 

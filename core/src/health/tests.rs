@@ -1,4 +1,4 @@
-use super::RequestResult::{Crashed, Failed, NotRun, Succeeded};
+use super::RequestResult::{Crashed, Failed, Succeeded};
 use super::program::TRY_AGAIN_AFTER;
 use super::*;
 use crate::protocol::Status;
@@ -44,23 +44,68 @@ fn full_disk() -> Event {
     Event::SpaceChecked(Some("/run".to_owned()))
 }
 
-#[test]
-fn five_crashed_hits_count_unless_the_program_answers_in_between() {
-    let repeat = Crashed {
-        status: None,
-        is_repeat: true,
-    };
-    for (between, steps_back) in [
-        (Succeeded, false),
-        (Failed(Some(Status::Exit(1))), false),
-        (Failed(Some(Status::Deadline)), false),
-        (NotRun(Status::Refused), true),
-        (repeat, true),
-    ] {
-        assert_eq!(after(&[CRASH, CRASH, between, CRASH, CRASH]).setback(), None);
-        let health = after(&[CRASH, CRASH, between, CRASH, CRASH, CRASH]);
-        assert_eq!(health.setback().is_some(), steps_back, "{between:?}");
+/// Runs Hits, which are separated by spaces. Each character is a request: `.` succeeds, `f` fails, `d` misses its
+/// deadline, `c` is cancelled, `n` does not run, `X` crashes, and `x` is lost in a crash that is already counted. With
+/// `i`, the server dies while the Hit is idle.
+fn after_hits(hits: &str) -> Health {
+    let mut health = Health::new(GRACE);
+    for requests in hits.split(' ') {
+        let mut hit = HitResults::default();
+        for request in requests.chars() {
+            let (status, crash) = match request {
+                '.' => (Some(Status::Ok), None),
+                'f' => (Some(Status::Exit(1)), None),
+                'd' => (Some(Status::Deadline), None),
+                'c' => (Some(Status::Cancelled), None),
+                'n' => (Some(Status::Refused), None),
+                'X' => (None, Some(Crash::New)),
+                'x' => (None, Some(Crash::Counted)),
+                'i' => {
+                    hit.on_idle_crash();
+                    continue;
+                }
+                _ => panic!("unknown request {request}"),
+            };
+            hit.on_request_end(status, crash, |event| _ = health.on(NOW, event));
+        }
+        hit.on_end(|event| _ = health.on(NOW, event));
     }
+    health
+}
+
+#[test]
+fn five_crashed_hits_count_wherever_they_crash() {
+    for hit in ["X", ".X", "....X", "X....", "fX", "X.X.X"] {
+        let setbacks = [4, 5].map(|count| after_hits(&vec![hit; count].join(" ")).setback());
+        assert_eq!(setbacks, [None, Some(Setback::CannotRun)], "{hit}");
+    }
+}
+
+#[test]
+fn only_a_hit_without_a_crash_or_five_results_reset_the_count() {
+    let resetting = [".", "f", "d", ".c", "X.....", "..f..X", ".....i"];
+    let neutral = ["", "c", "n", "x", ".x", "....i"];
+    for between in resetting.into_iter().chain(neutral) {
+        let setbacks = ["X", "X X"].map(|rest| after_hits(&format!("X X X {between} {rest}")).setback().is_some());
+        assert_eq!(setbacks, [false, neutral.contains(&between)], "{between}");
+    }
+}
+
+#[test]
+fn batches_with_one_bad_file_in_twenty_never_step_back() {
+    for bad in 0..20 {
+        let batch = format!("{}X{}", ".".repeat(bad), ".".repeat(19 - bad));
+        assert_eq!(after_hits(&[batch.as_str(); 10].join(" ")).setback(), None, "{batch}");
+    }
+}
+
+#[test]
+fn a_reply_neither_ends_the_probes_nor_counts_as_a_failed_one() {
+    let mut health = after(&[CRASH; 5]);
+    for result in [Succeeded, Failed(None)] {
+        assert_eq!(health.on(NOW + GRACE, Event::Requests(1, result)), None);
+    }
+    assert_eq!(health.on(NOW + GRACE, Event::ProgramRuns), Some(Change::Recovered));
 }
 
 #[test]
@@ -90,7 +135,7 @@ fn a_full_disk_outlasts_failures_and_reloads() {
 }
 
 #[test]
-fn failures_add_up_until_a_success() {
+fn failures_add_up_until_a_success_or_a_reload() {
     let mut health = after(&[Failed(None), Succeeded, CRASH]);
     health.on(at(103), Event::Requests(4, Failed(Some(Status::Exit(2)))));
     let failures = Failures {
@@ -100,6 +145,8 @@ fn failures_add_up_until_a_success() {
         last_status: Some(2),
     };
     assert_eq!(health.failures(at(104)), Some(failures));
+    health.on(at(104), RELOAD);
+    assert_eq!(health.failures(at(104)), None);
 }
 
 #[test]

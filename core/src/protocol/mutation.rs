@@ -64,6 +64,10 @@ pub enum Rule {
     SentAgain,
     /// Q6: the pause between a failing worker's probes never grows.
     SteadyProbes,
+    /// Q6: any result resets the count of crashed Hits, even if its own Hit crashes later.
+    AnyResultResets,
+    /// A Hit passes a trial with its first success.
+    FirstSuccessPasses,
     /// An issuer does not check a quiet relay, and mistakes it for a silent one.
     B10,
     /// Messages with an old attach number are accepted.

@@ -81,6 +81,8 @@ pub struct Coprocess {
     was_spared: bool,
     /// The last line on stdout, in quotes, if the program exited before its first mark.
     last_words: Option<String>,
+    /// Whether the program exited before its first mark, so that no request can be to blame.
+    has_exited_at_start: bool,
     /// Set after a reload, until the start-up has ended.
     pub(in crate::worker) start_reporter: Option<StartReporter>,
 }
@@ -192,6 +194,7 @@ impl Coprocess {
             start_limit_at: None,
             was_spared: false,
             last_words: None,
+            has_exited_at_start: false,
             start_reporter: None,
         })
     }
@@ -371,6 +374,10 @@ impl RunningHandler for Coprocess {
             Phase::Idle | Phase::Dying(..) | Phase::NotStarted { .. } => None,
         };
         earliest(earliest(self.process.next_deadline(), self.hidden.give_up_at()), due)
+    }
+
+    fn has_crashed(&self) -> bool {
+        self.has_exited_at_start || self.process.has_crashed()
     }
 
     fn remains(&mut self) -> Option<String> {

@@ -137,8 +137,9 @@ pub trait RunningHandler: Send {
         false
     }
 
-    /// Whether the program crashed during the finished request, or exited with 126 or 127 because it cannot run. A server has crashed
-    /// whatever its exit code. A process that zhit stopped or killed never counts.
+    /// Whether the program crashed during the finished request, or exited with 126 or 127 because it cannot run. The exit code does not
+    /// matter for a server, or for a co-process that has not sent its first mark. A process that zhit stopped or killed
+    /// never counts.
     fn has_crashed(&self) -> bool {
         self.process().is_some_and(RunningHandler::has_crashed)
     }

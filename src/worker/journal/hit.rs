@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tracing::warn;
+use zhit_core::health::Crash;
 use zhit_core::protocol::message::{Channel, MethodWork};
 use zhit_core::protocol::{HitId, Moment, SlotId, Status};
 use zhit_core::slot::{End, Hit, Next};
@@ -13,7 +14,7 @@ use zhit_core::text::one_line;
 
 use super::access_log::{Client, ClientProcess, Event, Request};
 use super::journals::Journals;
-use super::results::{Crash, Results};
+use super::results::Results;
 use super::tape::Tape;
 use crate::os::{clock, flood};
 use crate::runtime::state::SlotFile;
@@ -42,6 +43,8 @@ pub(in crate::worker) struct HandlerAccount {
     pub(in crate::worker) has_lost_call: bool,
     /// See [`RunningHandler::has_crashed`](crate::worker::handler::RunningHandler::has_crashed).
     pub(in crate::worker) crash: Option<Crash>,
+    /// Whether the server has ended with a signal or an error code, in whichever Hit.
+    pub(in crate::worker) has_died: bool,
 }
 
 /// How much of a Hit has been written to the access log.
@@ -176,6 +179,7 @@ impl Journal {
             call,
             has_lost_call,
             crash,
+            has_died,
         } = account;
         self.is_running = false;
         if let Some(tape) = &mut self.tape {
@@ -186,6 +190,9 @@ impl Journal {
         }
         if matches!(end.next, Next::Nothing(_)) && !hit.is_over() {
             self.journals.work().lost += 1;
+            if hit.running().is_none() && (crash.is_some() || has_died) {
+                self.results.on_idle_crash();
+            }
         }
         let Some((seq, started_at, bytes)) = hit.running() else {
             return;
@@ -348,7 +355,7 @@ impl Journal {
 
     /// The last handler has ended, and the Hit's files are removed. Completes the recording before the slot's next Hit begins another.
     pub(in crate::worker) fn on_last_handler_end(&mut self) {
-        self.results.on_hit_end(&self.journals.health);
+        self.results.on_hit_end(&self.journals.health, clock::now());
         if let Some(tape) = self.tape.take() {
             tape.close();
         }

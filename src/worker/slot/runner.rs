@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use humantime::format_duration;
 use tracing::warn;
-use zhit_core::health::Event;
+use zhit_core::health::{Crash, Event};
 use zhit_core::protocol::message::{Channel, Readiness, State, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
@@ -28,7 +28,7 @@ use crate::runtime::state::SlotFile;
 use crate::sockets::Stream;
 use crate::worker::generation::Generation;
 use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
-use crate::worker::journal::{Crash, HandlerAccount, HitClient, Journal};
+use crate::worker::journal::{HandlerAccount, HitClient, Journal};
 use crate::worker::scratch::Scratch;
 use crate::worker::server::loan::Terms;
 use crate::worker::server::{Loan, ServerConnection};
@@ -519,9 +519,10 @@ impl Runner {
         if let Some(journal) = &mut self.journal {
             let server = self.handler.server();
             let (call, has_lost_call) = server.map(ServerConnection::last_call).unwrap_or_default();
+            // An idle Hit counts no crash, so it must leave that to the Hits whose requests were lost.
             let crash = if !self.handler.get().is_some_and(RunningHandler::has_crashed) {
                 None
-            } else if server.is_some_and(ServerConnection::count_crash) {
+            } else if hit.is_running() && server.is_some_and(ServerConnection::count_crash) {
                 Some(Crash::Counted)
             } else {
                 Some(Crash::New)
@@ -530,6 +531,7 @@ impl Runner {
                 call,
                 has_lost_call,
                 crash,
+                has_died: server.is_some_and(ServerConnection::has_died),
             };
             journal.on_end(now, hit, &end, account);
         }

@@ -17,13 +17,16 @@ RELEASES = {
     "slow": "import time; print('loading', flush=True)\nwhile not os.path.exists('code/loaded'): time.sleep(0.02)",
     "cannot start": "def (",
     "setup fails": "server.serve(list, print, setup=lambda: 1 / 0)",
-    "crashes": "server.serve(list, lambda state, request: os._exit(9))",
+    "crashes": "server.serve(list, lambda seen, request: seen.append(request) or (os._exit(9) if len(seen) == FATAL else b'0'))",
     "poisoned": "",
 }
 UNSTARTABLE = ("cannot start", "setup fails")
-REQUESTS = 14  # More than three processes can serve with --max-hits 4.
+HITS = 14  # More than three processes can serve with --max-hits 4.
+REQUESTS = 3  # Per Hit.
 CELLS_AT_ONCE = 3
 STAYS, NONE_LEFT = "the old server stays in use", "no old server is left"
+# The cells of each release take turns to crash in the first, second and last request of a Hit.
+fatal_requests = {release: itertools.cycle(range(1, REQUESTS + 1)) for release in RELEASES}
 
 
 class Cell(NamedTuple):
@@ -64,30 +67,37 @@ def cells() -> Iterator[Cell]:
 
 
 class Load(threading.Thread):
-    """Sends one request after the other. If no server works, the request waits for the repair."""
+    """Runs one Hit after the other. If no server works, the Hit waits for the repair."""
 
-    def __init__(self, served: Served, has_poison: bool) -> None:
+    def __init__(self, served: Served, poisoned_request: int | None) -> None:
         super().__init__(daemon=True)
-        self.served, self.has_poison, self.ends = served, has_poison, threading.Event()
+        self.served, self.poisoned_request, self.ends = served, poisoned_request, threading.Event()
         self.answers: list[str] = []
 
     def run(self) -> None:
         while not self.ends.wait(0.05):
             try:
-                self.answers.append(self.served(f"os._exit(9) if {self.has_poison} and VERSION == 'new' else VERSION"))
+                self.answers.append(self.run_hit())
             except Lost:
-                self.has_poison = False
+                self.poisoned_request = None
                 self.answers.append("lost")
 
+    def run_hit(self) -> str:
+        hit = self.served.hit()
+        with hit.socket:
+            for request in range(1, REQUESTS + 1):
+                version: str = hit(f"os._exit(9) if {request == self.poisoned_request} and VERSION == 'new' else VERSION")
+        return version
+
     def next_answers(self, count: int) -> set[str]:
-        first = len(self.answers) + 1  # One request may be under way.
-        eventually(f"{count} more requests have ended", lambda: len(self.answers) >= first + count)
+        first = len(self.answers) + 1  # One Hit may be under way.
+        eventually(f"{count} more Hits have ended", lambda: len(self.answers) >= first + count)
         return set(self.answers[first:])
 
 
-def roll_out(cell: Cell, served: Served, load: Load) -> None:
+def roll_out(cell: Cell, fatal: int, served: Served, load: Load) -> None:
     site, is_safe = served.site, cell.keeps_old_release()
-    served.edit(f"VERSION = 'new'\n{RELEASES[cell.release]}")
+    served.edit(f"VERSION, FATAL = 'new', {fatal}\n{RELEASES[cell.release]}")
     reload = site.start("zhit", "reload", "--all", "--wait", f"{PATIENCE}s", log="reload")
     eventually("the reload has begun", lambda: "reloading pool" in served.log())
     if cell.release in UNSTARTABLE and cell.max_hits == 4 and not cell.has_fallback():
@@ -95,7 +105,7 @@ def roll_out(cell: Cell, served: Served, load: Load) -> None:
     load.start()
     if cell.release == "slow":
         eventually("the release loads", lambda: ": loading" in served.log())
-        assert not is_safe or load.next_answers(REQUESTS) == {"old"}
+        assert not is_safe or load.next_answers(HITS) == {"old"}
         equal(reload.poll(), None)
         site.write("code/loaded", "")
     code, verdict = reload.wait(2 * PATIENCE), site.log("reload")
@@ -108,7 +118,7 @@ def roll_out(cell: Cell, served: Served, load: Load) -> None:
     is_safe |= cell.release == "crashes" and cell.max_hits == 4 and STAYS in verdict
     equal(STAYS in verdict, is_safe)
     if is_safe:
-        equal((load.next_answers(REQUESTS), load.answers.count("lost")), ({"old"}, 3 * (cell.release == "crashes")))
+        equal((load.next_answers(HITS), load.answers.count("lost")), ({"old"}, 3 * (cell.release == "crashes")))
         assert STAYS in site.run("zhit", "ping", code=3)
     else:
         eventually("ping admits the outage", lambda: NONE_LEFT in site.run("zhit", "ping", code=3))
@@ -117,14 +127,15 @@ def roll_out(cell: Cell, served: Served, load: Load) -> None:
 
 
 def check(cell: Cell) -> None:
+    fatal = next(fatal_requests[cell.release])
     with Site() as site:
-        site.write("cell.log", str(cell))
+        site.write("cell.log", f"{cell}, fatal request {fatal}")
         served = Served(site, "VERSION = 'old'", *cell.flags(), is_preloaded=cell.preload)
         site.run("zhit", "ping", "--wait-ready", f"{PATIENCE}s")
         eventually("all servers work", lambda: served.log().count(" works") >= (1 if cell.sleeps else cell.processes))
         eventually("the pool sleeps", lambda: not cell.sleeps or "has ended" in served.log())
-        load = Load(served, cell.release == "poisoned")
-        roll_out(cell, served, load)
+        load = Load(served, fatal if cell.release == "poisoned" else None)
+        roll_out(cell, fatal, served, load)
         served.edit("VERSION = 'repaired'")
         site.run("zhit", "reload", "--all", "--wait", f"{PATIENCE}s")
         equal(load.next_answers(3), {"repaired"})

@@ -1,4 +1,4 @@
-//! A listener that relays all its callers. Each caller sends one request, and its user comes again after a pause.
+//! A listener that relays all its callers. Each caller sends its requests, and its user comes again after a pause.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -121,7 +121,9 @@ impl Listener {
                 session.on_serving(now, self.watch.serving(POOL));
             }
             if session.is_open() && !session.is_complete() {
-                session.write(now, Bytes::from_static(b"x"), true);
+                for _ in 0..=world.later_requests {
+                    session.write(now, Bytes::from_static(b"x"), true);
+                }
                 session.complete();
             }
             while let Some(piece) = session.next_reply() {

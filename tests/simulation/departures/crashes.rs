@@ -20,6 +20,10 @@ const KEEPS_SERVING: &str = "Q6: a caller that crashes every worker cannot take 
 const STEP: Duration = Duration::from_millis(10);
 const SLOTS: u32 = 4;
 
+/// The Hits of a seed have one request or three, and crash in the first, second or last. Each pair contains the number of
+/// requests, and the number of the one that crashes.
+const SHAPES: [(u64, u64); 4] = [(1, 1), (3, 1), (3, 2), (3, 3)];
+
 /// How long the cause of the crashes lasts.
 const TROUBLE: Duration = Duration::from_secs(40);
 
@@ -32,11 +36,15 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn new(rng: Rng, users: [u64; 2], is_traced: bool) -> Self {
+    fn new(seed: u64, rng: Rng, users: [u64; 2], is_traced: bool) -> Self {
+        // The lowest bit of the seed chooses the callers.
+        let (requests, fatal) = SHAPES[(seed / 2) as usize % SHAPES.len()];
         Self {
             world: World {
                 now: START,
                 rng,
+                later_requests: requests - 1,
+                harmless_requests: fatal - 1,
                 ..World::default()
             },
             hosts: (0..HOSTS.len()).map(|host| Host::new(host, SLOTS)).collect(),
@@ -92,7 +100,7 @@ pub(super) fn run_broken_host(seed: u64, is_traced: bool) -> Result<Summary, Bro
     } else {
         [rng.within(0..3), rng.within(1..4)]
     };
-    let mut cluster = Cluster::new(rng, users, is_traced);
+    let mut cluster = Cluster::new(seed, rng, users, is_traced);
     if is_quiet {
         cluster.listeners[1].pause = 1600..2000;
     }
@@ -114,7 +122,12 @@ pub(super) fn run_broken_host(seed: u64, is_traced: bool) -> Result<Summary, Bro
 /// One caller keeps sending a file that crashes every worker. On odd seeds, an ordinary caller comes now and then.
 pub(super) fn run_poisonous_caller(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
     let has_ordinary_caller = seed % 2 == 1;
-    let mut cluster = Cluster::new(Rng::of([seed, 12, 13]), [1, has_ordinary_caller.into()], is_traced);
+    let mut cluster = Cluster::new(
+        seed,
+        Rng::of([seed, 12, 13]),
+        [1, has_ordinary_caller.into()],
+        is_traced,
+    );
     cluster.listeners[0].is_poisonous = true;
     cluster.listeners[1].pause = 2000..9000;
     let have_all_stepped_back = cluster.run(TROUBLE, |hosts| hosts.iter().all(Host::steps_back))?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use zhit_core::broker::{Action, Config, EarlierState, Machine};
-use zhit_core::health::{Event, Health, RequestResult};
+use zhit_core::health::{Crash, Health, HitResults};
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, PATIENCE};
 use zhit_core::protocol::message::{DeclineReason, Drain, Register, ServerState};
 use zhit_core::protocol::time::milliseconds;
@@ -36,6 +36,7 @@ struct Thread {
     slot: Slot,
     out: Vec<slot::Action>,
     works_until: Option<Moment>,
+    results: HitResults,
     idle_since: Option<Moment>,
 }
 
@@ -85,6 +86,7 @@ impl Host {
             slot: Slot::new(registration(number), INTERVAL, LIVENESS),
             out: Vec::new(),
             works_until: None,
+            results: HitResults::default(),
             idle_since: None,
         };
         Self {
@@ -228,9 +230,7 @@ impl Host {
                     world.misplaced = world.misplaced.or(is_out.then_some((self.number, *key)));
                 }
             }
-            if let Some(result) = thread.turn(world, self.number, number) {
-                self.health.on(now, Event::Requests(1, result));
-            }
+            thread.turn(world, &mut self.health, self.number, number);
         }
         let pause_ms = self.health.probe_pause().map(milliseconds);
         if self.departure.is_none() && pause_ms != self.heartbeat.processes.probe_pause_ms {
@@ -246,22 +246,17 @@ impl Host {
 }
 
 impl Thread {
-    /// Returns the result of a request that has ended.
-    fn turn(&mut self, world: &mut World, host: usize, number: usize) -> Option<RequestResult> {
+    fn turn(&mut self, world: &mut World, health: &mut Health, host: usize, number: usize) {
         let now = world.now;
-        let mut result = None;
+        let mut report = |event| _ = health.on(now, event);
         if self.works_until.take_if(|until| *until <= now).is_some() {
             let hit = self.slot.hit().expect("a handler has a Hit");
-            let mut status = Status::Ok;
-            result = Some(RequestResult::Succeeded);
-            if world.crashes(host, hit.key()) {
-                status = Status::Exit(127);
-                world.crashed += 1;
-                result = Some(RequestResult::Crashed {
-                    status: Some(status),
-                    is_repeat: false,
-                });
-            }
+            let (seq, ..) = hit.running().expect("a handler has a request");
+            let crashes = world.crashes(host, hit.key(), seq);
+            let status = if crashes { Status::Exit(127) } else { Status::Ok };
+            world.crashed += u64::from(crashes);
+            self.results
+                .on_request_end(Some(status), crashes.then_some(Crash::New), &mut report);
             hit.next_input();
             hit.on_end(now, End::replied((status, String::new())), &mut self.out);
             self.slot.flush(now, &mut self.out);
@@ -270,16 +265,16 @@ impl Thread {
         for action in self.out.drain(..) {
             match action {
                 slot::Action::Send(message) => world.to_brokers.push((host, Party::Thread(number), message)),
-                slot::Action::Start { .. } => {
+                slot::Action::Start { seq, .. } => {
                     let (key, _) = self.slot.serving().expect("a request has a Hit");
-                    *world.runs.entry(key).or_default() += 1;
-                    let takes = if world.crashes(host, key) { 1..10 } else { 50..400 };
+                    *world.runs.entry((key, seq)).or_default() += 1;
+                    let takes = if world.crashes(host, key, seq) { 1..10 } else { 50..400 };
                     self.works_until = Some(now + world.rng.millis(takes));
                 }
+                slot::Action::Record(Step::Ended(_)) => std::mem::take(&mut self.results).on_end(&mut report),
                 _ => {}
             }
         }
         self.idle_since = self.slot.serving().is_none().then(|| self.idle_since.unwrap_or(now));
-        result
     }
 }

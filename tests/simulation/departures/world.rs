@@ -57,13 +57,17 @@ pub(super) struct World {
     pub(super) to_brokers: Vec<(usize, Party, Message)>,
     pub(super) from_brokers: Vec<(usize, Party, Message)>,
     /// How often each request has started.
-    pub(super) runs: BTreeMap<HitKey, u32>,
+    pub(super) runs: BTreeMap<(HitKey, u64), u32>,
     pub(super) vanished: BTreeSet<usize>,
     /// A Hit that has begun on a host that should get none.
     pub(super) misplaced: Option<(usize, HitKey)>,
     /// The host of each lease that a slot has accepted in this step.
     pub(super) leased: Vec<usize>,
-    /// The host whose program crashes on every request.
+    /// How many requests follow the first one in each Hit.
+    pub(super) later_requests: u64,
+    /// How many requests of a Hit succeed before the one that crashes, if any does.
+    pub(super) harmless_requests: u64,
+    /// The host whose program crashes in every Hit.
     pub(super) broken: Option<usize>,
     /// The Hits whose requests crash every program.
     pub(super) poisonous: BTreeSet<HitKey>,
@@ -72,8 +76,8 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn crashes(&self, host: usize, hit: HitKey) -> bool {
-        self.broken == Some(host) || self.poisonous.contains(&hit)
+    pub(super) fn crashes(&self, host: usize, hit: HitKey, seq: u64) -> bool {
+        seq == self.harmless_requests + 1 && (self.broken == Some(host) || self.poisonous.contains(&hit))
     }
 }
 

@@ -2,7 +2,7 @@
 //! `tests/libraries/templates/rollouts.py` varies those.
 
 use super::positions::OWN;
-use super::world::{Release, World};
+use super::world::{REQUESTS, Release, World};
 use super::*;
 
 /// In milliseconds: the time between requests, a client's wait before it gives up, a trial, and its repair.
@@ -62,7 +62,16 @@ impl Cell {
         );
         vary(
             &mut cells,
-            &[Good, Slow, CannotStart, SetupFails, Crashes, Poisoned],
+            &[
+                Good,
+                Slow,
+                CannotStart,
+                SetupFails,
+                Crashes(1),
+                Crashes(2),
+                Crashes(REQUESTS),
+                Poisoned,
+            ],
             |cell, release| cell.release = release,
         );
         cells
@@ -83,7 +92,7 @@ impl Cell {
             _ if preload.is_some() && !stops_first => true,
             _ if running <= u32::from(stops_first) => false,
             Release::CannotStart | Release::SetupFails => max_hits != Some(1),
-            Release::Slow | Release::Crashes => max_hits.is_none(),
+            Release::Slow | Release::Crashes(_) => max_hits.is_none(),
         }
     }
 }
@@ -146,7 +155,7 @@ fn check(cell: Cell) {
         Release::Good | Release::Slow => (false, 0),
         Release::Poisoned => (false, 1),
         Release::CannotStart | Release::SetupFails => (true, 0),
-        Release::Crashes => (true, 3),
+        Release::Crashes(_) => (true, 3),
     };
     let failed = (world.seen.lost, report.unserved);
     assert_eq!(failed == (lost, 0), cell.is_safe(), "lost and unserved: {failed:?}");
@@ -154,7 +163,7 @@ fn check(cell: Cell) {
     assert_eq!(report.was_refused, is_bad);
     assert_eq!(
         world.fleet.is_failing(),
-        cell.release == Release::Crashes && !cell.is_safe()
+        matches!(cell.release, Release::Crashes(_)) && !cell.is_safe()
     );
     if is_bad {
         assert_eq!(
@@ -188,4 +197,21 @@ fn only_the_documented_cells_are_unsafe_and_a_good_release_repairs_all() {
     let mut failed = Cell::all();
     failed.retain(|cell| std::panic::catch_unwind(|| check(*cell)).is_err());
     assert!(failed.is_empty(), "{failed:?}");
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn the_matrix_notices_if_the_first_success_passes_a_trial() {
+    use crate::protocol::mutation::{Rule, switch_off};
+
+    switch_off(Some(Rule::FirstSuccessPasses));
+    let is_noticed = [1, 2, REQUESTS].map(|request| {
+        let cell = Cell {
+            release: Release::Crashes(request),
+            ..Cell::all()[0]
+        };
+        std::panic::catch_unwind(|| check(cell)).is_err()
+    });
+    switch_off(None);
+    assert_eq!(is_noticed, [false, true, true]);
 }

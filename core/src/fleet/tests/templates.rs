@@ -78,7 +78,7 @@ fn an_exiting_worker_waits_for_its_template_and_kills_a_slow_one() {
 
 #[test]
 fn an_old_template_that_dies_is_not_loaded_again() {
-    let mut world = reloaded(Release::Crashes, FRESH);
+    let mut world = reloaded(Release::Crashes(2), FRESH);
     assert_eq!(answers(&mut world, 4), [0; 3]);
     world.crash_template();
     assert_eq!(answers(&mut world, 4), [0], "only the running copy is left");
@@ -141,7 +141,7 @@ fn a_trial_sleeps_with_its_pool_and_gets_the_next_request() {
         minimum: 0,
         after: Duration::from_secs(1),
     });
-    for (release, expected) in [(Release::Good, vec![1, 1]), (Release::Crashes, vec![0])] {
+    for (release, expected) in [(Release::Good, vec![1, 1]), (Release::Crashes(2), vec![0])] {
         let mut world = reloaded(release, Policy { shrinking, ..FRESH });
         assert_eq!((world.processes.len(), world.fleet.renewal()), (0, Outcome::OnTrial));
         assert_eq!([answers(&mut world, 1), answers(&mut world, 1)].concat(), expected);

@@ -8,14 +8,18 @@ use super::*;
 const STEP: u64 = 20;
 const SLOW_LOAD: u64 = 6400;
 
+/// The number of requests in each Hit.
+pub(super) const REQUESTS: u64 = 3;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Release {
     Good,
     Slow,
     CannotStart,
     SetupFails,
-    Crashes,
-    /// Its first request crashes it.
+    /// The request with this number crashes it in every Hit.
+    Crashes(u64),
+    /// Its first Hit crashes it, in the last request.
     Poisoned,
 }
 
@@ -31,7 +35,7 @@ enum Stage {
     Loads { is_template: bool },
     Forks(TemplateId),
     SetsUp,
-    EndsHit,
+    RunsHit(Proof),
     Exits,
 }
 
@@ -219,21 +223,38 @@ impl World {
             }
             (Stage::SetsUp, _) if is_unlucky => self.exit(id),
             (Stage::SetsUp, _) => _ = self.on(id, Event::Works),
-            (Stage::EndsHit, kind)
-                if kind == Release::Crashes || (kind == Release::Poisoned && self.seen.lost == 0) =>
-            {
-                self.seen.lost += 1;
-                self.on(id, Event::LostRequest);
-                self.exit(id);
-            }
-            (Stage::EndsHit, _) => {
-                self.processes.get_mut(&id).unwrap().hits -= 1;
-                self.seen.answers.push(release);
-                for event in [Event::Replied, Event::Succeeded, Event::Released] {
-                    self.on(id, event);
-                }
-            }
+            (Stage::RunsHit(proof), _) => self.run_hit(id, release, proof),
         }
+    }
+
+    fn run_hit(&mut self, id: ServerId, release: usize, mut proof: Proof) {
+        let crashes_in = match self.releases[release] {
+            Release::Crashes(request) => Some(request),
+            Release::Poisoned if self.seen.lost == 0 => Some(REQUESTS),
+            _ => None,
+        };
+        let mut judge = |world: &mut Self, event| {
+            if proof.on(at(world.now), event) {
+                world.on(id, Event::Succeeded);
+            }
+        };
+        for request in 1..=REQUESTS {
+            if crashes_in == Some(request) {
+                self.seen.lost += 1;
+                judge(self, HitEvent::Fault);
+                self.on(id, Event::LostRequest);
+                judge(self, HitEvent::End);
+                return self.exit(id);
+            }
+            if request == 1 {
+                self.on(id, Event::Replied);
+            }
+            judge(self, HitEvent::Successes(1));
+        }
+        self.processes.get_mut(&id).unwrap().hits -= 1;
+        self.seen.answers.push(release);
+        judge(self, HitEvent::End);
+        self.on(id, Event::Released);
     }
 
     fn spawn(&mut self, id: ServerId, release: usize, parent: Option<TemplateId>) {
@@ -309,7 +330,7 @@ impl World {
             assert!(!process.is_stopped, "server {id} gets a Hit after its stop");
             (process.hits, process.begun) = (process.hits + 1, process.begun + 1);
             self.waiting.pop_front();
-            self.later(Happening::Server(id, Stage::EndsHit));
+            self.later(Happening::Server(id, Stage::RunsHit(self.fleet.proof_for(id))));
         }
         let Some(demand) = demand else { return };
         let pending = self.ordered - demand.wakes;

@@ -90,7 +90,10 @@ impl Coprocess {
         match purpose {
             Purpose::Greeting if is_overdue => self.kill(now, cause),
             // The process has exited, which ends the request in the usual way.
-            Purpose::Greeting => self.last_words = last_words,
+            Purpose::Greeting => {
+                self.last_words = last_words;
+                self.has_exited_at_start = self.process.exit().is_some() && self.memory_note().is_none();
+            }
             Purpose::Init => {
                 let cause = format!("cannot start the program, because --init failed: {cause}");
                 if may_log_line(now) {

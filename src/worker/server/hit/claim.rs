@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustix::net::Shutdown;
 use rustix::process::Signal;
 use zhit_core::diagnosis::{self, Symptom};
-use zhit_core::fleet::ServerId;
+use zhit_core::fleet::{HitEvent, Proof, ServerId};
 use zhit_core::protocol::{HitId, Moment, SlotId, SocketFraming};
 
 use super::calls::SlotCalls;
@@ -124,6 +124,7 @@ pub struct Claim {
     /// How long a call may continue after its deadline. Set only if the process is dedicated to this Hit.
     pub(crate) kill_after: Option<Duration>,
     silence: Asker,
+    proof: Cell<Proof>,
     /// Whether the server is waiting for the caller to send or read. It stays set if the request is cut short in that state.
     awaits_caller: Cell<bool>,
     /// Whether the server has sent any output in this Hit.
@@ -146,6 +147,7 @@ impl Claim {
             server: grant.server,
             kill_after: grant.kill_after,
             silence: grant.silence,
+            proof: Cell::new(grant.proof),
             awaits_caller: Cell::new(false),
             has_replied: Cell::new(false),
             has_lost: Cell::new(false),
@@ -179,6 +181,7 @@ impl Claim {
             server: Arc::new(server),
             kill_after: None,
             silence: Asker::default(),
+            proof: Cell::default(),
             awaits_caller: Cell::new(false),
             has_replied: Cell::new(false),
             has_lost: Cell::new(false),
@@ -351,15 +354,29 @@ impl Claim {
         }
     }
 
-    /// A request has succeeded, for the first time in this Hit.
-    pub fn report_success(&self) {
-        if let Some(servers) = self.of_hit() {
+    /// Adds an event to the Hit's [`Proof`], and reports once it shows that the server works.
+    pub fn judge(&self, event: HitEvent) {
+        let mut proof = self.proof.get();
+        let passes = proof.on(clock::now(), event);
+        self.proof.set(proof);
+        // Replies are evidence even if they are read after the server's death, but silence is not.
+        let is_void = matches!(event, HitEvent::End | HitEvent::Tick) && self.has_died();
+        if passes
+            && !is_void
+            && let Some(servers) = self.of_hit()
+        {
             servers.on_succeeded(self.id);
         }
     }
 
+    /// When [`judge`](Self::judge) needs a tick.
+    pub fn proof_deadline(&self) -> Option<Moment> {
+        self.proof.get().next_deadline()
+    }
+
     /// The server closed the connection after beginning a request.
     pub fn report_lost_request(&self) {
+        self.judge(HitEvent::Fault);
         if let Some(servers) = self.of_hit()
             && !self.has_lost.replace(true)
         {
@@ -383,6 +400,13 @@ impl Claim {
             process.is_too_large() || Stat::of(process.pid).is_none_or(|stat| stat.is_exiting)
         };
         self.info.as_ref().is_some_and(is_ending) || self.how_ended().is_some()
+    }
+
+    /// Whether the process is known to have ended with a signal or an error code. A server may exit cleanly after its
+    /// last reply.
+    pub fn has_died(&self) -> bool {
+        let end = self.info.as_ref().and_then(|process| process.end.get());
+        end.is_some_and(|(status, _)| !status.is_ok())
     }
 
     /// Whether the server lost a request of this Hit by exiting, and zhit did not kill it.
@@ -429,6 +453,7 @@ impl Claim {
 
     /// A request has passed its deadline. That says nothing about a server that was waiting for the caller.
     pub fn report_late(&self, now: Moment, grace: Duration) {
+        self.judge(HitEvent::MissedDeadline);
         if self.awaits_caller() {
             return;
         }
@@ -438,6 +463,7 @@ impl Claim {
 
     /// The server did not end the Hit within the grace period. Returns the path of the report.
     pub fn report_hung(&self, now: Moment, grace: Duration) -> Option<PathBuf> {
+        self.judge(HitEvent::Fault);
         // A process that is dedicated to this Hit is not reported until it exits, so remember the Hit for that report.
         if self.kill_after.is_some() {
             self.keep_for_report();
@@ -459,6 +485,7 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
+        self.judge(HitEvent::End);
         if let (Some(process), Some(slot)) = (&self.info, self.slot) {
             process.slots().remove(&slot);
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use zhit_core::dialogue::{Asker, Dialogue, Late, Line as _};
+use zhit_core::fleet::HitEvent;
 use zhit_core::frame;
 use zhit_core::protocol::limits::KILL_AFTER;
 use zhit_core::protocol::message::{Channel, Progress, WorkState};
@@ -57,6 +58,18 @@ impl ServerConnection {
     /// Records that this Hit reports the server's crash. Returns whether another Hit has already done so.
     pub fn count_crash(&self) -> bool {
         self.line.claim.count_crash()
+    }
+
+    /// See [`Claim::has_died`].
+    pub fn has_died(&self) -> bool {
+        self.line.claim.has_died()
+    }
+
+    /// Judges the Hit before the server frees its state, because a crash or a hang at that point harms no caller.
+    fn judge_if_closing(&self) {
+        if self.dialogue.is_closing() {
+            self.line.claim.judge(HitEvent::End);
+        }
     }
 
     /// The method call of the last request, and whether the server exited or closed the connection during that call.
@@ -199,6 +212,8 @@ impl RunningHandler for ServerConnection {
         result.end = self
             .dialogue
             .turn(now, room.min(TURN_BYTES_MAX), &mut self.line, output);
+        self.line.end_turn();
+        self.judge_if_closing();
         let unwritten = if result.end.is_some() {
             0
         } else {
@@ -210,6 +225,7 @@ impl RunningHandler for ServerConnection {
 
     fn retire(&mut self, now: Moment) {
         self.dialogue.retire(now, &mut self.line);
+        self.judge_if_closing();
     }
 
     fn stop(&mut self, now: Moment, _why: Status, grace: Duration) {
@@ -251,6 +267,10 @@ impl RunningHandler for ServerConnection {
 
 impl Drop for ServerConnection {
     fn drop(&mut self) {
+        if self.late().is_some() && self.line.claim.has_ended() {
+            // The request that missed its deadline may have crashed the server.
+            self.line.claim.judge(HitEvent::Fault);
+        }
         if let Some(until) = self.dialogue.busy_until(clock::now(), &self.line) {
             self.line.claim.keep_place(self.line.stream.share(), until);
         }

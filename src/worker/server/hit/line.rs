@@ -10,6 +10,7 @@ use bytes::{Buf as _, Bytes};
 use rustix::io::Errno;
 use zhit_core::dialogue::first_request::{FirstRequest, Retry, Search};
 use zhit_core::dialogue::{Line, News};
+use zhit_core::fleet::HitEvent;
 use zhit_core::frame::{self, Decoder, Frame};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SocketFraming};
@@ -36,8 +37,6 @@ enum Heard {
     Taken,
     /// The server has sent output, and this has been reported.
     Output,
-    /// A request has succeeded, and this has been reported.
-    Success,
 }
 
 /// The [`Line`] over a real socket.
@@ -87,6 +86,13 @@ impl SocketLine {
         self.stream.flush();
     }
 
+    /// Ends a turn of the slot's loop. Once the line has ended, only the end of the Hit can decide a trial.
+    pub(crate) fn end_turn(&self) {
+        if self.claim.proof_deadline().is_some() && !self.stream.has_ended() {
+            self.claim.judge(HitEvent::Tick);
+        }
+    }
+
     fn note_names(&mut self, frame: &Frame) {
         match frame {
             Frame::Method(name) => {
@@ -116,22 +122,19 @@ impl SocketLine {
     /// The server sent output at this time, either here or directly to the caller.
     pub(crate) fn on_output(&mut self, at: Moment) {
         self.claim.report_output(at, self.heard < Heard::Output);
-        self.heard = self.heard.max(Heard::Output);
+        self.heard = Heard::Output;
         self.first = FirstRequest::Taken;
         if self.framing == SocketFraming::Raw {
-            // Raw bytes do not reveal whether they report an error, so any output counts as a success.
-            self.on_success();
+            self.claim.judge(HitEvent::RawOutput);
         }
     }
 
-    /// A request has succeeded, here or during a loan.
-    pub(crate) fn on_success(&mut self) {
-        if self.heard < Heard::Output {
+    /// This many requests have succeeded, here or during a loan.
+    pub(crate) fn on_successes(&mut self, count: u64) {
+        if count > 0 && self.heard < Heard::Output {
             self.on_output(clock::now());
         }
-        if std::mem::replace(&mut self.heard, Heard::Success) != Heard::Success {
-            self.claim.report_success();
-        }
+        self.claim.judge(HitEvent::Successes(count));
     }
 
     /// The server has accepted a loan or a request, so the Hit can no longer move to another server.
@@ -152,7 +155,7 @@ impl SocketLine {
         if self.stream.has_ended() {
             earliest(has_more, retry_at)
         } else {
-            has_more
+            earliest(has_more, self.claim.proof_deadline())
         }
     }
 }
@@ -228,7 +231,7 @@ impl Line for SocketLine {
                 !self.stream.has_written() || (is_reset && self.first.is_indivisible() && self.claim.has_ended())
             }
             Heard::Refusal => true,
-            Heard::Taken | Heard::Output | Heard::Success => false,
+            Heard::Taken | Heard::Output => false,
         }
     }
 
@@ -331,7 +334,7 @@ impl Line for SocketLine {
 
     fn notify(&mut self, news: News) {
         match news {
-            News::Succeeded => self.on_success(),
+            News::Succeeded => self.on_successes(1),
             // Even in the middle of an upload, this failure is the server's own.
             News::Failed => self.claim.set_awaits_caller(false),
             News::Late(at, grace) => self.claim.report_late(at, grace),

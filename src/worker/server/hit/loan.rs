@@ -16,6 +16,7 @@ use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, Shutdown};
 use zhit_core::dialogue::{Line as _, during};
+use zhit_core::fleet::HitEvent;
 use zhit_core::frame::{self, Frame};
 use zhit_core::lender::{Begun, Cause, Lender, LoanEnd, Phase, Requests, View, Word};
 use zhit_core::protocol::limits::CALLER_BYTES_MAX;
@@ -88,9 +89,8 @@ impl Loan {
             line.claim.report_request(now, server.dialogue.grace());
         }
         let mut answered = lent.read_answered(now);
-        if answered.requests > answered.failed {
-            line.on_success();
-        }
+        line.on_successes(answered.requests - answered.failed);
+        line.end_turn();
         add_methods(&mut answered, &server);
         ControlFlow::Continue((Self { lent, server }, answered))
     }
@@ -152,8 +152,10 @@ fn after_loan(mut returned: Returned, mut server: Box<ServerConnection>) -> (Ret
     if let Some(at) = returned.output_at {
         line.on_output(at);
     }
-    if returned.answered.requests > returned.answered.failed {
-        line.on_success();
+    line.on_successes(returned.answered.requests - returned.answered.failed);
+    if returned.end.phase == Phase::Over && returned.end.has_caller_left() {
+        // The thread has answered all requests, so a crash can only have happened while it freed the Hit's state.
+        line.claim.judge(HitEvent::End);
     }
     if returned.end.was_taken() && returned.end.cause == Cause::LineEnded {
         line.claim.report_lost_request();

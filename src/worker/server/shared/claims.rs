@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zhit_core::diagnosis::Symptom;
-use zhit_core::fleet::{Event, Fleet, ServerId};
+use zhit_core::fleet::{Event, Fleet, Proof, ServerId};
 use zhit_core::protocol::limits::KILL_AFTER;
 use zhit_core::protocol::{HitId, Moment};
 
@@ -34,6 +34,7 @@ pub(crate) struct Grant {
     /// How long a call may continue after its deadline. Set only if the process is dedicated to the Hit.
     pub(crate) kill_after: Option<Duration>,
     pub(crate) silence: Asker,
+    pub(crate) proof: Proof,
 }
 
 /// The current process and socket of a server that a broadcast has claimed.
@@ -136,7 +137,7 @@ impl Servers {
         self.update(|state| state.on_event(id, Event::HeldUp { has_replied }));
     }
 
-    /// A request has succeeded for the first time in a Hit.
+    /// A Hit has shown that its server works.
     pub(crate) fn on_succeeded(&self, id: ServerId) {
         self.update(|state| state.on_event(id, Event::Succeeded));
     }
@@ -276,6 +277,7 @@ impl State {
             spare: None,
             kill_after: None,
             silence: Asker::default(),
+            proof: self.fleet().proof_for(id),
         })
     }
 

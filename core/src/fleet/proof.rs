@@ -1,0 +1,105 @@
+//! Decides when one Hit has shown that its server works. Pure.
+//!
+//! Most Hits begin with a request that runs little of the new code, such as a constructor. On trial, a success alone
+//! therefore proves nothing:
+//!
+//! | in a Hit that has had a success | then |
+//! |---|---|
+//! | the Hit ends | it passes, whatever the server does while it frees the Hit's state |
+//! | the fifth request succeeds | it passes |
+//! | some seconds have passed since the first success | it passes, so that a long Hit cannot hold up a rollout |
+//! | a deadline passes | that timer stops until the next success, because the server may be hung |
+//! | the server loses a request, hangs or dies | it can no longer pass |
+
+use std::time::Duration;
+
+use super::trial::Old;
+use super::{Fleet, ServerId};
+use crate::protocol::Moment;
+use crate::protocol::mutation::{Rule, is_off};
+
+/// A Hit passes with this many successes. A batch is a single Hit, and one bad file late in it must not count against
+/// the release.
+const SUCCESSES_NEEDED: u64 = 5;
+
+/// An open Hit passes this long after its first success. Most web requests have ended by then.
+const PASS_AFTER: Duration = Duration::from_secs(5);
+
+/// The same for a pool that cannot grow during the trial, so that callers may be queuing.
+const PASS_SOON_AFTER: Duration = Duration::from_secs(1);
+
+/// What happens in a Hit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HitEvent {
+    /// This many requests have succeeded.
+    Successes(u64),
+    /// A server with `raw` framing has sent output. Such bytes reveal neither errors nor crashes, so any output passes.
+    RawOutput,
+    /// A request has missed its deadline.
+    MissedDeadline,
+    /// The server has lost a request, has hung or has died.
+    Fault,
+    /// The Hit is over, and no request is running.
+    End,
+    /// Time has passed.
+    Tick,
+}
+
+/// The evidence that one Hit has gathered. The default is for a server that is not on trial, and passes with the first
+/// success.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Proof {
+    pass_after: Duration,
+    successes: u64,
+    pass_at: Option<Moment>,
+    is_decided: bool,
+}
+
+impl Proof {
+    /// Handles an event. Returns true if the Hit passes now, which happens at most once. The fleet must then get
+    /// [`Succeeded`](super::Event::Succeeded).
+    pub fn on(&mut self, now: Moment, event: HitEvent) -> bool {
+        if self.is_decided {
+            return false;
+        }
+        let passes = match event {
+            HitEvent::Successes(0) | HitEvent::Fault => false,
+            HitEvent::Successes(count) => {
+                self.successes = self.successes.saturating_add(count);
+                let pass_at = *self.pass_at.get_or_insert(now + self.pass_after);
+                self.successes >= SUCCESSES_NEEDED || pass_at <= now
+            }
+            HitEvent::RawOutput => true,
+            HitEvent::MissedDeadline => {
+                self.pass_at = None;
+                false
+            }
+            HitEvent::End => self.successes > 0,
+            HitEvent::Tick => self.pass_at.is_some_and(|at| at <= now),
+        };
+        self.is_decided = passes || event == HitEvent::Fault;
+        passes
+    }
+
+    /// When the next [`Tick`](HitEvent::Tick) is due.
+    pub fn next_deadline(&self) -> Option<Moment> {
+        self.pass_at.filter(|_| !self.is_decided)
+    }
+}
+
+impl Fleet {
+    /// What a Hit that begins on this server must show.
+    pub fn proof_for(&self, id: ServerId) -> Proof {
+        let trial = self.trial.filter(|_| self.renewed_as(id).is_some());
+        let pass_after = match trial {
+            None => Duration::ZERO,
+            Some(_) if is_off(Rule::FirstSuccessPasses) => Duration::ZERO,
+            Some(trial) if trial.old == Old::Servers && self.latest.policy.shrinking.is_some() => PASS_SOON_AFTER,
+            Some(_) => PASS_AFTER,
+        };
+        Proof {
+            pass_after,
+            ..Proof::default()
+        }
+    }
+}

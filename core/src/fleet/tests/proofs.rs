@@ -1,0 +1,77 @@
+//! When a Hit passes a trial.
+
+use super::world::{Release, World};
+use super::*;
+use crate::fleet::HitEvent::{End, Fault, MissedDeadline, RawOutput, Successes, Tick};
+
+const SUCCESS: HitEvent = Successes(1);
+
+/// The proofs of a Hit on the old server and of one on the new server, during a trial with this policy.
+fn proofs(policy: Policy) -> [Proof; 2] {
+    let mut world = World::new(0, 2);
+    for _ in 0..2 {
+        world.reload(Release::Good, policy);
+        world.run(1000);
+    }
+    [1, 2].map(|version| {
+        let server = world.fleet.summaries().find(|server| server.version == version);
+        world.fleet.proof_for(server.unwrap().id)
+    })
+}
+
+/// The times, in milliseconds, of the events with which the Hit passes.
+fn passes(mut proof: Proof, events: &[(u64, HitEvent)]) -> Vec<u64> {
+    let passing = events.iter().filter(|(now, event)| proof.on(at(*now), *event));
+    passing.map(|(now, _)| *now).collect()
+}
+
+#[test]
+fn a_hit_on_trial_passes_once_with_its_end_its_fifth_success_or_its_timer() {
+    let [_, tried] = proofs(POLICY);
+    let check =
+        |events: &[(u64, HitEvent)], expected: &[u64]| assert_eq!(passes(tried, events), expected, "{events:?}");
+    check(&[(0, SUCCESS), (1, End), (2, Fault), (3, End)], &[1]);
+    check(&[(0, Successes(4)), (1, SUCCESS), (2, SUCCESS), (3, End)], &[1]);
+    check(&[(0, SUCCESS), (4000, SUCCESS), (4999, Tick), (5000, Tick)], &[5000]);
+    check(&[(0, RawOutput), (1, RawOutput)], &[0]);
+    check(&[(0, Successes(0)), (9000, Tick), (9001, End)], &[]);
+    check(&[(0, Successes(4)), (1, Fault), (9000, Tick), (9001, End)], &[]);
+}
+
+#[test]
+fn a_missed_deadline_stops_the_timer_until_the_next_success() {
+    let [_, mut tried] = proofs(POLICY);
+    assert!(!tried.on(at(0), SUCCESS) && !tried.on(at(1), MissedDeadline));
+    assert_eq!(tried.next_deadline(), None);
+    let events = [(6000, Tick), (7000, SUCCESS), (11_999, Tick), (12_000, Tick)];
+    assert_eq!(passes(tried, &events), [12_000]);
+}
+
+#[test]
+fn a_server_that_is_not_on_trial_needs_one_success() {
+    let [old, _] = proofs(POLICY);
+    assert_eq!(passes(old, &[(0, SUCCESS), (1, SUCCESS), (2, End)]), [0]);
+}
+
+#[test]
+fn the_timer_is_short_only_if_the_pool_cannot_grow_during_the_trial() {
+    let on_demand = Some(Shrinking {
+        minimum: 1,
+        after: GRACE,
+    });
+    for (shrinking, preload, milliseconds) in [
+        (None, None, 5000),
+        (on_demand, None, 1000),
+        (on_demand, Some(PRELOAD), 5000),
+    ] {
+        let [_, mut tried] = proofs(Policy {
+            shrinking,
+            preload,
+            ..POLICY
+        });
+        assert!(!tried.on(at(0), SUCCESS));
+        assert_eq!(tried.next_deadline(), Some(at(milliseconds)));
+        assert!(!tried.on(at(1), Fault));
+        assert_eq!(tried.next_deadline(), None);
+    }
+}
