@@ -261,6 +261,9 @@ fn a_program_that_exits_before_its_first_mark_counts_as_crashed_whatever_its_cod
 fn ping_quotes_no_output_of_a_failed_init() {
     let host = shells(1, &["--reuse", "--init", "echo secret; echo fail 3 secret >&3"]);
     host.patient_client(&["x"]).run().code(1).says("secret");
+    host.wait_for("the note", |pong| {
+        pong.workers[0].trouble.ends_with("the next request tries again")
+    });
     host.zhit(&["reload"]).run().code(3);
     host.wait_for("the refusal", |pong| {
         let shown = format!("{pong:?}");

@@ -71,6 +71,7 @@ impl HandlerFactory {
         timeout_at: Option<Moment>,
     ) -> Result<Provided, String> {
         self.kept.turn(now);
+        self.kept.on_request_waiting(now);
         if self.makes_wait(timeout_at) {
             return Ok(Provided::Later);
         }

@@ -102,7 +102,7 @@ impl Coprocess {
                 let has_request = !matches!(self.phase, Phase::Idle | Phase::Kept);
                 self.phase = Phase::NotStarted {
                     summary: format!(
-                        "cannot start the program, because --init failed: {summary}; see the worker's log"
+                        "cannot start the program, because --init failed: {summary}; see the worker's log; the next request tries again"
                     ),
                     cause,
                     has_request,

@@ -26,11 +26,11 @@ impl Coprocess {
         matches!(self.phase, Phase::Kept)
     }
 
-    /// Whether a request with this deadline could outlast the limit of a spared start. It must then leave the program kept until the start
+    /// Whether a request with this deadline could outlast the limit of a kept start. It must then leave the program kept until the start
     /// has ended, so that it gets a new program if this one is stuck.
     pub fn may_fail_before(&self, timeout_at: Option<Moment>) -> bool {
         let is_earlier = |limit_at| timeout_at.is_none_or(|timeout_at| limit_at < timeout_at);
-        self.was_spared && self.is_starting() && self.start_limit_at.is_some_and(is_earlier)
+        self.has_delayed_request && self.is_starting() && self.start_limit_at.is_some_and(is_earlier)
     }
 
     /// Fails the waiting request without stopping the program, if that is reused and still starting. Returns whether it did.
@@ -45,7 +45,7 @@ impl Coprocess {
         self.process.timeout_at = None;
         // The program has seen no request, so nothing that happened in this Hit can have harmed it.
         self.history = History::default();
-        self.was_spared = true;
+        self.has_delayed_request = true;
         self.phase = Phase::Sparing(self.interrupted_reply(why, outcome));
         true
     }
@@ -53,13 +53,25 @@ impl Coprocess {
     /// Keeps a co-process that has received no request. Its idle time counts from the end of its start-up.
     pub fn keep_unused(&mut self, now: Moment) {
         self.phase = Phase::Kept;
-        // `zhit reload --wait` decides how long to wait for the program that it tests.
-        let is_tested = self.start_reporter.as_ref().is_some_and(StartReporter::is_candidate);
         if !self.is_starting() {
             self.on_started(now);
-        } else if self.was_spared || !is_tested {
+        } else if self.has_delayed_request || !self.is_candidate() {
             self.start_limit_at.get_or_insert(now + UNATTENDED_START_MAX);
         }
+    }
+
+    /// Limits the start-up of a reload's candidate, because a request needs the slot's program. Until then,
+    /// `zhit reload --wait` decides how long to wait for it.
+    pub fn on_request_waiting(&mut self, now: Moment) {
+        if self.is_candidate() {
+            self.has_delayed_request = true;
+            self.start_limit_at.get_or_insert(now + UNATTENDED_START_MAX);
+        }
+    }
+
+    /// Whether a reload is testing this program, and its start-up has not ended.
+    fn is_candidate(&self) -> bool {
+        self.start_reporter.as_ref().is_some_and(StartReporter::is_candidate)
     }
 
     /// Fails a start-up that has taken too long while the program was kept.
