@@ -1,8 +1,9 @@
-//! The simulator of hosts that go (rules Q3 to Q6). Callers keep four hosts under load. One or two of them end in order, or vanish. They stay
-//! in the layout, and messages to them get lost without an error. In the second simulator, they are drained or lose their program instead.
-//! In the third, they have only a failing version left, and in `crashes` their programs crash.
+//! Simulates hosts that stop serving (rules Q3 to Q6) while callers keep a cluster of four under load. In the basic
+//! scenario, one or two hosts shut down cleanly or vanish. They remain in the layout, and messages to them are silently
+//! lost. In other scenarios, hosts are drained, lose their program, have only a failing version left, or run programs
+//! that crash.
 //!
-//! Brokers, slots, sessions and the listener's watch are the program's own state machines.
+//! The brokers, slots, sessions and the listener's host watch are zhit's real state machines.
 
 mod callers;
 mod crashes;

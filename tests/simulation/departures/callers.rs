@@ -17,10 +17,10 @@ pub(super) struct Listener {
     place: Place,
     config: Config,
     watch: HostWatch,
-    /// Each caller, and when it came.
+    /// Each caller's arrival time and session.
     callers: BTreeMap<HitKey, (Moment, Session)>,
     visits: Vec<Moment>,
-    /// How long a user stays away, in milliseconds.
+    /// How long a user waits between visits, in milliseconds.
     pub(super) pause: Range<u64>,
     /// Whether its callers' requests crash every program.
     pub(super) is_poisonous: bool,
@@ -31,7 +31,7 @@ pub(super) struct Listener {
 struct Place(usize);
 
 impl Place {
-    /// The broker of the host that a session names, if there is one.
+    /// Returns the broker of the named host. Without a name, returns the listener's own broker, if it has one.
     fn broker(self, host: Option<&str>) -> Option<usize> {
         host.map(number_of).or_else(|| self.0.checked_sub(1))
     }
@@ -84,7 +84,7 @@ impl Listener {
         }
     }
 
-    /// The callers without a slot, and when they came.
+    /// The callers that are waiting for a slot, with their arrival times.
     pub(super) fn waiting(&self) -> impl Iterator<Item = (Moment, HitKey)> {
         let waiting = self.callers.iter().filter(|(_, (_, session))| !session.is_open());
         waiting.map(|(key, (came_at, _))| (*came_at, *key))

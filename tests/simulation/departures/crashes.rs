@@ -1,4 +1,5 @@
-//! Programs that crash (rule Q6). Each worker decides by its own results whether it steps back.
+//! Scenarios with crashing programs (rule Q6). Each worker decides from its own results whether to step back, so that
+//! it gets fewer Hits.
 
 use std::time::Duration;
 
@@ -53,7 +54,7 @@ impl Cluster {
         }
     }
 
-    /// Runs until `is_done` holds, but no longer than `span`. Returns whether it holds.
+    /// Runs until `is_done` returns true, or for at most `span`. Returns the final value of `is_done`.
     fn run(&mut self, span: Duration, is_done: impl Fn(&[Host]) -> bool) -> Result<bool, BrokenPromise> {
         let until = self.world.now + span;
         while self.world.now < until && !is_done(&self.hosts) {
@@ -70,7 +71,7 @@ impl Cluster {
         Ok(is_done(&self.hosts))
     }
 
-    /// There are always more slots than callers.
+    /// Checks that no caller waits longer than `HOLD_MAX`, since these scenarios always have more slots than callers.
     fn check_waits(&self, now: Moment) -> Verdict {
         let oldest = self.listeners.iter().flat_map(Listener::waiting).min();
         let is_prompt = oldest.is_none_or(|(came_at, _)| now.since(came_at) <= HOLD_MAX);
@@ -91,7 +92,8 @@ impl Cluster {
     }
 }
 
-/// The first host's program cannot run. Odd seeds have one caller who comes less often than the first probe is due.
+/// The first host's program cannot run. Odd seeds model a quiet pool, whose only caller pauses for longer than the
+/// failing worker's first back-off.
 pub(super) fn run_broken_host(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
     let mut rng = Rng::of([seed, 10, 11]);
     let is_quiet = seed % 2 == 1;
@@ -119,7 +121,7 @@ pub(super) fn run_broken_host(seed: u64, is_traced: bool) -> Result<Summary, Bro
     Ok(cluster.summary())
 }
 
-/// One caller keeps sending a file that crashes every worker. On odd seeds, an ordinary caller comes now and then.
+/// One caller keeps sending a request that crashes every worker. Odd seeds add an occasional ordinary caller.
 pub(super) fn run_poisonous_caller(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
     let has_ordinary_caller = seed % 2 == 1;
     let mut cluster = Cluster::new(

@@ -1,4 +1,4 @@
-//! A host with a broker and one worker. As in a container, the broker ends with the worker.
+//! A host with a broker and one worker. As in a container, the broker exits together with the worker.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use zhit_core::state::Step;
 use super::failing::GRACE;
 use super::world::{HOSTS, POOL, Party, START, World, number_of};
 
-/// The time that a worker without Hits needs to exit: a few messages.
+/// How long an idle worker takes to exit, which is the time for a few messages.
 const EXIT_TAKES: Duration = Duration::from_millis(12);
 
-/// The time of a lease from the broker to its slot, with a margin.
+/// How long a lease takes to travel from the broker to its slot, plus a margin.
 pub(super) const LEASE_TAKES: Duration = Duration::from_millis(6);
 
 /// How a host stops serving.
@@ -26,7 +26,7 @@ pub(super) enum Departure {
     Exits,
     Vanishes,
     IsDrained,
-    /// Only a slot that gets a lease notices this at once.
+    /// The program disappears, which only a slot that receives a lease notices immediately.
     LosesProgram,
     /// Its worker reports that only a failing version is left.
     Fails,
@@ -42,7 +42,7 @@ struct Thread {
 
 pub(super) struct Host {
     number: usize,
-    /// `None`: the host is gone.
+    /// `None` once the host is gone.
     broker: Option<Machine>,
     threads: Vec<Thread>,
     heartbeat: Register,
@@ -109,17 +109,17 @@ impl Host {
         self.broker.is_none()
     }
 
-    /// Since when a slot could serve a caller.
+    /// When the longest-idle slot became idle, provided that the host is still serving normally.
     pub(super) fn idle_since(&self) -> Option<Moment> {
         self.unused_since().filter(|_| self.departure.is_none())
     }
 
-    /// Since when a slot has had no caller.
+    /// When the longest-idle slot became idle, whatever the state of the host.
     pub(super) fn unused_since(&self) -> Option<Moment> {
         self.threads.iter().filter_map(|thread| thread.idle_since).min()
     }
 
-    /// Whether its broker knew that the worker is failing when it sent the leases that arrive now.
+    /// Whether the broker already knew that the worker is failing when it sent the leases that are arriving now.
     pub(super) fn is_failing(&self, now: Moment) -> bool {
         matches!(self.departure, Some((Departure::Fails, at)) if now.since(at) > LEASE_TAKES)
     }
@@ -185,7 +185,7 @@ impl Host {
         });
     }
 
-    /// Handles a message of another broker, on the connection that this one has made.
+    /// Handles a message from another broker, on the connection that this broker opened.
     pub(super) fn on_answer(&mut self, world: &mut World, from: usize, message: Message) {
         self.with_broker(world, |broker, now, out| {
             broker.on_host_message(now, HOSTS[from], message, out);

@@ -1,4 +1,5 @@
-//! The plan of a seed, the clock, the network and the judge. Time passes in steps, and each message takes one.
+//! Runs one seed: its plan, the clock, the network and the checks. Time advances in steps, and every message takes one
+//! step to arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +20,8 @@ pub(super) const POOL: &str = "default";
 pub(super) const START: Moment = Moment::from_micros(100_000_000);
 const STEP: Duration = Duration::from_millis(2);
 
-/// How long a caller may wait beside an idle slot: enough to ask each host twice, and less than any timer of the protocol.
+/// How long a caller may wait while a slot is idle: enough to ask each host twice, but shorter than any of the
+/// protocol's timers.
 pub(super) const DELAY_MAX: Duration = STEP.saturating_mul(40);
 
 /// The other end of a broker's connection.
@@ -53,13 +55,13 @@ impl Party {
 pub(super) struct World {
     pub(super) now: Moment,
     pub(super) rng: Rng,
-    /// Messages on their way, each with the host of its broker.
+    /// Messages in flight, each with the host of the broker that receives or sent it.
     pub(super) to_brokers: Vec<(usize, Party, Message)>,
     pub(super) from_brokers: Vec<(usize, Party, Message)>,
-    /// How often each request has started.
+    /// How many times each request has started.
     pub(super) runs: BTreeMap<(HitKey, u64), u32>,
     pub(super) vanished: BTreeSet<usize>,
-    /// A Hit that has begun on a host that should get none.
+    /// A Hit that began on a host that should not get any.
     pub(super) misplaced: Option<(usize, HitKey)>,
     /// The host of each lease that a slot has accepted in this step.
     pub(super) leased: Vec<usize>,
@@ -110,7 +112,7 @@ pub(super) fn run_failing(seed: u64, is_traced: bool) -> Result<Summary, BrokenP
     run_with(seed, Departure::Fails, is_traced)
 }
 
-/// Delivers the messages of the last step.
+/// Delivers the messages that were sent in the previous step.
 pub(super) fn deliver(world: &mut World, hosts: &mut [Host], listeners: &mut [Listener], is_traced: bool) {
     let now = world.now;
     let (inbound, outbound) = (
@@ -150,14 +152,14 @@ fn run_with(seed: u64, departure: Departure, is_traced: bool) -> Result<Summary,
         Departure::IsDrained | Departure::LosesProgram | Departure::Fails
     );
     if stays_up {
-        // The first host has callers of its own.
+        // Include the first host, because it has callers of its own.
         ends.swap(0, 2);
     }
-    // The listener asks four hosts every second interval, and waits for one more. A broker waits for the silence limit, and its last caller
-    // for one more interval.
+    // A listener without a broker polls the four hosts every second interval, and waits one more for the answer. A
+    // broker waits for the silence limit, and its last caller for one more interval.
     let noticed_within = INTERVAL * if has_local_callers { LIVENESS + 1 } else { 3 };
     let judged_from = if vanishes { second_at + noticed_within } else { first_at };
-    // Only an overload makes callers wait for longer than a hold.
+    // Only under overload do callers wait longer than a broker may hold them back, so some seeds create one.
     let is_overloaded = departure == Departure::Fails && seed % 8 == 3;
     let users = if is_overloaded {
         slots * 30
