@@ -87,7 +87,7 @@ fn each_missing_rule_is_noticed() {
         let is_noticed = result.is_err_and(|broken| broken.invariant == crashes::FEW_FAILURES);
         assert!(is_noticed, "a quiet pool does not notice {rule:?}");
     }
-    // These seeds have Hits of three requests, which crash in the first, second and last.
+    // These seeds have Hits with three requests, and crash at the first, second and third request respectively.
     for seed in [2, 4, 6] {
         switch_off(Some(Rule::AnyResultResets));
         let result = crashes::run_broken_host(seed, false);

@@ -1,4 +1,4 @@
-//! A listener that relays all its callers. Each caller sends its requests, and its user comes again after a pause.
+//! A listener that proxies all its callers. Each caller sends its requests, and its user returns after a pause.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -21,8 +21,7 @@ const KEEPS_SERVING: &str = "Q6: a caller that crashes every worker cannot take 
 const STEP: Duration = Duration::from_millis(10);
 const SLOTS: u32 = 4;
 
-/// The Hits of a seed have one request or three, and crash in the first, second or last. Each pair contains the number of
-/// requests, and the number of the one that crashes.
+/// The shapes that a seed's Hits can have, as pairs of how many requests a Hit sends and which of them crashes.
 const SHAPES: [(u64, u64); 4] = [(1, 1), (3, 1), (3, 2), (3, 3)];
 
 /// How long the cause of the crashes lasts.
@@ -38,7 +37,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(seed: u64, rng: Rng, users: [u64; 2], is_traced: bool) -> Self {
-        // The lowest bit of the seed chooses the callers.
+        // Skip the seed's lowest bit, which already selects the callers.
         let (requests, fatal) = SHAPES[(seed / 2) as usize % SHAPES.len()];
         Self {
             world: World {
