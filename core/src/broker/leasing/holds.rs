@@ -46,7 +46,8 @@ impl Leasing {
         let short: Duration = shared.config.interval * SHORT_WAIT_INTERVALS;
         let is_due = |pending: &&PendingOpen| {
             let is_first_time = pending.had_time || is_off(Rule::SentAgain);
-            let is_short = pending.queued_for(shared.now) < short;
+            // WANT reports this time, and a guest's starts over with each OPEN. So for a guest, every wait is short.
+            let is_short = pending.waited(shared.now) < short;
             pending.open.moves && pending.is_urgent(shared.now) && is_short && is_first_time
         };
         let due = self.queue.of_pool(pool).filter(is_due);

@@ -251,6 +251,13 @@ fn a_short_wait_ends_with_one_visit_to_a_failing_host() {
             "beta at 1775, refused at 2000",
         ),
         (BUSY, Beta::Failing, Caller::Local, Some(4000), "refused at 4000"),
+        (
+            BUSY,
+            Beta::Failing,
+            Caller::Guest,
+            Some(4000),
+            "beta at 3775, refused at 4000",
+        ),
         (BUSY, Beta::Failing, Caller::Local, None, "waits"),
         (BUSY, Beta::Healthy, Caller::Local, Some(700), "refused at 700"),
     ]);
