@@ -13,7 +13,7 @@ import elsewhere
 from pools import prepare
 from zhit import _warning
 
-REPEATING_MODES = ("children", *elsewhere.MODES)
+REPEATING_MODES = ("children", *elsewhere.MODES)  # tests/system/python.rs must list the same ones.
 MODES = ("program", "in_process", *REPEATING_MODES)
 
 open_sites: list[Site] = []
@@ -44,6 +44,8 @@ def pytest_runtest_setup(item):
     if room := os.environ.get("ROOM_OF_TEST"):  # Under `cargo test`, each case gets the whole time limit.
         Path(room, "next-case").touch()
     for need in (need for mark in item.iter_markers("needs") for need in mark.args):
+        if need == "bridges" and not has("ip"):  # CI excuses a kernel without bridges, but not a missing program.
+            pytest.skip("needs ip")
         if not has(need):
             pytest.skip(f"needs {need}")
 

@@ -134,6 +134,16 @@ pub(crate) fn check(need: &str) -> Result<(), String> {
 /// Returns the reason if a need is not met. Accepts `root`, `containers`, `bridges`, `cgroups`, `core files` (written
 /// to the working directory), a C compiler flag, a program, or a file's absolute path.
 fn missing(need: &str) -> Option<String> {
+    // CI excuses a kernel that forbids these features, but not a missing program.
+    let programs: &[&str] = match need {
+        "containers" => &["unshare"],
+        "cgroups" => &["findmnt"],
+        "bridges" => &["unshare", "ip"],
+        _ => &[],
+    };
+    if let Some(reason) = programs.iter().find_map(|program| missing(program)) {
+        return Some(reason);
+    }
     let check = match need {
         "root" => "[ $(id -u) = 0 ]".to_owned(),
         "containers" => "unshare --user --map-root-user --pid --fork --kill-child --mount-proc true".to_owned(),
@@ -148,6 +158,6 @@ fn missing(need: &str) -> Option<String> {
         _ => format!("command -v {need} || ls {need} 2>/dev/null"),
     };
     let tried = Command::new("sh").args(["-c", &check]).output().expect("sh starts");
-    let error = String::from_utf8_lossy(&tried.stderr);
+    let error = String::from_utf8_lossy(&tried.stderr).replace('\n', " ");
     (!tried.status.success()).then(|| format!("needs {need} {}", error.trim()).trim_end().to_owned())
 }

@@ -74,17 +74,21 @@ fn run(path: &Path, marks: &str) -> Result<(), String> {
     let mut pytest = command();
     pytest.args(["-m", "pytest", "-v", "--color=no", "-m", marks]);
     let mut pytest = pytest.arg(path).stdout(Stdio::piped()).spawn().expect("python3 starts");
-    let mut result = Ok(());
+    let mut reasons = Vec::new();
     for line in BufReader::new(pytest.stdout.take().expect("a pipe")).split(b'\n') {
         let line = String::from_utf8_lossy(&line.expect("cannot read the output")).into_owned();
         println!("{line}");
         if let Some(why) = line.strip_prefix("SKIPPED ") {
-            result = Err(why.to_owned());
+            reasons.push(why.to_owned());
         }
     }
     let status = pytest.wait().expect("cannot wait for pytest");
     // A single file may select nothing, because all its cases belong to modes. A mode must always select something.
     let is_empty = status.code() == Some(NO_CASES) && path.is_file();
     assert!(status.success() || is_empty, "pytest has failed");
-    result
+    if reasons.is_empty() {
+        Ok(())
+    } else {
+        Err(reasons.join("\n"))
+    }
 }

@@ -8,16 +8,19 @@ use libtest_mimic::{Completion, Failed};
 /// If this variable names a file, an ignored test fails unless a line of that file excuses it.
 const LIST: &str = "ZHIT_TEST_MAY_IGNORE";
 
-/// Returns the result of a test that could not run: ignored if `reason` is excused, and failed otherwise.
-pub(crate) fn judge(test: &str, reason: &str) -> Result<Completion, Failed> {
-    if let Some(list) = env::var_os(LIST).map(PathBuf::from)
-        && !is_excused(&list, test, reason)?
-    {
-        let list = list.display();
-        let advice = format!("install what is missing, or add a line to {list} if the machine cannot provide it");
-        return Err(format!("cannot run {test}: {reason}; {advice}").into());
+/// Returns the result of a test that could not run: ignored if each line of `reasons` is excused, and failed otherwise.
+pub(crate) fn judge(test: &str, reasons: &str) -> Result<Completion, Failed> {
+    let Some(list) = env::var_os(LIST).map(PathBuf::from) else {
+        return Ok(Completion::ignored_with(reasons));
+    };
+    for reason in reasons.lines() {
+        if !is_excused(&list, test, reason)? {
+            let list = list.display();
+            let advice = format!("install what is missing, or add a line to {list} if the machine cannot provide it");
+            return Err(format!("cannot run {test}: {reason}; {advice}").into());
+        }
     }
-    Ok(Completion::ignored_with(reason))
+    Ok(Completion::ignored_with(reasons))
 }
 
 /// Each line of the list has a prefix of the test's name (or `*` for any test), followed by part of the reason.

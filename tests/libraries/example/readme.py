@@ -1,6 +1,5 @@
 """The script in the README of examples/glpk prints what the README says, and the page reports errors by its status."""
 # needs: bash cc curl micromamba /usr/include/glpk.h
-# release: packages
 
 import contextlib
 import http.client
