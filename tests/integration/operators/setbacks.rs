@@ -1,4 +1,5 @@
-//! Who gets the idle slots of a worker that has stepped back after crashes, while the healthy workers are busy.
+//! When callers get the idle slots of a failing worker, one that has stepped back after crashes, while the healthy
+//! workers are busy.
 
 use zhit::os::clock;
 use zhit_core::health::IN_A_ROW;
@@ -6,7 +7,8 @@ use zhit_core::protocol::limits::INTERVAL;
 
 use super::*;
 
-/// Two hosts whose program crashes on the request `bad`. No probing Hit is due during a test.
+/// Creates two hosts whose program crashes on the request `bad`. The long grace period keeps a failing worker from
+/// being retried during the test.
 fn fragile_deployment() -> Deployment {
     let site = Deployment::new();
     site.change("slots: 2", "slots: 2, grace: 5m");
@@ -66,7 +68,7 @@ fn a_caller_with_a_short_wait_gets_a_failing_slot_from_any_host() {
     let [alpha, beta] = site.hosts();
     let clients = occupy(beta);
     for caller in [alpha, beta, &web] {
-        // Each success ends the setback.
+        // Make the worker fail again in every round, because a successful request clears its setback.
         make_step_back(alpha, "alpha");
         let reply = caller.client(&["--wait", "900ms", "x"]).run().code(0).text();
         assert_eq!(reply.trim_end(), "alpha");

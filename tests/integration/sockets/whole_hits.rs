@@ -1,4 +1,5 @@
-//! Trials and stepping back judge whole Hits, whose first request often succeeds even in a broken release.
+//! A new server's trial, and a failing worker's decision to step back, depend on how whole Hits end. Even in a broken
+//! release, the first request of a Hit often succeeds.
 
 use std::path::Path;
 
@@ -6,8 +7,8 @@ use rustix::process::Signal;
 use support::host::{Host, NEVER, eventually, signal};
 use support::site::{Client, Reply, SocketHost, server, text};
 
-/// Calls `check` with a site whose server borrows the connections, and with one whose slots pass the requests on. The
-/// grace period never ends, so each reload gives the new server a single Hit.
+/// Calls `check` with a site whose server is lent its callers' connections, and with one whose requests go through the
+/// worker. The grace period never expires, so each reload gives the new server a single Hit.
 fn on_each_route(check: impl Fn(&SocketHost)) {
     for is_recorded in [false, true] {
         eprintln!("recorded: {is_recorded}");
@@ -23,12 +24,12 @@ fn on_each_route(check: impl Fn(&SocketHost)) {
     }
 }
 
-/// The process that serves this Hit.
+/// Returns the pid of the server that is serving `caller`.
 fn pid_of(caller: &mut Client) -> u32 {
     text(caller.ask(b"i")).parse().expect("a pid")
 }
 
-/// Reloads, and returns the old server's process and a caller who gets the new server.
+/// Reloads the server. Returns the old server's pid and a caller that is connected to the new one.
 fn begin_trial(site: &SocketHost) -> (u32, Client) {
     let old = pid_of(&mut site.connect());
     site.host.wait_for_slots(2);
