@@ -22,6 +22,11 @@ const FILES_PER_CALLER: usize = 3;
 /// Default `--processes`.
 const PROCESSES: u32 = 1;
 
+const TIMEOUT_HELP: &str = "Deadline for each request on this socket [default: the layout's, or 30s]";
+const TIMEOUT_DETAILS: &str = "A caller may choose another. In a private pool, a --timeout that you set is also the default for zhit \
+                               client. With --pool, it covers neither zhit client nor other listeners; to limit every caller, set \
+                               limits.timeout in the layout.";
+
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("serve"), after_long_help = texts::after_long_help("serve"))]
 #[command(mut_args = with_own_defaults, group = ArgGroup::new("source").args(["cmd", "connect"]))]
@@ -95,7 +100,11 @@ fn with_own_defaults(flag: Arg) -> Arg {
     }
     let help = match flag.get_id().as_str() {
         "wait" => "How long to wait for a slot [default: the layout's, or 10s]",
-        "timeout" => "Deadline for each request [default: the layout's, or 30s]",
+        "timeout" => {
+            return flag
+                .help(TIMEOUT_HELP)
+                .long_help(format!("{TIMEOUT_HELP}\n\n{TIMEOUT_DETAILS}"));
+        }
         "slots" => "Concurrent Hits, or programs [default: one per process]",
         "processes" => "Number of processes [default: the layout's, or 1]",
         _ => return flag,
@@ -133,6 +142,8 @@ pub(super) fn options(
     let mut keys = ListenerArgs::keys(args.listen, args.pool.as_deref(), &place, layout);
     keys.framing = Some(framing);
     let pool = args.pool.or_else(|| keys.address.as_ref().map(private_pool));
+    // Scripts run long jobs in named pools, and in private ones that have only the implicit deadline.
+    let timeout_default = args.listener.timeout().filter(|_| is_private);
     let mut listen = args.listener.options(place.clone(), pool, keys, timing, layout)?;
     listen.hit.wait.get_or_insert(Listen::SERVE_WAIT);
     listen.hit.start_wait = args.start_wait;
@@ -151,6 +162,7 @@ pub(super) fn options(
         .hit
         .timeout
         .get_or_insert(worker.reloadable.timeout_max.unwrap_or(Listen::SERVE_TIMEOUT));
+    worker.reloadable.timeout_default = timeout_default;
     worker.fixed.client_wait = if args.start_wait.is_some() {
         None
     } else {

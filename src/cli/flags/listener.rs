@@ -61,6 +61,11 @@ pub(in crate::cli) struct ListenerArgs {
 }
 
 impl ListenerArgs {
+    /// The value of `--timeout`, without any default.
+    pub(in crate::cli) const fn timeout(&self) -> Option<Duration> {
+        self.hit.timeout
+    }
+
     /// The options of a listener without a command. These flags override the pool's `keys`, which override the defaults.
     pub(in crate::cli) fn options(
         self,

@@ -79,6 +79,20 @@ fn serve_has_limits_and_one_process_by_default() {
 }
 
 #[test]
+fn only_an_explicit_timeout_of_a_private_pool_is_the_default_for_all_its_requests() {
+    let default = |flags| {
+        serve(flags)
+            .worker
+            .reloadable
+            .timeout_default
+            .map(|span| span.as_secs())
+    };
+    assert_eq!(default("--listen s --timeout 4s -- app"), Some(4));
+    assert_eq!(default("--listen s -- app"), None);
+    assert_eq!(default("--pool full --timeout 4s"), None);
+}
+
+#[test]
 fn the_keys_of_a_pool_are_the_defaults_and_their_paths_begin_beside_the_layout() {
     let ServeOptions {
         worker, listen: served, ..

@@ -259,6 +259,7 @@ impl Runner {
 
     /// The effective time limit of a request whose client allows `timeout`.
     pub(super) fn limit(&self, timeout: Option<Duration>) -> Option<Duration> {
+        let timeout = timeout.or(self.options.timeout_default);
         timeout.into_iter().chain(self.options.timeout_max).min()
     }
 
@@ -402,6 +403,9 @@ impl Runner {
         if !hit.is_running_for_client() && self.handler.server().is_some_and(ServerConnection::is_cancel_due) {
             // The rest of the cancelled request will never arrive.
             self.stop(false);
+        }
+        if self.handler.server().and_then(ServerConnection::late).is_none() {
+            hit.on_handler_stopped(self.options.grace);
         }
         self.await_program(hit);
         if let (Some(until), Some(handler)) = (self.batch_until, self.handler.get_mut()) {

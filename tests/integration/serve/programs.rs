@@ -228,3 +228,36 @@ fn a_kept_program_can_save_its_state_when_the_command_ends() {
     assert!(host.room().join("saved").exists());
     host.stop();
 }
+
+#[test]
+fn a_caller_that_stalls_past_its_deadline_and_the_grace_loses_the_slot() {
+    let host = Host::new();
+    let serve = serve(&host, &["--per-request", "--slots", "1", "--grace", "1s", "--", "cat"]);
+    let (mut stalled, mut next) = (connect(&host), connect(&host));
+    stalled.choose("timeout=100ms");
+    assert!(stalled.write_raw(b"D\0\0\0\x01x"));
+    assert_eq!(failure(stalled.reply()).0, 124);
+    let over = stalled.over();
+    assert!(
+        over.code == 124 && over.text.contains("the caller was too slow"),
+        "{over:?}"
+    );
+    next.choose(&format!("timeout={NEVER}"));
+    assert_eq!(text(next.ask(b"tea")), "tea");
+    drop((stalled, next));
+    serve.end_by(Signal::TERM).code(0);
+}
+
+#[test]
+fn the_timeout_of_a_private_pool_is_the_default_for_zhit_client() {
+    let host = Host::new();
+    let serve = serve(&host, &["--per-request", "--timeout", "100ms", "--", "sh"]);
+    let socket = host.room().join("app.sock");
+    let client = |words: &[&str]| host.zhit(&[&["client", "--pool", socket.to_str().unwrap()], words].concat());
+    client(&["exec sleep 600"])
+        .run()
+        .code(124)
+        .says("deadline of 100ms passed");
+    client(&["--timeout", NEVER, "sleep 0.3"]).run().code(0);
+    serve.end_by(Signal::TERM).code(0);
+}
