@@ -12,6 +12,7 @@ from matrix.website import SLOTS, Website
 
 WAIT = 0.1  # Seconds. The pool stays full, so the length does not affect the result.
 TIMEOUT = 0.5  # Seconds. `limits` raises it if it expires before the step that should miss it.
+FILLING_TIMEOUT = 3  # Seconds. A download must fill all buffers before this, or zhit cannot see that its visitor stalls.
 
 
 def upload_pauses(web: Website) -> None:
@@ -124,12 +125,12 @@ def download_leaves(web: Website) -> None:
 
 
 def download_stalls(web: Website) -> None:
-    """The Hit outlives the deadline until the visitor reads on, because the error is queued behind the unread pieces."""
-    for seconds in limits(TIMEOUT):
+    for seconds in limits(FILLING_TIMEOUT):
         visitor = web.visitor(timeout=seconds).get("download_forever")
         response = visitor.response()
         if response.status != 504:
             web.await_failure(visitor)
+            web.check_free_slots()
             _expect_cut(response)
             return
         web.check_free_slots()
@@ -187,7 +188,7 @@ CELLS = {
     download_meets_timeout: "threads",
     download_leaves: "threads",
     upload_stalls: "threads",
-    download_stalls: "threads",
+    download_stalls: "short-grace",
 }
 
 

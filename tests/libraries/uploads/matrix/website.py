@@ -18,8 +18,9 @@ from matrix import FOLDER
 from matrix.visitors import SMALL_UPLOAD, Visitor
 
 # A bystander shares its process with the other visitors. Only a crash calls for separate processes.
-SLOTS = {"threads": 3, "processes": 2}
+SLOTS = {"threads": 3, "processes": 2, "short-grace": 3}
 NEVER = 10 * PATIENCE  # Seconds. A leaked slot must fail the test before a deadline frees it.
+SHORT_GRACE = 5  # Seconds. A visitor who stalls past a deadline keeps the slot for this long.
 
 
 class Website:
@@ -35,12 +36,13 @@ class Website:
         self._server = site.start(*command, str(self._port), log="web", env={"DOTNET_EnableDiagnostics": "0"})
         self._serve("threads", "--slots")
         self._serve("processes", "--processes")
+        self._serve("short-grace", "--slots", grace=SHORT_GRACE)
         eventually("the web server listens", self._is_listening)
         self._own_sockets = self._unix_sockets()
         self._greeting = site.log("web")
 
-    def _serve(self, pool: str, size_flag: str) -> None:
-        flags = ["--listen", f"{pool}.sock", size_flag, str(SLOTS[pool]), "--grace", f"{NEVER}s"]
+    def _serve(self, pool: str, size_flag: str, grace: int = NEVER) -> None:
+        flags = ["--listen", f"{pool}.sock", size_flag, str(SLOTS[pool]), "--grace", f"{grace}s"]
         records = ["--access-log", f"{pool}-access.log"]
         server = [sys.executable, "-m", "zhit.host", "matrix.files:Files"]
         env = {"PYTHONPATH": f"{self._site.env['PYTHONPATH']}:{FOLDER.parent}"}
