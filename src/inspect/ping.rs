@@ -14,7 +14,7 @@ mod report;
 mod rollout;
 pub(super) mod votes;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zhit_core::Exit;
 use zhit_core::protocol::message::{Pong, ServerState};
@@ -25,7 +25,7 @@ use self::rollout::Rollout;
 use super::PingOptions;
 use super::query::inquiry::{Answer, Inquiry};
 use super::query::prober::{Obstacle, Prober};
-use super::query::{hosts, ready, slots};
+use super::query::{hosts, ready, slots, troubles};
 use crate::leadership::incident::Incident;
 use crate::os::clock;
 use crate::runtime::RuntimeDir;
@@ -40,6 +40,8 @@ struct Series<'a> {
     screen: Screen,
     report: Report,
     rollout: Rollout,
+    /// The latest notes of each host's listeners.
+    listener_notes: BTreeMap<String, Vec<String>>,
     /// The hosts that have running or waiting broadcasts.
     broadcasting: BTreeSet<String>,
     /// Set if this machine is outside the cluster and has no broker. Only the cluster's hosts are asked then.
@@ -69,6 +71,7 @@ pub(super) fn run(options: &PingOptions, mut prober: Prober<'_>) -> Result<Exit,
         is_without_broker: prober.needs_no_broker(options)?,
         report: Report::new(options.format, screen, host, fits.then_some(&options.worker_command)),
         rollout: Rollout::default(),
+        listener_notes: BTreeMap::new(),
         broadcasting: BTreeSet::new(),
         options,
         prober,
@@ -130,7 +133,8 @@ impl Series<'_> {
         print(&mut Output::Stdout, self.report.summary(elapsed, &notes, &unfinished))?;
         let versions = self.rollout.mixed_versions();
         if self.options.format == Format::Text {
-            for text in notes.iter().chain(&versions) {
+            let of_listeners = self.listener_notes.values().flatten();
+            for text in notes.iter().chain(&versions).chain(of_listeners) {
                 note(&format_args!("ping: {}", one_line(text)));
             }
         }
@@ -144,6 +148,8 @@ impl Series<'_> {
 
     fn record(&mut self, pong: &Pong) {
         self.rollout.add(pong);
+        self.listener_notes
+            .insert(pong.host.clone(), troubles::listener_notes(pong, None));
         self.broadcasting.extend(pong.has_broadcasts.then(|| pong.host.clone()));
     }
 

@@ -19,4 +19,4 @@ pub(crate) mod prober;
 pub(crate) mod ready;
 pub(super) mod slots;
 pub(super) mod streak;
-pub(super) mod troubles;
+pub(crate) mod troubles;

@@ -213,6 +213,8 @@ impl<'a> Listener<'a> {
 
     /// Adopts the hosts, guests and grace period of the current layout.
     pub(super) fn reload(&mut self) {
+        // A deployment has often just switched the link that leads to the socket.
+        self.check_socket();
         let Some(options) = self.reloads.as_mut().and_then(|reloads| reloads.read(self.options)) else {
             return;
         };
@@ -358,6 +360,7 @@ impl<'a> Listener<'a> {
         let socket = open_socket(self.options, Vec::new())?;
         while self.accept_all() {}
         self.acceptor.change_socket(socket);
+        self.reachability.on_new_socket();
         info!("the socket file was deleted; recreated it");
         self.check_socket();
         Ok(())

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::io::ErrorKind;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::FileTypeExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -13,6 +13,7 @@ use tracing::{info, warn};
 use zhit_core::protocol::message::SocketState;
 
 use crate::layout::ServerAddress;
+use crate::os::start_dir;
 use crate::sockets::Listening;
 
 /// How early to warn that a certificate expires. Automatic renewals happen earlier, and this outlasts most holidays.
@@ -21,6 +22,7 @@ const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
 pub(super) struct Reachability {
     /// The socket's file; `None` for TCP, or if this process could never see the file, as with some sockets from a service manager.
     file: Option<SocketFile>,
+    named: Option<NamedPath>,
     state: SocketState,
 }
 
@@ -40,7 +42,17 @@ impl Reachability {
             address,
             ..SocketState::default()
         };
-        Self { file, state }
+        let named = file.as_ref().and_then(|file| NamedPath::new(&as_named(&file.path)));
+        Self { file, named, state }
+    }
+
+    /// Checks the new socket from now on, after the listener has recreated it.
+    pub(super) fn on_new_socket(&mut self) {
+        self.file = self.file.take().and_then(|old| SocketFile::open(&old.path));
+        self.named = self
+            .file
+            .as_ref()
+            .and_then(|file| NamedPath::new(&as_named(&file.path)));
     }
 
     /// The result of the last check.
@@ -64,10 +76,56 @@ impl Reachability {
         } else if !trouble.is_empty() && trouble != self.state.trouble {
             warn!("the listener at {address}: {trouble}");
         }
+        let note = self.named.as_ref().zip(self.file.as_ref());
+        let note = note.and_then(|(named, file)| named.note(file)).unwrap_or_default();
+        if !note.is_empty() && note != self.state.note {
+            warn!("{note}");
+        }
+        self.state.note = note;
         self.state.trouble = trouble;
         self.state.is_unreachable = is_unreachable;
         self.state.certificate_expires_at = certificate_expires_at;
     }
+}
+
+/// The socket's path as the user wrote it.
+struct NamedPath {
+    path: PathBuf,
+    /// The device and inode of the directory that the path led to at first.
+    directory: (u64, u64),
+}
+
+impl NamedPath {
+    fn new(path: &Path) -> Option<Self> {
+        Some(Self {
+            path: path.to_owned(),
+            directory: identity(path.parent()?)?,
+        })
+    }
+
+    /// Names both paths if this one has lost the socket, because a link was switched or a directory was moved. Renaming
+    /// the socket itself is deliberate, and needs no note.
+    fn note(&self, file: &SocketFile) -> Option<String> {
+        let has_same_directory = identity(self.path.parent()?) == Some(self.directory);
+        if has_same_directory || identity(&self.path) == identity(&file.link()) {
+            return None;
+        }
+        Some(format!(
+            "{} no longer leads to the socket, which is at {}; restart the listener, and give it a path outside the releases",
+            self.path.display(),
+            std::fs::read_link(file.link()).ok()?.display()
+        ))
+    }
+}
+
+/// Rewrites a path inside the working directory so that it begins with that directory as the user named it.
+fn as_named(path: &Path) -> PathBuf {
+    let inside = std::env::current_dir().ok().and_then(|dir| path.strip_prefix(dir).ok());
+    std::path::absolute(start_dir().join(inside.unwrap_or(path))).unwrap_or_else(|_| path.to_owned())
+}
+
+fn identity(path: &Path) -> Option<(u64, u64)> {
+    path.metadata().ok().map(|found| (found.dev(), found.ino()))
 }
 
 struct SocketFile {
@@ -89,8 +147,13 @@ impl SocketFile {
         is_deleted && !may_be_socket(&self.path) && !self.path_when_deleted().as_deref().is_some_and(may_be_socket)
     }
 
+    /// A link to the file, wherever it is now.
+    fn link(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.handle.as_raw_fd()).into()
+    }
+
     fn path_when_deleted(&self) -> Option<PathBuf> {
-        let link = std::fs::read_link(format!("/proc/self/fd/{}", self.handle.as_raw_fd())).ok()?;
+        let link = std::fs::read_link(self.link()).ok()?;
         let path = link.as_os_str().as_bytes().strip_suffix(b" (deleted)")?;
         Some(OsStr::from_bytes(path).into())
     }
@@ -135,6 +198,26 @@ mod tests {
         assert!(!file.is_gone());
         std::fs::remove_file(&published).unwrap();
         assert!(file.is_gone());
+    }
+
+    #[test]
+    fn a_moved_directory_gets_a_note_and_a_renamed_socket_does_not() {
+        let room = tempfile::tempdir().unwrap();
+        let [dir, moved] = ["app", "moved"].map(|name| room.path().canonicalize().unwrap().join(name));
+        std::fs::create_dir(&dir).unwrap();
+        let path = dir.join("new");
+        let _socket = std::os::unix::net::UnixListener::bind(&path).unwrap();
+        let (file, named) = (SocketFile::open(&path).unwrap(), NamedPath::new(&path).unwrap());
+        std::fs::rename(&dir, &moved).unwrap();
+        let both = format!(
+            "{} no longer leads to the socket, which is at {}/new;",
+            path.display(),
+            moved.display()
+        );
+        assert!(named.note(&file).unwrap().starts_with(&both));
+        std::fs::rename(&moved, &dir).unwrap();
+        std::fs::rename(&path, dir.join("published")).unwrap();
+        assert_eq!(named.note(&file), None);
     }
 
     #[test]

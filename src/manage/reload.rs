@@ -14,9 +14,10 @@ use super::orders::Host;
 use crate::inspect::PingOptions;
 use crate::inspect::query::inquiry::{Answer, Question};
 use crate::inspect::query::prober::Prober;
+use crate::inspect::query::troubles::{listener_notes, listeners};
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
-use crate::term::{Bar, Progress, fold, shell};
+use crate::term::{Bar, Progress, fold, note, shell};
 
 /// Reloads the hosts, and returns the exit code.
 pub(super) fn run(options: &PingOptions, reload: &ReloadOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
@@ -47,6 +48,7 @@ fn roll_out(
         let processes = reload_host(&mut host, &pong, reload)?;
         report.add(name, &processes)?;
         note_private_pools(&pong, options.pool.as_deref());
+        note_sockets(&mut host, &pong, options.pool.as_deref());
         require_success(name, &processes, reload)?;
         has_process |= !processes.is_empty();
         if processes.iter().any(|process| process.outcome == Outcome::TooOld) {
@@ -137,6 +139,17 @@ fn reload_host(host: &mut Host<'_, '_>, pong: &Pong, reload: &ReloadOptions) -> 
         detail: format!("zhit {}", pong.version),
         ..Reloaded::default()
     }])
+}
+
+/// Names the sockets that have stayed in an earlier release. This asks again, because the reload made the listeners check.
+fn note_sockets(host: &mut Host<'_, '_>, before: &Pong, pool: Option<&str>) {
+    if listeners(before).next().is_some()
+        && let Ok(pong) = host.ping()
+    {
+        for text in listener_notes(&pong, pool) {
+            note(&format_args!("reload: {text}"));
+        }
+    }
 }
 
 /// Fails if the rollout must stop at this host.

@@ -119,7 +119,12 @@ impl Listeners {
         let mut all: Vec<PongListener> = by_address.into_values().collect();
         all.sort_by_key(|PongListener { socket, .. }| {
             let lacks_certificate = socket.certificate_expires_at.is_none();
-            (!socket.is_unreachable, socket.trouble.is_empty(), lacks_certificate)
+            (
+                !socket.is_unreachable,
+                socket.trouble.is_empty(),
+                lacks_certificate,
+                socket.note.is_empty(),
+            )
         });
         all.truncate(PONG_LISTENERS_MAX);
         all

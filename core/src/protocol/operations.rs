@@ -192,6 +192,9 @@ pub struct SocketState {
     /// When the listener's certificate expires, in seconds since 1970; `None` without TLS.
     #[n(3)]
     pub certificate_expires_at: Option<u64>,
+    /// A remark that is no trouble: the path that the user wrote no longer leads to the socket. Usually empty.
+    #[cbor(n(4), with = "fields::note", skip_if = "fields::is_default")]
+    pub note: String,
 }
 
 /// One listener in a PONG.

@@ -62,6 +62,7 @@ fn listener_object(PongListener { pid, pool, socket }: &PongListener) -> Value {
         "pool": pool,
         "address": socket.address,
         "trouble": Some(&socket.trouble).filter(|trouble| !trouble.is_empty()),
+        "note": Some(&socket.note).filter(|note| !note.is_empty()),
         "unreachable": socket.is_unreachable,
         "certificate_expires_at": socket.certificate_expires_at,
     })

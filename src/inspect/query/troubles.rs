@@ -7,6 +7,7 @@ use zhit_core::health::IN_A_ROW;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Pong, PongListener, PongWorker, ProcessState, ServerState, Setback};
 use zhit_core::text::human::{count, size, span};
+use zhit_core::text::one_line;
 
 use super::hosts::idle_slots;
 use super::streak::FailureStreak;
@@ -144,6 +145,16 @@ fn setback(worker: &PongWorker) -> Option<String> {
 /// A host's listeners; none if its broker is too old to list them.
 pub(crate) fn listeners(pong: &Pong) -> impl Iterator<Item = &PongListener> {
     pong.state.iter().flat_map(|state| &state.listeners)
+}
+
+/// The notes of a host's listeners, or only of those for this pool.
+pub(crate) fn listener_notes(pong: &Pong, wanted: Option<&str>) -> Vec<String> {
+    let noted = listeners(pong).filter(|listener| !listener.socket.note.is_empty());
+    let noted = noted.filter(|listener| wanted.is_none_or(|wanted| wanted == listener.pool));
+    let line = |PongListener { pid, pool, socket }: &PongListener| {
+        format!("pool {pool}, {}/listener {pid}: {}", pong.host, one_line(&socket.note))
+    };
+    noted.map(line).collect()
 }
 
 fn listener_lines(pong: &Pong) -> impl Iterator<Item = Cell> {

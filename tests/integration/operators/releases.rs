@@ -97,6 +97,31 @@ fn sighup_reloads_under_nohup_and_other_processes_still_ignore_it() {
 }
 
 #[test]
+fn reload_and_ping_name_a_socket_that_stayed_in_the_old_release() {
+    let host = Host::new();
+    deploy(&host, "one", "");
+    let script =
+        "cd $ROOM/current && export PWD && exec \"$0\" serve --pool default --listen app.sock --per-request -- cat";
+    let serve = host
+        .run_program("sh", &["-c", script, env!("CARGO_BIN_EXE_zhit")])
+        .start();
+    host.wait_for_slots(1);
+    host.wait_for("the listener", |pong| {
+        pong.state.as_ref().is_some_and(|state| !state.listeners.is_empty())
+    });
+    reload(&host, &[]).code(0).quiet();
+    deploy(&host, "two", "");
+    for ended in [reload(&host, &[]), host.zhit(&["ping"]).run()] {
+        let ended = ended
+            .code(0)
+            .says("/current/app.sock no longer leads to the socket, which is at ");
+        ended.says("/one/app.sock; restart the listener");
+    }
+    serve.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+#[test]
 fn the_old_directory_stays_until_there_is_a_new_one_with_the_program() {
     let host = serving(1, "-- ./sh");
     fs::rename(host.room().join("one"), host.room().join("old")).unwrap();

@@ -646,6 +646,7 @@ fn orders() -> Vec<Sample> {
             trouble: "its certificate has expired".into(),
             is_unreachable: true,
             certificate_expires_at: Some(1_795_843_200),
+            note: String::new(),
         }),
         is_private: true,
     };
