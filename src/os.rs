@@ -53,6 +53,6 @@ pub use process::{
 pub use random::random_key;
 pub use role_thread::RoleThread;
 pub use tree::remove_tree;
-pub use user_files::{config_places, path_in, path_of, read_limited, start_dir, typed_path};
+pub use user_files::{config_places, locate, original_dir, path_in, path_of, read_limited, start_dir, typed_path};
 pub use waker::{NoEventfd, Waker};
 pub use watched_thread::WatchedThread;

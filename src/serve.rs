@@ -15,11 +15,11 @@ pub use self::private::private_pool;
 use crate::layout::{Handler, Place};
 use crate::listener;
 use crate::net::Context;
-use crate::os::RoleThread;
 use crate::os::notify::notify;
 use crate::os::notify::watchdog::{self, WatchedLoop};
 use crate::os::signals::{self, Stop};
 use crate::os::watched::WatchedFiles;
+use crate::os::{RoleThread, locate};
 use crate::runtime::{RuntimeDir, RuntimeError};
 use crate::term::exit::Failure;
 use crate::term::log::FOREGROUND;
@@ -140,7 +140,10 @@ fn watch(options: &ServeOptions, dir: &RuntimeDir) -> Result<Option<WatchedFiles
     let outputs = [&files.record, &files.record_failed, &files.access_log, &files.crashes]
         .into_iter()
         .flatten();
-    let outputs = outputs.cloned().chain([dir.base().to_owned()]).collect();
+    let outputs = outputs
+        .map(|path| locate(path))
+        .chain([dir.base().to_owned()])
+        .collect();
     let paths = options.watched.clone();
     paths.map(|paths| WatchedFiles::new(paths, outputs)).transpose()
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use zhit_core::protocol::{Timing, limits};
 
 use crate::layout::{FixedSettings, Handler, Key, Layout, Place, Pool, Settings, Source, reuse_doubts};
-use crate::os::{descriptors_max, memory};
+use crate::os::{descriptors_max, locate, memory};
 use crate::worker::{FixedOptions, ReloadableOptions, WorkerOptions, slots_max};
 
 /// The pool's keys that apply to a worker. `names_handler` is set if the command line replaces the pool's handler.
@@ -40,7 +40,7 @@ pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) 
     {
         return Err(format!("--{} works only with --server -- CMD", setting.flag.long));
     }
-    let mut settings = merge(flags, keys);
+    let settings = merge(flags, keys);
     // The pool's key is harmless if the command line names another kind of handler.
     if flags.worker.adds_newline {
         settings.worker.check_newline(handler)?;
@@ -54,9 +54,6 @@ pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) 
     }
     if settings.worker.has_no_deadlines && !matches!(handler, Handler::Server(_)) {
         return Err("--no-deadlines needs --server or --connect".to_owned());
-    }
-    for path in settings.records.paths_mut() {
-        *path = absolute(path)?;
     }
     Ok(settings)
 }
@@ -132,7 +129,7 @@ pub(super) fn check_sandbox(settings: &Settings, handler: &Handler) -> Result<()
 
 /// Makes a path absolute, so that messages make sense to a reader in another directory.
 pub(super) fn absolute(path: &Path) -> Result<PathBuf, String> {
-    std::path::absolute(path).map_err(|error| format!("cannot use the path {}: {error}", path.display()))
+    std::path::absolute(locate(path)).map_err(|error| format!("cannot use the path {}: {error}", path.display()))
 }
 
 /// The crash directory under systemd's `StateDirectory=`, which survives a reboot.

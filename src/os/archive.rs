@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use rustix::fs::{Access, OFlags, access};
 
-use super::clock;
+use super::{clock, locate};
 
 /// Limits on what an archive keeps.
 #[derive(Clone, Copy, Debug)]
@@ -69,13 +69,14 @@ impl Archive {
 
     /// Creates the directory if it is missing, and checks that files can be created there.
     pub fn prepare(&self) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
-        Ok(access(&self.dir, Access::WRITE_OK | Access::EXEC_OK)?)
+        let dir = locate(&self.dir);
+        DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+        Ok(access(&dir, Access::WRITE_OK | Access::EXEC_OK)?)
     }
 
     /// The path of a file, given its name without the suffix.
     pub fn path_of(&self, name: &str) -> PathBuf {
-        self.dir.join(format!("{name}{}", self.suffix))
+        locate(&self.dir).join(format!("{name}{}", self.suffix))
     }
 
     /// Opens the named file for appending, creating it and the directory if necessary.
@@ -128,7 +129,7 @@ impl Archive {
             [b'w', b'0'..=b'9', rest @ ..] => rest.ends_with(self.suffix.as_bytes()),
             _ => false,
         };
-        let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        let entries = fs::read_dir(locate(&self.dir)).into_iter().flatten().flatten();
         let found = entries.filter(|entry| is_ours(entry.file_name())).filter_map(|entry| {
             let found = entry.metadata().ok().filter(fs::Metadata::is_file)?;
             Some((found.modified().ok()?, found.len(), entry.path()))

@@ -70,18 +70,52 @@ pub fn path_in(working_dir: &Path, program: &OsStr) -> Option<PathBuf> {
     files().find(may_run).or_else(|| files().next())
 }
 
+/// The working directory when this process started.
+struct StartDir {
+    /// Its path without symlinks.
+    real: Option<PathBuf>,
+    /// `$PWD`, if that led there.
+    named: Option<PathBuf>,
+}
+
+impl StartDir {
+    fn get() -> &'static Self {
+        static DIR: OnceLock<StartDir> = OnceLock::new();
+        let named = || {
+            let dir = PathBuf::from(std::env::var_os("PWD")?);
+            let id = |found: Metadata| (found.dev(), found.ino());
+            let is_here = id(dir.metadata().ok()?) == id(Path::new(".").metadata().ok()?);
+            (dir.is_absolute() && is_here).then_some(dir)
+        };
+        DIR.get_or_init(|| Self {
+            real: std::env::current_dir().ok(),
+            named: named(),
+        })
+    }
+}
+
 /// The working directory as the user named it, or else `.`. If that path contains a symlink to the latest release, each
 /// server starts in whichever release the link points to at the time. Call this early, because it compares the name with
 /// the directory only once.
 pub fn start_dir() -> &'static Path {
-    static DIR: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let find = || {
-        let dir = PathBuf::from(std::env::var_os("PWD")?);
-        let id = |found: Metadata| (found.dev(), found.ino());
-        let is_here = id(dir.metadata().ok()?) == id(Path::new(".").metadata().ok()?);
-        (dir.is_absolute() && is_here).then_some(dir)
-    };
-    DIR.get_or_init(find).as_deref().unwrap_or(Path::new("."))
+    StartDir::get().named.as_deref().unwrap_or(Path::new("."))
+}
+
+/// The path that the working directory had at the start, even if it has been moved or deleted since.
+pub fn original_dir() -> Option<&'static Path> {
+    StartDir::get().real.as_deref()
+}
+
+/// Where a path that the user wrote leads now. A relative one begins in the [`original_dir`] or, once that release has
+/// been deleted, in the [`start_dir`]. If neither exists, it stays relative, so that creating it cannot recreate them.
+pub fn locate(path: &Path) -> PathBuf {
+    if path.is_absolute() {
+        return path.to_owned();
+    }
+    let StartDir { real, named } = StartDir::get();
+    let dir = [real, named].into_iter().flatten().find(|dir| dir.is_dir());
+    let found = dir.and_then(|dir| std::path::absolute(dir.join(path)).ok());
+    found.unwrap_or_else(|| path.to_owned())
 }
 
 /// Reads a file or pipe. `what` describes the expected kind of file, for the error message.

@@ -12,6 +12,7 @@ use super::HitArgs;
 use crate::cli::hosts::other_hosts;
 use crate::layout::{AtLeastOne, Kind as _, Layout, Listen, Mode, Place, ServerAddress, Span};
 use crate::listener::{ListenOptions, TlsFiles};
+use crate::os::original_dir;
 
 /// The help heading for the TCP flags.
 const TCP: &str = "With HOST:PORT";
@@ -174,8 +175,8 @@ fn bound_address(address: ServerAddress) -> ServerAddress {
     let ServerAddress::Path(path) = address else {
         return address;
     };
-    let absolute = std::path::absolute(&path).ok();
+    let absolute = original_dir().and_then(|dir| std::path::absolute(dir.join(&path)).ok());
     let absolute = absolute.filter(|path| path.as_os_str().len() <= limits::SOCKET_PATH_BYTES_MAX);
-    let relative = || Some(path.strip_prefix(std::env::current_dir().ok()?).ok()?.to_owned());
+    let relative = || Some(path.strip_prefix(original_dir()?).ok()?.to_owned());
     ServerAddress::Path(absolute.or_else(relative).unwrap_or(path))
 }

@@ -158,7 +158,7 @@ fn flags_override_the_keys_and_their_paths_begin_in_the_working_directory() {
             worker.fixed.settings.records().recording(),
             worker.fixed.settings.records().access_log.clone()
         ),
-        (Recording::of(Some(here("all")), None), Some(here("l")))
+        (Recording::of(Some("all".into()), None), Some("l".into()))
     );
     assert_eq!(
         worker.fixed.settings.on_broadcast(),

@@ -77,7 +77,7 @@ impl AccessLog {
             return Ok(None);
         };
         let refuse = |error| {
-            let path = path.display();
+            let path = crate::os::locate(path).display().to_string();
             let remedy = kept::wording("choose another --access-log", "choose another access_log");
             format!("cannot write the access log {path}: {error}; {remedy}, or create the file for this user")
         };
@@ -259,7 +259,7 @@ impl LogWriter {
         self.try_at = now + TRY_EVERY;
         if now >= self.warn_at {
             self.warn_at = now + WARN_EVERY;
-            let path = self.target.path().to_string_lossy();
+            let path = self.target.path().to_string_lossy().into_owned();
             warn!(
                 "cannot write the access log {}: {error}; requests are still served, and the log will say how many are missing",
                 one_line(&path)

@@ -85,7 +85,7 @@ impl Recorder {
         let refuse = |error| {
             format!(
                 "cannot record Hits in {}: {error}; choose another directory",
-                record.dir.display()
+                crate::os::locate(&record.dir).display()
             )
         };
         archive.prepare().map_err(refuse)?;

@@ -122,6 +122,24 @@ fn reload_and_ping_name_a_socket_that_stayed_in_the_old_release() {
 }
 
 #[test]
+fn relative_paths_follow_the_link_once_the_first_release_is_deleted() {
+    let host = serving(1, "--access-log access.log --record hits --crashes crashes -- ./sh");
+    deploy(&host, "two", "");
+    assert_reload(&host, &[], 0, "done\n");
+    assert!(!host.room().join("two/hits").exists());
+    fs::remove_dir_all(host.room().join("one")).unwrap();
+    deploy(&host, "three", "");
+    assert_reload(&host, &[], 0, "done\n");
+    assert_eq!(run(&host, "cat version"), "three");
+    host.wait_for_file("three/access.log");
+    eventually("a recording", || {
+        fs::read_dir(host.room().join("three/hits")).ok()?.next()
+    });
+    assert!(!host.room().join("one").exists());
+    host.stop();
+}
+
+#[test]
 fn the_old_directory_stays_until_there_is_a_new_one_with_the_program() {
     let host = serving(1, "-- ./sh");
     fs::rename(host.room().join("one"), host.room().join("old")).unwrap();

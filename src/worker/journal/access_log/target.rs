@@ -10,6 +10,7 @@ use rustix::io::Errno;
 use tracing::warn;
 use zhit_core::text::one_line;
 
+use crate::os::locate;
 use crate::runtime::PlacedFile;
 use crate::term::Output;
 
@@ -37,8 +38,13 @@ impl Target {
         }
     }
 
-    pub(super) fn path(&self) -> &Path {
-        &self.path
+    /// Where the log is now.
+    pub(super) fn path(&self) -> PathBuf {
+        if self.is_stdout() {
+            self.path.clone()
+        } else {
+            locate(&self.path)
+        }
     }
 
     fn is_stdout(&self) -> bool {
@@ -47,7 +53,7 @@ impl Target {
 
     /// Whether opening failed because the target is a pipe without a reader.
     pub(super) fn waits_for_reader(&self, error: &io::Error) -> bool {
-        let is_pipe = || fs::metadata(&self.path).is_ok_and(|found| found.file_type().is_fifo());
+        let is_pipe = || fs::metadata(self.path()).is_ok_and(|found| found.file_type().is_fifo());
         error.raw_os_error() == Some(Errno::NXIO.raw_os_error()) && is_pipe()
     }
 
@@ -58,16 +64,17 @@ impl Target {
         }
         // Opening a pipe without a reader would wait for one.
         let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits().cast_signed();
+        let path = self.path();
         let mut options = OpenOptions::new();
         let file = options
             .append(true)
             .create(true)
             .mode(0o600)
             .custom_flags(flags)
-            .open(&self.path)?;
+            .open(&path)?;
         // Only this thread waits for a slow reader.
         rustix::io::ioctl_fionbio(&file, false)?;
-        let place = PlacedFile::new(self.path.clone(), &file.metadata()?);
+        let place = PlacedFile::new(path, &file.metadata()?);
         self.file = Some((file, place));
         self.is_torn = false;
         self.is_outdated = false;
@@ -84,7 +91,7 @@ impl Target {
         if !std::mem::replace(&mut self.is_outdated, true) {
             warn!(
                 "cannot open the new access log {}: {error}; lines go to the old file until the new one is writable",
-                one_line(&self.path.to_string_lossy())
+                one_line(&self.path().to_string_lossy())
             );
         }
         Ok(())
