@@ -6,7 +6,6 @@ use super::*;
 fn commands_from_outside_find_the_only_host_that_knows_their_key() {
     let mut site = Deployment(Cluster::with_keys(&["alpha", "beta", "gamma"]).with_default_timing());
     for host in &mut site.0.hosts {
-        host.start_broker(&[]);
         host.start_worker(&["--", "cat"]);
         host.wait_for_slots(1);
     }

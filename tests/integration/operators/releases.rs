@@ -133,7 +133,7 @@ fn relative_paths_follow_the_link_once_the_first_release_is_deleted() {
     assert_eq!(run(&host, "cat version"), "three");
     host.wait_for_file("three/access.log");
     eventually("a recording", || {
-        fs::read_dir(host.room().join("three/hits")).ok()?.next()
+        fs::read_dir(host.room().join("three/hits")).ok()?.next()?.ok()
     });
     assert!(!host.room().join("one").exists());
     host.stop();
