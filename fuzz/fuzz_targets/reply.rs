@@ -6,13 +6,13 @@ use libfuzzer_sys::fuzz_target;
 use serde::de::IgnoredAny;
 use zhit::client::call::{Call, Conversation, Download, Step, Stream};
 use zhit::term::Format;
-use zhit_core::protocol::Status;
+use zhit_core::protocol::{Moment, Status};
 use zhit_fuzz::seed;
 
 /// Separates the replies in an input.
 const SEPARATOR: u8 = b'~';
 
-const SEEDS: [&str; 7] = [
+const SEEDS: [&str; 10] = [
     r#"{"value":["f()","\ud83d\ude00\udc80\n",-1.5e3,{"a":true}]}⏎~{"value":null}⏎"#,
     r#"{"piece":2}⏎ab{"value":{"$":"bytes","v":0},"buffers":[1]}⏎c"#,
     r#"{"error":{"classes":["m:E"],"message":{"$":"str","v":0},"traceback":"t"},"buffers":[2]}⏎no"#,
@@ -20,6 +20,10 @@ const SEEDS: [&str; 7] = [
     r#"{"value":{"$":"dict","v":[[{"$":"int","v":"-1f"},{"$":"timedelta","v":[1,2,3]}]]}}⏎"#,
     r#"{"value":{"$":"dataclass","v":{"a":{"$":"fraction","v":[1,{"$":"float","v":"nan"}]}}}}⏎"#,
     r#"{"value":{"$":"ndarray","v":0,"dtype":"<f2","shape":[2,2]},"buffers":[8]}⏎12345678"#,
+    r#"{"value":[19.989999999999998,1.0000000000000001e-05,{"$":"complex","v":[0.10000000000000001,1e400]}]}⏎"#,
+    r#"{"value":["B.f(a, b=...)"],"types":{"language":"python","classes":[{"name":"B","bases":["A"]}],"methods":[{"class":"A","name":"f","parameters":[{"name":"a","type":"text"}],"result":"bool"}]}}⏎"#,
+    // The reader indexes only long arrays and objects.
+    r#"{"value":[{"k":["]}\"\\", 1000000000, 1000000000, 1000000000, 1000000000, 1000000000, 1000000000, 1000000000, 1000000000, 1000000000, 1000000000, {}], "l":[]}, null]}⏎"#,
 ];
 
 /// Returns stdout, stderr and the download for replies that arrive in parts of this size, or `None` if one is invalid.
@@ -29,14 +33,13 @@ fn output(call: Call, format: Format, replies: &[u8], size: usize) -> Option<[Ve
         for part in reply.chunks(size) {
             conversation.on_bytes(Bytes::copy_from_slice(part)).ok()?;
         }
-        if conversation.on_end(Status::Ok).ok()? == Step::Finish {
+        if conversation.on_end(Moment::ZERO, Status::Ok).ok()? == Step::Finish {
             break;
         }
     }
     let mut streams = <[Vec<u8>; 3]>::default();
-    for (stream, bytes) in conversation.take_output() {
-        streams[stream as usize].extend_from_slice(&bytes);
-    }
+    // This panics if a reply that has passed its check cannot be printed.
+    conversation.print(&mut |stream, bytes| streams[stream as usize].extend_from_slice(&bytes));
     Some(streams)
 }
 

@@ -9,6 +9,7 @@ use clap::Args;
 use crate::client::HitUse;
 use crate::client::call::{Arguments, Call, Download};
 use crate::os::read_limited;
+use crate::term::note;
 
 /// The flags that rule out a call.
 const NO_CALL: [&str; 8] = [
@@ -25,8 +26,8 @@ pub(super) struct CallArgs {
     methods: bool,
     /// Call a method with name=TEXT, name:=JSON or name@FILE
     ///
-    /// Each REQUEST is an argument, and its first separator decides the type. name@FILE sends bytes, and one name@- streams stdin. Omit the
-    /// name for a positional argument, as in :=6.
+    /// Each REQUEST is an argument, and its first separator decides the type. name@FILE sends bytes, one name@- streams stdin,
+    /// and name:=@FILE reads JSON from a file. Omit the name for a positional argument, as in :=6.
     ///
     /// Text prints with a final newline, bytes print exactly, null prints nothing, and other values print as one line of JSON. A generator
     /// prints each item. An exception goes to stderr, and the exit code is 1.
@@ -82,6 +83,11 @@ impl CallArgs {
         let arguments = Arguments::parse(words, &read)?;
         if constructor.reads_stdin && arguments.reads_stdin {
             return Err("cannot read stdin for both --new and the method: pass one of them as name@FILE".to_owned());
+        }
+        for word in self.new.iter().chain(words) {
+            if let Some(warning) = Arguments::file_warning(word, |path| path.exists() && !path.is_dir()) {
+                note(&format_args!("client: {warning}"));
+            }
         }
         let download = |path: PathBuf| {
             if path.as_os_str() == "-" {

@@ -1,21 +1,32 @@
 //! `--call` and `--methods`: calls a served library in the format of docs/calls.md. Only this file, `destination` and
-//! `replacement` do any I/O.
+//! `replacement` do any I/O, and only `converter` starts a thread.
 
 mod arguments;
 mod arrays;
+mod batch;
+mod chunks;
 mod conversation;
+mod converter;
+mod data;
 mod destination;
+mod document;
+mod floats;
 mod integers;
 mod json;
+mod mistakes;
 mod printing;
 mod reader;
 mod replacement;
+mod results;
+mod signatures;
+mod syntax;
 #[cfg(test)]
 mod tests;
 mod values;
 
 use std::mem::take;
 
+use bytes::Bytes;
 use zhit_core::Exit;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::message::Channel;
@@ -24,19 +35,23 @@ use zhit_core::session::Session;
 
 pub use self::arguments::{Arguments, Request};
 pub use self::conversation::{Call, Conversation, Download, Step};
+use self::converter::{Converter, Event};
 use self::destination::Destination;
-use self::printing::Arrival;
 pub use self::printing::Stream;
+use self::results::Arrival;
 use super::input::Source;
 use super::output::Sink;
 use super::printer::Printer;
+use crate::os::Waker;
 use crate::os::signals::Stop;
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Format, Output, note, print};
 
 /// Connects a [`Conversation`] to the client's input and output.
 pub(super) struct Caller {
-    conversation: Conversation,
+    converter: Converter,
+    /// The part of a reply that is being converted, without its body.
+    piece: Option<Piece>,
     /// What to send next, until the source has taken it.
     step: Option<Step>,
     file: Option<Destination>,
@@ -53,7 +68,8 @@ impl Caller {
         let refuses_empty = call.refuses_empty;
         let (conversation, first) = Conversation::start(call, format);
         Ok(Self {
-            conversation,
+            converter: Converter::new(conversation),
+            piece: None,
             step: Some(first),
             file,
             refuses_empty,
@@ -73,61 +89,74 @@ impl Caller {
         }
     }
 
-    /// Handles a part of a reply. `printer` reports the handler's stderr and failed requests, as it does for plain requests.
-    pub(super) fn on_piece(
+    /// Starts on a part of a reply. [`print`](Self::print) continues.
+    pub(super) fn on_piece(&mut self, now: Moment, mut piece: Piece, waker: &Waker) -> Result<(), Failure> {
+        let body = if piece.channel == Channel::Body {
+            take(&mut piece.bytes)
+        } else {
+            Bytes::new()
+        };
+        let started = self.converter.start(now, body, piece.end, waker);
+        started.map_err(|error| format!("cannot start a thread to convert the reply: {error}"))?;
+        self.piece = Some(piece);
+        Ok(())
+    }
+
+    /// Whether the last part of a reply still has output to come. The next part must wait for it.
+    pub(super) const fn is_busy(&self) -> bool {
+        self.piece.is_some()
+    }
+
+    /// Prints as much as is ready and fits into the sink. `printer` reports the handler's stderr and failed requests, as
+    /// it does for plain requests.
+    pub(super) fn print(
         &mut self,
         now: Moment,
-        mut piece: Piece,
         session: &Session,
         printer: &mut Printer,
         sink: &mut Sink,
     ) -> Result<(), Failure> {
-        let read = self
-            .read(&mut piece)
-            .map_err(|why| format!("cannot read the reply: {why}"));
-        if let Err(why) = &read {
-            self.conversation.on_failure(why);
-        }
-        for (stream, bytes) in self.conversation.take_output() {
-            match (stream, &self.file) {
-                (Stream::Download, Some(file)) => sink.write_file(file.writer(), bytes),
-                (Stream::Download | Stream::Stdout, _) => sink.write(Output::Stdout, bytes),
-                (Stream::Stderr, _) => printer.on_stderr(&bytes, sink),
+        while self.is_busy()
+            && sink.has_room()
+            && let Some(event) = self.converter.next_event()
+        {
+            match event {
+                Event::Step(step) => self.step = Some(step),
+                Event::Output(stream, bytes) => match (stream, &self.file) {
+                    (Stream::Download, Some(file)) => sink.write_file(file.writer(), bytes),
+                    (Stream::Download | Stream::Stdout, _) => sink.write(Output::Stdout, bytes),
+                    (Stream::Stderr, _) => printer.on_stderr(&bytes, sink),
+                },
+                Event::Done(read) => {
+                    let fix = "if this pool serves no methods, use a plain zhit client, without --call or --methods";
+                    read.map_err(|why| Ended::with(Exit::HandlerFailed, format!("{why}; {fix}")))?;
+                    if let Some(piece) = self.piece.take() {
+                        printer.on_piece(now, piece, session, sink);
+                    }
+                }
             }
-        }
-        let fix = "if this pool serves no methods, use a plain zhit client, without --call or --methods";
-        read.map_err(|why| Ended::with(Exit::HandlerFailed, format!("{why}; {fix}")))?;
-        printer.on_piece(now, piece, session, sink);
-        Ok(())
-    }
-
-    /// Moves the body of a piece to the conversation.
-    fn read(&mut self, piece: &mut Piece) -> Result<(), String> {
-        if piece.channel == Channel::Body {
-            self.conversation.on_bytes(take(&mut piece.bytes))?;
-        }
-        if let Some(status) = piece.end {
-            self.step = Some(self.conversation.on_end(status)?);
         }
         Ok(())
     }
 
     /// Returns the exit code, and puts the file in place if the call succeeded. `exit` is the outcome of the Hit and its requests.
     pub(super) fn finish(&mut self, exit: Exit) -> Result<Exit, Failure> {
-        if !self.conversation.is_over() {
-            self.conversation.on_failure("no reply");
-            for (_, line) in self.conversation.take_output() {
-                print(&mut Output::Stdout, line)?;
-            }
+        if !self.converter.conversation().is_over() {
+            self.converter.conversation().on_failure("no reply");
+            let mut line = Vec::new();
+            self.converter
+                .conversation()
+                .print(&mut |_, bytes| line.extend_from_slice(&bytes));
+            print(&mut Output::Stdout, line)?;
         }
         if exit != Exit::Success {
             return Ok(exit);
         }
-        if self.conversation.has_raised() {
+        if self.converter.conversation().has_raised() {
             // This is the program's failure, so --exit-status keeps the code.
             return Ok(Exit::Command(Exit::HandlerFailed.code()));
         }
-        if !self.conversation.is_over() {
+        if !self.converter.conversation().is_over() {
             return Err(Ended::with(Exit::Lost, "cannot finish the call: its Hit has ended"));
         }
         self.keep_download()?;
@@ -136,7 +165,7 @@ impl Caller {
 
     fn keep_download(&mut self) -> Result<(), Failure> {
         let refuse = |why: &str| Err(Ended::with(Exit::HandlerFailed, why));
-        let arrival = self.conversation.arrival();
+        let arrival = self.converter.conversation().arrival();
         if arrival == Arrival::OtherValues {
             return refuse(
                 "cannot use --into: the method ran, but neither streamed nor returned bytes; redirect stdout instead",

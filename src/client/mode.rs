@@ -97,11 +97,26 @@ impl Mode {
                     sink.write(Output::Stderr, format!("zhit: client: {text}\n").into());
                 }
             }
-            Self::Call(caller, printer) => caller.on_piece(now, piece, session, printer, sink)?,
+            Self::Call(caller, printer) => {
+                caller.on_piece(now, piece, sink.waker())?;
+                caller.print(now, session, printer, sink)?;
+            }
             // These modes send no requests.
             Self::Open | Self::Hold(_) | Self::Refused(_) => {}
         }
         Ok(())
+    }
+
+    /// Whether the last part of a reply still has output to come, which [`resume`](Self::resume) prints.
+    pub(super) fn is_busy(&self) -> bool {
+        matches!(self, Self::Call(caller, _) if caller.is_busy())
+    }
+
+    pub(super) fn resume(&mut self, now: Moment, session: &Session, sink: &mut Sink) -> Result<(), Failure> {
+        match self {
+            Self::Call(caller, printer) => caller.print(now, session, printer, sink),
+            _ => Ok(()),
+        }
     }
 
     /// Passes buffered output to the sink.

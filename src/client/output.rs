@@ -122,6 +122,11 @@ impl Sink {
         self.error.take().map_or(Ok(()), Err)
     }
 
+    /// Wakes the client's loop.
+    pub(super) const fn waker(&self) -> &Waker {
+        &self.waker
+    }
+
     /// Whether the client may take more replies.
     pub(super) const fn has_room(&self) -> bool {
         self.error.is_none() && self.unwritten < UNWRITTEN_BYTES_MAX

@@ -226,7 +226,7 @@ impl Client {
             return Ok(exit);
         }
         let (unread, ..) = session.buffered();
-        let is_over = session.outcome().is_some() && unread == 0 && self.sink.is_idle();
+        let is_over = session.outcome().is_some() && unread == 0 && !self.mode.is_busy() && self.sink.is_idle();
         if stop.stage() == 0 && !session.is_holder() && !is_over {
             return Ok(None);
         }
@@ -255,7 +255,9 @@ impl Client {
         let now = clock::now();
         let session = &mut self.driver.session;
         self.sink.check_written()?;
+        self.mode.resume(now, session, &mut self.sink)?;
         while self.sink.has_room()
+            && !self.mode.is_busy()
             && let Some(piece) = session.next_reply()
         {
             let length = piece.bytes.len() as u64;

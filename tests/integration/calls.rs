@@ -173,3 +173,25 @@ fn several_silent_failures_get_one_hint() {
     assert_eq!(stderr.matches(NEWLINE_HINT).count(), 1, "{stderr}");
     host.stop();
 }
+
+#[test]
+fn a_long_list_is_printed_without_a_tree_of_its_values() {
+    let host = Host::serving(
+        1,
+        &[
+            "--",
+            "sh",
+            "-c",
+            "read -r request; case $request in *close*) echo '{\"value\":null}';; *) cat \"$ROOM/reply\";; esac",
+        ],
+    );
+    let count = 1_500_000;
+    let list = format!("[{}0]", "0,".repeat(count));
+    fs::write(host.room().join("reply"), format!("{{\"value\":{list}}}\n")).unwrap();
+    // The client cannot exit while its output is unread. A tree would need 40 bytes for each number.
+    let script = "mkfifo pipe; zhit client --call list > pipe & exec < pipe
+        head -c 1 > /dev/null; awk '/VmHWM/ { print $2 }' /proc/$!/status; cat > /dev/null; wait $!";
+    let peak_kib: usize = shell(&host, script).code(0).text().trim().parse().unwrap();
+    assert!(peak_kib * 1024 < count * 40, "{peak_kib} KiB");
+    host.stop();
+}

@@ -1,19 +1,21 @@
 //! Turns words such as `page:=3` into requests.
 
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
-use bytes::Bytes;
-use zhit_core::text::quoted;
+use bytes::{Buf as _, Bytes};
+use zhit_core::text::{one_line, quoted};
 
-use super::integers;
+use super::data::{self, marker};
 use super::json::Json;
-use crate::client::wire::{DEPTH, MESSAGE_BYTES};
+use super::mistakes::Origin;
+use crate::client::wire::{LINE_BYTES, MESSAGE_BYTES};
 
-/// Larger integers travel as markers.
-const PLAIN_INTEGER_MAX: u64 = (1 << 53) - 1;
+/// Some editors put this at the start of a file.
+const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 const FORMS: &str = "write name=TEXT, name:=JSON, name@FILE for bytes, or name@- to stream stdin; \
                      omit the name for a positional argument, as in =hello or :=6";
@@ -35,10 +37,12 @@ pub struct Request {
 pub struct Arguments {
     positional: Vec<Json>,
     named: Vec<(Bytes, Json)>,
+    names: BTreeSet<String>,
     buffers: Vec<Bytes>,
+    buffer_bytes: usize,
     /// Whether an argument is `@-`.
     pub has_stream: bool,
-    /// Whether an argument is `@-` or `@/dev/stdin`.
+    /// Whether an argument reads the file `-` or `/dev/stdin`.
     pub reads_stdin: bool,
 }
 
@@ -61,16 +65,17 @@ impl Arguments {
         let (name, value) = if word[at] == b'@' {
             (name, self.file(content, read)?)
         } else if let Some(name) = name.strip_suffix(':') {
-            let value = Json::parse(&Bytes::copy_from_slice(content));
-            let value = value.map_err(|why| format!("{why}; put JSON in single quotes, or use = for text"))?;
-            (name, as_data(value, 0)?)
+            match content.strip_prefix(b"@") {
+                Some(path) => (name, self.json_file(path, read)?),
+                None => (name, data::encode(&Bytes::copy_from_slice(content), Origin::Shell)?),
+            }
         } else {
             let text = str::from_utf8(content).map_err(|_| "it is not UTF-8; pass bytes as name@FILE")?;
             (name, Json::text(text))
         };
         if name.is_empty() {
             self.positional.push(value);
-        } else if self.named.iter().any(|(earlier, _)| earlier == name) {
+        } else if !self.names.insert(name.to_owned()) {
             return Err("an earlier argument has the same name; pass a list as name:=[1,2]".to_owned());
         } else {
             self.named.push((name.to_owned().into(), value));
@@ -78,15 +83,62 @@ impl Arguments {
         Ok(())
     }
 
-    fn file(&mut self, path: &[u8], read: ReadFile<'_>) -> Result<Json, String> {
+    /// Returns a warning for a word such as `name=@FILE`, with which curl and HTTPie send a file.
+    pub fn file_warning(word: &OsStr, is_file: impl Fn(&Path) -> bool) -> Option<String> {
+        let (name, path) = word.to_str()?.split_once("=@")?;
+        let is_text = !name.contains(['=', '@']) && !name.ends_with(':');
+        (is_text && is_file(Path::new(path))).then(|| {
+            let is_plain = path.chars().all(|c| c.is_alphanumeric() || "+,-./:_".contains(c));
+            let path = if is_plain {
+                path.to_owned()
+            } else {
+                format!("'{}'", path.replace('\'', r"'\''"))
+            };
+            let advice = format!(
+                "{name}@{path} for its bytes, {name}=\"$(cat {path})\" for its text, or {name}:=@{path} for its JSON"
+            );
+            format!(
+                "the argument {} passes the file's name as text; write {}",
+                quoted(&word.to_string_lossy()),
+                one_line(&advice)
+            )
+        })
+    }
+
+    fn note_stdin(&mut self, path: &[u8]) -> Result<(), String> {
         if matches!(path, b"-" | b"/dev/stdin") && std::mem::replace(&mut self.reads_stdin, true) {
             return Err("only one argument can read stdin; pass the others as name@FILE".to_owned());
         }
+        Ok(())
+    }
+
+    fn json_file(&mut self, path: &[u8], read: ReadFile<'_>) -> Result<Json, String> {
+        self.note_stdin(path)?;
+        let path = OsStr::from_bytes(if path == b"-" { b"/dev/stdin" } else { path });
+        let mut json = Bytes::from(
+            read(Path::new(path), LINE_BYTES >> 20).map_err(|error| match error.kind() {
+                io::ErrorKind::FileTooLarge => {
+                    format!(
+                        "a call's JSON is limited to {} MiB (LINE_BYTES); send the file as bytes with name@FILE",
+                        LINE_BYTES >> 20
+                    )
+                }
+                _ => format!("{error}; name a readable file after :=@"),
+            })?,
+        );
+        if json.starts_with(BYTE_ORDER_MARK.as_bytes()) {
+            json.advance(BYTE_ORDER_MARK.len());
+        }
+        data::encode(&json, Origin::File)
+    }
+
+    fn file(&mut self, path: &[u8], read: ReadFile<'_>) -> Result<Json, String> {
+        self.note_stdin(path)?;
         if path == b"-" {
             self.has_stream = true;
             return Ok(marker("stream", Json::number(0)));
         }
-        let room = MESSAGE_BYTES - self.buffers.iter().map(Bytes::len).sum::<usize>();
+        let room = MESSAGE_BYTES - self.buffer_bytes;
         let bytes = read(Path::new(OsStr::from_bytes(path)), room >> 20).map_err(|error| match error.kind() {
             io::ErrorKind::FileTooLarge => {
                 format!(
@@ -97,6 +149,7 @@ impl Arguments {
             _ => format!("{error}; name a readable file after @, or use = for text"),
         })?;
         let index = self.buffers.len() as u64;
+        self.buffer_bytes += bytes.len();
         self.buffers.push(bytes.into());
         Ok(marker("bytes", Json::number(index)))
     }
@@ -120,33 +173,6 @@ impl Arguments {
     }
 }
 
-/// Encodes the user's JSON so that the server neither finds a marker in it nor rounds an integer.
-fn as_data(value: Json, depth: usize) -> Result<Json, String> {
-    let is_small = value
-        .as_number::<i64>()
-        .is_some_and(|number| number.unsigned_abs() <= PLAIN_INTEGER_MAX);
-    Ok(match value {
-        Json::Array(_) | Json::Object(_) if depth == DEPTH => {
-            return Err(format!("it is nested more than {DEPTH} levels deep (DEPTH)"));
-        }
-        Json::Array(items) => {
-            let items = items.into_iter().map(|item| as_data(item, depth + 1));
-            Json::Array(items.collect::<Result<_, _>>()?)
-        }
-        Json::Object(fields) => {
-            let fields = fields
-                .into_iter()
-                .map(|(key, item)| Ok((key, as_data(item, depth + 1)?)));
-            dict(fields.collect::<Result<_, String>>()?)
-        }
-        Json::Number(digits) if !is_small => match integers::convert::<10, 16>(&digits) {
-            Some(hex) => marker("int", Json::text(hex)),
-            None => Json::Number(digits),
-        },
-        other => other,
-    })
-}
-
 fn dict(fields: Vec<(Bytes, Json)>) -> Json {
     if fields.iter().all(|(key, _)| key != "$") {
         return Json::Object(fields);
@@ -155,8 +181,4 @@ fn dict(fields: Vec<(Bytes, Json)>) -> Json {
         .into_iter()
         .map(|(key, value)| Json::Array(vec![Json::Text(key), value]));
     marker("dict", Json::Array(pairs.collect()))
-}
-
-fn marker(kind: &str, content: Json) -> Json {
-    Json::object([("$", Json::text(kind)), ("v", content)])
 }

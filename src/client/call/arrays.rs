@@ -1,14 +1,14 @@
 //! Writes a numeric `ndarray` as nested JSON arrays.
 
-use std::io::Write as _;
+use std::io::{self, Write as _};
 
-use super::json::{Json, separate};
+use bytes::Bytes;
+
+use super::chunks::Chunks;
+use super::document::Value;
 
 /// numpy's own limit.
 const DIMENSIONS_MAX: usize = 64;
-
-/// The longest JSON for a value with arrays. With many dimensions, each byte of an array can need over a hundred brackets.
-const JSON_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Clone, Copy)]
 enum Kind {
@@ -50,50 +50,24 @@ impl Numbers {
         })
     }
 
-    pub(super) fn write(self, shape: &Json, data: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
-        let shape = shape.as_array().filter(|shape| shape.len() <= DIMENSIONS_MAX);
-        let shape: Option<Vec<usize>> = shape.and_then(|shape| shape.iter().map(Json::as_number).collect());
-        let shape = shape.filter(|shape| shape.iter().copied().fold(self.size, usize::saturating_mul) == data.len());
-        let shape = shape.ok_or("an array's shape does not match its buffer")?;
-        if data.is_empty() {
-            // The shape may claim any number of empty rows.
-            out.extend(b"[]");
-            return Ok(());
-        }
-        self.rows(&shape, data, out)
-    }
-
-    fn rows(self, shape: &[usize], data: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
-        if out.len() > JSON_BYTES_MAX {
-            return Err(format!("its arrays need more than {JSON_BYTES_MAX} bytes of JSON"));
-        }
-        let [count, inner @ ..] = shape else {
-            self.item(data, out);
-            return Ok(());
-        };
-        out.push(b'[');
-        for row in data.chunks(data.len() / count) {
-            separate(out);
-            self.rows(inner, row, out)?;
-        }
-        out.push(b']');
-        Ok(())
-    }
-
-    fn item(self, data: &[u8], out: &mut Vec<u8>) {
-        let _ = match self.kind {
+    fn item(self, data: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
+        match self.kind {
             Kind::Bool => write!(out, "{}", self.bits(data) != 0),
             Kind::Unsigned => write!(out, "{}", self.bits(data)),
             Kind::Signed => {
                 let unused = 64 - 8 * self.size;
                 write!(out, "{}", (self.bits(data) << unused).cast_signed() >> unused)
             }
-            Kind::Float => write!(out, "{}", self.float(data)),
+            Kind::Float => self.float(data, out),
             Kind::Complex => {
                 let (real, imaginary) = data.split_at(self.size / 2);
-                write!(out, "[{},{}]", self.float(real), self.float(imaginary))
+                out.push(b'[');
+                self.float(real, out)?;
+                out.push(b',');
+                self.float(imaginary, out)?;
+                out.write_all(b"]")
             }
-        };
+        }
     }
 
     fn bits(self, data: &[u8]) -> u64 {
@@ -105,7 +79,7 @@ impl Numbers {
         }
     }
 
-    fn float(self, data: &[u8]) -> String {
+    fn float(self, data: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
         let bits = self.bits(data);
         let number = match data.len() {
             2 => half_precision(bits as u16),
@@ -113,10 +87,50 @@ impl Numbers {
             _ => f64::from_bits(bits),
         };
         if number.is_finite() {
-            format!("{number:?}")
+            write!(out, "{number:?}")
         } else {
-            format!("\"{number}\"").to_lowercase()
+            write!(out, "\"{}\"", number.to_string().to_lowercase())
         }
+    }
+}
+
+/// An array whose shape matches its buffer.
+pub(super) struct Array {
+    numbers: Numbers,
+    shape: Vec<usize>,
+    data: Bytes,
+}
+
+impl Array {
+    pub(super) fn new(numbers: Numbers, shape: Value<'_>, data: Bytes) -> Result<Self, String> {
+        let counts = shape.items().map(|counts| counts.take(DIMENSIONS_MAX + 1));
+        let shape: Option<Vec<usize>> = counts.and_then(|counts| counts.map(Value::number).collect());
+        let shape = shape.filter(|shape| shape.len() <= DIMENSIONS_MAX);
+        let shape = shape.filter(|shape| shape.iter().copied().fold(numbers.size, usize::saturating_mul) == data.len());
+        let shape = shape.ok_or("an array's shape does not match its buffer")?;
+        Ok(Self { numbers, shape, data })
+    }
+
+    pub(super) fn write(&self, out: &mut Chunks<'_>) {
+        if self.data.is_empty() {
+            // The shape may claim any number of empty rows.
+            out.room().extend(b"[]");
+        } else {
+            self.rows(&self.shape, &self.data, out);
+        }
+    }
+
+    fn rows(&self, shape: &[usize], data: &[u8], out: &mut Chunks<'_>) {
+        let [count, inner @ ..] = shape else {
+            // Writing to a vector cannot fail.
+            let _ = self.numbers.item(data, out.room());
+            return;
+        };
+        for (index, row) in data.chunks(data.len() / count).enumerate() {
+            out.room().push(if index == 0 { b'[' } else { b',' });
+            self.rows(inner, row, out);
+        }
+        out.room().push(b']');
     }
 }
 

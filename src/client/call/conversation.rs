@@ -7,17 +7,20 @@ use std::mem::{replace, take};
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use zhit_core::protocol::Status;
+use zhit_core::protocol::{Moment, Status};
 
 use super::arguments::{Arguments, Request};
+use super::batch::Batch;
+use super::document::Value;
 use super::json::Json;
-use super::printing::{Arrival, Printing, Stream};
+use super::printing::{Printing, Stream};
 use super::reader::{Message, Reader};
-use super::values::{Decoder, kind_of};
+use super::results::{Arrival, Role};
+use super::values::marker_of;
 use crate::term::Format;
 
-/// Batches double from one item up to this count, so the first items appear early and long generators need few round trips.
-const BATCH_ITEMS_MAX: u64 = 1024;
+/// A message of this size is converted within milliseconds, and its output is small enough to queue.
+const QUICK_BYTES_MAX: usize = 64 * 1024;
 
 /// The value of `--into`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +69,7 @@ enum Phase {
     Open { request: Request, then: Box<Self> },
     List,
     Call,
-    Next { generator: u64, batch: Option<u64> },
+    Next { generator: u64, batch: Option<Batch> },
     Close,
     Over,
 }
@@ -91,6 +94,8 @@ impl Conversation {
         keys.extend(call.object.map(|number| ("object", Json::number(number))));
         if call.download.is_some() {
             keys.push(("accept", Json::Array(vec![Json::text("pieces")])));
+        } else if matches!(phase, Phase::List) && format == Format::Text {
+            keys.push(("accept", Json::Array(vec![Json::text("types")])));
         }
         let mut first = call.arguments.into_request(keys);
         if let Some(arguments) = call.constructor {
@@ -120,43 +125,40 @@ impl Conversation {
     }
 
     /// Handles the end of a reply.
-    pub fn on_end(&mut self, status: Status) -> Result<Step, String> {
+    pub fn on_end(&mut self, now: Moment, status: Status) -> Result<Step, String> {
         let phase = replace(&mut self.phase, Phase::Over);
         if !status.is_ok() {
             self.printing.failure(&status.to_string());
             return Ok(Step::GiveUp);
         }
-        let Message { line, buffers } = take(&mut self.reader).finish()?;
-        let decoder = &mut Decoder::new(buffers);
+        let message = take(&mut self.reader).finish()?;
+        let line = message.line.root();
         if let Some(error) = line.get("error") {
-            let raised = self.printing.exception(error, decoder)?;
+            let raised = self.printing.exception(error, &message.buffers)?;
             self.has_raised = true;
             return Ok(self.close(Some(raised)));
         }
-        let value = line.get("value").unwrap_or(&Json::Null);
+        let is_done = line.is_set("done");
         match phase {
             Phase::Open { request, then } => {
                 self.phase = *then;
                 return Ok(Step::Send(request));
             }
-            Phase::List => self.printing.signatures(value, decoder)?,
-            Phase::Call if kind_of(value) == Some(b"generator") => {
-                let generator = value.get("v").and_then(Json::as_number);
-                let generator = generator.ok_or("its generator has no number")?;
-                return Ok(self.next(generator, value.is_set("batch").then_some(1)));
-            }
-            Phase::Call => self.printing.result(value, decoder)?,
-            Phase::Next { batch: None, .. } if line.is_set("done") => self.printing.generator_result(value, decoder)?,
-            Phase::Next { generator, batch } => {
-                let items = match batch {
-                    Some(_) => value.as_array().ok_or("its batch is not an array")?,
-                    None => std::slice::from_ref(value),
-                };
-                for item in items {
-                    self.printing.item(item, decoder)?;
+            Phase::List => self.printing.message(Role::Signatures, message)?,
+            Phase::Call => match generator_of(&message) {
+                Some(marker) => {
+                    let generator = marker.get("v").and_then(Value::number);
+                    let generator = generator.ok_or("its generator has no number")?;
+                    return Ok(self.next(generator, marker.is_set("batch").then_some(Batch::first(now))));
                 }
-                if !line.is_set("done") {
-                    return Ok(self.next(generator, batch.map(|count| BATCH_ITEMS_MAX.min(count * 2))));
+                None => self.printing.message(Role::Result, message)?,
+            },
+            Phase::Next { batch: None, .. } if is_done => self.printing.message(Role::GeneratorResult, message)?,
+            Phase::Next { generator, batch } => {
+                self.printing
+                    .message(batch.map_or(Role::Item, |_| Role::Batch), message)?;
+                if !is_done {
+                    return Ok(self.next(generator, batch.map(|batch| batch.next(now))));
                 }
             }
             Phase::Close | Phase::Over => {}
@@ -164,11 +166,11 @@ impl Conversation {
         Ok(self.close(None))
     }
 
-    fn next(&mut self, generator: u64, batch: Option<u64>) -> Step {
+    fn next(&mut self, generator: u64, batch: Option<Batch>) -> Step {
         self.phase = Phase::Next { generator, batch };
         let mut keys = action("next");
         keys.push(("object", Json::number(generator)));
-        keys.extend(batch.map(|count| ("batch", Json::number(count))));
+        keys.extend(batch.map(|batch| ("batch", Json::number(batch.items))));
         Step::Send(Arguments::default().into_request(keys))
     }
 
@@ -183,9 +185,18 @@ impl Conversation {
         Step::Close(Arguments::default().into_request(keys))
     }
 
-    /// Takes the output so far.
-    pub fn take_output(&mut self) -> Vec<(Stream, Bytes)> {
-        take(&mut self.printing.output)
+    /// Passes the output so far to `print`, converting a large result as it goes.
+    pub fn print(&mut self, print: &mut dyn FnMut(Stream, Bytes)) {
+        self.printing.print(print);
+    }
+
+    /// Whether handling and printing the next bytes of a reply takes too little time to delay a heartbeat.
+    pub(super) fn is_quick(&self, bytes: &[u8], is_last: bool) -> bool {
+        if is_last {
+            self.reader.size() + bytes.len() <= QUICK_BYTES_MAX
+        } else {
+            self.reader.size() <= QUICK_BYTES_MAX || !self.reader.parses(bytes)
+        }
     }
 
     /// Reports why the conversation cannot continue.
@@ -194,7 +205,7 @@ impl Conversation {
     }
 
     pub(super) const fn arrival(&self) -> Arrival {
-        self.printing.arrival
+        self.printing.results.arrival
     }
 
     pub(super) const fn has_raised(&self) -> bool {
@@ -204,6 +215,11 @@ impl Conversation {
     pub(super) const fn is_over(&self) -> bool {
         matches!(self.phase, Phase::Over)
     }
+}
+
+fn generator_of(message: &Message) -> Option<Value<'_>> {
+    let value = message.line.root().get("value")?;
+    (marker_of(value)? == "generator").then_some(value)
 }
 
 fn action(name: &str) -> Vec<(&'static str, Json)> {

@@ -1,9 +1,16 @@
+mod files;
+mod large;
+mod listing;
+
 use std::ffi::OsString;
+use std::time::Duration;
 
 use bytes::Bytes;
-use zhit_core::protocol::Status;
+use zhit_core::protocol::{Moment, Status};
 
-use super::json::Json;
+use super::batch::Batch;
+use super::data;
+use super::mistakes::Origin;
 use super::{Arguments, Call, Conversation, Download, Step, Stream, integers};
 use crate::client::wire::{BUFFERS, DEPTH, LINE_BYTES, LINE_DEPTH};
 use crate::term::Format;
@@ -49,17 +56,17 @@ fn talk(call: Call, format: Format, replies: &[impl AsRef<[u8]>]) -> Result<Tran
         for part in reply.chunks(1 + reply.len() / 1000) {
             conversation.on_bytes(Bytes::copy_from_slice(part))?;
         }
-        step = conversation.on_end(Status::Ok)?;
+        step = conversation.on_end(Moment::ZERO, Status::Ok)?;
     }
     assert_eq!(step, Step::Finish);
-    for (stream, bytes) in conversation.take_output() {
+    conversation.print(&mut |stream, bytes| {
         let text = match stream {
             Stream::Stdout => &mut all.stdout,
             Stream::Stderr => &mut all.stderr,
             Stream::Download => &mut all.download,
         };
         text.push_str(str::from_utf8(&bytes).unwrap());
-    }
+    });
     Ok(all)
 }
 
@@ -120,7 +127,9 @@ fn the_parser_agrees_with_serde_json_on_damaged_texts() {
     for at in 0..sample.len() {
         for new in sample.chunks(1).chain([&b""[..], b"\n"]) {
             let text = Bytes::from([&sample[..at], new, &sample[at + 1..]].concat());
-            let ours = Json::parse(&text).ok().map(|value| reference(&value.line()));
+            let ours = data::encode(&text, Origin::Shell)
+                .ok()
+                .map(|value| reference(&value.line()));
             // Only serde_json rejects a number that is too large for a float.
             let is_huge =
                 serde_json::from_slice::<serde_json::Value>(&text).is_err_and(|why| why.to_string().contains("range"));
@@ -284,5 +293,83 @@ fn a_download_takes_the_pieces_or_else_the_bytes_result() {
         let all = talk(Call { download, ..call() }, Format::Text, &[reply]).unwrap();
         assert_eq!(all.requests, [r#"{"method":"f","accept":["pieces"]}"#]);
         assert_eq!((&*all.download, &*all.stdout), expected);
+    }
+}
+
+#[test]
+fn a_json_error_names_the_mistake_and_advises_quotes_only_if_they_can_help() {
+    for (json, why, advises_quotes) in [
+        ("True", "byte 1: JSON has no True; write true", false),
+        ("[1,None]", "byte 4: JSON has no None; write null", false),
+        ("NaN", "JSON has no NaN", false),
+        ("[-Infinity]", "JSON has no -Infinity", false),
+        ("[1,2, ]", "trailing comma", false),
+        (r#"{"a":1,}"#, "trailing comma", false),
+        ("{'a':1}", "no single quotes", false),
+        ("007", r#""007" is not a JSON number"#, false),
+        ("[.5]", r#"".5" is not a JSON number"#, false),
+        ("[1.]", r#""1." is not a JSON number"#, false),
+        ("[1 2]", "a comma", false),
+        ("[1", "ends too early", false),
+        ("", "empty", false),
+        (r#""C:\data""#, "backslash", false),
+        ("\"a\nb\"", "control character", false),
+        (r#"{"a":tea}"#, r#""tea" lacks double quotes"#, false),
+        ("[1]//", "comments", false),
+        ("/tmp", "use = for text", false),
+        (&nested(LINE_DEPTH + 1), "(LINE_DEPTH)", false),
+        // These remain when a shell has removed the quotes, or has split the JSON at a space.
+        ("{a:1}", r#"the key "a" lacks double quotes"#, true),
+        ("tea", "use = for text", true),
+        ("[1,", "ends too early", true),
+    ] {
+        let error = arguments(&[&format!("a:={json}")]).unwrap_err();
+        assert!(error.contains(why), "{error}");
+        assert_eq!(error.contains("the JSON in single quotes"), advises_quotes, "{error}");
+    }
+}
+
+#[test]
+fn floats_print_in_their_shortest_form() {
+    for (sent, text) in [
+        ("19.989999999999998", "19.99"),
+        ("-0.10000000000000001", "-0.1"),
+        ("1.0000000000000001e-05", "1e-05"),
+        ("9.9999999999999992e+22", "1e+23"),
+        ("4.9406564584124654e-324", "5e-324"),
+        ("2.000000000000000000", "2.0"),
+    ] {
+        assert_eq!(printed(&format!("[{sent}]"), b"").unwrap(), format!("[{text}]\n"));
+    }
+    let kept = r#"[1.0,-0.0,1e-05,1e+16,0.30000000000000004,1.7976931348623157e+308,10000000000000000.0,1.00000000000000e999,123456789012345678901,"0.10000000000000001"]"#;
+    assert_eq!(printed(kept, b"").unwrap().trim_end(), kept);
+    for step in 1..2000_u64 {
+        let number = f64::from_bits(step.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        if number.is_finite() {
+            let text = printed(&format!("{number:.16e}"), b"").unwrap();
+            assert_eq!(text.trim_end().parse().map(f64::to_bits), Ok(number.to_bits()));
+        }
+    }
+}
+
+#[test]
+fn batches_grow_only_while_they_are_quick() {
+    let sizes = |delay_ms: u64, item_ms: &dyn Fn(usize) -> u64| {
+        let mut now = Moment::ZERO;
+        let mut batch = Batch::first(now);
+        let sizes = (0..24).map(|round| {
+            let items = batch.items;
+            now = now + Duration::from_millis(delay_ms + items * item_ms(round));
+            batch = batch.next(now);
+            items
+        });
+        sizes.collect::<Vec<_>>()
+    };
+    for delay_ms in [0, 200] {
+        assert_eq!(sizes(delay_ms, &|_| 0)[10..], [1024; 14]);
+        assert!(sizes(delay_ms, &|_| 100).iter().all(|items| *items <= 2));
+        assert_eq!(sizes(delay_ms, &|_| 1000), [1; 24]);
+        let slowing = sizes(delay_ms, &|round| if round < 12 { 0 } else { 100 });
+        assert_eq!(slowing[12..], [1024, 512, 256, 128, 64, 32, 16, 8, 4, 2, 1, 1]);
     }
 }

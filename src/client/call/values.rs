@@ -1,100 +1,120 @@
-//! Writes the values of a reply as plain JSON, without markers. `man/source/notes/client.txt` lists the forms.
+//! Checks the values of a reply, and passes them on as plain JSON without markers. `man/source/notes/client.txt` lists the forms.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use zhit_core::text::quoted;
 
-use super::arrays::Numbers;
-use super::integers;
-use super::json::{Json, check_text, separate, write_key, write_text};
+use super::arrays::{Array, Numbers};
+use super::chunks::Token;
+use super::document::{Kind, Value};
+use super::json::check_text;
+use super::reader::Buffers;
 use crate::client::wire::{DEPTH, FRACTION_BITS};
-
-/// An integer with more hexadecimal digits stays hexadecimal, because the conversion takes quadratic time.
-const CONVERTED_DIGITS_MAX: usize = 32_768;
 
 const SECONDS_PER_DAY: i128 = 86_400;
 const MICROS_PER_SECOND: i128 = 1_000_000;
 
 /// The type of a marker, or `None` for any other value.
-pub(super) fn kind_of(value: &Json) -> Option<&[u8]> {
-    value.get("$").map(|kind| kind.as_text().unwrap_or_default())
+pub(super) fn marker_of(value: Value<'_>) -> Option<Bytes> {
+    value.get("$").map(|kind| kind.text().unwrap_or_default())
 }
 
-pub(super) fn is_bytes(value: &Json) -> bool {
-    matches!(kind_of(value), Some(b"bytes" | b"bytearray"))
+pub(super) fn is_bytes(value: Value<'_>) -> bool {
+    matches!(marker_of(value).as_deref(), Some(b"bytes" | b"bytearray"))
 }
 
-pub(super) fn is_text(value: &Json) -> bool {
-    value.as_text().is_some() || kind_of(value) == Some(b"str")
+pub(super) fn is_text(value: Value<'_>) -> bool {
+    value.kind() == Kind::Text || marker_of(value).as_deref() == Some(b"str")
 }
 
 /// Decodes the values of one message.
-pub(super) struct Decoder {
+pub(super) struct Decoder<'a> {
+    buffers: &'a Buffers,
     /// Each buffer can be taken only once, so a small reply cannot multiply its size.
-    buffers: Vec<Option<Bytes>>,
+    is_taken: Vec<bool>,
+    out: &'a mut dyn FnMut(Token<'_>),
 }
 
-impl Decoder {
-    pub(super) fn new(buffers: Vec<Bytes>) -> Self {
-        let buffers = buffers.into_iter().map(Some).collect();
-        Self { buffers }
+impl<'a> Decoder<'a> {
+    pub(super) fn new(buffers: &'a Buffers, out: &'a mut dyn FnMut(Token<'_>)) -> Self {
+        let is_taken = vec![false; buffers.count()];
+        Self { buffers, is_taken, out }
+    }
+
+    pub(super) fn put(&mut self, token: Token<'_>) {
+        (self.out)(token);
     }
 
     /// Takes the buffer to which a marker refers.
-    pub(super) fn buffer(&mut self, marker: &Json) -> Result<Bytes, String> {
-        let index = marker.get("v").and_then(Json::as_number::<usize>);
-        let buffer = index.and_then(|index| self.buffers.get_mut(index)?.take());
-        buffer.ok_or_else(|| "a marker's buffer is missing or shared".to_owned())
+    pub(super) fn buffer(&mut self, marker: Value<'_>) -> Result<Bytes, String> {
+        let index = marker.get("v").and_then(Value::number::<usize>);
+        let index = index.filter(|index| self.is_taken.get(*index) == Some(&false));
+        let index = index.ok_or("a marker's buffer is missing or shared")?;
+        self.is_taken[index] = true;
+        Ok(self.buffers.get(index))
     }
 
-    pub(super) fn text(&mut self, value: &Json) -> Result<Bytes, String> {
-        match value {
-            Json::Text(text) => Ok(text.clone()),
-            _ if is_text(value) => {
-                let text = self.buffer(value)?;
-                check_text(&text)?;
-                Ok(text)
-            }
-            _ => Err("a required text is missing".to_owned()),
+    pub(super) fn text(&mut self, value: Option<Value<'_>>) -> Result<Bytes, String> {
+        let value = value
+            .filter(|value| is_text(*value))
+            .ok_or("a required text is missing")?;
+        if let Some(text) = value.text() {
+            return Ok(text);
         }
+        let text = self.buffer(value)?;
+        check_text(&text)?;
+        Ok(text)
     }
 
     /// Writes a value that lies inside `depth` others.
-    pub(super) fn write(&mut self, value: &Json, depth: usize, out: &mut Vec<u8>) -> Result<(), String> {
+    pub(super) fn write(&mut self, value: Value<'_>, depth: usize) -> Result<(), String> {
         if depth > DEPTH {
             return Err(format!("a value is nested more than {DEPTH} levels deep (DEPTH)"));
         }
-        match (kind_of(value), value) {
-            (Some(kind), _) => self.marker(kind, value, depth, out)?,
-            (None, Json::Array(items)) => self.items(items, depth, out)?,
-            (None, Json::Object(fields)) => self.fields(fields, depth, out)?,
-            (None, scalar) => scalar.write(out),
+        match value.kind() {
+            Kind::Array => self.items(value.items().into_iter().flatten(), depth),
+            Kind::Object => match marker_of(value) {
+                Some(kind) => self.marker(&kind, value, depth),
+                None => self.fields(value.fields().into_iter().flatten(), depth),
+            },
+            Kind::Null | Kind::Bool | Kind::Number | Kind::Text => {
+                self.put(Token::Scalar(value));
+                Ok(())
+            }
         }
+    }
+
+    /// Writes entries with commas between them.
+    fn list<T>(
+        &mut self,
+        [open, close]: [&str; 2],
+        entries: impl Iterator<Item = T>,
+        write: impl Fn(&mut Self, T) -> Result<(), String>,
+    ) -> Result<(), String> {
+        self.put(Token::Literal(open));
+        for (index, entry) in entries.enumerate() {
+            if index > 0 {
+                self.put(Token::Literal(","));
+            }
+            write(self, entry)?;
+        }
+        self.put(Token::Literal(close));
         Ok(())
     }
 
-    fn items(&mut self, items: &[Json], depth: usize, out: &mut Vec<u8>) -> Result<(), String> {
-        out.push(b'[');
-        for item in items {
-            separate(out);
-            self.write(item, depth + 1, out)?;
-        }
-        out.push(b']');
-        Ok(())
+    fn items<'v>(&mut self, items: impl Iterator<Item = Value<'v>>, depth: usize) -> Result<(), String> {
+        self.list(["[", "]"], items, |decoder, item| decoder.write(item, depth + 1))
     }
 
-    fn fields(&mut self, fields: &[(Bytes, Json)], depth: usize, out: &mut Vec<u8>) -> Result<(), String> {
-        out.push(b'{');
-        for (key, value) in fields {
-            write_key(key, out);
-            self.write(value, depth + 1, out)?;
-        }
-        out.push(b'}');
-        Ok(())
+    /// Writes an object. Each key must be text.
+    fn fields<'v>(&mut self, fields: impl Iterator<Item = [Value<'v>; 2]>, depth: usize) -> Result<(), String> {
+        self.list(["{", "}"], fields, |decoder, [key, value]| {
+            decoder.write(key, depth)?;
+            decoder.put(Token::Literal(":"));
+            decoder.write(value, depth + 1)
+        })
     }
 
-    fn marker(&mut self, kind: &[u8], marker: &Json, depth: usize, out: &mut Vec<u8>) -> Result<(), String> {
+    fn marker(&mut self, kind: &[u8], marker: Value<'_>, depth: usize) -> Result<(), String> {
         let invalid = || {
             format!(
                 "the marker {} is unknown or invalid",
@@ -102,90 +122,87 @@ impl Decoder {
             )
         };
         let content = marker.get("v").ok_or_else(invalid)?;
-        match (kind, content) {
-            (b"bytes" | b"bytearray", _) => write_base64(&self.buffer(marker)?, out),
-            (b"str", _) => write_text(&self.text(marker)?, out),
-            (b"int", Json::Text(hex)) => out.extend(integer(hex).ok_or_else(invalid)?.bytes()),
-            (b"float", Json::Text(name)) if matches!(&name[..], b"nan" | b"inf" | b"-inf") => content.write(out),
-            (b"decimal" | b"uuid" | b"date" | b"time" | b"datetime" | b"path" | b"enum", Json::Text(_))
-            | (b"enum" | b"handle" | b"generator", Json::Number(_)) => content.write(out),
-            (b"fraction", Json::Array(parts)) if parts.len() == 2 && parts.iter().all(exceeds_fraction_bits) => {
-                return Err(format!("a fraction has more than {FRACTION_BITS} bits (FRACTION_BITS)"));
+        match (kind, content.kind()) {
+            (b"bytes" | b"bytearray", _) => {
+                let bytes = self.buffer(marker)?;
+                self.put(Token::Base64(&bytes));
             }
-            (b"complex" | b"fraction", Json::Array(parts)) if parts.len() == 2 => self.items(parts, depth, out)?,
-            (b"tuple" | b"set" | b"frozenset", Json::Array(items)) => self.items(items, depth, out)?,
-            (b"dataclass" | b"namedtuple", Json::Object(fields)) => self.fields(fields, depth, out)?,
-            (b"dict", Json::Array(pairs)) => {
-                let pairs: Option<Vec<_>> = pairs.iter().map(|pair| pair.as_array()?.try_into().ok()).collect();
-                self.dict(&pairs.ok_or_else(invalid)?, depth, out)?;
+            (b"str", _) => {
+                let text = self.text(Some(marker))?;
+                self.put(Token::Text(&text));
             }
-            (b"timedelta", Json::Array(parts)) => out.extend(seconds(parts).ok_or_else(invalid)?.bytes()),
+            (b"int", _) => self.put(Token::Integer(
+                &content.text().filter(|hex| is_hex(hex)).ok_or_else(invalid)?,
+            )),
+            (b"float", _) if matches!(content.text().as_deref(), Some(b"nan" | b"inf" | b"-inf")) => {
+                self.put(Token::Scalar(content));
+            }
+            (b"decimal" | b"uuid" | b"date" | b"time" | b"datetime" | b"path" | b"enum", Kind::Text)
+            | (b"enum" | b"handle" | b"generator", Kind::Number) => self.put(Token::Scalar(content)),
+            (b"complex" | b"fraction", _) => {
+                let parts = content.tuple::<2>().ok_or_else(invalid)?;
+                if kind == b"fraction" && parts.into_iter().all(exceeds_fraction_bits) {
+                    return Err(format!("a fraction has more than {FRACTION_BITS} bits (FRACTION_BITS)"));
+                }
+                self.items(parts.into_iter(), depth)?;
+            }
+            (b"tuple" | b"set" | b"frozenset", _) => self.items(content.items().ok_or_else(invalid)?, depth)?,
+            (b"dataclass" | b"namedtuple", _) => self.fields(content.fields().ok_or_else(invalid)?, depth)?,
+            (b"dict", _) => {
+                let pairs = content.items().ok_or_else(invalid)?.map(Value::tuple::<2>);
+                let has_text_keys = pairs
+                    .clone()
+                    .try_fold(true, |so_far, pair| Some(is_text(pair?[0]) && so_far));
+                // Other keys need pairs, because 1 and "1" would collide in an object.
+                if has_text_keys.ok_or_else(invalid)? {
+                    self.fields(pairs.flatten(), depth)?;
+                } else {
+                    self.list(["[", "]"], pairs.flatten(), |decoder, pair| {
+                        decoder.items(pair.into_iter(), depth)
+                    })?;
+                }
+            }
+            (b"timedelta", _) => self.put(Token::Literal(&seconds(content).ok_or_else(invalid)?)),
             (b"ndarray" | b"npscalar", _) => {
                 let (dtype, shape) = marker.get("dtype").zip(marker.get("shape")).ok_or_else(invalid)?;
                 let data = self.buffer(marker)?;
-                if let Some(numbers) = dtype.as_text().and_then(Numbers::of) {
-                    return numbers.write(shape, &data, out);
-                }
-                out.push(b'{');
-                for (key, value) in [(b"dtype", dtype), (b"shape", shape)] {
-                    write_key(key, out);
-                    self.write(value, depth + 1, out)?;
-                }
-                write_key(b"data", out);
-                write_base64(&data, out);
-                out.push(b'}');
+                self.array(dtype, shape, data, depth)?;
             }
             _ => return Err(invalid()),
         }
         Ok(())
     }
 
-    /// Writes an object if all keys are text. Otherwise it writes pairs, because the keys 1 and "1" would collide.
-    fn dict(&mut self, pairs: &[&[Json; 2]], depth: usize, out: &mut Vec<u8>) -> Result<(), String> {
-        if pairs.iter().all(|[key, _]| is_text(key)) {
-            out.push(b'{');
-            for [key, value] in pairs {
-                write_key(&self.text(key)?, out);
-                self.write(value, depth + 1, out)?;
-            }
-            out.push(b'}');
-        } else {
-            out.push(b'[');
-            for pair in pairs {
-                separate(out);
-                self.items(*pair, depth, out)?;
-            }
-            out.push(b']');
+    fn array(&mut self, dtype: Value<'_>, shape: Value<'_>, data: Bytes, depth: usize) -> Result<(), String> {
+        if let Some(numbers) = dtype.text().and_then(|dtype| Numbers::of(&dtype)) {
+            self.put(Token::Array(&Array::new(numbers, shape, data)?));
+            return Ok(());
         }
+        self.put(Token::Literal(r#"{"dtype":"#));
+        self.write(dtype, depth + 1)?;
+        self.put(Token::Literal(r#","shape":"#));
+        self.write(shape, depth + 1)?;
+        self.put(Token::Literal(r#","data":"#));
+        self.put(Token::Base64(&data));
+        self.put(Token::Literal("}"));
         Ok(())
     }
 }
 
-fn write_base64(bytes: &[u8], out: &mut Vec<u8>) {
-    out.push(b'"');
-    out.extend_from_slice(STANDARD.encode(bytes).as_bytes());
-    out.push(b'"');
+fn is_hex(number: &[u8]) -> bool {
+    let digits = number.strip_prefix(b"-").unwrap_or(number);
+    !digits.is_empty() && digits.iter().all(u8::is_ascii_hexdigit)
 }
 
-fn integer(hex: &[u8]) -> Option<String> {
-    let (sign, digits) = hex.strip_prefix(b"-").map_or(("", hex), |digits| ("-", digits));
-    if digits.len() <= CONVERTED_DIGITS_MAX {
-        return integers::convert::<16, 10>(hex);
-    }
-    let is_valid = digits.iter().all(u8::is_ascii_hexdigit);
-    is_valid.then(|| format!("\"{sign}0x{}\"", String::from_utf8_lossy(digits)))
-}
-
-fn exceeds_fraction_bits(part: &Json) -> bool {
-    let hex = part.get("v").and_then(Json::as_text).unwrap_or_default();
-    hex.strip_prefix(b"-").unwrap_or(hex).len() * 4 > FRACTION_BITS
+fn exceeds_fraction_bits(part: Value<'_>) -> bool {
+    let hex = part.get("v").and_then(Value::text).unwrap_or_default();
+    hex.strip_prefix(b"-").unwrap_or(&hex).len() * 4 > FRACTION_BITS
 }
 
 /// The exact length of a `timedelta`.
-fn seconds(parts: &[Json]) -> Option<String> {
-    let [days, seconds, micros] = parts else { return None };
-    let number = |part: &Json| part.as_number::<i64>().map(i128::from);
-    let total = (number(days)? * SECONDS_PER_DAY + number(seconds)?) * MICROS_PER_SECOND + number(micros)?;
+fn seconds(parts: Value<'_>) -> Option<String> {
+    let [days, seconds, micros] = parts.tuple::<3>()?.map(|part| part.number::<i64>().map(i128::from));
+    let total = (days? * SECONDS_PER_DAY + seconds?) * MICROS_PER_SECOND + micros?;
     let sign = if total < 0 { "-" } else { "" };
     let text = format!(
         "{sign}{}.{:06}",

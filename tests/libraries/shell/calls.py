@@ -11,6 +11,7 @@ EVERY_BYTE = bytes(range(256))
 
 
 def check_methods(client: Client) -> None:
+    assert b"subtract(int64 a, int64 b) -> int64\n" in client.run("--methods")[0]
     names = {line.partition(b"(")[0] for line in client.run("--methods")[0].splitlines()}
     assert {b"subtract", b"say", b"copy"} <= names, names
 
@@ -25,6 +26,11 @@ def check_arguments(client: Client) -> None:
     (client.site.folder / "a=b").write_bytes(EVERY_BYTE)
     equal(client.call("raw", "data@a=b"), EVERY_BYTE)
     equal(client.call("raw", "@/dev/stdin", stdin=EVERY_BYTE), EVERY_BYTE)
+    client.site.write("five.json", "5\n")
+    equal(client.call("subtract", "a:=@five.json", "b:=@-", stdin=b"3"), b"2\n")
+    output, errors = client.run("--call", "say", "to=@five.json")
+    assert output == b"@five.json\n" and "write to@five.json" in errors, (output, errors)
+    equal(client.run("--call", "say", "to=@nobody")[1], "")
 
 
 def check_results(client: Client) -> None:
@@ -118,6 +124,7 @@ with Site() as site:
         check_handles(client)
         check_hit_options(client)
         check_plain_requests(client)
+    equal(Client(site, "--pool", "cpp").call("price"), b"19.99\n")
     check_unsigned_integers(Client(site, "--pool", "cpp"))
     check_usage_errors(client)
     check_invalid_replies(site)
