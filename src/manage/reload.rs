@@ -168,7 +168,7 @@ fn require_success(name: &str, processes: &[Reloaded], reload: &ReloadOptions) -
         && reload.hosts.is_none()
     {
         format!(
-            "no request has succeeded on the new servers of {name} within {limit}; raise --wait, and if the pool is idle or the host \
+            "no Hit has succeeded on the new servers of {name} within {limit}; raise --wait, and if the pool is idle or the host \
              is drained, send one meanwhile: {} client --on {name} --pool {} REQUEST (or --call METHOD)",
             shell::zhit(),
             tried.pool
@@ -213,7 +213,7 @@ fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<
             return Ok(processes);
         }
         let trial = if open.outcome == Outcome::OnTrial && !open.is_settling {
-            "a successful request on the new server of "
+            "a successful Hit on the new server of "
         } else {
             ""
         };

@@ -95,7 +95,7 @@ wire_enum! {
         Refused = 0,
         /// It has not read the layout yet, or its new servers are starting.
         Pending = 1,
-        /// The new servers run alongside the old ones until a request succeeds on the new version.
+        /// The new servers run alongside the old ones until a Hit succeeds on the new version.
         OnTrial = 2,
         /// It runs an older release that does not know this command.
         TooOld = 3,

@@ -118,7 +118,7 @@ fn trials(worker: &PongWorker) -> Option<String> {
     let tried = all.filter(|process| process.state == ProcessState::OnTrial);
     let tried: Vec<String> = tried.map(|process| format!("pid {}", process.pid)).collect();
     let text = format!(
-        "a new server is on trial until a request succeeds there: {}",
+        "a new server is on trial until a Hit succeeds there: {}",
         some_of(&tried)
     );
     (!tried.is_empty()).then_some(text)
