@@ -59,7 +59,7 @@ fn a_download_replaces_its_file_only_on_success() {
 }
 
 #[test]
-fn only_a_result_that_fits_an_empty_stream_empties_the_file() {
+fn into_truncates_the_file_only_if_the_result_can_mean_an_empty_stream() {
     let host = Host::serving(1, &["--", "sh", "-c", "cat \"$ROOM/reply\""]);
     let file = host.room().join("out").display().to_string();
     for (values, code, content) in [(["false", "-1", "42"], 1, "old"), (["null", "true", "0"], 0, "")] {
@@ -116,7 +116,7 @@ fn an_endless_reply_of_a_plain_program_is_refused() {
 }
 
 #[test]
-fn a_socket_names_the_pool_that_serves_it_now() {
+fn a_socket_path_selects_the_pool_that_currently_serves_it() {
     let mut host = Host::new();
     host.start_broker(&[]);
     let socket = host.room().join("app.sock").display().to_string();
@@ -149,7 +149,7 @@ fn a_socket_names_the_pool_that_serves_it_now() {
 }
 
 #[test]
-fn exit_status_tells_the_programs_failures_from_zhits() {
+fn exit_status_distinguishes_program_failures_from_zhit_failures() {
     let host = Host::serving(1, &["--", "sh"]);
     for (words, code) in [
         (&["true"][..], 0),
