@@ -188,7 +188,8 @@ fn a_long_list_is_printed_without_a_tree_of_its_values() {
     let count = 1_500_000;
     let list = format!("[{}0]", "0,".repeat(count));
     fs::write(host.room().join("reply"), format!("{{\"value\":{list}}}\n")).unwrap();
-    // The client cannot exit while its output is unread. A tree would need 40 bytes for each number.
+    // The client cannot exit while its output is unread, so its memory can still be measured. Parsing the list into a
+    // tree would take 40 bytes per number.
     let script = "mkfifo pipe; zhit client --call list > pipe & exec < pipe
         head -c 1 > /dev/null; awk '/VmHWM/ { print $2 }' /proc/$!/status; cat > /dev/null; wait $!";
     let peak_kib: usize = shell(&host, script).code(0).text().trim().parse().unwrap();
