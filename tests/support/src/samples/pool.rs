@@ -232,6 +232,17 @@ fn broadcasts() -> Vec<Sample> {
             }),
         ),
         sample(
+            "ANSWER.without-command",
+            Message::Answer(Answer {
+                id,
+                member,
+                path: path(),
+                status: Some(Status::Ok),
+                is_without_command: true,
+                ..Answer::default()
+            }),
+        ),
+        sample(
             "ANSWER.failed-servers",
             Message::Answer(Answer {
                 id,
