@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use support::rng::Rng;
 use zhit_core::diagnosis::Symptom;
-use zhit_core::fleet::{ServerId, TemplateId};
+use zhit_core::fleet::{HitEvent, ServerId, TemplateId};
 use zhit_core::protocol::message::{Outcome, ProcessState};
 use zhit_core::protocol::{Incarnation, Moment, SocketFraming, Status, Timing, WorkerId};
 
@@ -292,7 +292,7 @@ impl World {
         match self.rng.within(0..10) {
             0..3 => {
                 claim.report_output(now(), true);
-                claim.report_success();
+                claim.judge(HitEvent::Successes(1));
                 self.hits.insert(slot, (stream, claim));
             }
             3 => {
@@ -333,7 +333,7 @@ impl World {
             self.observe(false);
             if let Some(connecting) = self.servers.connect(1) {
                 let (_, claim) = connecting.into_parts();
-                claim.report_success();
+                claim.judge(HitEvent::Successes(1));
             }
         }
         assert_eq!(self.servers.condition().renewal.0, Outcome::Done);
