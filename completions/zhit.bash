@@ -164,7 +164,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__broadcast)
-            opts="-S -h -V --cluster --host --key --layout --pool --all --to --except --dry-run --expect --stream --cancel --batch --stop-after --allow-none --timeout --fold --format --json --progress --joblog --interval --liveness --patience --help --version"
+            opts="-S -h -V --cluster --host --key --layout --pool --all --to --except --dry-run --expect --strict --stream --cancel --batch --stop-after --allow-none --timeout --fold --format --json --progress --joblog --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -330,7 +330,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__client)
-            opts="-h -V --cluster --host --key --layout --lines --replay --pool --on --wait --timeout --ttl --label --route --format --json --exit-status --progress --wide-pipes --local --builtin --handler --framing --kill-memory --request-end --reply-end --fail-on-stderr --init --interrupt --exit-wait --add-newline --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --methods --call --new --object --last --into --hold --open --hit --close --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --lines --replay --pool --on --wait --timeout --ttl --label --route --format --json --exit-status --progress --wide-pipes --local --builtin --handler --framing --kill-memory --request-end --reply-end --fail-on-stderr --init --interrupt --exit-wait --add-newline --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --methods --call --new --object --last --into --no-empty --hold --open --hit --close --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

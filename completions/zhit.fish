@@ -188,6 +188,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-network -d 'L
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l ignore-chmod -d 'Make changes to file modes, owners and timestamps in the sandbox succeed without any effect'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l methods -d 'List the methods of a C, C++ or Python server'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l last -d 'Close the instance of a shared Hit after this call'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l no-empty -d 'With --into, fail and keep the file if the method produces no bytes'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l hold -d 'Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l open -d 'Open a Hit for other commands, and print its KEY'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -s h -l help -d 'Print help (see more with \'--help\')'
@@ -216,6 +217,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l liveness -d 'Num
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l all -d 'Ask the workers of all pools'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l dry-run -d 'List the workers that would be asked, and run nothing'
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l strict -d 'Count a worker without --on-broadcast or --broadcast-to-server as failed'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stream -d 'Print lines as they are written, with no output limit; Ctrl-C then cancels the broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l allow-none -d 'Succeed even if no worker matches'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s S -d 'Exit with the largest exit code of the workers\' commands instead of 1'
@@ -279,7 +281,7 @@ raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l replay-with -d 'For the same keeper: the command that crash reports name before the path of a record' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l start-wait -d 'For the same keeper: how long a caller waits for a server to wake when none is running' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 10s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l timeout -d 'Deadline for each request [default: the layout\'s, or 30s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l timeout -d 'Deadline for each request on this socket [default: the layout\'s, or 30s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l label -d 'Name for the Hit, shown in zhit ping --hits and in logs' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l mode -d 'Permissions of the socket, as for chmod [default: 600]' -r
