@@ -10,9 +10,10 @@ fn commands_from_outside_find_the_only_host_that_knows_their_key() {
         host.wait_for_slots(1);
     }
     site.0.wait_until_connected();
-    let ann = site.guest("ann", "operator: true");
+    // With this name, the search begins at alpha, and so meets beta again before it reaches gamma.
+    let laptop = site.guest("laptop", "operator: true");
     site.0.hosts[2].zhit(&["reload"]).run().code(0);
-    let shown = ann.zhit(&["ping", "beta"]).run().code(0).text();
+    let shown = laptop.zhit(&["ping", "beta"]).run().code(0).text();
     assert!(shown.starts_with("beta  broker"), "{shown}");
     site.0.stop();
 }
