@@ -26,8 +26,8 @@ pub(super) struct CallArgs {
     methods: bool,
     /// Call a method with name=TEXT, name:=JSON or name@FILE
     ///
-    /// Each REQUEST is an argument, and its first separator decides the type. name@FILE sends bytes, one name@- streams stdin,
-    /// and name:=@FILE reads JSON from a file. Omit the name for a positional argument, as in :=6.
+    /// Each REQUEST is an argument, and its first separator decides the type. name@FILE sends bytes, one name@- streams
+    /// stdin, and name:=@FILE reads JSON from a file. Omit the name for a positional argument, as in :=6.
     ///
     /// Text prints with a final newline, bytes print exactly, null prints nothing, and other values print as one line of JSON. A generator
     /// prints each item. An exception goes to stderr, and the exit code is 1.

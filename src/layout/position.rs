@@ -19,6 +19,9 @@ use super::kind::visit_scalars;
 /// A line and a column, from 1.
 type Position = (usize, usize);
 
+/// What a [`Step`] returns.
+type Found = Option<Position>;
+
 /// The position of the value under each path of keys. If a path's last keys are missing because the entry inherits them
 /// through a merge key, its position is the entry's.
 pub(super) fn of_values(document: serde_yaml::Deserializer<'_>, paths: &[&[String]]) -> Vec<Option<Position>> {
@@ -53,7 +56,7 @@ impl<'k> Wanted<'k> {
     fn pass<E>(
         &mut self,
         key: &str,
-        mut run: impl FnMut(Step<'_, 'k>) -> Result<Option<Option<Position>>, E>,
+        mut run: impl FnMut(Step<'_, 'k>) -> Result<Option<Found>, E>,
     ) -> Result<Option<()>, E> {
         let Some(child) = self.children.get_mut(key) else {
             return Ok(run(Step::Skip)?.map(drop));
@@ -126,7 +129,7 @@ enum Step<'a, 'k> {
 }
 
 impl<'de> DeserializeSeed<'de> for Step<'_, '_> {
-    type Value = Option<Position>;
+    type Value = Found;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
         match self {
@@ -142,7 +145,7 @@ impl<'de> DeserializeSeed<'de> for Step<'_, '_> {
 struct Locate;
 
 impl<'de> Visitor<'de> for Locate {
-    type Value = Option<Position>;
+    type Value = Found;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a value")

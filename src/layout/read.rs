@@ -63,7 +63,7 @@ pub fn parse_checked(
     if text.contains('*') {
         weight::check(source)?;
     }
-    // Only messages need a second pass over a document. This parser follows the first one, so it reads each at most once.
+    // Only messages need a second pass over a document. This parser follows the first, and reads each at most once.
     let mut second_pass = serde_yaml::Deserializer::from_str(text).enumerate();
     for (number, document) in serde_yaml::Deserializer::from_str(text).enumerate() {
         // An empty document, such as after a `---` at the end of the file, is not a layout.

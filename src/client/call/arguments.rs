@@ -83,7 +83,7 @@ impl Arguments {
         Ok(())
     }
 
-    /// Returns a warning for a word such as `name=@FILE`, with which curl and HTTPie send a file.
+    /// Returns a warning for a word such as `name=@FILE`, with which curl sends a file.
     pub fn file_warning(word: &OsStr, is_file: impl Fn(&Path) -> bool) -> Option<String> {
         let (name, path) = word.to_str()?.split_once("=@")?;
         let is_text = !name.contains(['=', '@']) && !name.ends_with(':');

@@ -49,7 +49,8 @@ impl Converter {
         lock(&self.conversation)
     }
 
-    /// Starts on the next part of a reply, after the previous part's [`Event::Done`]. A thread wakes `waker` for each event.
+    /// Starts on the next part of a reply, after the previous part's [`Event::Done`].
+    /// A thread wakes `waker` for each event.
     pub(super) fn start(&mut self, now: Moment, bytes: Bytes, end: Option<Status>, waker: &Waker) -> io::Result<()> {
         if self.conversation().is_quick(&bytes, end.is_some()) {
             let mut events = Vec::new();

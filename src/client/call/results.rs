@@ -52,11 +52,14 @@ impl Results {
     }
 
     pub(super) fn on_piece(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.arrival = match self.arrival {
-            Arrival::Unwanted => return Err("it has pieces, which only --into accepts".to_owned()),
-            Arrival::Bytes => Arrival::Bytes,
-            _ if bytes.is_empty() => Arrival::EmptyPieces,
-            _ => Arrival::Bytes,
+        if self.arrival == Arrival::Unwanted {
+            return Err("it has pieces, which only --into accepts".to_owned());
+        }
+        let has_bytes = self.arrival == Arrival::Bytes || !bytes.is_empty();
+        self.arrival = if has_bytes {
+            Arrival::Bytes
+        } else {
+            Arrival::EmptyPieces
         };
         Ok(())
     }
@@ -92,8 +95,8 @@ impl Results {
             if is_bytes(value) {
                 return self.download(value, decoder);
             }
-            // A method that streams an empty file sends no piece, and may report success or a count of 0. Any other result, such as
-            // false or -1, must not empty the file.
+            // A method that streams an empty file sends no piece, and may report success or a count of 0. Any other
+            // result, such as false or -1, must not empty the file.
             if !matches!(value.written, b"null" | b"true" | b"0") {
                 self.arrival = Arrival::OtherValues;
             }

@@ -1,4 +1,5 @@
-//! Adds the types of a Python class to its signatures, in the notation of C servers: `repeat(text word, int64 times=...) -> text[]`.
+//! Adds the types of a Python class to its signatures, in the notation of C servers:
+//! `repeat(text word, int64 times=...) -> text[]`.
 
 use std::collections::{HashMap, HashSet};
 

@@ -359,7 +359,7 @@ fn batches_grow_only_while_they_are_quick() {
         let mut batch = Batch::first(now);
         let sizes = (0..24).map(|round| {
             let items = batch.items;
-            now = now + Duration::from_millis(delay_ms + items * item_ms(round));
+            now += Duration::from_millis(delay_ms + items * item_ms(round));
             batch = batch.next(now);
             items
         });

@@ -1,4 +1,5 @@
-//! Checks the values of a reply, and passes them on as plain JSON without markers. `man/source/notes/client.txt` lists the forms.
+//! Checks the values of a reply, and passes them on as plain JSON without markers.
+//! `man/source/notes/client.txt` lists the forms.
 
 use bytes::Bytes;
 use zhit_core::text::quoted;

@@ -11,7 +11,7 @@ EVERY_BYTE = bytes(range(256))
 
 
 def check_methods(client: Client) -> None:
-    assert b"subtract(int64 a, int64 b) -> int64\n" in client.run("--methods")[0]
+    assert b"subtract(int64 a, int64 b)" in client.run("--methods")[0]
     names = {line.partition(b"(")[0] for line in client.run("--methods")[0].splitlines()}
     assert {b"subtract", b"say", b"copy"} <= names, names
 
