@@ -14,7 +14,7 @@ use crate::protocol::limits::{
     BROKER_REPLACED_WITHIN, FIRST_CREDIT_BYTES, INTERVAL, LIVENESS, PATIENCE, TTL, WINDOW_BYTES,
 };
 use crate::protocol::message::{
-    Close, CloseReason, Message, Opened, ProcessIdentity, RefusalReason, WorkState, Working,
+    Close, CloseReason, Message, Opened, ProcessIdentity, RefusalReason, Stall, WorkState, Working,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::{Route, Routing};
@@ -725,7 +725,12 @@ impl Session {
             _ => {}
         }
         if self.request_deadline().is_some_and(|at| at <= now) {
-            self.end_early(Outcome::Deadline, out);
+            if self.config.is_listener && self.exchange.replies.is_backed_up() {
+                // The slot could not end the request in time, because its program is waiting for the caller to read.
+                self.on_too_slow(Stall::Reply, self.answered() + 1, out);
+            } else {
+                self.end_early(Outcome::Deadline, out);
+            }
         }
         self.flush(now, out);
     }

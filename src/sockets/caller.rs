@@ -247,6 +247,10 @@ impl Caller {
             self.close();
         }
         session.on_tick(now, out);
+        if session.outcome().is_some() && !self.is_over() {
+            // The tick may have ended the session. No further turn is due then, unless the client reads.
+            self.give_replies(session);
+        }
         // Deliver all replies to the client before telling it why the Hit ended.
         let (unread, ..) = session.buffered();
         if session.outcome().is_some() && !self.is_over() && (unread == 0 || self.stream.is_broken()) {

@@ -333,7 +333,7 @@ impl Stall {
             Self::Request => {
                 "the caller was too slow: it had not ended its request after the deadline and the grace period"
             }
-            Self::Reply => "the caller was too slow: it had not read its reply after the deadline and the grace period",
+            Self::Reply => "the caller was too slow: it left its reply unread after the deadline had passed",
         }
     }
 }

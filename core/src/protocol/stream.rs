@@ -654,6 +654,11 @@ impl Receiver {
         self.inbox.pop_front_if(|piece| fits(piece))
     }
 
+    /// Whether the reader is at least half a window behind.
+    pub const fn is_backed_up(&self) -> bool {
+        self.position - self.consumed >= self.window / 2
+    }
+
     /// Drops the pieces of this message and of later ones. Returns whether there were any.
     pub fn drop_from(&mut self, seq: u64) -> bool {
         let before = self.inbox.len();

@@ -194,7 +194,7 @@ impl Session {
 
     /// Gives up a caller that has stalled after request `seq` missed its deadline (rule D1). The unread reply is invalid
     /// and may be megabytes long, so the caller gets only the reason. An incomplete request still gets its failure.
-    fn on_too_slow(&mut self, stall: Stall, seq: u64, out: &mut Outbox) {
+    pub(super) fn on_too_slow(&mut self, stall: Stall, seq: u64, out: &mut Outbox) {
         let is_cut = stall == Stall::Reply && self.exchange.replies.drop_from(seq);
         self.end_early(Outcome::Lost(Lost::TooSlow(stall)), out);
         if is_cut && let Phase::Ended { ledger, .. } = &mut self.phase {

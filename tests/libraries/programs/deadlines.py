@@ -35,9 +35,9 @@ listen   program  trickle
 listen   server   unread prompt
 tcp      program  pause
 tcp      server   trickle unread
-remote   program  pause trickle prompt
+remote   program  pause trickle unread prompt
 remote   server   unread hang
-session  program  pause prompt
+session  program  pause unread prompt
 session  server   unread
 resumed  lines    trickle
 resumed  server   unread

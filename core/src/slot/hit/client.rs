@@ -146,6 +146,9 @@ impl Hit {
                 }
             }
             Message::Close(Close { ack, reason, .. }) => {
+                if *reason == CloseReason::Abandoned {
+                    self.note_blocked_reply(now);
+                }
                 self.replies.on_ack(now, *ack, false)?;
                 match reason {
                     CloseReason::Done | CloseReason::Abandoned => self.end_for_client(out),

@@ -92,6 +92,16 @@ impl Hit {
         }
     }
 
+    /// Records that the caller was too slow if its unread reply still blocks the handler after the deadline. A program may
+    /// stay blocked for its whole grace, and a listener that proxies the caller gives up before then.
+    pub(super) fn note_blocked_reply(&mut self, now: Moment) {
+        let running = self.running().zip(self.timeout());
+        let is_late = running.is_some_and(|((_, started_at, _), timeout)| now.since(started_at) >= timeout);
+        if self.client.is_listener && is_late && self.output_room() == 0 {
+            self.client.overdue = Some(Overdue::TooSlow(Stall::Reply));
+        }
+    }
+
     /// Ends the Hit without blaming its handler. The note is empty unless the caller was too slow.
     pub(super) fn end_for_client(&mut self, out: &mut Vec<Action>) {
         let note = self.too_slow().map_or("", Stall::describe);
