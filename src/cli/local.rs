@@ -82,6 +82,7 @@ fn run_in(
             timeout_default: None,
             kill_memory: options.kill_memory,
             adds_newline: settings.worker.adds_newline,
+            fails_on_stderr: settings.program.fails_on_stderr,
         },
         guests: BTreeSet::new(),
     };

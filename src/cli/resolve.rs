@@ -111,6 +111,7 @@ pub(super) fn worker_options(
             timeout_default: None,
             kill_memory: settings.upkeep.kill_memory,
             adds_newline: settings.worker.adds_newline,
+            fails_on_stderr: settings.program.fails_on_stderr,
             doubts: doubts.into_iter().map(|(_, warning)| warning).collect(),
         },
     })

@@ -35,11 +35,10 @@ const OMITTED: [&str; 4] = [
 ];
 
 /// The settings that the fixed part of the text covers for every pool. Do not add to this list.
-const FIXED_FOR_POOLS: [&str; 22] = [
+const FIXED_FOR_POOLS: [&str; 21] = [
     "warm",
     "request_end",
     "reply_end",
-    "fail_on_stderr",
     "slots",
     "grace",
     "on_broadcast",
@@ -92,7 +91,8 @@ fn newer_settings(name: &str, pool: &Pool) -> String {
     let mut lines = Vec::new();
     for setting in pool.settings.given() {
         let is_fixed_for_server = pool.handler.is_started_server() && FIXED_FOR_SERVERS.contains(&setting.name);
-        if !is_fixed_for_server && !FIXED_FOR_POOLS.contains(&setting.name) {
+        let is_in_marks = setting.name == "fail_on_stderr" && matches!(pool.handler, Handler::Coprocess { .. });
+        if !is_fixed_for_server && !is_in_marks && !FIXED_FOR_POOLS.contains(&setting.name) {
             let value = setting.exact_value(&pool.settings);
             lines.push(format!("\n{name}.{}: {value}", setting.name));
         }

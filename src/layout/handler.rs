@@ -309,6 +309,11 @@ impl Handler {
     /// # Errors
     /// If one of them cannot work with this handler.
     pub fn set_lifecycle(&mut self, settings: &Settings) -> Result<(), String> {
+        if settings.program.fails_on_stderr && !self.can_fail_on_stderr() {
+            let text = "cannot use --fail-on-stderr (fail_on_stderr in the layout): it works only with a program that starts \
+                        for each request or has --request-end or --reply-end; remove it";
+            return Err(text.to_owned());
+        }
         if let Self::Coprocess { framing, lifecycle, .. } = self {
             *lifecycle = Arc::new(Lifecycle::new(settings, Some(framing))?);
         } else {
@@ -318,6 +323,15 @@ impl Handler {
             return Ok(());
         }
         refuse_limits(settings)
+    }
+
+    fn can_fail_on_stderr(&self) -> bool {
+        match self {
+            Self::Command(_) | Self::Shell(_) => true,
+            // A flag does not change the marks of a pool's handler.
+            Self::Coprocess { framing, .. } => matches!(framing, Ends::Marked(marks) if marks.fails_on_stderr),
+            Self::Builtin(_) | Self::Server(_) => false,
+        }
     }
 
     /// How a co-process is kept for later Hits, or `None` if it is not reused.

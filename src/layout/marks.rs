@@ -25,7 +25,7 @@ impl Marks {
     /// The placeholder for the request's exit code.
     pub const STATUS: &str = "{status}";
 
-    /// Combines the flags or keys. Returns `None` if none of them is set.
+    /// Combines the flags or keys. Returns `None` if neither end is set.
     ///
     /// # Errors
     /// If the end of a reply could never be found, or would be ambiguous.
@@ -35,12 +35,7 @@ impl Marks {
         fails_on_stderr: bool,
     ) -> Result<Option<Self>, String> {
         if request_end.is_none() && reply_end.is_none() {
-            let text = "cannot use --fail-on-stderr alone: it is for interactive programs; add --request-end (request_end in the layout)";
-            return if fails_on_stderr {
-                Err(text.to_owned())
-            } else {
-                Ok(None)
-            };
+            return Ok(None);
         }
         let reply_end = reply_end.unwrap_or_else(|| Self::MARK.to_owned());
         let command = request_end.as_deref().unwrap_or_default();

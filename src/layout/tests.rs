@@ -340,6 +340,15 @@ fn layouts_keep_the_digests_that_releases_computed() {
     }
 }
 
+#[test]
+fn fail_on_stderr_changes_the_digest_of_a_program_that_starts_for_each_request() {
+    let digest = |is_set: bool| {
+        let text = format!("cluster: a\npools: {{b: {{handler: [bc], fail_on_stderr: {is_set}}}}}");
+        parse("l", &text, None).unwrap().digest()
+    };
+    assert_ne!(digest(true), digest(false));
+}
+
 /// No layout can express this yet. It simulates a key that a later release adds.
 #[test]
 fn a_newer_setting_changes_the_digest_with_its_value_and_its_pool() {

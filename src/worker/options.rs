@@ -98,6 +98,8 @@ pub struct ReloadableOptions {
     pub kill_memory: Option<u64>,
     /// Whether a newline is added to a request that lacks one (`--add-newline`).
     pub adds_newline: bool,
+    /// Whether a program that starts for each request fails it by writing to stderr.
+    pub fails_on_stderr: bool,
     /// Warnings about the handler's settings.
     pub doubts: Vec<String>,
 }

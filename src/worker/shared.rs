@@ -142,6 +142,7 @@ impl Worker {
             timeout: None,
             kill_memory: None,
             adds_newline: false,
+            fails_on_stderr: false,
             group_record: None,
             label: "",
         }

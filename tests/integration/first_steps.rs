@@ -26,6 +26,24 @@ fn add_newline_lets_read_see_requests_and_broadcasts() {
 }
 
 #[test]
+fn fail_on_stderr_fails_a_program_that_only_warns() {
+    let flags = ["--fail-on-stderr", "--on-broadcast", "echo remark >&2", "--", "sh"];
+    let host = Host::serving(1, &flags);
+    let warning = "echo half; echo cut off >&2";
+    for route in [&[][..], &["--local", "--handler", "sh", "--fail-on-stderr"]] {
+        let ask = |request| host.client(&[route, &["--exit-status", request]].concat()).run();
+        ask(warning).code(1).says("cut off").says("sh wrote to stderr");
+        ask("echo whole").code(0).wrote("whole\n");
+        ask("echo bad >&2; exit 7").code(7);
+    }
+    host.zhit(&["broadcast", "all"]).run().code(0);
+    host.client(&["--local", "--handler", "sh", warning]).run().code(0);
+    let remote = host.client(&["--fail-on-stderr", "x"]).run();
+    remote.code(2).says("give it to its workers");
+    host.stop();
+}
+
+#[test]
 fn a_binary_for_another_system_is_not_run_as_a_script() {
     let host = Host::serving(1, &["--builtin", "echo"]);
     let install = |name: &str, bytes: &[u8]| {

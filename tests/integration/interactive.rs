@@ -76,7 +76,8 @@ fn settings_that_cannot_work_are_refused() {
         ("--request-end {mark} --reply-end {status},{mark}", "mark first"),
         ("--reply-end EOS --framing lines", "cannot be used with"),
         ("--reply-end EOS --server", "without --server"),
-        ("--fail-on-stderr", "add --request-end"),
+        ("--fail-on-stderr --framing lines", "cannot use --fail-on-stderr"),
+        ("--fail-on-stderr --server", "cannot use --fail-on-stderr"),
     ] {
         let line = format!("worker {flags} -- sh");
         host.zhit(&line.split(' ').collect::<Vec<_>>())

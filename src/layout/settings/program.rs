@@ -77,7 +77,10 @@ fn of_requests() -> Vec<Setting> {
         GROUP
             .setting("fail_on_stderr", Change::Reload, switch(|all| &mut all.program.fails_on_stderr))
             .help("Fail a request if the program writes to stderr during it")
-            .details("Most interpreters report errors only there. The Hit continues, and the program keeps its state."),
+            .details(
+                "Most interpreters report errors only there. The Hit continues, and the program keeps its state. This also works \
+                 for a program that starts for each request, such as a converter that only warns about a damaged file.",
+            ),
     ]
 }
 

@@ -54,6 +54,8 @@ pub struct RequestContext<'a> {
     pub kill_memory: Option<u64>,
     /// Whether a process for a single request gets a final newline if the request lacks one.
     pub adds_newline: bool,
+    /// Whether a process for a single request fails it by writing to stderr.
+    pub fails_on_stderr: bool,
     /// Where a new process writes its process group (rule O2), so that the broker finds it if the worker dies.
     pub group_record: Option<Words>,
 }

@@ -1,12 +1,22 @@
-//! A program that serves a single request. This adds the newline of `--add-newline`, and notices when a script may have needed one.
+//! A program that serves a single request. This applies `--add-newline` and `--fail-on-stderr`, and notices when a
+//! script may have needed a newline.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use zhit_core::protocol::message::Channel;
 use zhit_core::protocol::{Moment, Status};
 
 use super::process::HandlerProcess;
-use super::running::{RunningHandler, TurnResult};
+use super::running::{RequestContext, RunningHandler, TurnResult};
+
+/// What `--fail-on-stderr` knows about a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stderr {
+    Allowed,
+    Unused,
+    Written,
+}
 
 /// The process of one request.
 pub(super) struct SingleRequest {
@@ -17,17 +27,23 @@ pub(super) struct SingleRequest {
     /// Bytes of the request that the process has not taken yet. An added newline does not count, because the client never sent it.
     untaken_bytes: u64,
     has_output: bool,
+    stderr: Stderr,
     may_have_missed_request: bool,
 }
 
 impl SingleRequest {
-    pub(super) const fn new(process: HandlerProcess, adds_newline: bool) -> Self {
+    pub(super) const fn new(process: HandlerProcess, context: &RequestContext<'_>) -> Self {
         Self {
             process,
-            adds_newline,
+            adds_newline: context.adds_newline,
             last_byte: None,
             untaken_bytes: 0,
             has_output: false,
+            stderr: if context.fails_on_stderr {
+                Stderr::Unused
+            } else {
+                Stderr::Allowed
+            },
             may_have_missed_request: false,
         }
     }
@@ -62,9 +78,16 @@ impl RunningHandler for SingleRequest {
         self.untaken_bytes -= taken;
         done.taken = taken_before + taken;
         self.has_output |= done.output.len() > pieces_before;
-        if let Some(end) = &done.end
-            && let Some((status, _)) = &end.reply
+        let mut channels = done.output[pieces_before..].iter().map(|(channel, _)| *channel);
+        if self.stderr == Stderr::Unused && channels.any(|channel| channel == Channel::Stderr) {
+            self.stderr = Stderr::Written;
+        }
+        if let Some(end) = &mut done.end
+            && let Some((status, note)) = &mut end.reply
         {
+            if self.stderr == Stderr::Written && status.is_ok() {
+                (*status, *note) = (Status::Exit(1), format!("{} wrote to stderr", self.process.name));
+            }
             self.may_have_missed_request = self.was_silent_without_newline(*status);
         }
     }

@@ -22,7 +22,7 @@ pub fn start(
         return Box::new(BuiltinRun::start(*builtin, context, now));
     }
     match HandlerProcess::start(handler, dir, context, now) {
-        Ok(process) => Box::new(SingleRequest::new(process, context.adds_newline)),
+        Ok(process) => Box::new(SingleRequest::new(process, context)),
         Err(note) => not_started(note),
     }
 }

@@ -103,6 +103,7 @@ const fn context<'a>(scratch: &'a Arc<Scratch>, limits: &Limits) -> RequestConte
         timeout: limits.timeout,
         kill_memory: None,
         adds_newline: false,
+        fails_on_stderr: false,
         group_record: None,
         health: None,
         label: "",

@@ -88,6 +88,7 @@ impl Question {
             timeout: self.timeout,
             kill_memory: None,
             adds_newline: false,
+            fails_on_stderr: false,
             group_record: None,
             health: None,
             label: "",

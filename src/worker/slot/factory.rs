@@ -58,7 +58,13 @@ impl HandlerFactory {
             // The slot connected before it accepted the Hit, and that connection serves the whole Hit.
             Handler::Server(_) => Err("the connection to the server has ended".to_owned()),
             Handler::Coprocess { .. } => self.provide_coprocess(now, options, context, timeout_at),
-            handler => Ok(Provided::Single(handler::start(handler, &options.dir, context, now))),
+            handler => {
+                let context = RequestContext {
+                    fails_on_stderr: options.fails_on_stderr,
+                    ..context.clone()
+                };
+                Ok(Provided::Single(handler::start(handler, &options.dir, &context, now)))
+            }
         };
         provided.unwrap_or_else(|cause| Provided::Single(handler::not_started(cause)))
     }

@@ -112,6 +112,7 @@ fn the_note_on_a_missing_scratch_directory_names_it() {
         grace,
         timeout: None,
         adds_newline: false,
+        fails_on_stderr: false,
         group_record: None,
         label: "",
     };
