@@ -947,20 +947,63 @@ function isUpload(stream) {
   return isRequest || isHttp2ServerStream || isBusboyFile;
 }
 
+/** Tells a whole HTTP/2 upload from a cut one, because Node ends both without an error. */
+class Http2Arrival {
+  /** @type {number | undefined} The Content-Length, if the pieces must add up to it. */
+  #expectedBytes;
+  #bytes = 0;
+  /** Whether the end arrived before any reset. A visitor may leave after that. */
+  #hasEnded = false;
+  #stream;
+
+  /** @param {any} upload A request or a server's stream. */
+  constructor(upload) {
+    const stream = (this.#stream = upload.stream ?? upload);
+    const length = upload.headers?.["content-length"];
+    if (length && upload.stream && !upload.readableDidRead && !upload.readableEncoding) {
+      this.#expectedBytes = Number(length);
+    }
+    const noteEnd = () => (this.#hasEnded = !this.#wasReset);
+    if (stream.readableEnded) noteEnd();
+    else stream.once("end", noteEnd);
+  }
+
+  /** @param {Buffer | string} piece */
+  count(piece) {
+    this.#bytes += piece.length;
+  }
+
+  /** Valid once the upload has been read to its end. */
+  get isWhole() {
+    if (this.#expectedBytes !== undefined) return this.#bytes >= this.#expectedBytes;
+    return this.#hasEnded || this.#stream.endAfterHeaders === true || !this.#wasReset;
+  }
+
+  /** Node sets `aborted` only until the response has ended. */
+  get #wasReset() {
+    return this.#stream.aborted === true || Boolean(this.#stream.rstCode);
+  }
+}
+
 /**
  * Throws if this upload was cut short. Both busboy and Node's HTTP/2 server end such a stream without an error.
  *
  * @param {any} stream
+ * @param {Http2Arrival | undefined} arrival
  */
-function checkWhole(stream) {
+function checkWhole(stream, arrival) {
   if (stream.truncated === true) {
     throw new Error("cannot send this upload: busboy cut it off at its size limit; refuse it or raise limits.fileSize");
   }
-  const isHttp2 = stream.httpVersionMajor === 2 || typeof stream.respond === "function";
-  if (isHttp2 && stream.aborted === true) {
+  if (arrival && !arrival.isWhole) {
     // The code is the same as for HTTP/1.1.
     throw Object.assign(new Error("cannot send this upload: the visitor aborted the request"), { code: "ECONNRESET" });
   }
+}
+
+/** @param {any} upload */
+function isHttp2(upload) {
+  return upload.httpVersionMajor === 2 || typeof upload.respond === "function";
 }
 
 /** @type {WeakSet<object>} A retry would mistake what is left of these uploads for a whole one. */
@@ -995,15 +1038,17 @@ class Upload {
   /** @returns {AsyncGenerator<Bytes, void, void>} */
   async *[Symbol.asyncIterator]() {
     checkUnconsumed(this.#stream);
+    const arrival = isHttp2(this.#stream) ? new Http2Arrival(this.#stream) : undefined;
     this.#listen();
     yield this.#message;
     while (!this.#isReleased) {
       const piece = this.#stream.destroyed ? null : this.#stream.read();
       if (piece !== null) {
         consumedUploads.add(this.#stream);
+        arrival?.count(piece);
         yield piece;
       } else if (this.#end?.error) throw this.#end.error;
-      else if (this.#end) return checkWhole(this.#stream);
+      else if (this.#end) return checkWhole(this.#stream, arrival);
       else await new Promise((resolve) => (this.#wake = () => resolve(undefined)));
     }
   }
@@ -1047,8 +1092,8 @@ function isWebBody(value) {
 }
 
 /**
- * Reads a web stream through its reader, because Bun 1.3 cannot iterate over a body that has already arrived. The
- * stream is locked only when its first piece is due, so a call that fails before then can be retried.
+ * Reads a web stream through its reader, because Bun 1.3 cannot iterate over a body that has already arrived. A
+ * call that fails before the first piece has arrived can be retried with the same stream.
  */
 class WebUpload {
   /** @type {ReadableStreamDefaultReader<Bytes> | undefined} */
@@ -1057,6 +1102,8 @@ class WebUpload {
   #request;
   /** @type {ReadableStream<Bytes> | null} */
   #stream;
+  /** Whether the caller passed the stream itself, and it has not produced a piece yet. */
+  #mayRetry;
   #message;
 
   /**
@@ -1067,6 +1114,7 @@ class WebUpload {
     const type = body[Symbol.toStringTag];
     this.#request = type === "Request" ? body : undefined;
     this.#stream = type === "Request" ? body.body : type === "Blob" || type === "File" ? body.stream() : body;
+    this.#mayRetry = this.#stream === body;
     this.#message = message;
   }
 
@@ -1079,11 +1127,18 @@ class WebUpload {
     yield this.#message;
     if (!this.#stream) return;
     const reader = this.#lock(this.#stream);
-    for (let part; !(part = await reader.read()).done;) yield part.value;
+    for (let part; !(part = await reader.read()).done;) {
+      this.#mayRetry = false;
+      consumedUploads.add(this.#stream);
+      yield part.value;
+    }
     this.#request?.signal.throwIfAborted(); // With HTTP/2, this may be the only sign that the visitor has left.
   }
 
-  /** Cancels the rest. A `Request` is read to its end instead, because cancelling resets the visitor's connection. */
+  /**
+   * Cancels the rest, or only unlocks a stream that can be retried. A `Request` is read to its end instead, because
+   * cancelling resets the visitor's connection.
+   */
   release() {
     if (this.#stream && (this.#reader || this.#request)) this.#discard(this.#stream).catch(ignore);
   }
@@ -1092,6 +1147,8 @@ class WebUpload {
   async #discard(stream) {
     const reader = this.#lock(stream);
     try {
+      if (this.#mayRetry) return;
+      consumedUploads.add(stream);
       if (this.#request) while (!(await reader.read()).done);
       else await reader.cancel();
     } finally {
@@ -1101,9 +1158,7 @@ class WebUpload {
 
   /** @param {ReadableStream<Bytes>} stream */
   #lock(stream) {
-    this.#reader ??= stream.getReader();
-    consumedUploads.add(stream);
-    return this.#reader;
+    return (this.#reader ??= stream.getReader());
   }
 }
 

@@ -8,6 +8,7 @@ import net from "node:net";
 import { PassThrough, Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { finished } from "node:stream/promises";
+import { setImmediate } from "node:timers/promises";
 import { Hit, Instance } from "../../../libraries/node/zhit.mjs";
 
 const ADDRESS = "listener.sock";
@@ -25,10 +26,10 @@ async function urlOf(server) {
   return `http://127.0.0.1:${server.address().port}`;
 }
 
-async function overHttp2(event) {
+async function overHttp2(event, headers = {}) {
   const server = http2.createServer();
   const browser = http2.connect(await urlOf(server));
-  const visitor = browser.request({ ":method": "POST" });
+  const visitor = browser.request({ ":method": "POST", ...headers });
   const [stream] = await once(server, event);
   return { stream, visitor, browser };
 }
@@ -114,6 +115,12 @@ async function stalledCall(source, way) {
   return { ...connection, stream, visitor, browser, body, controller, outcome };
 }
 
+/** Sends status 202 while the upload is still running. */
+async function answerEarly({ stream, visitor }) {
+  (stream.stream ?? stream).respond({ ":status": 202 }, { endStream: true });
+  await once(visitor.resume(), "end");
+}
+
 /** Answers as soon as the request is complete. Returns what the listener got after the line of a call. */
 async function sentBy(way, body) {
   const connection = await connect();
@@ -139,6 +146,11 @@ async function assertIncomplete({ link, received, outcome }, name) {
   assert.equal(await outcome, name);
   await closed;
   assert.ok(String(received()).endsWith(START));
+}
+
+async function assertComplete({ link, received, outcome }) {
+  link.on("data", () => String(received()).endsWith(frame("E", "")) && link.write(REPLY));
+  assert.equal(await outcome, "reply");
 }
 
 const webBodies = {
@@ -189,11 +201,85 @@ for (const [wayName, way] of Object.entries(ways)) {
       await assertIncomplete(call, "Error");
     };
 
+    cases[`${wayName} does not complete ${sourceName} that was aborted after the response`] = async () => {
+      const call = await stalledCall(spared[sourceName], way);
+      await answerEarly(call);
+      call.browser.destroy();
+      await assertIncomplete(call, "Error");
+    };
+
+    cases[`${wayName} completes ${sourceName} that ends after the response`] = async () => {
+      const call = await stalledCall(spared[sourceName], way);
+      await answerEarly(call);
+      call.visitor.end();
+      await assertComplete(call);
+    };
+
+    cases[`${wayName} completes ${sourceName} that is reset right after its end`] = async () => {
+      const call = await stalledCall(spared[sourceName], way);
+      call.stream.once("end", () => (call.stream.stream ?? call.stream).close(http2.constants.NGHTTP2_CANCEL));
+      call.visitor.end();
+      await assertComplete(call);
+    };
+
     cases[`${wayName} refuses ${sourceName} that was aborted before the call`] = async () => {
       const { stream, browser } = await spared[sourceName]();
       browser.destroy();
       await once(stream.resume(), "close");
       await assert.rejects(sentBy(way, stream), { code: "ECONNRESET" });
+    };
+  }
+
+  cases[`${wayName} does not complete an HTTP/2 request that ends short of its length`] = async () => {
+    const call = await stalledCall(() => overHttp2("request", { "content-length": REST.length }), way);
+    await answerEarly(call);
+    call.visitor.destroy(); // Resets the stream without an error code.
+    await assertIncomplete(call, "Error");
+  };
+
+  cases[`${wayName} sends a whole HTTP/2 request whose visitor has left`] = async () => {
+    const { stream, visitor, browser } = await overHttp2("request", { "content-length": START.length });
+    stream.read(0); // Node keeps the bytes only once reading has begun.
+    visitor.end(START);
+    await once(stream.stream, "end");
+    browser.destroy();
+    await once(stream, "close");
+    assert.equal(await sentBy(way, stream), START);
+  };
+
+  cases[`${wayName} sends an HTTP/2 request without a body whose visitor has left`] = async () => {
+    const { stream, browser } = await overHttp2("request", { ":method": "GET" });
+    browser.destroy();
+    await once(stream, "close");
+    assert.equal(await sentBy(way, stream), "");
+  };
+
+  for (const [ending, end] of Object.entries(endings)) {
+    /** Ends a call while it waits for the first piece. */
+    const endUnread = async (bodyOf) => {
+      let source, pull;
+      const isWaiting = new Promise((resolve) => (pull = resolve));
+      const stream = new ReadableStream({ start: (given) => (source = given), pull }, { highWaterMark: 0 });
+      const call = { ...(await connect()), controller: new AbortController() };
+      const outcome = way(call, bodyOf(stream), { signal: call.controller.signal }).catch(() => {});
+      await isWaiting;
+      end(call);
+      await outcome;
+      await call.hit.close();
+      return { stream, source };
+    };
+
+    cases[`${wayName} retries a web stream that was still unread at ${ending}`] = async () => {
+      const { stream, source } = await endUnread((stream) => stream);
+      source.enqueue(Buffer.from(START));
+      source.close();
+      assert.equal(await sentBy(way, stream), START);
+    };
+
+    cases[`${wayName} discards a Request that was still unread at ${ending}`] = async () => {
+      const { source } = await endUnread(post);
+      for (const piece of [REST, REST]) source.enqueue(piece);
+      while (source.desiredSize < 0) await setImmediate();
     };
   }
 
