@@ -96,6 +96,21 @@ def test_a_rollback_runs_the_earlier_code_if_releases_share_their_bytecode(site)
     equal([release(second), release(first)], ["2", "1"])
 
 
+@pytest.mark.parametrize(("upgrade", "seconds"), [("VALUE = 2", 1), ("VALUE = 2  # Longer.", 0)])
+def test_an_upgraded_package_is_compiled_once_under_a_prefix(site, upgrade, seconds):
+    site.write("start.py", SERVER.replace('"app"', '"site-packages"'))
+    site.env["PYTHONPYCACHEPREFIX"] = str(site.folder / "cache")
+    source = site.write("site-packages/rules.py", "VALUE = 1")
+    installed = int(time.time()) - 60
+    os.utime(source, (installed, installed))
+    equal(start(site, "writable"), "1 compiled")
+    [cache] = (site.folder / "cache").rglob("rules.*.pyc")
+    os.utime(cache, (installed, installed))
+    site.write("site-packages/rules.py", upgrade)
+    os.utime(source, (installed + seconds + 0.5,) * 2)
+    equal([start(site, "writable"), start(site, "writable")], ["2 compiled", "2 cached"])
+
+
 @pytest.mark.parametrize(
     ("mode", "first"),
     [

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 CACHE_SECONDS = 2  # A .pyc file stores its source's mtime in whole seconds, so it can hide an edit made within this window.
 _TIMESTAMP, _CHECKED_HASH = 0b00, 0b11  # How Python validates a .pyc file (PEP 552).
+_HEADER_BYTES = 16  # A .pyc file starts with four 32-bit words: magic number, flags, and the source's mtime and size.
 
 
 def settings() -> Settings:
@@ -156,17 +157,24 @@ class Recorder:
             return True
         with contextlib.suppress(OSError):
             with open(cache, "rb") as file:
-                flags = int.from_bytes(file.read(8)[4:], "little")
+                header = file.read(_HEADER_BYTES)
+            flags = int.from_bytes(header[4:8], "little")
             if flags == _CHECKED_HASH and _imp.check_hash_based_pycs != "never":
                 return True
             # A link can lead to another file later, without any change to these times. Under a prefix, so can a link to a directory,
-            # because the bytecode does not move with it.
-            may_be_shared = os.path.islink(path) or sys.pycache_prefix is not None
+            # because the bytecode does not move with it. But if the header describes another source, Python would replace the file anyway.
+            may_be_shared = os.path.islink(path) or (sys.pycache_prefix is not None and _describes(header, source))
             may_renew = flags == _TIMESTAMP and not sys.dont_write_bytecode and not may_be_shared
             if may_renew and time.time() > trusted_from:
                 os.unlink(cache)
                 return True
         return False
+
+
+def _describes(header: bytes, source: os.stat_result) -> bool:
+    """Returns whether the header of a .pyc file has this source's mtime and size."""
+    words = [(number & 0xFFFFFFFF).to_bytes(4, "little") for number in (int(source.st_mtime), source.st_size)]
+    return header[8:] == b"".join(words)
 
 
 def _loaded(path: str, skipped: int | None = None) -> FromServer:
