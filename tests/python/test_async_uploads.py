@@ -124,6 +124,13 @@ class OwnRead(Padded):
         return await self.file.read(size)
 
 
+class OwnReader(PaddedReader):
+    """Is its own iterator, and defines `read` too."""
+
+    async def read(self, size: int = -1) -> bytes:
+        return await super().read(size)
+
+
 class Stalled:
     """An upload that stalls after its first piece. Its cancelled read awaits `cleanup`, and then returns another piece."""
 
@@ -152,6 +159,12 @@ def test_the_whole_source_arrives(address: str, call: Call, source: Source) -> N
 @pytest.mark.parametrize("source", [Padded, PaddedReader])
 def test_a_hit_iterates_over_a_wrapper_and_a_stream_reads_it(address: str, call: Call, size: int, source: Source) -> None:
     equal(asyncio.run(call(address, "size", source)), size)
+
+
+@pytest.mark.parametrize(("wrapper", "size_with_aiter"), [(OwnRead, SIZE + 1), (OwnReader, SIZE)])
+def test_a_generator_iterates_over_a_class_that_defines_read(address: str, wrapper: Any, size_with_aiter: int) -> None:
+    equal(asyncio.run(with_hit(address, "size", lambda data: (piece async for piece in wrapper(data)))), SIZE + 1)
+    equal(asyncio.run(with_hit(address, "size", lambda data: wrapper(data).__aiter__())), size_with_aiter)
 
 
 @each_client
