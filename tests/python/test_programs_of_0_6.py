@@ -19,7 +19,6 @@ import zhit
 from common import Page, frame
 from support import PATIENCE, equal, eventually, limits, raises
 
-
 Style = enum.IntFlag("Style", "ITALIC BOLD")
 
 LIB = """
