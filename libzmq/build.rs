@@ -127,6 +127,8 @@ fn compile(source: &Path, out: &Path) {
     // If no file descriptor is free, libzmq's `accept4` calls abort the process or repeat without end. So they call
     // ours (src/accept.rs).
     build.define("accept4", "zhit_accept4");
+    // Ours also enlarges the send buffer of a Unix socket (src/send_buffer.rs).
+    build.define("connect", "zhit_connect");
     for (number, names) in names.chunks(names.len().div_ceil(PARTS)).enumerate() {
         // libzmq has its own `strlcpy`, which must not clash with that of newer C libraries.
         let strlcpy = "#include <string.h>\n#define strlcpy zmq_strlcpy\n".to_owned();

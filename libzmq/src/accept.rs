@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use libc::{c_int, rlim_t, sockaddr, socklen_t};
 
+use crate::send_buffer;
+
 /// Connections may use three quarters of the process's file descriptors. The rest is for its own files, sockets and
 /// child processes.
 const LOCAL_PEERS: (rlim_t, rlim_t) = (3, 4);
@@ -40,11 +42,17 @@ pub(crate) unsafe extern "C" fn zhit_accept4(
     open_spare(&mut SPARE.lock().unwrap_or_else(PoisonError::into_inner));
     // SAFETY: the caller passes valid arguments for accept4(2).
     match unsafe { accept(listener, address, length, flags) } {
-        // The kernel assigns the lowest free number, so all lower ones are in use.
-        Ok(connection) if is_for_peers(connection.as_raw_fd(), peer_share(listener)) => {
-            return connection.into_raw_fd();
+        Ok(connection) => {
+            let is_local = is_unix_socket(listener);
+            let share = if is_local { LOCAL_PEERS } else { REMOTE_PEERS };
+            // The kernel assigns the lowest free number, so all lower ones are in use.
+            if is_for_peers(connection.as_raw_fd(), share) {
+                if is_local {
+                    send_buffer::enlarge(connection.as_raw_fd());
+                }
+                return connection.into_raw_fd();
+            }
         }
-        Ok(connection) => drop(connection),
         Err(error) => match error.raw_os_error() {
             Some(libc::EMFILE | libc::ENFILE | libc::ENOBUFS | libc::ENOMEM) => refuse(listener),
             // `errno` still has the error.
@@ -69,18 +77,13 @@ unsafe fn accept(listener: c_int, address: *mut sockaddr, length: *mut socklen_t
     Ok(unsafe { OwnedFd::from_raw_fd(connection) })
 }
 
-/// Returns the share of the descriptors that connections to this listener may use.
-fn peer_share(listener: c_int) -> (rlim_t, rlim_t) {
+fn is_unix_socket(listener: c_int) -> bool {
     let mut domain: c_int = 0;
     let mut length = socklen_t::try_from(size_of_val(&domain)).unwrap_or(0);
     let (place, size) = ((&raw mut domain).cast(), &raw mut length);
     // SAFETY: both pointers are valid, and the length is the size of the first variable.
     let known = unsafe { libc::getsockopt(listener, libc::SOL_SOCKET, libc::SO_DOMAIN, place, size) } == 0;
-    if known && domain == libc::AF_UNIX {
-        LOCAL_PEERS
-    } else {
-        REMOTE_PEERS
-    }
+    known && domain == libc::AF_UNIX
 }
 
 /// Whether this descriptor is within the share of connections.

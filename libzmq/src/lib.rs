@@ -11,6 +11,8 @@ pub use std::os::fd::RawFd;
 #[cfg(target_os = "linux")]
 mod accept;
 pub mod errno;
+#[cfg(target_os = "linux")]
+mod send_buffer;
 
 #[allow(missing_docs, non_camel_case_types, unreachable_pub, unused_qualifications, dead_code)]
 #[allow(clippy::all, clippy::pedantic, clippy::undocumented_unsafe_blocks)]

@@ -29,9 +29,13 @@ const HEAP_TRIM_BYTES: c_int = 16 * 1024 * 1024;
 /// at a cost of 64 page faults. Because the value is set, the C library does not adapt it.
 const MAPPED_BYTES_MIN: c_int = 4 * 1024 * 1024;
 
-/// Both thresholds for a process that runs for long. A chunk of a body (256 KiB) is smaller, a whole large body is
+/// The trim threshold of a long-running process, which is as large as a Hit's two windows. With a lower one, a transfer
+/// would keep returning memory and faulting it in again.
+const LONG_LIFE_TRIM_BYTES: c_int = 8 * 1024 * 1024;
+
+/// The mapping threshold of a long-running process. A chunk of a body (256 KiB) is smaller, and a whole large body is
 /// larger.
-const LONG_LIFE_BYTES: c_int = 1024 * 1024;
+const LONG_LIFE_MAPPED_BYTES_MIN: c_int = 1024 * 1024;
 
 /// Length of a key in libzmq's text format, with the zero at its end.
 const Z85_BYTES: usize = 41;
@@ -67,8 +71,8 @@ pub fn share_one_heap() {
 /// MiB for each thread.
 pub fn return_free_memory() {
     set_malloc(&[
-        (libc::M_TRIM_THRESHOLD, LONG_LIFE_BYTES),
-        (libc::M_MMAP_THRESHOLD, LONG_LIFE_BYTES),
+        (libc::M_TRIM_THRESHOLD, LONG_LIFE_TRIM_BYTES),
+        (libc::M_MMAP_THRESHOLD, LONG_LIFE_MAPPED_BYTES_MIN),
     ]);
 }
 

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
+use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use rustix::net::sockopt::set_socket_linger;
+use rustix::net::sockopt::{set_socket_linger, socket_send_buffer_size};
 use rustix::process::{getrlimit, setrlimit, Resource};
 
 use super::{socket, WAIT_MAX_MS};
@@ -53,6 +54,32 @@ fn a_context_refuses_more_sockets_than_its_limit() {
     assert_eq!(context.socket(zmq::DEALER).err(), Some(zmq::Error::EMFILE));
     drop(sockets);
     assert!(zmq::Context::new().socket(zmq::DEALER).is_ok());
+}
+
+#[test]
+fn both_ends_of_a_unix_connection_can_buffer_a_whole_chunk() {
+    const CHUNK_BYTES: usize = 256 * 1024;
+    let (context, folder) = (zmq::Context::new(), tempfile::tempdir().expect("a directory"));
+    let endpoint = format!("ipc://{}/socket", folder.path().display());
+    let (server, client) = (socket(&context, zmq::ROUTER), socket(&context, zmq::DEALER));
+    server.bind(&endpoint).expect("cannot bind the socket");
+    client.connect(&endpoint).expect("cannot connect to the server");
+    client.send("hello", 0).expect("cannot queue a message");
+    server.recv_multipart(0).expect("cannot receive the client's message");
+
+    let mut buffers = Vec::new();
+    for entry in fs::read_dir("/proc/self/fd").expect("cannot list the descriptors") {
+        let name = entry.expect("a descriptor").file_name();
+        let number = name.to_string_lossy().parse().expect("a number");
+        // SAFETY: nothing in this process closes a descriptor while the two sockets are idle.
+        let descriptor = unsafe { BorrowedFd::borrow_raw(number) };
+        let is_standard_stream = number <= 2;
+        if !is_standard_stream && rustix::net::getpeername(descriptor).is_ok() {
+            buffers.push(socket_send_buffer_size(descriptor).expect("cannot read the buffer's size"));
+        }
+    }
+    assert_eq!(buffers.len(), 2);
+    assert!(buffers.iter().all(|bytes| *bytes > CHUNK_BYTES), "{buffers:?}");
 }
 
 #[test]
