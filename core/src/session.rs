@@ -32,6 +32,7 @@ mod name;
 mod outbound;
 mod outcome;
 mod phase;
+mod start_over;
 
 use direct::Direct;
 use exchange::Exchange;

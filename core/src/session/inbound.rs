@@ -7,6 +7,7 @@ use super::direct::Direct;
 use super::exchange::Exchange;
 use super::host_selector::Next;
 use super::phase::{Asking, OpenHit, Phase, SilentLease, Step};
+use super::start_over::{self, Decision, Situation, Stage};
 use super::{Lost, NoSlot, Outbox, Outcome, Session, describe};
 use crate::protocol::limits::{DIRECT_AFTER, LAST_BYTES_WITHIN, SEQ_UNKNOWN};
 use crate::protocol::message::{
@@ -15,10 +16,6 @@ use crate::protocol::message::{
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::{Route, Routing};
 use crate::protocol::{Attach, Moment};
-
-/// How many times a client asks for another slot if each one is lost before the Hit begins. Without a limit, a client without `--wait`
-/// could retry forever.
-const SLOTS_ENDED_MAX: u32 = 20;
 
 impl Session {
     /// Processes a message that arrived on this route.
@@ -214,34 +211,15 @@ impl Session {
             // The slot knows which requests it passed to this handler, but not which of them the handler has read.
             ledger.exact = describe::has_read_requests(closed.reason) || ledger.maybe == ledger.answered;
         }
-        let is_slot_gone = match closed.reason {
-            // `ClientSilent` means that this process was suspended while it was waiting for the slot.
-            ClosedReason::WorkerLeft
-            | ClosedReason::WorkerDied
-            | ClosedReason::Unknown
-            | ClosedReason::ClientSilent => true,
-            // The server exited before it received the request. A handler that ends the Hit without a request would do the same in every
-            // slot.
-            ClosedReason::HandlerEnded => closed.started == 0 && has_sent_request,
-            // A client without a slot cannot have closed the Hit itself. Unless a note says who ended the Hit, the broker either could not
-            // reach this client or no longer knows what happened.
-            ClosedReason::Done => !self.is_open() && closed.note.is_empty(),
-            _ => false,
+        let client = Situation {
+            stage: self.stage(),
+            has_sent_request,
+            may_have_run: ledger.maybe,
+            can_start_over: self.may_start_over(),
+            slots_ended: self.slots_ended,
+            has_other_hosts: self.selector.has_others(),
         };
-        // The broker has ended an unused Hit (rule N7). That can happen at each reconnection.
-        let was_unreachable = closed.reason == ClosedReason::Done && closed.started == 0;
-        // Brokers of older releases do not know that a Hit can start over, and answer its OPEN with the end of the last slot.
-        // Needed by: clients of a broker that has not been upgraded to Hits that start over.
-        let is_end_again = self.slots_ended > 0
-            && !was_unreachable
-            && self.wait_reason().is_some()
-            && closed.reason != ClosedReason::Unknown;
-        let may_start_over = is_slot_gone
-            && ledger.maybe == 0
-            && self.may_start_over()
-            && self.slots_ended < SLOTS_ENDED_MAX
-            && (self.selector.has_others() || !is_end_again);
-        if may_start_over && self.exchange.requests.restart() {
+        if start_over::decide(&closed, client) == Decision::StartOver && self.exchange.requests.restart() {
             return self.start_over(now);
         }
         // A broker may remember only that the Hit has ended, and does not give the reason in answer to ATTACH.
@@ -256,6 +234,16 @@ impl Session {
         ));
         if let Phase::Ended { ledger: at_end, .. } = &mut self.phase {
             *at_end = ledger;
+        }
+    }
+
+    fn stage(&self) -> Stage {
+        if self.is_open() {
+            Stage::Open
+        } else if self.wait_reason().is_some() {
+            Stage::Waiting
+        } else {
+            Stage::Leaving
         }
     }
 
