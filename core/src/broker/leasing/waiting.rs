@@ -7,6 +7,7 @@ use crate::broker::Shared;
 use crate::broker::ended_hits::Outcome;
 use crate::broker::queue::PendingOpen;
 use crate::broker::registry::{Among, SlotKey};
+use crate::broker::stepping_back::Hold;
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{LEADS_PER_INTERVAL, WAITING_PER_BROKER_MAX};
 use crate::protocol::mesh::{PoolNews, Room, Want};
@@ -26,36 +27,59 @@ impl Leasing {
         if !is_off(Rule::HoldsBesideOthers) {
             self.permits.recall(shared, &open.pool, open.listener);
         }
-        let slot = if is_off(Rule::DoubleLease) {
-            shared.registry.any_slot(&open.pool)
-        } else if self.permits.is_recalled(&open.pool) || shared.excludes(&open) {
-            None
-        } else {
-            shared.take_for(&open)
-        };
-        if let Some(slot) = slot {
+        if let Some(slot) = self.take_for_new_client(shared, &open) {
             return self.lease(shared, slot, PendingOpen::new(shared.now, from, &open), open);
         }
-        let has_workers = shared.registry.count(&open.pool).0 > 0 || shared.excludes(&open);
-        let may_lag = open.was_queued && !shared.excludes(&open);
-        // A client that another broker sent here is willing to wait for a sleeping server. Other clients first look for a host with a
-        // running server.
-        let may_wake = may_lag && shared.reserve(&open.pool).is_some_and(|reserve| reserve.wakeable > 0);
-        let reason = if self.queue.len() >= WAITING_PER_BROKER_MAX {
-            RefusalReason::QueueFull
-        } else if open.moves && has_workers && shared.leaves_to_others(&open.pool) {
-            RefusalReason::NoWorker
-        } else if open.queue || may_wake || (may_lag && self.lags(shared, &open.pool, open.waited_ms)) {
-            let open = Open { queue: true, ..open };
-            self.queue.enqueue(PendingOpen::new(shared.now, from, &open), false);
-            return self.on_queued(shared, open.hit);
-        } else if shared.count_for(&open).0 == 0 {
-            RefusalReason::NoWorker
+        if let Some(reason) = self.reason_not_to_queue(shared, &open) {
+            self.bar_earlier_attempts(shared, &open);
+            return shared.refuse(from, &open, reason);
+        }
+        let open = Open { queue: true, ..open };
+        self.queue.enqueue(PendingOpen::new(shared.now, from, &open), false);
+        self.on_queued(shared, open.hit);
+    }
+
+    /// Takes an idle slot for a client that is not in the queue. During a recall there is none, because the callers in a
+    /// listener's backlog came first.
+    fn take_for_new_client(&self, shared: &mut Shared, open: &Open) -> Option<SlotKey> {
+        if is_off(Rule::DoubleLease) {
+            shared.registry.any_slot(&open.pool)
+        } else if self.permits.is_recalled(&open.pool) || shared.excludes(open) {
+            None
         } else {
-            RefusalReason::Busy
-        };
-        self.bar_earlier_attempts(shared, &open);
-        shared.refuse(from, &open, reason);
+            shared.take_for(open)
+        }
+    }
+
+    /// Why a client without a slot is refused, or `None` if it joins the queue.
+    fn reason_not_to_queue(&self, shared: &Shared, open: &Open) -> Option<RefusalReason> {
+        if self.queue.len() >= WAITING_PER_BROKER_MAX {
+            Some(RefusalReason::QueueFull)
+        } else if Self::must_move_on(shared, open) {
+            Some(RefusalReason::NoWorker)
+        } else if open.queue || self.keeps_redirected_client(shared, open) {
+            None
+        } else if shared.count_for(open).0 == 0 {
+            Some(RefusalReason::NoWorker)
+        } else {
+            Some(RefusalReason::Busy)
+        }
+    }
+
+    /// Whether this client can use other hosts, and the pool's workers here leave their clients to those hosts.
+    fn must_move_on(shared: &Shared, open: &Open) -> bool {
+        let has_workers = shared.registry.count(&open.pool).0 > 0 || shared.excludes(open);
+        open.moves && has_workers && shared.leaves_to_others(&open.pool)
+    }
+
+    /// Whether a client that another broker sent here joins the queue without having asked to. Such a client is willing to
+    /// wait for a sleeping server, whereas other clients first look for a host with a running one.
+    fn keeps_redirected_client(&self, shared: &Shared, open: &Open) -> bool {
+        if !open.was_queued || shared.excludes(open) {
+            return false;
+        }
+        let can_wake_server = shared.reserve(&open.pool).is_some_and(|reserve| reserve.wakeable > 0);
+        can_wake_server || self.lags(shared, &open.pool, open.waited_ms)
     }
 
     /// Whether a client that has waited this long in another host's queue has waited much longer than the next client here.
@@ -101,15 +125,7 @@ impl Leasing {
         let Open { pool, listener, .. } = &pending.open;
         let reserve = shared.reserve(pool).unwrap_or_default();
         let (slots, busy) = shared.count_for(&pending.open);
-        // A listener may keep a backlog only if offers can serve it. That rules out pools with slots on other hosts or in failing workers,
-        // which make no offers, and pools with sleeping servers, which backlogged callers would not wake.
-        let is_alone = *listener != 0
-            && slots > 0
-            && !reserve.has_sleeper
-            && !shared.registry.has_failing(pool)
-            && self.queue.has_only(pool, *listener)
-            && !self.wants.has(pool)
-            && !shared.other_hosts.serve(pool);
+        let may_keep_backlog = slots > 0 && self.only_offers_serve(shared, pool, *listener);
         let placement = Placement {
             hit,
             attempt: pending.open.attempt,
@@ -121,7 +137,7 @@ impl Leasing {
             } else {
                 String::new()
             },
-            has_permit: is_alone && self.permits.grant(shared.now, pool, (*listener, pending.client)),
+            has_permit: may_keep_backlog && self.permits.grant(shared.now, pool, (*listener, pending.client)),
             is_waking: !reserve.has_server && reserve.coming > 0,
             ..Placement::default()
         };
@@ -133,6 +149,15 @@ impl Leasing {
         if shared.may_hold(pool) {
             self.check_holds_soon(shared, pool.clone());
         }
+    }
+
+    /// Whether offers alone can serve this listener's callers, so that it may keep them in a backlog. That rules out
+    /// competing clients, slots on other hosts or in failing workers, which make no offers, and sleeping servers, which
+    /// backlogged callers would not wake.
+    fn only_offers_serve(&self, shared: &Shared, pool: &str, listener: u64) -> bool {
+        let is_alone = listener != 0 && self.queue.has_only(pool, listener) && !self.wants.has(pool);
+        let has_sleeper = shared.reserve(pool).is_some_and(|reserve| reserve.has_sleeper);
+        is_alone && !has_sleeper && !shared.registry.has_failing(pool) && !shared.other_hosts.serve(pool)
     }
 
     /// Handles a slot of this pool becoming idle. If the slot is not leased, it offers itself to `listener`, unless that is 0.
@@ -149,14 +174,7 @@ impl Leasing {
             return;
         }
         while let Some((slot, queued)) = self.take_next(shared, pool) {
-            // The slot writes this waiting time to the log.
-            let waited_ms = milliseconds(queued.waited(shared.now));
-            let open = Open {
-                waited_ms,
-                ..queued.open.clone()
-            };
-            let pending = PendingOpen::new(shared.now, queued.client, &open).with_ticket_of(&queued);
-            self.lease(shared, slot, pending, open);
+            self.lease_to_queued(shared, slot, &queued);
             if queued.client.side() != Side::Local && self.queue.has(pool) {
                 self.wants.invite(shared, pool);
             }
@@ -164,12 +182,22 @@ impl Leasing {
         if self.queue.has(pool) && shared.may_hold(pool) {
             self.check_holds_soon(shared, pool.to_owned());
         }
-        for (slot, (_, hit)) in self.unconfirmed_ends.extract_if(.., |_, (of, _)| of == pool) {
-            shared.send(slot, Message::Released(Released { hit }));
-        }
+        self.confirm_delayed_ends(shared, pool);
         if !self.is_stopping {
             self.wants.promise(shared, pool);
         }
+    }
+
+    /// Leases a slot to a client that has just left the queue.
+    fn lease_to_queued(&mut self, shared: &mut Shared, slot: SlotKey, queued: &PendingOpen) {
+        // The slot writes this waiting time to the log.
+        let waited_ms = milliseconds(queued.waited(shared.now));
+        let open = Open {
+            waited_ms,
+            ..queued.open.clone()
+        };
+        let pending = PendingOpen::new(shared.now, queued.client, &open).with_ticket_of(queued);
+        self.lease(shared, slot, pending, open);
     }
 
     /// Takes an idle slot of this pool, and the next client that may have it.
@@ -184,15 +212,7 @@ impl Leasing {
             }
         }
         let hold = shared.hold(pool);
-        let is_held = |next: &PendingOpen| {
-            let waited = if next.open.was_queued {
-                next.queued_for(shared.now)
-            } else {
-                Duration::ZERO
-            };
-            hold.applies_to(&next.open, waited, next.is_urgent(shared.now))
-        };
-        let fits = |next: &PendingOpen| !shared.excludes(&next.open) && !is_held(next);
+        let fits = |next: &PendingOpen| !shared.excludes(&next.open) && !is_held(&hold, shared.now, next);
         let hit = self.queue.first_with(pool, fits)?.open.hit;
         Some((shared.take_idle(pool, Among::All)?, self.queue.dequeue_key(pool, hit)?))
     }
@@ -204,6 +224,13 @@ impl Leasing {
         match pool.filter(|pool| self.permits.is_recalled(pool)) {
             Some(pool) => _ = self.unconfirmed_ends.insert(slot, (pool.clone(), hit)),
             None => shared.send(slot, Message::Released(Released { hit })),
+        }
+    }
+
+    /// Sends the RELEASED messages that [`confirm_end`](Self::confirm_end) delayed during a recall.
+    fn confirm_delayed_ends(&mut self, shared: &mut Shared, pool: &str) {
+        for (slot, (_, hit)) in self.unconfirmed_ends.extract_if(.., |_, (of, _)| of == pool) {
+            shared.send(slot, Message::Released(Released { hit }));
         }
     }
 
@@ -340,4 +367,14 @@ impl Leasing {
             wake_at,
         )
     }
+}
+
+/// Whether this client must keep waiting for a healthy worker instead of taking a failing worker's slot.
+fn is_held(hold: &Hold, now: Moment, client: &PendingOpen) -> bool {
+    let waited = if client.open.was_queued {
+        client.queued_for(now)
+    } else {
+        Duration::ZERO
+    };
+    hold.applies_to(&client.open, waited, client.is_urgent(now))
 }
