@@ -215,17 +215,34 @@ impl LoanEnd {
     }
 }
 
+/// When requests began and ended, according to the server.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestTimes {
+    /// When the current request began.
+    pub began: Moment,
+    /// When the previous request ended.
+    pub ended: Moment,
+}
+
+/// Counters that show whether the server's thread is making progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Activity {
+    /// Grows as the thread reads the request. In `Lent`, it counts the bytes that are waiting for the thread.
+    pub input: u64,
+    /// Grows as the thread writes the reply or reports progress.
+    pub output: u64,
+}
+
 /// What the slot observes when it checks the loan.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct View {
     /// The word.
     pub word: Word,
-    /// When the current request began and when the last one ended, according to the server.
-    pub times: (Moment, Moment),
-    /// Counters that grow as the thread reads this request, and as it writes the reply or reports progress. In `Lent`, the first one counts
-    /// the bytes that are waiting for the thread.
-    pub moved: (u64, u64),
+    /// The times of the requests.
+    pub times: RequestTimes,
+    /// The thread's counters.
+    pub moved: Activity,
     /// Whether the line has ended.
     pub has_line_ended: bool,
     /// Whether the client has closed its connection.
@@ -246,7 +263,7 @@ pub struct Lender {
     word: Word,
     /// When the request recorded in the shared word began or ended.
     since: Moment,
-    moved: (u64, u64),
+    moved: Activity,
     /// When bytes of a request or reply last moved, or were waiting for the thread.
     active_at: Moment,
     /// When the server last sent something, or `None` if that has already been reported.
@@ -272,7 +289,7 @@ impl Lender {
         Self {
             word,
             since: now,
-            moved: (0, 0),
+            moved: Activity { input: 0, output: 0 },
             active_at: now,
             output_at: None,
             stuck_since: None,
@@ -301,7 +318,10 @@ impl Lender {
 
     /// Records that the client's first request, of this size, arrived before the loan.
     pub const fn on_first_request(&mut self, bytes: usize) {
-        self.moved = (bytes as u64, 0);
+        self.moved = Activity {
+            input: bytes as u64,
+            output: 0,
+        };
         self.stuck_since = Some(self.looked_at);
     }
 
@@ -358,21 +378,21 @@ impl Lender {
     }
 
     /// Records the current word. Returns whether a request has begun or ended since the previous one.
-    pub fn follow(&mut self, now: Moment, word: Word, times: (Moment, Moment)) -> bool {
-        let state = |word: Word| {
-            let Requests { answered, begun } = word.requests();
-            (answered, begun.is_some())
-        };
-        let before = state(std::mem::replace(&mut self.word, word));
-        let after = state(word);
-        if before != after {
-            let (began, ended) = times;
-            let time = if after.1 { began } else { ended };
+    pub fn follow(&mut self, now: Moment, word: Word, times: RequestTimes) -> bool {
+        let before = std::mem::replace(&mut self.word, word).requests();
+        let after = word.requests();
+        let has_changed = before.answered != after.answered || before.begun.is_some() != after.begun.is_some();
+        if has_changed {
+            let time = if after.begun.is_some() {
+                times.began
+            } else {
+                times.ended
+            };
             self.since = time.clamp(self.looked_at, now);
             self.stuck_since = None;
             self.active_at = self.since;
         }
-        before != after
+        has_changed
     }
 
     /// Checks the loan. If the slot must end it, returns the cause.
@@ -390,7 +410,7 @@ impl Lender {
         self.looked_at = now;
         if word.requests().answered > before.answered {
             self.output_at = Some(self.since);
-        } else if view.moved.1 > moved.1 {
+        } else if view.moved.output > moved.output {
             self.output_at = Some(now);
         }
         if view.has_line_ended {

@@ -678,11 +678,14 @@ const REQUEST: Word = Word {
 };
 
 /// What the slot sees if this many bytes were read and written for the first request, which has begun at 0.
-fn view(phase: Phase, moved: (u64, u64)) -> View {
+fn view(phase: Phase, (input, output): (u64, u64)) -> View {
     View {
         word: REQUEST.with(phase),
-        times: (Moment::ZERO, Moment::ZERO),
-        moved,
+        times: RequestTimes {
+            began: Moment::ZERO,
+            ended: Moment::ZERO,
+        },
+        moved: Activity { input, output },
         has_line_ended: false,
         has_client_left: false,
         has_unread: false,
@@ -743,7 +746,10 @@ fn a_request_waits_in_its_connection_while_the_server_prepares_itself() {
     assert_eq!(look_often(Some(5000), None, long()), Some((4800, Cause::Needed)));
     let part = |bytes| View {
         is_incomplete: true,
-        moved: (bytes, 0),
+        moved: Activity {
+            input: bytes,
+            output: 0,
+        },
         ..waits
     };
     let upload = (1..10).map(part).chain(std::iter::repeat_n(part(10), 20));

@@ -18,7 +18,7 @@ use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, Shutdown
 use zhit_core::dialogue::{Line as _, during};
 use zhit_core::fleet::HitEvent;
 use zhit_core::frame::{self, Frame};
-use zhit_core::lender::{Begun, Cause, Lender, LoanEnd, Phase, Requests, View, Word};
+use zhit_core::lender::{Activity, Begun, Cause, Lender, LoanEnd, Phase, Requests, View, Word};
 use zhit_core::protocol::limits::CALLER_BYTES_MAX;
 use zhit_core::protocol::message::{Progress, State, WorkState};
 use zhit_core::protocol::time::earliest;
@@ -299,7 +299,10 @@ impl LentConnection {
                 word,
                 times: self.memory.times(),
                 moved: if is_just_lent {
-                    (unread as u64, 0)
+                    Activity {
+                        input: unread as u64,
+                        output: 0,
+                    }
                 } else {
                     self.memory.moved()
                 },
@@ -492,7 +495,7 @@ impl LentConnection {
         let word = self.memory.word();
         state.seq = word.request;
         if matches!(word.phase, Phase::Read | Phase::Run | Phase::Write) {
-            let (began, _) = self.memory.times();
+            let began = self.memory.times().began;
             (state.bytes_in, state.bytes_out) = self.memory.bytes();
             state.state = does;
             state.elapsed_ms = now.since(began).as_millis() as u64;
@@ -507,7 +510,7 @@ impl LentConnection {
             state.elapsed_ms = now.since(since).as_millis() as u64;
             state.idle_ms = None;
         } else if word.request > 0 {
-            let (_, returned) = self.memory.times();
+            let returned = self.memory.times().ended;
             state.idle_ms = Some(now.since(returned).as_millis() as u64);
         }
     }

@@ -8,7 +8,7 @@ use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustix::fs::{MemfdFlags, SealFlags};
-use zhit_core::lender::{Phase, Word};
+use zhit_core::lender::{Activity, Phase, RequestTimes, Word};
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::REQUEST_TIMES;
 use zhit_core::protocol::message::Progress;
@@ -161,10 +161,12 @@ impl SlotMemory {
         word
     }
 
-    /// When the current request began, and when the previous one ended.
-    pub(super) fn times(&self) -> (Moment, Moment) {
+    pub(super) fn times(&self) -> RequestTimes {
         let time = |index| Moment::from_micros(self.0.load(index));
-        (time(BEGAN), time(ENDED))
+        RequestTimes {
+            began: time(BEGAN),
+            ended: time(ENDED),
+        }
     }
 
     /// Bytes of the current request and its reply so far.
@@ -172,11 +174,12 @@ impl SlotMemory {
         (self.0.load(BYTES_IN), self.0.load(BYTES_OUT))
     }
 
-    /// Two counters that show activity. The first grows while the thread reads the request, and the second while it writes the reply or
-    /// reports progress.
-    pub(super) fn moved(&self) -> (u64, u64) {
+    pub(super) fn moved(&self) -> Activity {
         let (bytes_in, bytes_out) = self.bytes();
-        (bytes_in, bytes_out.wrapping_add(self.0.load(REPORTS)))
+        Activity {
+            input: bytes_in,
+            output: bytes_out.wrapping_add(self.0.load(REPORTS)),
+        }
     }
 
     /// The bytes of all the slot's requests and replies, and the number of failed requests. Only requests that the thread answered directly
