@@ -41,7 +41,7 @@ pub enum Action {
     Send(Message),
     /// Send this message over the slot's own socket. If the connection has ended, call [`Hit::on_direct_disconnected`].
     SendDirect(Peer, Message),
-    /// Send this message directly to a process of this host, if it listens (`Answers` in `sockets/handover.rs`).
+    /// Send this message directly to a listener on this host (`ListenerInbox` in `src/sockets/handover.rs`).
     SendToProcess(ProcessIdentity, Message),
     /// Watch this process. If that is possible, call [`Hit::on_process_watched`], and [`Hit::on_process_ended`] when it
     /// ends.

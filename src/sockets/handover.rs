@@ -136,7 +136,8 @@ impl Handover {
     }
 }
 
-/// Passes a connection to the slot whose [`Inbox`] is at `path`. Close this process's copy afterwards.
+/// Passes a connection to the slot whose [`Inbox`] is at `path`. The listener keeps its own copy, so that it can
+/// still serve the caller if the worker dies.
 ///
 /// # Errors
 /// A system error, in which case the slot did not receive the connection.
