@@ -109,9 +109,13 @@ impl Archive {
     }
 
     /// Like [`prune`](Self::prune), but examines only the oldest files of `inventory`, and ignores the age limit.
-    /// Returns false if removing these was not enough.
+    /// Returns false if removing these was not enough, or if the inventory is out of date.
     pub fn make_room(&self, inventory: &mut Inventory, open: &BTreeSet<PathBuf>) -> bool {
-        while inventory.files > self.limits.files || inventory.bytes > self.limits.bytes {
+        // If a user has deleted files, there may be room already. Counting names costs far less than examining files.
+        if self.is_exceeded_by(inventory) && self.entries().count() < inventory.files {
+            return false;
+        }
+        while self.is_exceeded_by(inventory) {
             let Some((changed, path)) = inventory.listed.pop() else {
                 return false;
             };
@@ -123,14 +127,23 @@ impl Archive {
         true
     }
 
-    /// The modification time, size and path of each file, newest first.
-    fn files(&self) -> Vec<(SystemTime, u64, PathBuf)> {
+    const fn is_exceeded_by(&self, inventory: &Inventory) -> bool {
+        inventory.files > self.limits.files || inventory.bytes > self.limits.bytes
+    }
+
+    /// The entries of the directory that are named like our files.
+    fn entries(&self) -> impl Iterator<Item = fs::DirEntry> {
         let is_ours = |name: OsString| match name.as_encoded_bytes() {
             [b'w', b'0'..=b'9', rest @ ..] => rest.ends_with(self.suffix.as_bytes()),
             _ => false,
         };
         let entries = fs::read_dir(locate(&self.dir)).into_iter().flatten().flatten();
-        let found = entries.filter(|entry| is_ours(entry.file_name())).filter_map(|entry| {
+        entries.filter(move |entry| is_ours(entry.file_name()))
+    }
+
+    /// The modification time, size and path of each file, newest first.
+    fn files(&self) -> Vec<(SystemTime, u64, PathBuf)> {
+        let found = self.entries().filter_map(|entry| {
             let found = entry.metadata().ok().filter(fs::Metadata::is_file)?;
             Some((found.modified().ok()?, found.len(), entry.path()))
         });
@@ -212,6 +225,25 @@ mod tests {
             assert_eq!(names(&shared), ["w2.txt", "w3.txt", "w4.txt", "w6.txt"]);
             assert!(!add(&mut one, 1), "the listed files are used up");
         }
+    }
+
+    #[test]
+    fn no_file_is_removed_if_a_user_has_already_made_room() {
+        let limits = ArchiveLimits {
+            files: 4,
+            bytes: 90,
+            age: DAY * 9,
+        };
+        let (dir, none) = (tempfile::tempdir().unwrap(), BTreeSet::new());
+        let full = archive(dir.path(), limits, &[5, 6, 7, 8]);
+        let mut inventory = full.prune(&none);
+        for name in ["w7", "w8"] {
+            fs::remove_file(full.path_of(name)).unwrap();
+        }
+        archive(dir.path(), limits, &[1]);
+        inventory.add(1, 10);
+        assert!(!full.make_room(&mut inventory, &none));
+        assert_eq!(names(&full), ["w1.txt", "w5.txt", "w6.txt"]);
     }
 
     #[test]
