@@ -183,7 +183,8 @@ fn client(mut options: ClientOptions, settings: &Settings, stop: &Arc<Stop>) -> 
 }
 
 fn listen(options: &ListenOptions, stop: &Stop) -> Result<Exit, Failure> {
-    let _watched = feed_watchdog()?;
+    // A command may feed the watchdog itself, and the listener's messages would then hide that it hangs.
+    let _watched = options.command.is_empty().then(feed_watchdog).transpose()?;
     log();
     let dir = open(&options.place)?;
     let context = Context::new()?.with_key(key_of(&options.place));
