@@ -42,7 +42,7 @@ fn a_daemon_that_the_clean_up_kills_is_named_unless_it_is_kept_or_has_ended() {
     let run = |script: &str| host.zhit(&["broadcast", script]).run();
     let daemon = "setsid --fork sh -c 'echo $$ >$ROOM/pid; exec sleep 3600' >/dev/null 2>&1 3>&-
         until [ -s $ROOM/pid ]; do sleep 0.01; done; mv $ROOM/pid $ROOM/started; echo up";
-    let advice = "which the command left running; to keep a daemon, start it with ZHIT_KEEP=1\n";
+    let advice = "which the command left running; to keep a daemon, start it with ZHIT_KEEP=1 setsid --fork\n";
     run(daemon).code(0).says("alpha/w1: zhit killed ").says(advice);
     run(&format!("{daemon}; echo no >&2; exit 3"))
         .code(1)

@@ -309,7 +309,7 @@ fn describe_killed(leftovers: &[(u32, String)], is_sandboxed: bool) -> String {
     let advice = if is_sandboxed {
         "in a sandbox, not even ZHIT_KEEP=1 lets a process outlive its command"
     } else {
-        "to keep a daemon, start it with ZHIT_KEEP=1"
+        "to keep a daemon, start it with ZHIT_KEEP=1 setsid --fork"
     };
     let name = one_line(name);
     format!("zhit killed {name} (pid {pid}){others}, which the command left running; {advice}")
