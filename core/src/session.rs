@@ -54,6 +54,7 @@ const REOPEN_WITHOUT_ROUTE: Duration = Duration::from_millis(20);
 
 /// Options of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
     /// The pool.
     pub pool: String,

@@ -79,7 +79,7 @@ impl SharedHealth {
 fn log(now: Moment, change: &Change) {
     match change {
         Change::FileUnusable(cause) => {
-            warn!("{cause}; until then, requests fail, unless another worker can serve them")
+            warn!("{cause}; until then, requests fail, unless another worker can serve them");
         }
         Change::FileUsable => info!("the program can be started again"),
         Change::ShortageBegan(cause) => warn!("{cause}; other workers take the Hits until this one recovers"),

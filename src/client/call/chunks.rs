@@ -75,7 +75,7 @@ impl<'a> Chunks<'a> {
             Token::Integer(hex) => self.integer(hex),
             Token::Array(array) => array.write(self),
             Token::Bytes(stream, bytes) if bytes.len() <= JOINED_BYTES_MAX => {
-                self.room_in(stream).extend_from_slice(&bytes)
+                self.room_in(stream).extend_from_slice(&bytes);
             }
             Token::Bytes(stream, bytes) => {
                 self.flush();

@@ -43,10 +43,13 @@ impl Document {
         loop {
             match source[at] {
                 b'"' => at = end_of_text(source, at),
-                b'[' | b'{' => match self.ends.get(&at) {
-                    Some(end) => at = *end,
-                    None => (at, open) = (at + 1, open + 1),
-                },
+                b'[' | b'{' => {
+                    if let Some(end) = self.ends.get(&at) {
+                        at = *end;
+                    } else {
+                        (at, open) = (at + 1, open + 1);
+                    }
+                }
                 b']' | b'}' => (at, open) = (at + 1, open - 1),
                 _ if open > 0 => at += 1,
                 _ => {

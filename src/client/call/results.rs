@@ -131,8 +131,11 @@ impl Results {
         for signature in signatures {
             let bare = decoder.text(Some(signature))?;
             let bare = String::from_utf8_lossy(&bare);
-            let typed = types.add_to(&bare);
-            put_line(one_line(typed.as_deref().unwrap_or(&bare)).into_owned().into(), decoder);
+            let annotated = types.add_to(&bare);
+            put_line(
+                one_line(annotated.as_deref().unwrap_or(&bare)).into_owned().into(),
+                decoder,
+            );
         }
         Ok(())
     }

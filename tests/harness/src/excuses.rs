@@ -26,9 +26,9 @@ pub(crate) fn judge(test: &str, reasons: &str) -> Result<Completion, Failed> {
 /// Each line of the list has a prefix of the test's name (or `*` for any test), followed by part of the reason.
 fn is_excused(list: &Path, test: &str, reason: &str) -> Result<bool, String> {
     let text = fs::read_to_string(list).map_err(|error| format!("cannot read {}: {error}", list.display()))?;
-    let mut excuses = text
+    let mut entries = text
         .lines()
         .filter(|line| !line.starts_with('#'))
         .filter_map(|line| line.trim().split_once(' '));
-    Ok(excuses.any(|(tests, excuse)| (tests == "*" || test.starts_with(tests)) && reason.contains(excuse.trim())))
+    Ok(entries.any(|(tests, excuse)| (tests == "*" || test.starts_with(tests)) && reason.contains(excuse.trim())))
 }
