@@ -232,7 +232,9 @@ impl Running {
         let mut done = TurnResult::default();
         let readable = self.readable(room);
         self.handler.turn(now, readable, &mut done);
-        self.warning += &done.advice;
+        for remark in &done.advice {
+            self.warning += remark.text();
+        }
         let read: usize = done.output.iter().map(|(_, bytes)| bytes.len()).sum();
         for (channel, bytes) in done.output {
             if self.is_streamed && channel != Channel::Note {

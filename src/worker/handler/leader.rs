@@ -247,7 +247,7 @@ impl Leader {
 
     /// Like [`kill_group_and_reap`](Self::kill_group_and_reap), but returns a warning about any processes that were
     /// still running.
-    pub(super) fn kill_leftovers_and_reap(&mut self, pipes: &[BorrowedFd<'_>]) -> String {
+    pub(super) fn kill_leftovers_and_reap(&mut self, pipes: &[BorrowedFd<'_>]) -> Option<String> {
         let pid = self.pid();
         let mut leftovers = self.family.get_mut().leftovers(pid, pipes);
         self.kill_group_and_reap(pipes);
@@ -297,11 +297,9 @@ impl Leader {
     }
 }
 
-/// The warning that zhit killed these processes after their command had exited. Empty if there were none.
-fn describe_killed(leftovers: &[(u32, String)], is_sandboxed: bool) -> String {
-    let Some(((pid, name), others)) = leftovers.split_first() else {
-        return String::new();
-    };
+/// The warning that zhit killed these processes after their command had exited.
+fn describe_killed(leftovers: &[(u32, String)], is_sandboxed: bool) -> Option<String> {
+    let ((pid, name), others) = leftovers.split_first()?;
     let others = match others.len() {
         0 => String::new(),
         more => format!(" and {more} more"),
@@ -312,7 +310,9 @@ fn describe_killed(leftovers: &[(u32, String)], is_sandboxed: bool) -> String {
         "to keep a daemon, start it with ZHIT_KEEP=1 setsid --fork"
     };
     let name = one_line(name);
-    format!("zhit killed {name} (pid {pid}){others}, which the command left running; {advice}")
+    Some(format!(
+        "zhit killed {name} (pid {pid}){others}, which the command left running; {advice}"
+    ))
 }
 
 /// Removes `$ZHIT_KEY` if the process would be unable to read that file. The worker may have been given a key that only it can read, or

@@ -20,6 +20,7 @@ use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::slot::{End, Reply};
 
+use super::Remark;
 use super::control::Reported;
 use super::drain::Drain;
 use super::failed_start::{FailedStart, StartError};
@@ -406,7 +407,8 @@ impl HandlerProcess {
             let pipes: Vec<_> = outlets.filter_map(Outlet::fd).collect();
             let has_ended_by_itself = self.stopping.is_none() && exit.excess(self.guard.as_deref()).is_none();
             if self.warns_of_leftovers && has_ended_by_itself {
-                done.advice += &self.leader.kill_leftovers_and_reap(&pipes);
+                done.advice
+                    .extend(self.leader.kill_leftovers_and_reap(&pipes).map(Remark::warning));
             } else {
                 self.leader.kill_group_and_reap(&pipes);
             }

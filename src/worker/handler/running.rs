@@ -14,6 +14,7 @@ use zhit_core::protocol::message::{Channel, FailedServer, Progress, WorkState};
 use zhit_core::protocol::{HitKey, Moment, SlotId, Status};
 use zhit_core::slot::End;
 
+use super::Remark;
 use crate::net::Poll;
 use crate::os::Words;
 use crate::sandbox::Sandbox;
@@ -69,9 +70,9 @@ pub struct TurnResult {
     pub output: Vec<(Channel, Bytes)>,
     /// Hints and warnings from zhit for the client's stderr. They count against the same space limit as `output`, and are sent first so
     /// that they do not split a line.
-    pub remarks: String,
+    pub remarks: Vec<Remark>,
     /// Like `remarks`, but about how the program is used rather than why the request may fail, so it is never part of a failure's reason.
-    pub advice: String,
+    pub advice: Vec<Remark>,
     /// Set if the request, the handler or both have ended.
     pub end: Option<End>,
 }
@@ -80,7 +81,13 @@ impl TurnResult {
     /// How much of the room for output is used.
     pub fn output_bytes(&self) -> usize {
         let output: usize = self.output.iter().map(|(_, bytes)| bytes.len()).sum();
-        output + self.remarks.len() + self.advice.len()
+        output
+            + self
+                .remarks
+                .iter()
+                .chain(&self.advice)
+                .map(Remark::line_bytes)
+                .sum::<usize>()
     }
 }
 

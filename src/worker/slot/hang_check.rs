@@ -4,7 +4,7 @@ use zhit_core::protocol::message::WorkState;
 use zhit_core::protocol::{Moment, Timing};
 use zhit_core::slot::{Action, Hit};
 
-use crate::worker::handler::RunningHandler;
+use crate::worker::handler::{Remark, RunningHandler};
 use crate::worker::server::Loan;
 use crate::worker::stall::Stall;
 
@@ -43,13 +43,13 @@ impl HangCheck {
     }
 
     /// Explains why the handler hangs, once per request, if the cause is known and the line fits into `room`.
-    pub(super) fn advice(&mut self, handler: &dyn RunningHandler, room: usize) -> Option<String> {
+    pub(super) fn advice(&mut self, handler: &dyn RunningHandler, room: usize) -> Option<Remark> {
         if self.has_advised {
             return None;
         }
-        let line = format!("zhit: {}\n", handler.terminal_hint()?);
-        self.has_advised = line.len() <= room;
-        self.has_advised.then_some(line)
+        let remark = Remark::hint(handler.terminal_hint()?);
+        self.has_advised = remark.line_bytes() <= room;
+        self.has_advised.then_some(remark)
     }
 
     /// Checks the handler of a running request, and reports its state to the Hit. Returns whether it is hung.

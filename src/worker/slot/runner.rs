@@ -27,7 +27,7 @@ use crate::os::{clock, fault};
 use crate::runtime::state::SlotFile;
 use crate::sockets::Stream;
 use crate::worker::generation::Generation;
-use crate::worker::handler::{RequestContext, RunningHandler, TurnResult};
+use crate::worker::handler::{Remark, RequestContext, RunningHandler, TurnResult};
 use crate::worker::journal::{HandlerAccount, HitClient, Journal};
 use crate::worker::scratch::Scratch;
 use crate::worker::server::loan::Terms;
@@ -422,12 +422,12 @@ impl Runner {
         }
         let remarks = std::mem::take(&mut self.result.remarks);
         let advice = std::mem::take(&mut self.result.advice);
-        let mut size = remarks.len() + advice.len();
+        let mut size: usize = remarks.iter().chain(&advice).map(Remark::line_bytes).sum();
         if !advice.is_empty() {
-            self.pass_on_advice(hit, advice);
+            self.pass_on_advice(hit, &advice);
         }
         if !remarks.is_empty() {
-            self.pass_on_remarks(hit, remarks);
+            self.pass_on_remarks(hit, &remarks);
         }
         for (channel, bytes) in self.result.output.drain(..) {
             size += bytes.len();
@@ -443,12 +443,12 @@ impl Runner {
     }
 
     /// Sends zhit's own hints and warnings to the client's stderr.
-    fn pass_on_remarks(&mut self, hit: &mut Hit, remarks: String) {
+    fn pass_on_remarks(&mut self, hit: &mut Hit, remarks: &[Remark]) {
         // A caller that connects through a socket never sees the stderr of a successful request, so log the remarks.
         if hit.lease().tell {
-            self.log_remarks(hit, &remarks);
+            self.log_remarks(hit, remarks);
         }
-        let remarks = Bytes::from(remarks);
+        let remarks = Bytes::from(Remark::lines(remarks));
         if let Some(journal) = &mut self.journal {
             journal.on_output(Channel::Stderr, &remarks);
         }
@@ -457,20 +457,19 @@ impl Runner {
 
     /// Shows advice to a person, and keeps it out of what programs read: the access log, and the reason that a socket caller gets for a
     /// failure.
-    fn pass_on_advice(&self, hit: &mut Hit, advice: String) {
+    fn pass_on_advice(&self, hit: &mut Hit, advice: &[Remark]) {
         if hit.lease().tell {
-            self.log_remarks(hit, &advice);
+            self.log_remarks(hit, advice);
         } else {
-            hit.on_remark(Bytes::from(advice));
+            hit.on_remark(Bytes::from(Remark::lines(advice)));
         }
     }
 
-    fn log_remarks(&self, hit: &Hit, remarks: &str) {
+    fn log_remarks(&self, hit: &Hit, remarks: &[Remark]) {
         if !may_log_line(clock::now()) {
             return;
         }
-        for line in remarks.lines() {
-            let text = line.trim_start_matches("zhit: ").trim_start_matches("warning: ");
+        for text in remarks.iter().flat_map(|remark| remark.text().lines()) {
             warn!(slot = %self.slot, hit = %hit.key().id(), "{text}");
         }
     }
@@ -606,7 +605,7 @@ impl Runner {
             let is_hung = self.hang_check.of_handler(now, handler, hit, out);
             self.file.set_hung(is_hung);
             if is_hung && let Some(advice) = self.hang_check.advice(handler, hit.output_room()) {
-                self.pass_on_advice(hit, advice);
+                self.pass_on_advice(hit, &[advice]);
             }
         }
     }

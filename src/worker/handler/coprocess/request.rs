@@ -9,6 +9,7 @@ use zhit_core::slot::Reply;
 use super::hidden::Purpose;
 use super::{Coprocess, Phase, Reason};
 use crate::layout::{Ends, Framing, has_several_lines};
+use crate::worker::handler::Remark;
 use crate::worker::handler::framing::Decoded;
 use crate::worker::handler::notes::excerpt;
 use crate::worker::handler::running::TurnResult;
@@ -64,11 +65,11 @@ impl Coprocess {
         }
         let is_new = self.history.note(Reason::SeveralLines);
         if is_new {
-            self.remarks.push_advice(&format!(
-                "warning: request {seq} has several lines, but its reply stops at the first --reply-end; if {} answers each line \
+            self.remarks.push_advice(Remark::warning(format!(
+                "request {seq} has several lines, but its reply stops at the first --reply-end; if {} answers each line \
                  separately, send them as separate requests with zhit client --lines",
                 self.process.name
-            ));
+            )));
         }
     }
 
@@ -147,9 +148,9 @@ impl Coprocess {
         if let Phase::ReadingRest(..) = self.phase {
             // The request keeps its result. Warn the client now, because if this is the Hit's last request, it would never learn why the
             // process was killed.
-            self.remarks.push(&format!(
-                "warning: {wrote} after its reply, and zhit dropped it{advice}"
-            ));
+            self.remarks.push(Remark::warning(format!(
+                "{wrote} after its reply, and zhit dropped it{advice}"
+            )));
         }
         self.kill(
             now,
@@ -230,12 +231,14 @@ impl Coprocess {
             && (self.hidden.has(Purpose::Greeting) || !marks.has_mark())
             && let Some(advice) = marks.escape_hint()
         {
-            self.remarks.push_advice(advice);
+            self.remarks.push_advice(Remark::hint(advice));
         }
         match hint {
             // The program may only be slow to start, for example behind ssh.
-            Some(hint) if !sent.is_written() && !self.process.waits_for_input() => self.remarks.push_advice(&hint),
-            Some(hint) => self.remarks.push(&hint),
+            Some(hint) if !sent.is_written() && !self.process.waits_for_input() => {
+                self.remarks.push_advice(Remark::hint(hint))
+            }
+            Some(hint) => self.remarks.push(Remark::hint(hint)),
             None => sent.hint_at = Some(now + HINT_AFTER),
         }
     }
