@@ -1,11 +1,18 @@
 //! The kinds of handler that a slot's Hit can have, or wait for.
 
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use zhit_core::protocol::Moment;
+use tracing::warn;
+use zhit_core::health::{Crash, Event};
+use zhit_core::protocol::{Moment, Status};
+use zhit_core::slot::{End, Hit};
 
+use crate::worker::generation::Generation;
 use crate::worker::handler::{Coprocess, RunningHandler};
+use crate::worker::journal::HandlerAccount;
 use crate::worker::server::{Connecting, ServerConnection};
+use crate::worker::shared::Worker;
 
 /// The handler of a Hit.
 #[derive(Default)]
@@ -31,6 +38,14 @@ pub(super) struct WaitingRequest {
     pub(super) seq: u64,
     pub(super) timeout: Option<Duration>,
     pub(super) timeout_at: Option<Moment>,
+}
+
+/// What a slot must still look after once it has finished with a handler.
+pub(super) enum Leftover {
+    /// A program that may serve a later Hit.
+    Spared(Box<Coprocess>),
+    /// A handler whose processes may still be exiting.
+    Ended(Box<dyn RunningHandler>),
 }
 
 impl HitHandler {
@@ -67,4 +82,90 @@ impl HitHandler {
             _ => None,
         }
     }
+
+    /// What the journal needs to know about the request that has just ended.
+    pub(super) fn account(&self, hit: &Hit) -> HandlerAccount {
+        match self {
+            Self::Server(server) => account_of_server(server, hit),
+            _ => HandlerAccount {
+                crash: self
+                    .get()
+                    .is_some_and(RunningHandler::has_crashed)
+                    .then_some(Crash::New),
+                ..HandlerAccount::default()
+            },
+        }
+    }
+
+    /// Reports what the handler knows about its end, or that of its request. `options` are those of the Hit.
+    pub(super) fn on_end(&mut self, now: Moment, hit: &mut Hit, end: &End, worker: &Worker, options: &Arc<Generation>) {
+        match self {
+            Self::Server(_) => on_end_of_server(end, worker),
+            Self::Coprocess(program) => {
+                on_end_of_coprocess(program, hit, end);
+                if let Some(cause) = program.start_failure()
+                    && worker.is_current(options)
+                {
+                    worker.health.on(now, Event::StartFailed(cause.to_owned()));
+                }
+            }
+            Self::None | Self::Connecting(_) | Self::Single(_) | Self::AwaitingProgram(_) => {}
+        }
+        if self.get().is_some_and(RunningHandler::may_have_missed_request) {
+            hit.on_request_possibly_missed();
+        }
+    }
+
+    /// Removes the handler, which will serve no further request of this Hit.
+    pub(super) fn take_leftover(&mut self) -> Option<Leftover> {
+        match std::mem::take(self) {
+            Self::Coprocess(program) if program.is_spared() => Some(Leftover::Spared(program)),
+            handler => handler.into_own().map(Leftover::Ended),
+        }
+    }
+}
+
+fn account_of_server(server: &ServerConnection, hit: &Hit) -> HandlerAccount {
+    let (call, has_lost_call) = server.last_call();
+    // An idle Hit counts no crash, so it must leave that to the Hits whose requests were lost.
+    let crash = if !server.has_crashed() {
+        None
+    } else if hit.is_running() && server.count_crash() {
+        Some(Crash::Counted)
+    } else {
+        Some(Crash::New)
+    };
+    HandlerAccount {
+        call,
+        has_lost_call,
+        crash,
+        has_died: server.has_died(),
+    }
+}
+
+fn on_end_of_server(end: &End, worker: &Worker) {
+    if let (Some(sandbox), Some((Status::Exit(_) | Status::Failed(_), _))) = (&worker.sandbox, &end.reply) {
+        sandbox.explain_in_log();
+    }
+}
+
+fn on_end_of_coprocess(program: &mut Coprocess, hit: &Hit, end: &End) {
+    if hit.is_running() && !hit.is_running_for_client() {
+        program.on_client_left();
+    }
+    let has_succeeded = end.reply.as_ref().is_some_and(|(status, _)| status.is_ok());
+    if hit.lease().tell && program.has_complained() && has_succeeded {
+        warn_of_lost_stderr(program.name());
+    }
+}
+
+/// Logs once that a caller on a socket never sees the stderr of a successful request. The text may contain that caller's data.
+fn warn_of_lost_stderr(name: &str) {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        warn!(
+            "{name} wrote to stderr during a request that counts as successful, so the caller does not see that text; if it reports \
+             errors there, add --fail-on-stderr"
+        );
+    });
 }

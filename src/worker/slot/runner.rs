@@ -1,13 +1,13 @@
 //! Runs the handlers of a slot: starts them, moves bytes between them and the Hit, and keeps the Hit's journal.
 
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use humantime::format_duration;
 use tracing::warn;
-use zhit_core::health::{Crash, Event};
+use zhit_core::health::Event;
 use zhit_core::protocol::message::{Channel, Readiness, State, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
@@ -17,7 +17,7 @@ use zhit_core::state::Step;
 
 use super::factory::{HandlerFactory, Provided};
 use super::hang_check::HangCheck;
-use super::hit_handler::{HitHandler, WaitingRequest};
+use super::hit_handler::{HitHandler, Leftover, WaitingRequest};
 use super::remains::Remains;
 use crate::layout::{Handler, Recording};
 use crate::net::{Interest, Poll};
@@ -28,7 +28,7 @@ use crate::runtime::state::SlotFile;
 use crate::sockets::Stream;
 use crate::worker::generation::Generation;
 use crate::worker::handler::{Remark, RequestContext, RunningHandler, TurnResult};
-use crate::worker::journal::{HandlerAccount, HitClient, Journal};
+use crate::worker::journal::{HitClient, Journal};
 use crate::worker::scratch::Scratch;
 use crate::worker::server::loan::Terms;
 use crate::worker::server::{Loan, ServerConnection};
@@ -40,17 +40,6 @@ const LAST_GRACE: Duration = Duration::from_millis(500);
 /// While more requests are queued for a co-process, the slot collects replies for this long and sends them together. One message per reply
 /// would wake three more threads, which costs more than a small query.
 const BATCH_SPAN: Duration = Duration::from_millis(1);
-
-/// Logs once that a caller on a socket never sees the stderr of a successful request. The text may contain that caller's data.
-fn warn_of_lost_stderr(name: &str) {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
-        warn!(
-            "{name} wrote to stderr during a request that counts as successful, so the caller does not see that text; if it reports \
-             errors there, add --fail-on-stderr"
-        );
-    });
-}
 
 /// The handler of a slot, with its environment.
 pub(super) struct Runner {
@@ -520,28 +509,7 @@ impl Runner {
             *status = Status::Cancelled;
         }
         if let Some(journal) = &mut self.journal {
-            let server = self.handler.server();
-            let (call, has_lost_call) = server.map(ServerConnection::last_call).unwrap_or_default();
-            // An idle Hit counts no crash, so it must leave that to the Hits whose requests were lost.
-            let crash = if !self.handler.get().is_some_and(RunningHandler::has_crashed) {
-                None
-            } else if hit.is_running() && server.is_some_and(ServerConnection::count_crash) {
-                Some(Crash::Counted)
-            } else {
-                Some(Crash::New)
-            };
-            let account = HandlerAccount {
-                call,
-                has_lost_call,
-                crash,
-                has_died: server.is_some_and(ServerConnection::has_died),
-            };
-            journal.on_end(now, hit, &end, account);
-        }
-        if let (Some(sandbox), Some(_), Some((Status::Exit(_) | Status::Failed(_), _))) =
-            (&self.worker.sandbox, self.handler.server(), &end.reply)
-        {
-            sandbox.explain_in_log();
+            journal.on_end(now, hit, &end, self.handler.account(hit));
         }
         let has_frames =
             matches!(&self.options.handler, Handler::Server(server) if server.framing == SocketFraming::Zhit);
@@ -549,35 +517,12 @@ impl Runner {
             // Drop the failed reply, because it would make the caller think that the Hit is still running.
             end.reply.take_if(|(status, _)| *status == Status::Deadline);
         }
-        if let HitHandler::Coprocess(program) = &mut self.handler {
-            if hit.is_running() && !hit.is_running_for_client() {
-                program.on_client_left();
-            }
-            if hit.lease().tell
-                && program.has_complained()
-                && end.reply.as_ref().is_some_and(|(status, _)| status.is_ok())
-            {
-                warn_of_lost_stderr(program.name());
-            }
-            if let Some(cause) = program.start_failure()
-                && self.worker.is_current(&self.options)
-            {
-                self.worker.health.on(now, Event::StartFailed(cause.to_owned()));
-            }
-        }
-        if self.handler.get().is_some_and(RunningHandler::may_have_missed_request) {
-            hit.on_request_possibly_missed();
-        }
+        self.handler.on_end(now, hit, &end, &self.worker, &self.options);
         if end.next != Next::Same {
-            match std::mem::take(&mut self.handler) {
-                HitHandler::Coprocess(program) if program.is_spared() => {
-                    self.factory.keep_spared(*program, &self.options);
-                }
-                handler => {
-                    if let Some(ended) = handler.into_own() {
-                        self.remains.keep(now, self.slot, ended, hit);
-                    }
-                }
+            match self.handler.take_leftover() {
+                Some(Leftover::Spared(program)) => self.factory.keep_spared(*program, &self.options),
+                Some(Leftover::Ended(handler)) => self.remains.keep(now, self.slot, handler, hit),
+                None => {}
             }
         }
         if let Some(why) = end.next.note_of_end()
