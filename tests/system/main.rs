@@ -19,6 +19,7 @@ mod libraries;
 mod namespaces;
 mod needs;
 mod packaging;
+mod pickle_key;
 mod postgres;
 mod prometheus;
 mod python;
@@ -61,6 +62,7 @@ fn main() -> ExitCode {
         kernels::trials(),
         namespaces::trials(),
         packaging::trials(),
+        pickle_key::trials(),
         postgres::trials(),
         prometheus::trials(),
         shortages::trials(),
