@@ -28,7 +28,7 @@ mod top;
 pub use names::{NameKind, Names};
 pub use options::{HopsOptions, PingFormat, PingOptions, Target, Task};
 pub use ping::hops::hops;
-use query::prober::Prober;
+use query::inquirer::Inquirer;
 
 /// Runs the command, prints its results, and returns the exit code.
 pub fn run(
@@ -38,19 +38,19 @@ pub fn run(
     home: &RuntimePath,
     stop: &Stop,
 ) -> Result<Exit, Failure> {
-    let prober = || -> Result<Prober<'_>, Failure> {
-        let mut prober = Prober::new(options, context, home, stop)?;
-        prober.shows_all_hosts = options.target.is_none() && matches!(task, Task::Ping | Task::Hits | Task::Top);
-        prober.warns_of_cluster = !matches!(task, Task::Names(_));
-        Ok(prober)
+    let inquirer = || -> Result<Inquirer<'_>, Failure> {
+        let mut inquirer = Inquirer::new(options, context, home, stop)?;
+        inquirer.shows_all_hosts = options.target.is_none() && matches!(task, Task::Ping | Task::Hits | Task::Top);
+        inquirer.warns_of_cluster = !matches!(task, Task::Names(_));
+        Ok(inquirer)
     };
     match task {
-        Task::Ping => ping::run(options, prober()?),
-        Task::Hits => ping::hits::run(options, &mut prober()?),
-        Task::Top => top::run(options, prober()?, stop),
+        Task::Ping => ping::run(options, inquirer()?),
+        Task::Hits => ping::hits::run(options, &mut inquirer()?),
+        Task::Top => top::run(options, inquirer()?, stop),
         Task::Votes => ping::votes::run(options, home),
-        Task::Metrics => metrics::health::print_metrics(options, &mut prober()?),
-        Task::Names(names) => names::run(names, options, &mut prober()?),
+        Task::Metrics => metrics::health::print_metrics(options, &mut inquirer()?),
+        Task::Names(names) => names::run(names, options, &mut inquirer()?),
         Task::Serve(address) => metrics::run(address, options, context, home, stop),
     }
 }

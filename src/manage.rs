@@ -12,7 +12,7 @@ use zhit_core::Exit;
 
 pub use self::options::{DrainOptions, Operation, ReloadOptions};
 use crate::inspect::PingOptions;
-use crate::inspect::query::prober::Prober;
+use crate::inspect::query::inquirer::Inquirer;
 use crate::net::Context;
 use crate::os::signals::Stop;
 use crate::runtime::RuntimePath;
@@ -26,11 +26,11 @@ pub fn run(
     home: &RuntimePath,
     stop: &Stop,
 ) -> Result<Exit, Failure> {
-    let mut prober = Prober::new(options, context, home, stop)?;
+    let mut inquirer = Inquirer::new(options, context, home, stop)?;
     match operation {
-        Operation::Close(id) => close::run(options, *id, &mut prober),
-        Operation::Reload(reload) => reload::run(options, reload, &mut prober),
-        Operation::Drain(drain) => drain::drain(options, drain, &mut prober),
-        Operation::Resume => drain::resume(options, &mut prober),
+        Operation::Close(id) => close::run(options, *id, &mut inquirer),
+        Operation::Reload(reload) => reload::run(options, reload, &mut inquirer),
+        Operation::Drain(drain) => drain::drain(options, drain, &mut inquirer),
+        Operation::Resume => drain::resume(options, &mut inquirer),
     }
 }

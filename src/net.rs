@@ -5,6 +5,7 @@
 
 pub mod broker_client;
 mod cluster_check;
+mod connection_attempts;
 mod context;
 pub mod dial;
 mod gate;
@@ -16,7 +17,6 @@ mod monitor;
 mod names;
 mod others;
 mod poll;
-mod probes;
 mod remote;
 mod search;
 mod socket;

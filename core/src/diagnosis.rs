@@ -51,7 +51,7 @@ pub enum Symptom {
     /// Connecting failed with this error.
     Unreachable(String),
     /// The server has not yet accepted the test connection, or not yet closed it.
-    ProbeWaits {
+    AcceptTestWaits {
         /// How long the test connection has been waiting.
         waited: Duration,
         /// Whether the server has accepted the connection, and must close it.
@@ -206,7 +206,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
             let text = format!("cannot connect to {name}: {error}; start it, or correct its address");
             Remedy::always(unusable, FAILED, text)
         }
-        Symptom::ProbeWaits {
+        Symptom::AcceptTestWaits {
             waited,
             must_close,
             is_held,
@@ -257,7 +257,7 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
             let text = format!("{name} asked to be replaced; starting another one");
             Remedy::if_news(Event::Retired, Level::Info, text)
         }
-        Symptom::ProbeWaits { .. } | Symptom::HitsWait { .. } | Symptom::Held { .. } => Remedy::default(),
+        Symptom::AcceptTestWaits { .. } | Symptom::HitsWait { .. } | Symptom::Held { .. } => Remedy::default(),
     }
 }
 

@@ -13,24 +13,24 @@
 //! | `report` | how these combine with each other, and with the state of the servers | |
 
 mod hit;
-mod probes;
 mod program;
 mod report;
 mod results;
 mod shortages;
 mod start_test;
+mod test_hits;
 
 use std::time::Duration;
 
 pub use self::hit::{Crash, HitResults};
-pub use self::probes::PROBE_PAUSE_MAX;
-use self::probes::Probes;
 use self::program::Program;
 pub use self::report::{ReloadReport, Report, ServerCondition, Surroundings};
 use self::results::Results;
 pub use self::results::{IN_A_ROW, RequestResult};
 use self::shortages::Shortages;
 pub use self::start_test::{Availability, StartTest};
+pub use self::test_hits::TEST_HIT_PAUSE_MAX;
+use self::test_hits::TestHits;
 use crate::protocol::Moment;
 use crate::protocol::message::{Failures, Setback};
 
@@ -46,7 +46,7 @@ pub enum Event {
     /// A start failed because the host lacks a resource.
     StartLacked(String),
     /// A probe repeated the steps of a start. Contains the resource that is still lacking, if any.
-    ResourcesProbed(Option<String>),
+    ResourcesChecked(Option<String>),
     /// zhit's directories were checked. Contains the one that is full, if any.
     SpaceChecked(Option<String>),
     /// This many requests in a row had this result.
@@ -87,38 +87,38 @@ pub struct Health {
     program: Program,
     shortages: Shortages,
     results: Results,
-    probes: Probes,
+    test_hits: TestHits,
 }
 
 impl Health {
     /// A healthy worker. If it steps back, its first probe follows after `grace`.
     pub fn new(grace: Duration) -> Self {
         Self {
-            probes: Probes::new(grace),
+            test_hits: TestHits::new(grace),
             ..Self::default()
         }
     }
 
     /// Handles an event, and returns its effect if it has one.
     pub fn on(&mut self, now: Moment, event: Event) -> Option<Change> {
-        let (setback, pause) = (self.setback(), self.probe_pause());
+        let (setback, pause) = (self.setback(), self.test_hit_pause());
         match event {
             Event::FileChecked(problem) => return self.program.on_file_checked(problem),
             Event::FailureOutdated => return self.program.forget_failure(),
             Event::StartFailed(cause) => return Some(self.program.on_start_failed(now, cause)),
             Event::StartLacked(cause) => return self.shortages.on_start_lacked(cause),
-            Event::ResourcesProbed(lacking) => return self.shortages.on_probe(lacking),
+            Event::ResourcesChecked(lacking) => return self.shortages.on_check(lacking),
             Event::SpaceChecked(full) => self.shortages.full_directory = full,
             Event::Requests(count, result) => self.on_requests(now, count, result),
             Event::ProgramRuns => self.results.on_program_runs(),
             Event::Reloaded { grace } => {
                 self.results = Results::default();
-                self.probes = Probes::new(grace);
+                self.test_hits = TestHits::new(grace);
             }
         }
-        self.probes.follow(now, self.setback().is_some());
+        self.test_hits.follow(now, self.setback().is_some());
         if self.setback() == setback {
-            return (self.probe_pause() != pause).then_some(Change::Detail);
+            return (self.test_hit_pause() != pause).then_some(Change::Detail);
         }
         Some(match &self.shortages.full_directory {
             Some(directory) => Change::OutOfSpace(directory.clone()),
@@ -135,13 +135,13 @@ impl Health {
         // After crashes, a reply is no failed probe, because its Hit may still end well.
         let has_run = matches!(result, RequestResult::Succeeded | RequestResult::Failed(_));
         if !has_run || self.shortages.full_directory.is_some() {
-            self.probes.on_failure(now);
+            self.test_hits.on_failure(now);
         }
     }
 
     /// Whether a start is likely to succeed. If not, new Hits should go to other workers (rule Q4).
     pub fn can_start(&self, now: Moment) -> bool {
-        self.program.can_start(now) && !self.needs_resource_probe()
+        self.program.can_start(now) && !self.needs_resource_check()
     }
 
     /// Whether a slot may offer itself to a listener. If not, the broker must choose the slots (rules Q4 and Q6).
@@ -150,7 +150,7 @@ impl Health {
     }
 
     /// Whether the worker must keep probing for the resource that a start lacked.
-    pub const fn needs_resource_probe(&self) -> bool {
+    pub const fn needs_resource_check(&self) -> bool {
         self.shortages.of_start().is_some()
     }
 
@@ -171,8 +171,8 @@ impl Health {
     }
 
     /// How long the broker should wait between two Hits while healthy workers have room; `None` without a [setback](Self::setback).
-    pub fn probe_pause(&self) -> Option<Duration> {
-        self.probes.pause()
+    pub fn test_hit_pause(&self) -> Option<Duration> {
+        self.test_hits.pause()
     }
 
     /// The failures since the last success, for a heartbeat.

@@ -26,7 +26,7 @@ pub fn hosts_in_turn<'a, T>(own_host: &str, others: &'a BTreeMap<String, T>) -> 
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Probe {
+enum ConnectionAttempt {
     Running,
     Finished { at: Moment, accepts: bool },
 }
@@ -38,7 +38,7 @@ pub struct RelayChoice {
     named: BTreeSet<String>,
     /// The hosts that the command has left in this round.
     tried: BTreeSet<String>,
-    probes: BTreeMap<String, Probe>,
+    attempts: BTreeMap<String, ConnectionAttempt>,
 }
 
 impl RelayChoice {
@@ -48,7 +48,7 @@ impl RelayChoice {
             own_host: own_host.to_owned(),
             named: BTreeSet::new(),
             tried: BTreeSet::new(),
-            probes: BTreeMap::new(),
+            attempts: BTreeMap::new(),
         }
     }
 
@@ -76,15 +76,15 @@ impl RelayChoice {
 
     /// Whether this host accepts connections; `None` without a recent result.
     fn accepts(&self, now: Moment, host: &str) -> Option<bool> {
-        match self.probes.get(host)? {
-            Probe::Finished { at, accepts } if now.since(*at) < RESULT_LIFETIME => Some(*accepts),
+        match self.attempts.get(host)? {
+            ConnectionAttempt::Finished { at, accepts } if now.since(*at) < RESULT_LIFETIME => Some(*accepts),
             _ => None,
         }
     }
 
     /// Returns up to `room` hosts to probe now. Call this while the dialled host has not accepted the connection, which was begun at
     /// `dialled_at`.
-    pub fn begin_probes<T>(
+    pub fn begin_attempts<T>(
         &mut self,
         now: Moment,
         dialled_at: Moment,
@@ -96,33 +96,38 @@ impl RelayChoice {
         }
         let mut due = Vec::new();
         for host in self.in_order(others) {
-            match self.probes.get(host) {
+            match self.attempts.get(host) {
                 None => due.push((Moment::ZERO, host)),
-                Some(Probe::Finished { at, .. }) if now.since(*at) >= RESULT_LIFETIME => due.push((*at, host)),
+                Some(ConnectionAttempt::Finished { at, .. }) if now.since(*at) >= RESULT_LIFETIME => {
+                    due.push((*at, host))
+                }
                 Some(_) => {}
             }
         }
         // In a large cluster, the first results expire before the last hosts have had their turn.
-        due.sort_by_key(|(probed_at, _)| *probed_at);
+        due.sort_by_key(|(tried_at, _)| *tried_at);
         let hosts: Vec<String> = due.into_iter().take(room).map(|(_, host)| host.clone()).collect();
-        self.probes
-            .extend(hosts.iter().map(|host| (host.clone(), Probe::Running)));
+        self.attempts
+            .extend(hosts.iter().map(|host| (host.clone(), ConnectionAttempt::Running)));
         hosts
     }
 
     /// Records whether a probed host accepted the connection in time.
-    pub fn on_probe(&mut self, now: Moment, host: String, accepts: bool) {
-        self.probes.insert(host, Probe::Finished { at: now, accepts });
+    pub fn on_attempt(&mut self, now: Moment, host: String, accepts: bool) {
+        self.attempts
+            .insert(host, ConnectionAttempt::Finished { at: now, accepts });
     }
 
     /// Forgets the running probes, because the command has found a relay.
-    pub fn cancel_probes(&mut self) {
-        self.probes.retain(|_, probe| !matches!(probe, Probe::Running));
+    pub fn cancel_attempts(&mut self) {
+        self.attempts
+            .retain(|_, attempt| !matches!(attempt, ConnectionAttempt::Running));
     }
 
     /// Whether this host is down although another one is up. If all are down, the dialled host is as good as any to wait for.
     pub fn should_skip(&self, now: Moment, host: &str) -> bool {
-        self.accepts(now, host) == Some(false) && self.probes.keys().any(|other| self.accepts(now, other) == Some(true))
+        self.accepts(now, host) == Some(false)
+            && self.attempts.keys().any(|other| self.accepts(now, other) == Some(true))
     }
 
     /// The host to dial after `current`: the first one not yet tried in this round that is known to be up, or else the
@@ -163,13 +168,13 @@ mod tests {
     }
 
     #[test]
-    fn named_hosts_come_first_and_a_prompt_host_causes_no_probe() {
+    fn named_hosts_come_first_and_a_prompt_host_causes_no_other_attempt() {
         let mut choice = RelayChoice::new("c");
         assert_eq!(round(&choice, DIALLED_AT), "deab");
         choice.prefer(["b".to_owned()]);
         assert_eq!(round(&choice, DIALLED_AT), "bdea");
         let soon = DIALLED_AT + HEAD_START / 2;
-        assert_eq!(choice.begin_probes(soon, DIALLED_AT, &others(), 9), [""; 0]);
+        assert_eq!(choice.begin_attempts(soon, DIALLED_AT, &others(), 9), [""; 0]);
     }
 
     #[test]
@@ -178,7 +183,7 @@ mod tests {
         choice.prefer(["e".to_owned()]);
         let named = choice.next(DIALLED_AT, None, &others);
         choice.stop_preferring();
-        choice.on_probe(DIALLED_AT, "b".to_owned(), true);
+        choice.on_attempt(DIALLED_AT, "b".to_owned(), true);
         let hosts = std::iter::successors(named, |host| choice.next(DIALLED_AT, Some(host), &others));
         assert_eq!(hosts.map(String::as_str).collect::<String>(), "ebda");
     }
@@ -187,14 +192,14 @@ mod tests {
     fn dead_hosts_are_skipped_until_their_results_expire() {
         let mut choice = RelayChoice::new("c");
         let now = DIALLED_AT + HEAD_START;
-        assert_eq!(choice.begin_probes(now, DIALLED_AT, &others(), 3), ["d", "e", "a"]);
-        choice.on_probe(now, "d".to_owned(), false);
+        assert_eq!(choice.begin_attempts(now, DIALLED_AT, &others(), 3), ["d", "e", "a"]);
+        choice.on_attempt(now, "d".to_owned(), false);
         assert!(!choice.should_skip(now, "d"), "no host is known to be better");
-        choice.on_probe(now, "a".to_owned(), true);
+        choice.on_attempt(now, "a".to_owned(), true);
         assert!(choice.should_skip(now, "d") && !choice.should_skip(now, "e"));
         assert_eq!(round(&choice, now), "aeb");
         let later = now + RESULT_LIFETIME;
         assert_eq!(round(&choice, later), "deab");
-        assert_eq!(choice.begin_probes(later, DIALLED_AT, &others(), 9), ["b", "d", "a"]);
+        assert_eq!(choice.begin_attempts(later, DIALLED_AT, &others(), 9), ["b", "d", "a"]);
     }
 }

@@ -21,7 +21,7 @@ use zhit_core::protocol::time::earliest;
 use self::health::Health;
 use self::http::{HEAD_BYTES_MAX, HttpEndpoint, Request};
 use super::PingOptions;
-use super::query::prober::Prober;
+use super::query::inquirer::Inquirer;
 use crate::net::{self, Address, Context, Interest, NetError, Poll};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock, notify};
@@ -48,7 +48,7 @@ struct HttpServer<'a> {
     acceptor: Acceptor,
     /// Ordered from oldest to newest.
     clients: VecDeque<Client>,
-    prober: Prober<'a>,
+    inquirer: Inquirer<'a>,
     /// How long to wait for the broker.
     wait: Duration,
     /// The last answer of the broker, and when it arrived.
@@ -82,7 +82,7 @@ pub(super) fn run(
     let mut server = HttpServer {
         acceptor: Acceptor::new(socket),
         clients: VecDeque::new(),
-        prober: Prober::new(options, context, home, stop)?,
+        inquirer: Inquirer::new(options, context, home, stop)?,
         wait: options.wait,
         last: None,
     };
@@ -161,9 +161,9 @@ impl HttpServer<'_> {
         let last = self.last.take().filter(|(_, at)| now.since(*at) < ANSWER_USED_FOR);
         let (health, _) = self.last.insert(match last {
             Some(last) => last,
-            None => (Health::ask(&mut self.prober, self.wait), clock::now()),
+            None => (Health::ask(&mut self.inquirer, self.wait), clock::now()),
         });
-        if self.prober.signal().is_some() {
+        if self.inquirer.signal().is_some() {
             return None;
         }
         Some(match &request.endpoint {

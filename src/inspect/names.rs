@@ -10,8 +10,8 @@ use zhit_core::text::one_line;
 
 use super::PingOptions;
 use super::query::cluster::busy_slots;
+use super::query::inquirer::Inquirer;
 use super::query::inquiry::{Inquiry, Question};
-use super::query::prober::Prober;
 use super::query::slots::{client, seen};
 use crate::runtime::running_clusters;
 use crate::term::exit::Failure;
@@ -47,7 +47,7 @@ pub struct Names {
 }
 
 /// Prints the names from the layout, followed by those from the running cluster.
-pub(super) fn run(names: &Names, options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+pub(super) fn run(names: &Names, options: &PingOptions, inquirer: &mut Inquirer<'_>) -> Result<Exit, Failure> {
     let mut printed = BTreeSet::new();
     let mut show = |name: String, what: &str| {
         if !name.starts_with(&names.word) || printed.contains(&name) {
@@ -61,7 +61,7 @@ pub(super) fn run(names: &Names, options: &PingOptions, prober: &mut Prober<'_>)
         show(name.clone(), "in the layout")?;
     }
     if names.kind == NameKind::Cluster {
-        for cluster in running_clusters(prober.home()) {
+        for cluster in running_clusters(inquirer.home()) {
             show(cluster, "runs here")?;
         }
         return Ok(Exit::Success);
@@ -70,10 +70,10 @@ pub(super) fn run(names: &Names, options: &PingOptions, prober: &mut Prober<'_>)
         NameKind::Hit => &[Question::Usage],
         _ => &[],
     };
-    let hosts = prober.ask_cluster(options, questions, String::new(), ANSWERS_WITHIN)?;
+    let hosts = inquirer.ask_cluster(options, questions, String::new(), ANSWERS_WITHIN)?;
     if names.kind == NameKind::Hit {
         let mut slots = Inquiry::new(busy_slots(&hosts, None, None));
-        prober.ask(&mut slots, ANSWERS_WITHIN, true)?;
+        inquirer.ask(&mut slots, ANSWERS_WITHIN, true)?;
         let states = seen(&slots).filter_map(|slot| slot.answer);
         for (state, _) in states.filter(|(state, _)| !state.hit.is_none()) {
             show(state.hit.to_string(), &client(state))?;

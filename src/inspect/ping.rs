@@ -23,8 +23,8 @@ use zhit_core::text::one_line;
 use self::report::Report;
 use self::rollout::Rollout;
 use super::PingOptions;
+use super::query::inquirer::{Inquirer, Obstacle};
 use super::query::inquiry::{Answer, Inquiry};
-use super::query::prober::{Obstacle, Prober};
 use super::query::{hosts, ready, slots, troubles};
 use crate::leadership::incident::Incident;
 use crate::os::clock;
@@ -36,7 +36,7 @@ use crate::term::{Format, Output, Screen, error, note, print, shell};
 #[expect(clippy::struct_excessive_bools, reason = "independent results")]
 struct Series<'a> {
     options: &'a PingOptions,
-    prober: Prober<'a>,
+    inquirer: Inquirer<'a>,
     screen: Screen,
     report: Report,
     rollout: Rollout,
@@ -59,22 +59,22 @@ struct Series<'a> {
 }
 
 /// Sends the pings, prints the answers, and returns the exit code.
-pub(super) fn run(options: &PingOptions, mut prober: Prober<'_>) -> Result<Exit, Failure> {
+pub(super) fn run(options: &PingOptions, mut inquirer: Inquirer<'_>) -> Result<Exit, Failure> {
     if let Some(patience) = options.wait_ready {
-        ready::wait(options, patience, &mut prober)?;
+        ready::wait(options, patience, &mut inquirer)?;
     }
     let screen = Screen::stdout();
-    let host = prober.remote_target().unwrap_or(&options.place.host);
+    let host = inquirer.remote_target().unwrap_or(&options.place.host);
     // The suggested worker command would not work on another host if it included this machine's name or key.
-    let fits = prober.remote_target().is_none() || !(options.place.is_given || options.is_outside);
+    let fits = inquirer.remote_target().is_none() || !(options.place.is_given || options.is_outside);
     let mut series = Series {
-        is_without_broker: prober.needs_no_broker(options)?,
+        is_without_broker: inquirer.needs_no_broker(options)?,
         report: Report::new(options.format, screen, host, fits.then_some(&options.worker_command)),
         rollout: Rollout::default(),
         listener_notes: BTreeMap::new(),
         broadcasting: BTreeSet::new(),
         options,
-        prober,
+        inquirer,
         screen,
         is_answered: false,
         has_answer_from_others: false,
@@ -95,10 +95,10 @@ impl Series<'_> {
             let answer = if self.is_without_broker {
                 None
             } else {
-                self.prober.ping(self.options.wait, !self.is_answered)?
+                self.inquirer.ping(self.options.wait, !self.is_answered)?
             };
             self.announce_other_host();
-            signal = self.prober.signal();
+            signal = self.inquirer.signal();
             if signal.is_some() && !matches!(answer, Some(Answer::Pong(..))) {
                 break;
             }
@@ -113,7 +113,7 @@ impl Series<'_> {
             }
             let hosts = std::mem::take(&mut self.broadcasting);
             if seq == 1 && !hosts.is_empty() {
-                unfinished = broadcasts::ask(self.options, &mut self.prober, hosts)?;
+                unfinished = broadcasts::ask(self.options, &mut self.inquirer, hosts)?;
                 if self.options.format == Format::Text {
                     for one in &unfinished {
                         print(&mut Output::Stdout, one.line())?;
@@ -121,13 +121,13 @@ impl Series<'_> {
                 }
             }
             if seq < self.options.count {
-                signal = self.prober.pause_until(ping_sent_at + self.options.interval)?;
+                signal = self.inquirer.pause_until(ping_sent_at + self.options.interval)?;
             }
             if signal.is_some() {
                 break;
             }
         }
-        self.prober.note_unasked_hosts(self.options);
+        self.inquirer.note_unasked_hosts(self.options);
         let elapsed = clock::now().since(started_at);
         let notes = self.rollout.notes(shell::zhit());
         print(&mut Output::Stdout, self.report.summary(elapsed, &notes, &unfinished))?;
@@ -161,7 +161,7 @@ impl Series<'_> {
     /// Returns an error that says why no ping was answered, and what to do about it.
     fn fail(&mut self) -> Result<Exit, Failure> {
         let reason = self.unreachable_reason.as_deref();
-        self.prober.fail(self.options, reason, self.has_answer_from_others)
+        self.inquirer.fail(self.options, reason, self.has_answer_from_others)
     }
 
     /// Prints the answer to a ping. Then asks the target's slots or the other hosts, and prints their answers, too.
@@ -177,8 +177,8 @@ impl Series<'_> {
         }
         self.ask_others(seq, is_answered)?;
         if seq == 1
-            && self.prober.remote_target().is_none()
-            && let Some(dir) = RuntimeDir::open_readable(self.prober.home())?
+            && self.inquirer.remote_target().is_none()
+            && let Some(dir) = RuntimeDir::open_readable(self.inquirer.home())?
             && let Some(incident) = Incident::last(&dir)?
         {
             print(&mut Output::Stdout, self.report.incident(clock::now(), &incident))?;
@@ -195,7 +195,7 @@ impl Series<'_> {
             Ok(None) => return Ok(()),
             Err(reason) => reason,
             Ok(Some(mut slots)) => {
-                let obstacle = self.prober.ask(&mut slots, self.options.wait, false)?;
+                let obstacle = self.inquirer.ask(&mut slots, self.options.wait, false)?;
                 let Some(Obstacle::Refusal(refusal)) = obstacle else {
                     self.is_incomplete |= slots.is_incomplete();
                     let mut workers = pong
@@ -223,7 +223,7 @@ impl Series<'_> {
         }
         let names: Vec<String> = self.options.others.keys().cloned().collect();
         let answers = self
-            .prober
+            .inquirer
             .ask_hosts(&Inquiry::of_hosts(&names, &[]), self.options.wait, uses_own_broker)?;
         self.is_incomplete |= answers.is_incomplete();
         answers.pongs().for_each(|pong| self.record(pong));
@@ -239,10 +239,10 @@ impl Series<'_> {
 
     /// Prints a remark if the prober uses the broker of another host, once for each host.
     fn announce_other_host(&mut self) {
-        let asks_from_outside = self.prober.remote_target().is_some() && self.prober.is_outside_without_broker();
+        let asks_from_outside = self.inquirer.remote_target().is_some() && self.inquirer.is_outside_without_broker();
         if !self.is_without_broker
             && !asks_from_outside
-            && let Some(host) = self.prober.brokers.other_host()
+            && let Some(host) = self.inquirer.brokers.other_host()
             && self.announced_host.as_deref() != Some(host)
         {
             note(&format_args!(

@@ -36,8 +36,8 @@ use zhit_core::Exit;
 
 use super::PingOptions;
 use super::query::cluster::busy_slots;
+use super::query::inquirer::Inquirer;
 use super::query::inquiry::{Inquiry, Question};
-use super::query::prober::Prober;
 use crate::os::fault::Point;
 use crate::os::signals::Stop;
 use crate::os::{clock, fault};
@@ -48,10 +48,10 @@ use crate::term::{Output, Screen, print};
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 /// Shows the cluster until the user or a signal ends the command, or `--count` is reached.
-pub(super) fn run(options: &PingOptions, prober: Prober<'_>, stop: &Stop) -> Result<Exit, Failure> {
+pub(super) fn run(options: &PingOptions, inquirer: Inquirer<'_>, stop: &Stop) -> Result<Exit, Failure> {
     let poller = Poller {
         options,
-        prober,
+        inquirer,
         rates: Rates::default(),
         requests: Requests::default(),
         has_answer: false,
@@ -86,7 +86,7 @@ pub(super) fn run(options: &PingOptions, prober: Prober<'_>, stop: &Stop) -> Res
 /// Polls the cluster.
 struct Poller<'a> {
     options: &'a PingOptions,
-    prober: Prober<'a>,
+    inquirer: Inquirer<'a>,
     rates: Rates,
     requests: Requests,
     /// Whether any broker has ever answered.
@@ -99,9 +99,9 @@ impl Poller<'_> {
         for round in 0..=self.options.count {
             let began_at = clock::now();
             let facts = self.ask()?;
-            if self.prober.signal().is_none() {
+            if self.inquirer.signal().is_none() {
                 let Some(facts) = facts else {
-                    return self.prober.fail(self.options, None, false);
+                    return self.inquirer.fail(self.options, None, false);
                 };
                 if round > 0 || Screen::stdout().is_terminal() {
                     show(&facts)?;
@@ -112,7 +112,7 @@ impl Poller<'_> {
             } else {
                 Duration::ZERO
             };
-            if let Some(signal) = self.prober.pause_until(began_at + pause)? {
+            if let Some(signal) = self.inquirer.pause_until(began_at + pause)? {
                 return Ok(Exit::of_signal(signal));
             }
         }
@@ -122,9 +122,9 @@ impl Poller<'_> {
     /// Asks all brokers, and then some of the busy slots. Returns `None` if no broker has ever answered.
     fn ask(&mut self) -> Result<Option<Facts>, Failure> {
         let wait = self.options.wait.min(ANSWER_WITHIN);
-        self.prober.brokers.forget_hosts();
+        self.inquirer.brokers.forget_hosts();
         let hosts = self
-            .prober
+            .inquirer
             .ask_cluster(self.options, &[Question::Usage], String::new(), wait)?;
         self.has_answer |= hosts.pongs().next().is_some();
         if !self.has_answer {
@@ -133,18 +133,18 @@ impl Poller<'_> {
         let asked_at = clock::now();
         self.rates.record(asked_at, hosts.pongs());
         let pool = self.options.pool.as_deref();
-        let refusal = self.prober.refusal(&hosts);
+        let refusal = self.inquirer.refusal(&hosts);
         if refusal.is_none() {
             let busy = busy_slots(&hosts, self.options.target.as_ref(), pool);
             let mut slots = Inquiry::new(self.requests.choose(asked_at, busy));
-            self.prober.ask(&mut slots, wait, true)?;
+            self.inquirer.ask(&mut slots, wait, true)?;
             self.requests.record(asked_at, &slots);
         }
         let requests = self.requests.longest(clock::now());
         let cluster = &self.options.place.cluster;
         let mut facts = Facts::new(cluster, pool, &hosts, &self.rates, requests);
         facts.refusal = refusal;
-        if let Some(unasked) = self.prober.unasked_hosts(self.options) {
+        if let Some(unasked) = self.inquirer.unasked_hosts(self.options) {
             facts.add_unasked(unasked);
         }
         Ok(Some(facts))

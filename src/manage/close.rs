@@ -8,8 +8,8 @@ use zhit_core::protocol::message::EndResult;
 
 use super::orders::operator;
 use crate::inspect::PingOptions;
+use crate::inspect::query::inquirer::Inquirer;
 use crate::inspect::query::inquiry::{Answer, Inquiry, Question};
-use crate::inspect::query::prober::Prober;
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
 use crate::term::shell;
@@ -18,15 +18,15 @@ use crate::term::shell;
 const CHECK_PAUSE: Duration = Duration::from_millis(20);
 
 /// Ends the Hit, waits until its slot is free, and returns the exit code.
-pub(super) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+pub(super) fn run(options: &PingOptions, id: HitId, inquirer: &mut Inquirer<'_>) -> Result<Exit, Failure> {
     let by = operator(options);
     let command = getrandom::u64().map_err(|error| format!("cannot get random bytes: {error}"))?;
-    let hosts = prober.ask_cluster(options, &[Question::End(id, command.max(1))], by.clone(), options.wait)?;
-    if let Some(number) = prober.signal() {
+    let hosts = inquirer.ask_cluster(options, &[Question::End(id, command.max(1))], by.clone(), options.wait)?;
+    if let Some(number) = inquirer.signal() {
         return Ok(Exit::of_signal(number));
     }
     let host = match hosts.ending() {
-        None => return not_found(options, id, &hosts, prober),
+        None => return not_found(options, id, &hosts, inquirer),
         Some((host, EndResult::Ambiguous)) => {
             let why = format!("several Hits on {host} have the id {id}, and none was closed; close each by its KEY");
             return Err(Ended::with(Exit::Usage, why));
@@ -36,11 +36,11 @@ pub(super) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> 
     // Start a new timeout, because the first question may have used up all of `wait` on a host that did not answer.
     let until = clock::now() + options.wait;
     loop {
-        prober.pause_until(clock::now() + CHECK_PAUSE)?;
+        inquirer.pause_until(clock::now() + CHECK_PAUSE)?;
         // With a command id of 0, the broker only reports whether it still has the Hit.
         let mut end = Inquiry::new([(host.to_owned(), Question::End(id, 0))]).by(by.clone());
-        prober.ask(&mut end, options.wait, true)?;
-        if let Some(number) = prober.signal() {
+        inquirer.ask(&mut end, options.wait, true)?;
+        if let Some(number) = inquirer.signal() {
             return Ok(Exit::of_signal(number));
         }
         let silence = match end.into_answer() {
@@ -64,7 +64,7 @@ pub(super) fn run(options: &PingOptions, id: HitId, prober: &mut Prober<'_>) -> 
 }
 
 /// Explains why the Hit was not found.
-fn not_found(options: &PingOptions, id: HitId, hosts: &Inquiry, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+fn not_found(options: &PingOptions, id: HitId, hosts: &Inquiry, inquirer: &mut Inquirer<'_>) -> Result<Exit, Failure> {
     let answers = hosts
         .answers()
         .filter(|((_, question), _)| matches!(question, Question::End(..)));
@@ -85,7 +85,7 @@ fn not_found(options: &PingOptions, id: HitId, hosts: &Inquiry, prober: &mut Pro
             let why = format!("cannot close {id}, which may be on {host}: {reason}");
             Err(Ended::with(Exit::Incomplete, why))
         }
-        Some((_, Answer::Unreachable(reason), _)) => prober.fail(options, Some(reason), false),
-        Some(_) => prober.fail(options, None, false),
+        Some((_, Answer::Unreachable(reason), _)) => inquirer.fail(options, Some(reason), false),
+        Some(_) => inquirer.fail(options, None, false),
     }
 }

@@ -14,8 +14,8 @@ use super::orders::{Host, error_text};
 use crate::inspect::PingOptions;
 use crate::inspect::query::cluster::{busy_slots, pool_of};
 use crate::inspect::query::hosts::unstored_drain;
+use crate::inspect::query::inquirer::Inquirer;
 use crate::inspect::query::inquiry::{Answer, Inquiry, Question};
-use crate::inspect::query::prober::Prober;
 use crate::inspect::query::ready::{has_healthy_slot, has_slot, workers_of};
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
@@ -61,9 +61,9 @@ struct Known {
 }
 
 /// Drains the host, and waits for its last Hit.
-pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, inquirer: &mut Inquirer<'_>) -> Result<Exit, Failure> {
     let mut known = Known::default();
-    let result = drain_and_wait(options, drain, prober, &mut known);
+    let result = drain_and_wait(options, drain, inquirer, &mut known);
     let object = json!({
         "kind": "drain", "host": target(options), "drained": known.is_drained, "stored": known.is_stored, "finished": result.is_ok(),
     });
@@ -74,12 +74,12 @@ pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, prober: &mut Pr
 fn drain_and_wait(
     options: &PingOptions,
     drain: &DrainOptions,
-    prober: &mut Prober<'_>,
+    inquirer: &mut Inquirer<'_>,
     known: &mut Known,
 ) -> Result<(), Failure> {
     let name = target(options);
     let zhit = shell::zhit();
-    let mut host = Host::connect(name, "drain", options, prober)?;
+    let mut host = Host::connect(name, "drain", options, inquirer)?;
     if host.state()?.drain.is_none() {
         known.is_drained = Some(false);
         begin(&mut host, drain.is_forced)?;
@@ -201,16 +201,16 @@ fn require_other_slots(host: &mut Host<'_, '_>, pools: &[&str]) -> Result<(), Fa
 }
 
 /// Ends the drain of the host.
-pub(super) fn resume(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
-    let result = end_drain(options, prober);
+pub(super) fn resume(options: &PingOptions, inquirer: &mut Inquirer<'_>) -> Result<Exit, Failure> {
+    let result = end_drain(options, inquirer);
     let object = json!({"kind": "resume", "host": target(options), "was_drained": result.as_ref().ok()});
     finish(options, object, result.map(drop))
 }
 
 /// Returns whether the host was drained.
-fn end_drain(options: &PingOptions, prober: &mut Prober<'_>) -> Result<bool, Failure> {
+fn end_drain(options: &PingOptions, inquirer: &mut Inquirer<'_>) -> Result<bool, Failure> {
     let name = target(options);
-    let mut host = Host::connect(name, "resume", options, prober)?;
+    let mut host = Host::connect(name, "resume", options, inquirer)?;
     let was_drained = host.state()?.drain.is_some();
     let order = host.order(OperatorOrder::Resume)?;
     host.send(&order)?;

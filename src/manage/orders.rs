@@ -8,8 +8,8 @@ use zhit_core::protocol::message::{HostState, Manage, Managed, OperatorOrder, Po
 
 use crate::inspect::PingOptions;
 use crate::inspect::query::failure::silent_broker;
+use crate::inspect::query::inquirer::{Inquirer, Obstacle};
 use crate::inspect::query::inquiry::{Answer, Inquiry};
-use crate::inspect::query::prober::{Obstacle, Prober};
 use crate::net::dial;
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
@@ -39,7 +39,7 @@ pub(super) fn error_text(failure: &Failure) -> String {
 pub(super) struct Host<'a, 'b> {
     pub(super) name: &'a str,
     options: &'a PingOptions,
-    prober: &'a mut Prober<'b>,
+    inquirer: &'a mut Inquirer<'b>,
     /// The verb of the command, for errors, such as `drain`.
     verb: &'static str,
 }
@@ -50,19 +50,19 @@ impl<'a, 'b> Host<'a, 'b> {
         name: &'a str,
         verb: &'static str,
         options: &'a PingOptions,
-        prober: &'a mut Prober<'b>,
+        inquirer: &'a mut Inquirer<'b>,
     ) -> Result<Self, Failure> {
         let is_here = name == options.place.host;
-        let obstacle = if is_here && prober.home().socket_for_member().is_some() {
+        let obstacle = if is_here && inquirer.home().socket_for_member().is_some() {
             let why = "its services belong to another user; run this command as that user, or with sudo";
             Some((Exit::Usage, why.to_owned()))
-        } else if is_here && prober.is_outside_without_broker() {
+        } else if is_here && inquirer.is_outside_without_broker() {
             let why = format!(
                 "this machine is not a host of the cluster; name one: {} {verb} HOST",
                 shell::zhit()
             );
             Some((Exit::Usage, why))
-        } else if is_here || prober.brokers.current_others().contains_key(name) {
+        } else if is_here || inquirer.brokers.current_others().contains_key(name) {
             None
         } else if let Some(why) = options.place.no_key() {
             Some((Exit::Refused, why))
@@ -75,21 +75,21 @@ impl<'a, 'b> Host<'a, 'b> {
         let host = Self {
             name,
             options,
-            prober,
+            inquirer,
             verb,
         };
         if let Some((exit, why)) = obstacle {
             return Err(host.error(exit, &why));
         }
         let other_host = if is_here { None } else { Some(name) };
-        host.prober.brokers.connect_to_host(other_host)?;
+        host.inquirer.brokers.connect_to_host(other_host)?;
         Ok(host)
     }
 
     /// The other hosts of the cluster.
     pub(super) fn others(&mut self) -> Vec<String> {
         let here = (!self.options.is_outside).then_some(&self.options.place.host);
-        let all = self.prober.brokers.current_others().keys().chain(here);
+        let all = self.inquirer.brokers.current_others().keys().chain(here);
         all.filter(|host| *host != self.name).cloned().collect()
     }
 
@@ -99,11 +99,11 @@ impl<'a, 'b> Host<'a, 'b> {
 
     /// Sends these questions once, without requiring an answer to each.
     pub(super) fn try_to_ask(&mut self, mut inquiry: Inquiry) -> Result<Inquiry, Failure> {
-        let obstacle = self.prober.ask(&mut inquiry, self.options.wait, true)?;
-        match (self.prober.signal(), obstacle) {
+        let obstacle = self.inquirer.ask(&mut inquiry, self.options.wait, true)?;
+        match (self.inquirer.signal(), obstacle) {
             (Some(number), _) => Err(Ended::with(Exit::of_signal(number), "")),
             (None, Some(Obstacle::Refusal(why))) => Err(self.error(Exit::Refused, &why)),
-            (None, Some(Obstacle::NoBroker)) => Err(self.prober.no_broker("no broker is running there", false)),
+            (None, Some(Obstacle::NoBroker)) => Err(self.inquirer.no_broker("no broker is running there", false)),
             (None, None) => Ok(inquiry),
         }
     }
@@ -122,9 +122,9 @@ impl<'a, 'b> Host<'a, 'b> {
     }
 
     fn silence(&self) -> Result<Failure, Failure> {
-        let why = match self.prober.brokers.others().get(self.name) {
+        let why = match self.inquirer.brokers.others().get(self.name) {
             Some(remote) => dial::explain(self.name, &remote.address),
-            None => silent_broker(self.prober.home())?,
+            None => silent_broker(self.inquirer.home())?,
         };
         Ok(self.error(Exit::Incomplete, &why))
     }
@@ -172,7 +172,7 @@ impl<'a, 'b> Host<'a, 'b> {
 
     /// Waits before the next question.
     pub(super) fn pause(&mut self) -> Result<(), Failure> {
-        match self.prober.pause_until(clock::now() + CHECK_PAUSE)? {
+        match self.inquirer.pause_until(clock::now() + CHECK_PAUSE)? {
             Some(number) => Err(Ended::with(Exit::of_signal(number), "")),
             None => Ok(()),
         }

@@ -12,17 +12,17 @@ use self::trials::StartedTrials;
 use super::ReloadOptions;
 use super::orders::Host;
 use crate::inspect::PingOptions;
+use crate::inspect::query::inquirer::Inquirer;
 use crate::inspect::query::inquiry::{Answer, Question};
-use crate::inspect::query::prober::Prober;
 use crate::inspect::query::troubles::{listener_notes, listeners};
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Bar, Progress, fold, note, shell};
 
 /// Reloads the hosts, and returns the exit code.
-pub(super) fn run(options: &PingOptions, reload: &ReloadOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
+pub(super) fn run(options: &PingOptions, reload: &ReloadOptions, inquirer: &mut Inquirer<'_>) -> Result<Exit, Failure> {
     let mut report = Report::new(options.format);
-    let result = roll_out(options, reload, prober, &mut report);
+    let result = roll_out(options, reload, inquirer, &mut report);
     // `--pool` does not reload the brokers, so it is not expected to change any keys.
     let changes_keys = options.pool.is_none();
     let printed = report.finish(result.as_ref().err(), changes_keys);
@@ -32,18 +32,18 @@ pub(super) fn run(options: &PingOptions, reload: &ReloadOptions, prober: &mut Pr
 fn roll_out(
     options: &PingOptions,
     reload: &ReloadOptions,
-    prober: &mut Prober<'_>,
+    inquirer: &mut Inquirer<'_>,
     report: &mut Report,
 ) -> Result<(), Failure> {
     let hosts = match &reload.hosts {
         Some(hosts) => hosts.clone(),
-        None => all_hosts(options, reload, prober, report)?,
+        None => all_hosts(options, reload, inquirer, report)?,
     };
     report.plan(&hosts);
     let mut too_old = Vec::new();
     let mut has_process = false;
     for name in &hosts {
-        let mut host = Host::connect(name, "reload", options, prober)?;
+        let mut host = Host::connect(name, "reload", options, inquirer)?;
         let pong = ping_host(&mut host, reload)?;
         let processes = reload_host(&mut host, &pong, reload)?;
         report.add(name, &processes)?;
@@ -89,14 +89,14 @@ fn roll_out(
 fn all_hosts(
     options: &PingOptions,
     reload: &ReloadOptions,
-    prober: &mut Prober<'_>,
+    inquirer: &mut Inquirer<'_>,
     report: &mut Report,
 ) -> Result<Vec<String>, Failure> {
     if let Some(why) = options.place.no_key() {
         return Err(Ended::with(Exit::Refused, format!("cannot reload all hosts: {why}")));
     }
-    let answers = prober.ask_cluster(options, &[], String::new(), options.wait)?;
-    let is_absent = |host: &String| *host == options.place.host && prober.is_outside_without_broker();
+    let answers = inquirer.ask_cluster(options, &[], String::new(), options.wait)?;
+    let is_absent = |host: &String| *host == options.place.host && inquirer.is_outside_without_broker();
     let mut hosts = Vec::new();
     for ((host, question), answer) in answers.answers() {
         match answer {

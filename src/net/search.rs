@@ -4,12 +4,12 @@ use zhit_core::protocol::Moment;
 use zhit_core::relay::RelayChoice;
 
 use super::Others;
-use super::probes::Probes;
+use super::connection_attempts::ConnectionAttempts;
 use crate::os::clock;
 
 pub(super) struct Search {
     pub(super) choice: RelayChoice,
-    probes: Probes,
+    attempts: ConnectionAttempts,
     /// Set while the command would accept any host. Otherwise it needs the one that it dialled, and probing others is pointless.
     is_active: bool,
     dialled_at: Moment,
@@ -20,7 +20,7 @@ impl Search {
     pub(super) fn new(own_host: &str) -> Self {
         Self {
             choice: RelayChoice::new(own_host),
-            probes: Probes::default(),
+            attempts: ConnectionAttempts::default(),
             is_active: false,
             dialled_at: Moment::ZERO,
             first_to_accept: None,
@@ -38,9 +38,9 @@ impl Search {
     /// Ends the search, because a broker has answered.
     pub(super) fn end(&mut self) {
         if std::mem::take(&mut self.is_active) {
-            self.probes = Probes::default();
+            self.attempts = ConnectionAttempts::default();
             self.first_to_accept = None;
-            self.choice.cancel_probes();
+            self.choice.cancel_attempts();
         }
     }
 
@@ -61,13 +61,13 @@ impl Search {
         let now = clock::now();
         for host in self
             .choice
-            .begin_probes(now, self.dialled_at, others, self.probes.room())
+            .begin_attempts(now, self.dialled_at, others, self.attempts.room())
         {
             let address = others[&host].address.clone();
-            self.probes.begin(now, host, address);
+            self.attempts.begin(now, host, address);
         }
-        for (host, accepts) in self.probes.turn(now) {
-            self.choice.on_probe(now, host, accepts);
+        for (host, accepts) in self.attempts.turn(now) {
+            self.choice.on_attempt(now, host, accepts);
         }
         self.choice.should_skip(now, host)
     }

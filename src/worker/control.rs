@@ -88,7 +88,7 @@ struct Report {
     unstarted: u32,
     is_exiting: bool,
     setback: Option<Setback>,
-    probe_pause: Option<Duration>,
+    test_hit_pause: Option<Duration>,
     layout: LayoutState,
     is_quiet: bool,
     demand: Option<Demand>,
@@ -349,7 +349,7 @@ impl Control {
             server,
             trouble,
             setback,
-            probe_pause,
+            test_hit_pause,
             reload,
         } = self.reloads.report();
         let report = Report {
@@ -358,7 +358,7 @@ impl Control {
             unstarted: servers.unstarted,
             is_exiting: servers.is_exiting,
             setback,
-            probe_pause,
+            test_hit_pause,
             layout: self.reloads.state(reload),
             is_quiet: self.worker.host_drain.is_quiet(),
             demand: servers.demand,
@@ -383,7 +383,7 @@ impl Control {
         }
         let mut processes = self.servers.describe();
         processes.setback = self.report.setback;
-        processes.probe_pause_ms = self.report.probe_pause.map(milliseconds);
+        processes.test_hit_pause_ms = self.report.test_hit_pause.map(milliseconds);
         Register {
             server: self.report.server,
             trouble,

@@ -102,7 +102,7 @@ impl Reloads {
             self.apply(update, false);
         }
         self.worker.check_program(&self.worker.reloadable());
-        self.worker.probe_resources();
+        self.worker.check_resources();
         self.worker.health.recheck_space();
     }
 
@@ -166,7 +166,7 @@ impl Reloads {
         }
         let test = SharedStartTest::new(clock::now());
         let health = &self.worker.health;
-        if health.read(Health::needs_resource_probe) || health.full_directory().is_some() {
+        if health.read(Health::needs_resource_check) || health.full_directory().is_some() {
             test.lock().on_shortage();
         }
         Some(test)
@@ -195,7 +195,7 @@ impl Reloads {
         crate::term::log::mark_own_lines(options.handler.upkeep().has_plain_output);
         let is_same = before.options == options;
         // A shortage that has ended since the last probe must not prevent the test.
-        worker.probe_resources();
+        worker.check_resources();
         // The new generation replaces a program that is being tested, so such a test must begin again.
         let is_testing = before
             .start_test
@@ -214,7 +214,7 @@ impl Reloads {
         });
         worker.health.on(clock::now(), Event::FailureOutdated);
         // The new handler may need fewer resources.
-        worker.probe_resources();
+        worker.check_resources();
         // Log last, because a script that reads the log may send its next request immediately.
         if !has_layout {
             info!("reloading pool {pool}; there is no layout to read again");

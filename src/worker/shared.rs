@@ -157,8 +157,8 @@ impl Worker {
     }
 
     /// If a start failed for lack of a resource, checks whether that resource is available again.
-    pub(super) fn probe_resources(&self) {
-        if !self.health.read(Health::needs_resource_probe) {
+    pub(super) fn check_resources(&self) {
+        if !self.health.read(Health::needs_resource_check) {
             return;
         }
         let options = self.reloadable();
@@ -168,8 +168,8 @@ impl Worker {
         };
         let scratch = Arc::new(Scratch::new(self.presence.scratch(), control, "probe", &""));
         let context = self.request_context(control, &scratch, options.grace);
-        let shortage = HandlerProcess::probe(&options.handler, &context, clock::now());
-        self.health.on(clock::now(), Event::ResourcesProbed(shortage));
+        let shortage = HandlerProcess::find_shortage(&options.handler, &context, clock::now());
+        self.health.on(clock::now(), Event::ResourcesChecked(shortage));
     }
 
     /// See [`Health::may_offer`].

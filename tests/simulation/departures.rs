@@ -80,7 +80,7 @@ fn each_missing_rule_is_noticed() {
         switch_off(None);
         assert!(is_noticed, "no seed notices {rule:?}");
     }
-    for rule in [Rule::Q6, Rule::SteadyProbes] {
+    for rule in [Rule::Q6, Rule::SteadyTestHits] {
         switch_off(Some(rule));
         let result = crashes::run_broken_host(1, false);
         switch_off(None);

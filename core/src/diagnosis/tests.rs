@@ -105,8 +105,8 @@ impl Bench {
     }
 }
 
-fn probe(waited: Duration, must_close: bool, is_held: bool) -> Symptom {
-    Symptom::ProbeWaits {
+fn accept_test(waited: Duration, must_close: bool, is_held: bool) -> Symptom {
+    Symptom::AcceptTestWaits {
         waited,
         must_close,
         is_held,
@@ -170,7 +170,7 @@ fn the_user_of_a_keeper_gets_advice_for_a_pool() {
     bench.renew(false);
     bench.facts.id = 2;
     bench.says(
-        probe(PATIENCE, false, false),
+        accept_test(PATIENCE, false, false),
         None,
         STARTING,
         "(pid 7); it may still be starting",
@@ -184,35 +184,35 @@ fn the_user_of_a_keeper_gets_advice_for_a_pool() {
 #[test]
 fn a_slow_start_is_a_warning_and_after_a_minute_an_error() {
     let (mut bench, minute) = (Bench::starting(), PATIENCE * START_PATIENCES);
-    bench.ignores(probe(PATIENCE.saturating_sub(MOMENT), false, false));
+    bench.ignores(accept_test(PATIENCE.saturating_sub(MOMENT), false, false));
     bench.says(
-        probe(PATIENCE, false, false),
+        accept_test(PATIENCE, false, false),
         None,
         STARTING,
         "taken no connection for 5s (pid 7)",
     );
     bench.says(
-        probe(minute, true, false),
+        accept_test(minute, true, false),
         Some(Event::Stalled),
         FAILED,
         "not closed an unused connection for 5s",
     );
     bench.says(
-        probe(minute, false, true),
+        accept_test(minute, false, true),
         None,
         STARTING,
         "a debugger has paused the server (pid 7)",
     );
     bench
         .without_deadlines()
-        .says(probe(minute, false, false), None, STARTING, "taken no");
+        .says(accept_test(minute, false, false), None, STARTING, "taken no");
     Bench::starting().at_address().says(
-        probe(minute, true, false),
+        accept_test(minute, true, false),
         Some(Event::Stalled),
         FAILED,
         "or restart it",
     );
-    Bench::serving().ignores(probe(minute, false, false));
+    Bench::serving().ignores(accept_test(minute, false, false));
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn a_slow_start_after_a_hang_is_an_error_at_once() {
     bench.fleet.on_tick(bench.now + GRACE, &mut Vec::new());
     bench.facts.id = 2;
     bench.says(
-        probe(PATIENCE, false, false),
+        accept_test(PATIENCE, false, false),
         Some(Event::Stalled),
         FAILED,
         "taken no connection",

@@ -14,7 +14,7 @@ pub struct ServerCondition {
     /// Describes a problem, or is empty.
     pub trouble: String,
     /// The pause between two probes, if only a refused version is left.
-    pub probe_pause: Option<Duration>,
+    pub test_hit_pause: Option<Duration>,
     /// The progress of the latest version, and a description of its problem.
     pub renewal: (Outcome, String),
 }
@@ -40,7 +40,7 @@ pub struct Report {
     /// Why the worker steps back, unless the reason is a refused version.
     pub setback: Option<Setback>,
     /// Set while the worker steps back for any reason.
-    pub probe_pause: Option<Duration>,
+    pub test_hit_pause: Option<Duration>,
     /// Whether the handler of the last reload works.
     pub reload: ReloadReport,
 }
@@ -77,7 +77,7 @@ impl Health {
             },
             trouble: trouble.to_owned(),
             setback: self.setback(),
-            probe_pause: self.probe_pause().or(servers.probe_pause),
+            test_hit_pause: self.test_hit_pause().or(servers.test_hit_pause),
             reload: self.reload_report(surroundings),
         }
     }

@@ -23,7 +23,7 @@ impl Shortages {
         Some(Change::ShortageBegan(cause))
     }
 
-    pub(super) fn on_probe(&mut self, lacking: Option<String>) -> Option<Change> {
+    pub(super) fn on_check(&mut self, lacking: Option<String>) -> Option<Change> {
         if lacking == self.of_start {
             return None;
         }

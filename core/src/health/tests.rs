@@ -100,7 +100,7 @@ fn batches_with_one_bad_file_in_twenty_never_step_back() {
 }
 
 #[test]
-fn a_reply_neither_ends_the_probes_nor_counts_as_a_failed_one() {
+fn a_reply_neither_ends_the_test_hits_nor_counts_as_a_failed_one() {
     let mut health = after(&[CRASH; 5]);
     for result in [Succeeded, Failed(None)] {
         assert_eq!(health.on(NOW + GRACE, Event::Requests(1, result)), None);
@@ -109,17 +109,17 @@ fn a_reply_neither_ends_the_probes_nor_counts_as_a_failed_one() {
 }
 
 #[test]
-fn only_probes_double_the_pause_and_a_reload_ends_it() {
+fn only_test_hits_double_the_pause_and_a_reload_ends_it() {
     let mut health = after(&[CRASH; 50]);
     let mut now = NOW;
     for seconds in [10, 20, 40, 80, 160, 300, 300] {
-        assert_eq!(health.probe_pause(), Some(Duration::from_secs(seconds)));
+        assert_eq!(health.test_hit_pause(), Some(Duration::from_secs(seconds)));
         now += Duration::from_secs(seconds);
         health.on(now, Event::Requests(1, CRASH));
         assert_eq!(health.on(now, Event::Requests(1, CRASH)), None);
     }
     assert_eq!(health.on(now, RELOAD), Some(Change::Recovered));
-    assert_eq!((health.setback(), health.probe_pause()), (None, None));
+    assert_eq!((health.setback(), health.test_hit_pause()), (None, None));
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn a_full_disk_outlasts_failures_and_reloads() {
     for cure in [Event::SpaceChecked(None), Event::Requests(1, Succeeded)] {
         let mut cured = health.clone();
         assert_eq!(cured.on(NOW, cure), Some(Change::Recovered));
-        assert_eq!(cured.probe_pause(), None);
+        assert_eq!(cured.test_hit_pause(), None);
     }
 }
 
@@ -156,8 +156,8 @@ fn each_change_is_announced_once() {
         (missing_file(), Change::FileUnusable("no file".to_owned())),
         (Event::FileChecked(None), Change::FileUsable),
         (shortage(), Change::ShortageBegan("no descriptors".to_owned())),
-        (Event::ResourcesProbed(Some("no memory".to_owned())), Change::Detail),
-        (Event::ResourcesProbed(None), Change::ShortageEnded),
+        (Event::ResourcesChecked(Some("no memory".to_owned())), Change::Detail),
+        (Event::ResourcesChecked(None), Change::ShortageEnded),
         (Event::Requests(1, CRASH), Change::KeepsCrashing),
         (full_disk(), Change::OutOfSpace("/run".to_owned())),
         (Event::SpaceChecked(None), Change::KeepsCrashing),
@@ -184,15 +184,15 @@ fn a_failed_start_is_retried_after_a_while_but_reported_until_it_is_outdated() {
 }
 
 #[test]
-fn only_a_probe_ends_a_shortage() {
+fn only_a_resource_check_ends_a_shortage() {
     let mut health = after_events([
         shortage(),
         Event::FailureOutdated,
         Event::Requests(1, Succeeded),
         RELOAD,
     ]);
-    assert!(!health.can_start(at(1000)) && health.needs_resource_probe());
-    health.on(NOW, Event::ResourcesProbed(None));
+    assert!(!health.can_start(at(1000)) && health.needs_resource_check());
+    health.on(NOW, Event::ResourcesChecked(None));
     assert!(health.can_start(NOW));
 }
 
@@ -229,10 +229,10 @@ fn the_report_names_the_most_basic_problem() {
 #[test]
 fn a_refused_version_sets_the_pause_unless_the_worker_has_its_own() {
     let mut surroundings = Surroundings::default();
-    surroundings.servers.probe_pause = Some(GRACE * 3);
+    surroundings.servers.test_hit_pause = Some(GRACE * 3);
     let reports = [after(&[]), after(&[CRASH; 5])].map(|health| health.report(NOW, &surroundings));
     assert_eq!(
-        reports.map(|report| (report.setback, report.probe_pause)),
+        reports.map(|report| (report.setback, report.test_hit_pause)),
         [(None, Some(GRACE * 3)), (Some(Setback::CannotRun), Some(GRACE))]
     );
 }

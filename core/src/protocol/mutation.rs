@@ -63,7 +63,7 @@ pub enum Rule {
     /// Q6: such a client is sent there again each time it returns.
     SentAgain,
     /// Q6: the pause between a failing worker's probes never grows.
-    SteadyProbes,
+    SteadyTestHits,
     /// Q6: any result resets the count of crashed Hits, even if its own Hit crashes later.
     AnyResultResets,
     /// A Hit passes a trial with its first success.

@@ -123,7 +123,7 @@ pub struct Processes {
     /// Set while the worker steps back (rule Q6): it gets one Hit per this many milliseconds, as long as a healthy worker can take the
     /// other Hits.
     #[n(7)]
-    pub probe_pause_ms: Option<u32>,
+    pub test_hit_pause_ms: Option<u32>,
     /// Set while the template of a refused version still runs.
     #[n(8)]
     pub refused_template: Option<Box<TemplateProcess>>,

@@ -9,8 +9,8 @@ use super::prometheus;
 use crate::inspect::PingOptions;
 use crate::inspect::query::failure::{no_broker, silent_broker};
 use crate::inspect::query::hosts::{drained_by, problem};
+use crate::inspect::query::inquirer::Inquirer;
 use crate::inspect::query::inquiry::Answer;
-use crate::inspect::query::prober::Prober;
 use crate::inspect::query::ready::{has_slot, workers_of};
 use crate::runtime::{RuntimePath, broker_of};
 use crate::term::exit::{Ended, Failure};
@@ -37,8 +37,8 @@ pub(super) struct Health {
 
 impl Health {
     /// Asks the broker, and waits up to `wait` for its answer.
-    pub(super) fn ask(prober: &mut Prober<'_>, wait: Duration) -> Self {
-        let answer = prober.ping(wait, true);
+    pub(super) fn ask(inquirer: &mut Inquirer<'_>, wait: Duration) -> Self {
+        let answer = inquirer.ping(wait, true);
         if let Ok(Some(Answer::Pong(pong, _))) = answer {
             let problem = problem(&pong).map(|problem| (Exit::Incomplete, problem.text().to_owned()));
             return Self {
@@ -46,7 +46,7 @@ impl Health {
                 problem,
             };
         }
-        let why = answer.map_err(Failure::from).and_then(|_| reason(prober.home()));
+        let why = answer.map_err(Failure::from).and_then(|_| reason(inquirer.home()));
         Self {
             pong: None,
             problem: Some(why.unwrap_or_else(|error| (Exit::Usage, error.to_string()))),
@@ -106,9 +106,9 @@ fn public_cause(pong: &Pong, pool: Option<&str>) -> Option<&'static str> {
 }
 
 /// `--format prometheus`: prints the metrics once.
-pub(in crate::inspect) fn print_metrics(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
-    let health = Health::ask(prober, options.wait);
-    if let Some(signal) = prober.signal() {
+pub(in crate::inspect) fn print_metrics(options: &PingOptions, inquirer: &mut Inquirer<'_>) -> Result<Exit, Failure> {
+    let health = Health::ask(inquirer, options.wait);
+    if let Some(signal) = inquirer.signal() {
         return Ok(Exit::of_signal(signal));
     }
     print(&mut Output::Stdout, health.metrics())?;

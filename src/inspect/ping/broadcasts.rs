@@ -10,7 +10,7 @@ use zhit_core::protocol::message::ListBroadcasts;
 use zhit_core::text::human::span;
 
 use crate::inspect::PingOptions;
-use crate::inspect::query::prober::Prober;
+use crate::inspect::query::inquirer::Inquirer;
 use crate::net::NetError;
 use crate::os::clock;
 use crate::term::fold;
@@ -30,22 +30,22 @@ pub(super) struct Broadcast {
 /// Asks these hosts, and returns their broadcasts, the oldest first.
 pub(super) fn ask(
     options: &PingOptions,
-    prober: &mut Prober<'_>,
+    inquirer: &mut Inquirer<'_>,
     mut hosts: BTreeSet<String>,
 ) -> Result<Vec<Broadcast>, NetError> {
     let until = clock::now() + options.wait;
-    let refusals = prober.brokers.refusals().len();
+    let refusals = inquirer.brokers.refusals().len();
     for host in &hosts {
-        let _ = prober.brokers.send(host, &Message::ListBroadcasts(ListBroadcasts))?;
+        let _ = inquirer.brokers.send(host, &Message::ListBroadcasts(ListBroadcasts))?;
     }
     let worker = options.target.as_ref().and_then(|target| target.worker);
     let mut all: BTreeMap<BroadcastId, Broadcast> = BTreeMap::new();
     while !hosts.is_empty()
         && clock::now() < until
-        && prober.signal().is_none()
-        && prober.brokers.refusals().len() == refusals
+        && inquirer.signal().is_none()
+        && inquirer.brokers.refusals().len() == refusals
     {
-        if let Some((host, Ok(Message::Roster(roster)))) = prober.brokers.hear_until(clock::now() + CHECK_PAUSE)?
+        if let Some((host, Ok(Message::Roster(roster)))) = inquirer.brokers.hear_until(clock::now() + CHECK_PAUSE)?
             && hosts.remove(&host)
         {
             for one in roster

@@ -8,36 +8,36 @@ use zhit_core::text::human::{count, span};
 
 use crate::inspect::PingOptions;
 use crate::inspect::query::cluster::{busy_slots, pool_of};
+use crate::inspect::query::inquirer::{Inquirer, Obstacle};
 use crate::inspect::query::inquiry::{Answer, Inquiry, Question};
-use crate::inspect::query::prober::{Obstacle, Prober};
 use crate::inspect::query::slots::{Seen, activity, client, does_since, object, progress, seen};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Cell, Format, Output, Paint, Screen, Table, error, json, print, shell};
 
 /// Asks all brokers and busy slots, prints the Hits, and returns the exit code.
-pub(in crate::inspect) fn run(options: &PingOptions, prober: &mut Prober<'_>) -> Result<Exit, Failure> {
-    let hosts = prober.ask_cluster(options, &[Question::Usage], String::new(), options.wait)?;
-    if hosts.pongs().next().is_none() && prober.signal().is_none() {
+pub(in crate::inspect) fn run(options: &PingOptions, inquirer: &mut Inquirer<'_>) -> Result<Exit, Failure> {
+    let hosts = inquirer.ask_cluster(options, &[Question::Usage], String::new(), options.wait)?;
+    if hosts.pongs().next().is_none() && inquirer.signal().is_none() {
         let reasons = hosts.answers().filter_map(|(_, answer)| match answer {
             Answer::Unreachable(reason) => Some(reason.as_str()),
             _ => None,
         });
-        return prober.fail(options, reasons.last(), false);
+        return inquirer.fail(options, reasons.last(), false);
     }
-    let mut refusal = prober.refusal(&hosts);
+    let mut refusal = inquirer.refusal(&hosts);
     let mut slots = Inquiry::new(busy_slots(&hosts, options.target.as_ref(), options.pool.as_deref()));
     if refusal.is_none()
-        && let Some(Obstacle::Refusal(why)) = prober.ask(&mut slots, options.wait, true)?
+        && let Some(Obstacle::Refusal(why)) = inquirer.ask(&mut slots, options.wait, true)?
     {
         refusal = Some(why);
     }
-    if let Some(number) = prober.signal() {
+    if let Some(number) = inquirer.signal() {
         return Ok(Exit::of_signal(number));
     }
     if let Some(why) = refusal {
         return Err(Ended::with(Exit::Refused, why));
     }
-    prober.note_unasked_hosts(options);
+    inquirer.note_unasked_hosts(options);
     print(
         &mut Output::Stdout,
         report(&hosts, &slots, options.format, Screen::stdout()),

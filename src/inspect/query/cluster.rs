@@ -5,8 +5,8 @@ use std::time::Duration;
 use zhit_core::protocol::message::PongWorker;
 use zhit_core::protocol::{SlotId, WorkerId};
 
+use super::inquirer::Inquirer;
 use super::inquiry::{Answer, Inquiry, Question, Recipient};
-use super::prober::Prober;
 use crate::inspect::{PingOptions, Target};
 use crate::runtime::expects_broker;
 use crate::term::exit::Failure;
@@ -19,7 +19,7 @@ pub(crate) struct Unasked {
     pub(crate) text: String,
 }
 
-impl Prober<'_> {
+impl Inquirer<'_> {
     /// Sends these questions and a PING to the broker of the target's host, or of every host, and waits up to `wait` for the answers. `by`
     /// names the user who is ending a Hit.
     pub(crate) fn ask_cluster(

@@ -3,7 +3,7 @@
 use zhit_core::Exit;
 
 use super::failed_starts;
-use super::prober::Prober;
+use super::inquirer::Inquirer;
 use crate::inspect::PingOptions;
 use crate::net::dial;
 use crate::runtime::state::BrokerState;
@@ -11,7 +11,7 @@ use crate::runtime::{RuntimeDir, RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{Ended, Failure};
 use crate::term::shell;
 
-impl Prober<'_> {
+impl Inquirer<'_> {
     /// Returns an error that explains why the required broker did not answer, and what to do about it. `reason` is why the target's host is
     /// unreachable, if known.
     pub(crate) fn fail(

@@ -161,7 +161,7 @@ fn worker_object(worker: &PongWorker) -> Value {
 }
 
 fn reason_to_step_back(worker: &PongWorker) -> Option<&'static str> {
-    worker.processes.probe_pause_ms?;
+    worker.processes.test_hit_pause_ms?;
     Some(match worker.processes.setback {
         Some(Setback::CannotRun) => "cannot_run",
         Some(Setback::NoSpace) => "no_space",

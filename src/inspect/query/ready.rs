@@ -7,8 +7,8 @@ use zhit_core::Exit;
 use zhit_core::protocol::message::{Pong, PongWorker, ServerState};
 use zhit_core::text::human::{count, span};
 
+use super::inquirer::Inquirer;
 use super::inquiry::{Answer, Inquiry};
-use super::prober::Prober;
 use crate::inspect::PingOptions;
 use crate::os::clock;
 use crate::term::exit::{Ended, Failure};
@@ -36,7 +36,7 @@ struct Found {
 }
 
 /// Waits until enough workers are ready, but no longer than `patience`.
-pub(crate) fn wait(options: &PingOptions, patience: Duration, prober: &mut Prober<'_>) -> Result<(), Failure> {
+pub(crate) fn wait(options: &PingOptions, patience: Duration, inquirer: &mut Inquirer<'_>) -> Result<(), Failure> {
     let ends_at = clock::now() + patience;
     let mut last = None;
     // Needed by: scripts that start a worker on a machine outside the cluster, and wait for it.
@@ -44,7 +44,7 @@ pub(crate) fn wait(options: &PingOptions, patience: Duration, prober: &mut Probe
     let mut has_other = false;
     let mut noted = BTreeSet::new();
     while clock::now() < ends_at {
-        let found = check(options, ends_at.since(clock::now()).min(READY_CHECK_TIMEOUT), prober)?;
+        let found = check(options, ends_at.since(clock::now()).min(READY_CHECK_TIMEOUT), inquirer)?;
         if let Some(found) = found.filter(|found| found.ready >= options.workers.unwrap_or(1)) {
             if !(prefers_own && found.is_of_cluster) {
                 return Ok(());
@@ -57,67 +57,67 @@ pub(crate) fn wait(options: &PingOptions, patience: Duration, prober: &mut Probe
         }
         last = found.or(last);
         // Keep waiting, because workers may still start on this machine, and a host may yet be given the key.
-        for problem in key_problems(options, last, prober) {
+        for problem in key_problems(options, last, inquirer) {
             if noted.insert(problem.clone()) {
                 note(&format_args!("ping: {problem}; still waiting"));
             }
         }
-        if let Some(number) = prober.pause_until(ends_at.min(clock::now() + READY_CHECK_PAUSE))? {
+        if let Some(number) = inquirer.pause_until(ends_at.min(clock::now() + READY_CHECK_PAUSE))? {
             return Err(Ended::with(Exit::of_signal(number), ""));
         }
     }
     let patience = span(patience);
-    let problems = key_problems(options, last, prober);
+    let problems = key_problems(options, last, inquirer);
     match last {
         Some(found) if has_other && found.is_of_cluster => Ok(()),
-        Some(found) => Err(Ended::with(Exit::NoSlot, explain(options, found, &patience, prober))),
+        Some(found) => Err(Ended::with(Exit::NoSlot, explain(options, found, &patience, inquirer))),
         None if !problems.is_empty() => Err(Ended::with(Exit::NoBroker, problems.join("; "))),
-        None if prober.needs_no_broker(options)? => {
+        None if inquirer.needs_no_broker(options)? => {
             let why = format!(
                 "no broker of the cluster has answered within {patience}; to see why, run {} ping",
                 shell::zhit()
             );
             Err(Ended::with(Exit::NoBroker, why))
         }
-        None => Err(prober.no_broker(&format!("no answer within {patience}"), false)),
+        None => Err(inquirer.no_broker(&format!("no answer within {patience}"), false)),
     }
 }
 
 /// Describes any key problems that prevent this command from seeing workers. `found` is the last answer, if there was one.
-fn key_problems(options: &PingOptions, found: Option<Found>, prober: &mut Prober<'_>) -> Vec<String> {
+fn key_problems(options: &PingOptions, found: Option<Found>, inquirer: &mut Inquirer<'_>) -> Vec<String> {
     match found {
         // The broker that answered forwards the questions, so it does not matter whether other hosts know the key.
         Some(found) if found.is_of_cluster => Vec::from_iter(options.place.no_key()),
-        None if options.is_outside || prober.remote_target().is_some() => {
-            prober.brokers.refusals().iter().cloned().collect()
+        None if options.is_outside || inquirer.remote_target().is_some() => {
+            inquirer.brokers.refusals().iter().cloned().collect()
         }
         _ => Vec::new(),
     }
 }
 
 /// Asks the brokers once. Returns `None` if none answered.
-fn check(options: &PingOptions, wait: Duration, prober: &mut Prober<'_>) -> Result<Option<Found>, Failure> {
+fn check(options: &PingOptions, wait: Duration, inquirer: &mut Inquirer<'_>) -> Result<Option<Found>, Failure> {
     // A worker may start on this machine in the meantime.
-    let is_outside = prober.needs_no_broker(options)?;
+    let is_outside = inquirer.needs_no_broker(options)?;
     let is_of_cluster = is_outside || (options.workers.is_some() && options.target.is_none());
     let pongs: Vec<Pong> = if is_of_cluster {
         let mut hosts: Vec<String> = Vec::new();
         if !is_outside {
             hosts.push(options.place.host.clone());
         }
-        hosts.extend(prober.brokers.current_others().keys().cloned());
+        hosts.extend(inquirer.brokers.current_others().keys().cloned());
         if !is_outside {
-            prober.brokers.connect_to_host(None)?;
-        } else if prober.brokers.other_host().is_none() {
-            prober.brokers.connect_to_next_host()?;
+            inquirer.brokers.connect_to_host(None)?;
+        } else if inquirer.brokers.other_host().is_none() {
+            inquirer.brokers.connect_to_next_host()?;
         }
         let mut hosts = Inquiry::of_hosts(&hosts, &[]);
-        prober.ask(&mut hosts, wait, false)?;
+        inquirer.ask(&mut hosts, wait, false)?;
         if is_outside && !hosts.has_answer() {
-            prober.brokers.connect_to_next_host()?;
+            inquirer.brokers.connect_to_next_host()?;
         }
         hosts.pongs().cloned().collect()
-    } else if let Some(Answer::Pong(pong, _)) = prober.ping(wait, false)? {
+    } else if let Some(Answer::Pong(pong, _)) = inquirer.ping(wait, false)? {
         vec![*pong]
     } else {
         Vec::new()
@@ -134,7 +134,7 @@ fn check(options: &PingOptions, wait: Duration, prober: &mut Prober<'_>) -> Resu
 }
 
 /// The error to report if too few workers became ready within `patience`.
-fn explain(options: &PingOptions, found: Found, patience: &str, prober: &Prober<'_>) -> String {
+fn explain(options: &PingOptions, found: Found, patience: &str, inquirer: &Inquirer<'_>) -> String {
     let pool = options.pool.as_deref();
     let of_pool = pool.map(|pool| format!(" of pool {pool}")).unwrap_or_default();
     let what = match options.workers {
@@ -150,14 +150,17 @@ fn explain(options: &PingOptions, found: Found, patience: &str, prober: &Prober<
     {
         return format!("{what} within {patience}, on this host alone, because {why}");
     }
-    let place = match prober.remote_target() {
+    let place = match inquirer.remote_target() {
         Some(host) => format!("on {host}"),
         None if found.is_of_cluster => "on the hosts that answer".to_owned(),
-        None => format!("according to the broker at {}", prober.home().broker_socket().display()),
+        None => format!(
+            "according to the broker at {}",
+            inquirer.home().broker_socket().display()
+        ),
     };
     let zhit = shell::zhit();
     // This command's flags, such as --host and --key, are only valid for a worker on this machine.
-    let advice = match (found.unstarted, prober.remote_target(), pool) {
+    let advice = match (found.unstarted, inquirer.remote_target(), pool) {
         _ if found.lacks_program => format!("a worker cannot start its program; see {zhit} ping"),
         (0, Some(host), _) => format!("start a worker{of_pool} on {host}"),
         (0, ..) if found.is_of_cluster && options.is_outside => {
@@ -178,7 +181,7 @@ pub(crate) fn has_slot(pong: &Pong, pool: Option<&str>) -> bool {
 
 /// Like [`has_slot`], but ignores workers that step back (rule Q6).
 pub(crate) fn has_healthy_slot(pong: &Pong, pool: &str) -> bool {
-    let mut healthy = workers_of(pong, Some(pool)).filter(|worker| worker.processes.probe_pause_ms.is_none());
+    let mut healthy = workers_of(pong, Some(pool)).filter(|worker| worker.processes.test_hit_pause_ms.is_none());
     healthy.any(|worker| can_serve(worker) && !worker.is_drained)
 }
 

@@ -136,7 +136,7 @@ fn setback(worker: &PongWorker) -> Option<String> {
         Setback::CannotRun => "its program keeps crashing or cannot run",
         Setback::NoSpace => "zhit's directories have no free space",
     };
-    let pause = span(Duration::from_millis(worker.processes.probe_pause_ms?.into()));
+    let pause = span(Duration::from_millis(worker.processes.test_hit_pause_ms?.into()));
     Some(format!(
         "{cause}, so it gets only one Hit every {pause} while another worker can serve; see its log"
     ))

@@ -137,7 +137,7 @@ impl HandlerProcess {
     /// Returns why the host lacks the resources to start `handler`, if it does.
     ///
     /// This takes every step of a real start. The user's program may have side effects, so zhit stands in for it and is killed at once.
-    pub fn probe(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Option<String> {
+    pub fn find_shortage(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Option<String> {
         let program = program_of(handler)?;
         let mut command = Command::new(own_program());
         command.arg("--version");

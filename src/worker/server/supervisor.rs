@@ -14,12 +14,12 @@
 //! | `output`, `start_output` | forward what the processes print |
 //! | `exits` | ends processes, and describes how they ended |
 
+mod accept_test;
+mod accept_tester;
 mod channel;
 mod exits;
 mod output;
 mod preload;
-mod probe;
-mod probes;
 mod process;
 mod start_output;
 mod starting;
@@ -35,8 +35,8 @@ use zhit_core::fleet::ServerId;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::message::Processes;
 
+use self::accept_tester::AcceptTester;
 use self::preload::Templates;
-use self::probes::Prober;
 use self::process::{StartError, SupervisedProcess};
 use self::start_output::StartOutput;
 use self::starting::Launcher;
@@ -62,7 +62,7 @@ pub(in crate::worker) struct Supervisor {
     watched: BTreeMap<ServerId, Watched>,
     templates: Templates,
     launcher: Launcher,
-    prober: Prober,
+    accept_tester: AcceptTester,
     unended: UnendedConnections,
     start_output: StartOutput,
     /// Collected for the next report.
@@ -83,7 +83,7 @@ impl Supervisor {
             watched: BTreeMap::new(),
             templates: Templates::default(),
             launcher: Launcher::new(Arc::clone(servers), file),
-            prober: Prober::default(),
+            accept_tester: AcceptTester::default(),
             unended: UnendedConnections::default(),
             start_output: StartOutput::default(),
             news: Vec::new(),
@@ -138,13 +138,13 @@ impl Supervisor {
             self.read_paths_at = now + PATHS_EVERY;
         }
         self.watched.retain(|&id, watched| {
-            let is_probed = watched.active_probe().is_some();
+            let is_tested = watched.active_test().is_some();
             let Some(process) = watched.process_mut() else {
                 return true;
             };
             let exit = process.exit();
             process.pass_on_output(exit.is_some(), &mut self.start_output);
-            if are_paths_due || is_probed {
+            if are_paths_due || is_tested {
                 process.program.update(process.info.pid);
             }
             let Some(exit) = exit else { return true };
@@ -162,16 +162,16 @@ impl Supervisor {
     /// Continues the probes, and notices processes that no longer accept connections.
     fn observe_connections(&mut self, now: Moment) {
         let context = self.servers.context();
-        let is_probed = |_: &ServerId, watched: &mut Watched| watched.active_probe().is_some();
-        let probed: Vec<_> = self.watched.extract_if(.., is_probed).collect();
-        for (id, watched) in probed {
-            if let Some(next) = self.prober.advance(now, context, id, watched, &mut self.news) {
+        let is_tested = |_: &ServerId, watched: &mut Watched| watched.active_test().is_some();
+        let tested: Vec<_> = self.watched.extract_if(.., is_tested).collect();
+        for (id, watched) in tested {
+            if let Some(next) = self.accept_tester.advance(now, context, id, watched, &mut self.news) {
                 self.watched.insert(id, next);
             }
         }
         for (&id, watched) in &mut self.watched {
             watched.maintain_connections();
-            if let Some(symptom) = probes::check_backlog(now, context, watched) {
+            if let Some(symptom) = accept_tester::check_backlog(now, context, watched) {
                 self.news.push(News::Symptom(id, symptom));
             }
         }
@@ -225,15 +225,16 @@ impl Supervisor {
         match task {
             Task::BeginAttempt => self.start_output.clear(),
             Task::Connect { id, server, has_hung } => {
-                self.watched.insert(id, probes::begin_at_address(server, has_hung));
+                self.watched
+                    .insert(id, accept_tester::begin_at_address(server, has_hung));
             }
             Task::Start(launch) => {
-                let started = self.launcher.start(&launch, &self.prober, &mut self.news);
+                let started = self.launcher.start(&launch, &self.accept_tester, &mut self.news);
                 self.on_start_attempted(launch.id, started);
             }
             Task::Recheck(id) => {
                 if let Some(watched) = self.watched.get_mut(&id) {
-                    probes::recheck(watched);
+                    accept_tester::recheck(watched);
                 }
             }
             Task::MoveWaiting(endpoint) => endpoint.refuse_waiting(self.servers.refusal(), context.sandbox.is_some()),
@@ -251,8 +252,8 @@ impl Supervisor {
             Task::Kill(id) => self.end_process(id, |process, _| exits::kill(process)),
             Task::Refuse(id, None) => {
                 // An address stays watched, so that its name is still looked up before the next attempt.
-                if let Some(Watched::Address { probe, .. }) = self.watched.get_mut(&id) {
-                    *probe = None;
+                if let Some(Watched::Address { accept_test, .. }) = self.watched.get_mut(&id) {
+                    *accept_test = None;
                 }
             }
             Task::Refuse(id, endpoint) | Task::Remove(id, endpoint) => {
@@ -261,12 +262,12 @@ impl Supervisor {
                     endpoint.close(self.servers.refusal());
                 }
             }
-            Task::Load(launch) => self.provide_process(launch, |this, launch, probe| {
-                this.launcher.load(launch, probe, &mut this.news)
+            Task::Load(launch) => self.provide_process(launch, |this, launch, accept_test| {
+                this.launcher.load(launch, accept_test, &mut this.news)
             }),
-            Task::Copy(template, launch) => self.provide_process(launch, |this, launch, probe| {
+            Task::Copy(template, launch) => self.provide_process(launch, |this, launch, accept_test| {
                 this.templates
-                    .order_copy(template, launch, probe, &this.launcher, &mut this.news)
+                    .order_copy(template, launch, accept_test, &this.launcher, &mut this.news)
             }),
             Task::KeepTemplate(id, template) => self.templates.keep(id, template),
             Task::InspectTemplate(template) => self.templates.inspect(template, context, &mut self.news),
@@ -280,12 +281,12 @@ impl Supervisor {
     fn provide_process(
         &mut self,
         launch: Launch,
-        provide: impl FnOnce(&mut Self, Launch, probe::Probe) -> Result<Watched, StartError>,
+        provide: impl FnOnce(&mut Self, Launch, accept_test::AcceptTest) -> Result<Watched, StartError>,
     ) {
         let id = launch.id;
         match self.watched.remove(&id).map(Watched::without_order) {
-            Some(Watched::AwaitingTemplate(probe)) => {
-                let provided = provide(self, launch, probe);
+            Some(Watched::AwaitingTemplate(accept_test)) => {
+                let provided = provide(self, launch, accept_test);
                 self.on_start_attempted(id, provided);
             }
             Some(other) => _ = self.watched.insert(id, other),

@@ -149,7 +149,7 @@ impl HandlerFactory {
                 program.start_reporter = Some(reporter);
                 self.kept.keep_new(clock::now(), program, &options);
             }
-            Err(_) if self.worker.health.read(Health::needs_resource_probe) => test.lock().on_shortage(),
+            Err(_) if self.worker.health.read(Health::needs_resource_check) => test.lock().on_shortage(),
             Err(cause) => reporter.fail(&cause),
         }
     }

@@ -133,7 +133,7 @@ fn a_worker_with_only_a_failing_version_steps_back_until_a_request_succeeds() {
     let is_failing = || {
         eventually("an answer", || alpha.pong_now()).workers[0]
             .processes
-            .probe_pause_ms
+            .test_hit_pause_ms
             .is_some()
     };
     send(&["--on", "alpha", "1"]).code(0);

@@ -31,7 +31,7 @@ pub(crate) struct Issuer {
     watch: RelayWatch,
     dialled_at: Moment,
     /// The hosts that are being probed, and since when.
-    probes: Vec<(String, Moment)>,
+    attempts: Vec<(String, Moment)>,
     no_route: bool,
     connection: u64,
     inbox: Vec<Message>,
@@ -61,7 +61,7 @@ impl Issuer {
             choice: RelayChoice::new(NAMES[0]),
             watch: RelayWatch::new(now, INTERVAL * LIVENESS),
             dialled_at: now,
-            probes: Vec::new(),
+            attempts: Vec::new(),
             no_route: true,
             connection: CONNECTIONS,
             inbox: Vec::new(),
@@ -109,8 +109,8 @@ impl Issuer {
         let mut out = Vec::new();
         for message in std::mem::take(&mut self.inbox) {
             self.watch.on_message(now);
-            self.probes.clear();
-            self.choice.cancel_probes();
+            self.attempts.clear();
+            self.choice.cancel_attempts();
             self.on_message(now, message, &mut out);
             self.perform(&mut out, context);
         }
@@ -169,14 +169,16 @@ impl Issuer {
         if self.is_connected(context) {
             return Presence::Present;
         }
-        let due = self.choice.begin_probes(now, self.dialled_at, &self.others, usize::MAX);
-        self.probes.extend(due.into_iter().map(|host| (host, now)));
-        for (host, began_at) in std::mem::take(&mut self.probes) {
+        let due = self
+            .choice
+            .begin_attempts(now, self.dialled_at, &self.others, usize::MAX);
+        self.attempts.extend(due.into_iter().map(|host| (host, now)));
+        for (host, began_at) in std::mem::take(&mut self.attempts) {
             let accepts = context.net.accepts(ISSUER, self.others[&host]);
             if accepts || now.since(began_at) >= CONNECT_TIMEOUT {
-                self.choice.on_probe(now, host, accepts);
+                self.choice.on_attempt(now, host, accepts);
             } else {
-                self.probes.push((host, began_at));
+                self.attempts.push((host, began_at));
             }
         }
         if self.choice.should_skip(now, NAMES[through]) {

@@ -107,10 +107,10 @@ pub(super) fn run_broken_host(seed: u64, is_traced: bool) -> Result<Summary, Bro
     }
     cluster.world.broken = Some(0);
     cluster.run(TROUBLE, |_| false)?;
-    let probes = u64::from((TROUBLE.as_millis() / GRACE.as_millis()).ilog2()) + 1;
+    let test_hits = u64::from((TROUBLE.as_millis() / GRACE.as_millis()).ilog2()) + 1;
     let under_way: u64 = users.iter().sum();
     let crashed = cluster.world.crashed;
-    let expected = IN_A_ROW..=IN_A_ROW + under_way + probes;
+    let expected = IN_A_ROW..=IN_A_ROW + under_way + test_hits;
     require(expected.contains(&crashed), FEW_FAILURES, || {
         format!("{crashed} failures")
     })?;

@@ -142,7 +142,7 @@ impl Host {
             }
             Departure::LosesProgram => return self.heartbeat.server = ServerState::NoProgram,
             Departure::Fails => {
-                self.heartbeat.processes.probe_pause_ms = Some(GRACE.as_millis() as u32);
+                self.heartbeat.processes.test_hit_pause_ms = Some(GRACE.as_millis() as u32);
                 return self.heartbeat_at = world.now;
             }
         }
@@ -232,9 +232,9 @@ impl Host {
             }
             thread.turn(world, &mut self.health, self.number, number);
         }
-        let pause_ms = self.health.probe_pause().map(milliseconds);
-        if self.departure.is_none() && pause_ms != self.heartbeat.processes.probe_pause_ms {
-            self.heartbeat.processes.probe_pause_ms = pause_ms;
+        let pause_ms = self.health.test_hit_pause().map(milliseconds);
+        if self.departure.is_none() && pause_ms != self.heartbeat.processes.test_hit_pause_ms {
+            self.heartbeat.processes.test_hit_pause_ms = pause_ms;
             self.heartbeat_at = now;
         }
         if !self.heartbeat.draining || self.threads.iter().any(|thread| thread.idle_since.is_none()) {

@@ -738,7 +738,7 @@ fn processes() -> Processes {
         release: 0,
     };
     Processes {
-        probe_pause_ms: None,
+        test_hit_pause_ms: None,
         setback: None,
         is_frozen: false,
         refused_template: None,

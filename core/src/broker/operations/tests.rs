@@ -242,7 +242,7 @@ fn a_reload_of_the_layout_skips_older_processes_and_the_trials_of_unchanged_serv
 /// Worker 1 is failing, and has just had the Hit of this grace period. Three of its slots are idle.
 fn with_failing_worker() -> Broker {
     let mut broker = Broker::new();
-    broker.add_worker(1, |worker| worker.processes.probe_pause_ms = Some(500));
+    broker.add_worker(1, |worker| worker.processes.test_hit_pause_ms = Some(500));
     for number in 2..=4 {
         broker.receive(&format!("w1.{number}"), Message::Register(register(1, number)));
     }

@@ -19,11 +19,11 @@ pub(in crate::broker) enum Among {
 impl Worker {
     /// Whether the worker steps back.
     pub(super) fn is_failing(&self) -> bool {
-        self.processes.probe_pause_ms.is_some() && !is_off(Rule::Q6)
+        self.processes.test_hit_pause_ms.is_some() && !is_off(Rule::Q6)
     }
 
     pub(super) fn is_among(&self, now: Moment, among: Among) -> bool {
-        let pause = Duration::from_millis(self.processes.probe_pause_ms.unwrap_or(0).into());
+        let pause = Duration::from_millis(self.processes.test_hit_pause_ms.unwrap_or(0).into());
         match among {
             Among::All => true,
             Among::Healthy => !self.is_failing(),

@@ -194,7 +194,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let began_at = Moment::from_micros(1);
         let endpoint = Endpoint::new(dir.path().join("server"));
-        let _probe = endpoint.listen(began_at).unwrap();
+        let _accept_test = endpoint.listen(began_at).unwrap();
         let works_at = began_at + START;
         assert_eq!(endpoint.waiting_for(works_at, true), Duration::ZERO);
         let _hit = endpoint.connect().unwrap();

@@ -45,7 +45,7 @@ impl Servers {
             ServerCondition {
                 state: readiness.state,
                 trouble: readiness.trouble,
-                probe_pause: fleet.is_failing().then_some(fleet.policy().grace),
+                test_hit_pause: fleet.is_failing().then_some(fleet.policy().grace),
                 renewal: state.renewal(),
             }
         })
@@ -99,7 +99,7 @@ impl Servers {
                 is_sandboxed: self.context.sandbox.is_some(),
                 history: Some(Box::new(history)),
                 demand: state.demand().map(Box::new),
-                probe_pause_ms: None,
+                test_hit_pause_ms: None,
                 setback: None,
                 is_frozen: state.is_frozen(now),
                 refused_template: state.fleet().refused_template().and_then(template_of).map(Box::new),

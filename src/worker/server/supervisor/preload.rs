@@ -6,7 +6,7 @@ use tracing::warn;
 use zhit_core::fleet::{ServerId, TemplateId};
 use zhit_core::protocol::message::TemplateProcess;
 
-use super::probe::Probe;
+use super::accept_test::AcceptTest;
 use super::process::{StartError, SupervisedProcess};
 use super::start_output::StartOutput;
 use super::starting::{Launcher, begin_starting, program_of};
@@ -55,7 +55,7 @@ impl Templates {
             launch,
             mut process,
             loading,
-            probe,
+            accept_test,
         } = *pending;
         process.pass_on_output(false, output);
         // A template does no work of its own, so one measurement is enough.
@@ -64,7 +64,7 @@ impl Templates {
         let fitness = template.check(&closed);
         self.unnamed.insert(launch.id, template);
         news.push(News::TemplateLoaded { id: launch.id, fitness });
-        Watched::AwaitingTemplate(probe)
+        Watched::AwaitingTemplate(accept_test)
     }
 
     pub(super) fn keep(&mut self, loader: ServerId, id: TemplateId) {
@@ -97,12 +97,12 @@ impl Templates {
         &self,
         id: TemplateId,
         launch: Launch,
-        probe: Probe,
+        accept_test: AcceptTest,
         launcher: &Launcher,
         news: &mut Vec<News>,
     ) -> Result<Watched, StartError> {
         let Some(template) = self.known.get(&id) else {
-            return Ok(Watched::AwaitingTemplate(probe));
+            return Ok(Watched::AwaitingTemplate(accept_test));
         };
         let equipment = launcher.equipment(&launch)?;
         match ForkRequest::send(launcher.context(), template, program_of(&launch), equipment) {
@@ -110,11 +110,11 @@ impl Templates {
                 launch,
                 template: id,
                 order,
-                probe,
+                accept_test,
             }))),
             Err(why) => {
                 news.push(broken(id, template, why));
-                Ok(Watched::AwaitingTemplate(probe))
+                Ok(Watched::AwaitingTemplate(accept_test))
             }
         }
     }
@@ -126,7 +126,7 @@ impl Templates {
         };
         let id = ordered.template;
         let Some(template) = self.known.get_mut(&id).filter(|one| one.takes_orders()) else {
-            return Watched::AwaitingTemplate(ordered.probe);
+            return Watched::AwaitingTemplate(ordered.accept_test);
         };
         let copy = match ordered.order.copy() {
             Ok(None) => return Watched::AwaitingCopy(ordered),
@@ -134,14 +134,17 @@ impl Templates {
             Err(why) => Err(why),
         };
         let OrderedCopy {
-            launch, order, probe, ..
+            launch,
+            order,
+            accept_test,
+            ..
         } = *ordered;
         let group_record = launcher.group_record(&launch);
         let mut process = match copy.and_then(|copy| order.finish(launcher.context(), template, copy, group_record)) {
             Ok(process) => process,
             Err(why) => {
                 news.push(broken(id, template, why));
-                return Watched::AwaitingTemplate(probe);
+                return Watched::AwaitingTemplate(accept_test);
             }
         };
         // If this start has only one attempt, the template's output counts as the first lines of the copy's.
@@ -152,7 +155,7 @@ impl Templates {
             }
             process.info.hang_hint.get_or_init(|| warning);
         }
-        begin_starting(&launch, process, probe, Origin::Copy, news)
+        begin_starting(&launch, process, accept_test, Origin::Copy, news)
     }
 
     /// Reports a template whose copy is overdue, unless a debugger holds it.

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use rustix::process::Signal;
 use zhit_core::protocol::Moment;
 
+use super::accept_test::READY_VARIABLE;
 use super::channel::{Channel, Loading};
 use super::output::ServerOutput;
-use super::probe::READY_VARIABLE;
 use super::start_output::StartOutput;
 use crate::layout::Handler;
 use crate::os::spawn::{LENDING_VARIABLE, Outfit, TEMPLATE_VARIABLE};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tracing::info;
 use zhit_core::protocol::SocketFraming;
 
-use super::probe::Probe;
-use super::probes::Prober;
+use super::accept_test::AcceptTest;
+use super::accept_tester::AcceptTester;
 use super::process::{Equipment, StartError, SupervisedProcess};
 use super::watched::{ListeningProcess, LoadingTemplate, Watched};
 use crate::layout::{Handler, ServerSource};
@@ -33,31 +33,41 @@ impl Launcher {
     }
 
     /// Creates the socket of a server and starts its process. With `--preload`, the server waits for a template instead.
-    pub(super) fn start(&self, launch: &Launch, prober: &Prober, news: &mut Vec<News>) -> Result<Watched, StartError> {
+    pub(super) fn start(
+        &self,
+        launch: &Launch,
+        accept_tester: &AcceptTester,
+        news: &mut Vec<News>,
+    ) -> Result<Watched, StartError> {
         let now = clock::now();
         let connection = launch.endpoint.listen(now).map_err(|error| socket_error(&error))?;
-        let probe = prober.first_probe(now, connection, launch);
+        let accept_test = accept_tester.first_test(now, connection, launch);
         if launch.server.upkeep().preloads {
-            return Ok(Watched::AwaitingTemplate(probe));
+            return Ok(Watched::AwaitingTemplate(accept_test));
         }
         let process = SupervisedProcess::start(self.context(), program_of(launch), self.equipment(launch)?)?;
-        Ok(begin_starting(launch, process, probe, Origin::Program, news))
+        Ok(begin_starting(launch, process, accept_test, Origin::Program, news))
     }
 
     /// Starts a template as the process of a server.
-    pub(super) fn load(&self, launch: Launch, mut probe: Probe, news: &mut Vec<News>) -> Result<Watched, StartError> {
+    pub(super) fn load(
+        &self,
+        launch: Launch,
+        mut accept_test: AcceptTest,
+        news: &mut Vec<News>,
+    ) -> Result<Watched, StartError> {
         let equipment = Equipment {
             memory: None,
             group_record: self.file.server_group(launch.id),
             ..self.equipment(&launch)?
         };
         let (mut process, loading) = SupervisedProcess::start_template(self.context(), program_of(&launch), equipment)?;
-        announce(&launch, &mut process, &mut probe, Origin::Template, news);
+        announce(&launch, &mut process, &mut accept_test, Origin::Template, news);
         Ok(Watched::Loading(Box::new(LoadingTemplate {
             launch,
             process,
             loading,
-            probe,
+            accept_test,
         })))
     }
 
@@ -110,16 +120,22 @@ pub(super) fn program_of(launch: &Launch) -> &Handler {
 pub(super) fn begin_starting(
     launch: &Launch,
     mut process: SupervisedProcess,
-    mut probe: Probe,
+    mut accept_test: AcceptTest,
     origin: Origin,
     news: &mut Vec<News>,
 ) -> Watched {
-    announce(launch, &mut process, &mut probe, origin, news);
+    announce(launch, &mut process, &mut accept_test, origin, news);
     let endpoint = Arc::clone(&launch.endpoint);
-    Watched::Starting(Box::new(ListeningProcess { process, endpoint }), probe)
+    Watched::Starting(Box::new(ListeningProcess { process, endpoint }), accept_test)
 }
 
-fn announce(launch: &Launch, process: &mut SupervisedProcess, probe: &mut Probe, origin: Origin, news: &mut Vec<News>) {
+fn announce(
+    launch: &Launch,
+    process: &mut SupervisedProcess,
+    accept_test: &mut AcceptTest,
+    origin: Origin,
+    news: &mut Vec<News>,
+) {
     let kind = if origin == Origin::Template {
         "template"
     } else {
@@ -129,7 +145,7 @@ fn announce(launch: &Launch, process: &mut SupervisedProcess, probe: &mut Probe,
     info!("{kind} {name} started (pid {})", process.info.pid);
     let earlier_lines = process.start_lines.unwrap_or(0);
     process.start_lines = launch.is_only_attempt.then_some(earlier_lines);
-    probe.on_process_started(clock::now());
+    accept_test.on_process_started(clock::now());
     news.push(News::Started(launch.id, Arc::clone(&process.info), origin));
 }
 

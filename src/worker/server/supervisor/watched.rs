@@ -16,8 +16,8 @@ use zhit_core::fleet::TemplateId;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::time::earliest;
 
+use super::accept_test::AcceptTest;
 use super::channel::Loading;
-use super::probe::Probe;
 use super::process::SupervisedProcess;
 use super::template::ForkRequest;
 use crate::layout::{Server, ServerAddress};
@@ -31,17 +31,20 @@ const GROUP_EVERY: Duration = Duration::from_millis(10);
 
 pub(super) enum Watched {
     /// A server that runs elsewhere.
-    Address { server: Arc<Server>, probe: Option<Probe> },
+    Address {
+        server: Arc<Server>,
+        accept_test: Option<AcceptTest>,
+    },
     /// The server's socket exists, but no template is ready to fork it yet. The probe is paused until the server has a process.
-    AwaitingTemplate(Probe),
+    AwaitingTemplate(AcceptTest),
     /// Its process is loading the code, and will become a template.
     Loading(Box<LoadingTemplate>),
     /// A template is forking its process.
     AwaitingCopy(Box<OrderedCopy>),
     /// Its process exists, and its first probe is under way.
-    Starting(Box<ListeningProcess>, Probe),
+    Starting(Box<ListeningProcess>, AcceptTest),
     /// Its first probe is over. It is probed again if it closes a connection without a reply.
-    Running(Box<ListeningProcess>, Option<Probe>),
+    Running(Box<ListeningProcess>, Option<AcceptTest>),
 }
 
 /// A server process and the socket from which it accepts connections.
@@ -55,14 +58,14 @@ pub(super) struct LoadingTemplate {
     pub(super) process: SupervisedProcess,
     pub(super) loading: Loading,
     /// This probe succeeds only if the program starts serving instead of becoming a template.
-    pub(super) probe: Probe,
+    pub(super) accept_test: AcceptTest,
 }
 
 pub(super) struct OrderedCopy {
     pub(super) launch: Launch,
     pub(super) template: TemplateId,
     pub(super) order: ForkRequest,
-    pub(super) probe: Probe,
+    pub(super) accept_test: AcceptTest,
 }
 
 impl Watched {
@@ -83,11 +86,11 @@ impl Watched {
     }
 
     /// The probe, if there is one and it is not paused.
-    pub(super) fn active_probe(&self) -> Option<&Probe> {
+    pub(super) fn active_test(&self) -> Option<&AcceptTest> {
         match self {
-            Self::Address { probe, .. } | Self::Running(_, probe) => probe.as_ref(),
-            Self::Loading(template) => Some(&template.probe),
-            Self::Starting(_, probe) => Some(probe),
+            Self::Address { accept_test, .. } | Self::Running(_, accept_test) => accept_test.as_ref(),
+            Self::Loading(template) => Some(&template.accept_test),
+            Self::Starting(_, accept_test) => Some(accept_test),
             Self::AwaitingTemplate(_) | Self::AwaitingCopy(_) => None,
         }
     }
@@ -95,7 +98,7 @@ impl Watched {
     /// Abandons the order for a copy, if there is one.
     pub(super) fn without_order(self) -> Self {
         match self {
-            Self::AwaitingCopy(copy) => Self::AwaitingTemplate(copy.probe),
+            Self::AwaitingCopy(copy) => Self::AwaitingTemplate(copy.accept_test),
             other => other,
         }
     }
@@ -122,7 +125,7 @@ impl Watched {
             }
             process.output.outlet.add_to(poll, true);
         }
-        if let Some(connection) = self.active_probe().and_then(Probe::awaited) {
+        if let Some(connection) = self.active_test().and_then(AcceptTest::awaited) {
             poll.fd(connection, Interest::READ);
         }
         let channel = match self {
@@ -140,6 +143,6 @@ impl Watched {
             .process()
             .is_some_and(|one| one.lingers && one.last_member.is_none());
         let group_check = polls_group.then(|| clock::now() + GROUP_EVERY);
-        earliest(self.active_probe().map(Probe::next_deadline), group_check)
+        earliest(self.active_test().map(AcceptTest::next_deadline), group_check)
     }
 }

@@ -92,7 +92,7 @@ impl Scene {
                         }));
                     }
                     Local::Crashing | Local::Refused => {
-                        processes.probe_pause_ms = Some(u32::MAX);
+                        processes.test_hit_pause_ms = Some(u32::MAX);
                         processes.setback = (worker == Local::Crashing).then_some(Setback::CannotRun);
                     }
                 }

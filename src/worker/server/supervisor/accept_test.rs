@@ -28,7 +28,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
-pub(super) struct Probe {
+pub(super) struct AcceptTest {
     step: Step,
     /// Whether the server must close the connection after the worker does. Servers with another protocol might not.
     must_close: bool,
@@ -83,12 +83,12 @@ pub(super) enum Finding {
     Unreachable(io::Error),
 }
 
-impl Probe {
+impl AcceptTest {
     /// Probes a server process, with a connection to its socket.
     pub(super) const fn of_process(now: Moment, connection: OwnedFd, must_close: bool) -> Self {
-        let mut probe = Self::new(now, Step::Queued(connection), must_close);
-        probe.listens = true;
-        probe
+        let mut accept_test = Self::new(now, Step::Queued(connection), must_close);
+        accept_test.listens = true;
+        accept_test
     }
 
     /// Probes the server at an address.
@@ -183,11 +183,11 @@ impl Probe {
         has_waiting: bool,
         wait_max: Duration,
     ) -> Result<Self, Finding> {
-        let probe = self.listen(now);
-        if now < probe.check_at {
-            return Ok(probe);
+        let accept_test = self.listen(now);
+        if now < accept_test.check_at {
+            return Ok(accept_test);
         }
-        probe.advance(now, address, has_waiting, wait_max)
+        accept_test.advance(now, address, has_waiting, wait_max)
     }
 
     fn advance(
@@ -255,25 +255,25 @@ mod tests {
 
     use super::*;
 
-    fn check_at(now: Moment, probe: Probe) -> Result<Probe, Finding> {
-        probe.check(now, None, false, Duration::ZERO)
+    fn check_at(now: Moment, accept_test: AcceptTest) -> Result<AcceptTest, Finding> {
+        accept_test.check(now, None, false, Duration::ZERO)
     }
 
     #[test]
     fn a_server_that_says_that_it_works_needs_no_time_but_must_close_the_connection() {
         for times in [1, 2] {
             let (ours, mut server) = UnixStream::pair().unwrap();
-            let mut probe = Probe::of_process(Moment::ZERO, ours.into(), true).believing(false);
+            let mut accept_test = AcceptTest::of_process(Moment::ZERO, ours.into(), true).believing(false);
             for _ in 0..times {
                 server.write_all(&READY).unwrap();
-                probe = check_at(Moment::ZERO, probe).unwrap();
+                accept_test = check_at(Moment::ZERO, accept_test).unwrap();
             }
             server.set_nonblocking(true).unwrap();
             assert_eq!(server.read(&mut [0]).unwrap(), 0);
-            probe = check_at(Moment::ZERO, probe).unwrap();
-            assert!(probe.awaited().is_some());
+            accept_test = check_at(Moment::ZERO, accept_test).unwrap();
+            assert!(accept_test.awaited().is_some());
             drop(server);
-            let finding = check_at(Moment::ZERO, probe).unwrap_err();
+            let finding = check_at(Moment::ZERO, accept_test).unwrap_err();
             assert!(matches!(finding, Finding::Works { has_said_so: true, .. }));
         }
     }
@@ -281,11 +281,11 @@ mod tests {
     #[test]
     fn a_server_that_has_lost_a_hit_is_not_believed() {
         let (ours, mut server) = UnixStream::pair().unwrap();
-        let probe = Probe::of_process(Moment::ZERO, ours.into(), false);
+        let accept_test = AcceptTest::of_process(Moment::ZERO, ours.into(), false);
         server.write_all(&READY).unwrap();
         drop(server);
-        let probe = check_at(Moment::ZERO, probe).unwrap();
-        let finding = check_at(Moment::ZERO + KEPT_FOR, probe).unwrap_err();
+        let accept_test = check_at(Moment::ZERO, accept_test).unwrap();
+        let finding = check_at(Moment::ZERO + KEPT_FOR, accept_test).unwrap_err();
         assert!(matches!(finding, Finding::Closes));
     }
 
@@ -293,22 +293,22 @@ mod tests {
     #[test]
     fn other_input_is_no_event_and_does_not_end_the_pause() {
         let (ours, mut server) = UnixStream::pair().unwrap();
-        let probe = Probe::of_process(Moment::ZERO, ours.into(), true).believing(false);
+        let accept_test = AcceptTest::of_process(Moment::ZERO, ours.into(), true).believing(false);
         server.write_all(b"hello").unwrap();
-        let probe = check_at(Moment::ZERO, probe).unwrap();
-        assert!(probe.awaited().is_none());
-        assert_eq!(probe.next_deadline(), Moment::ZERO + KEPT_FOR);
+        let accept_test = check_at(Moment::ZERO, accept_test).unwrap();
+        assert!(accept_test.awaited().is_none());
+        assert_eq!(accept_test.next_deadline(), Moment::ZERO + KEPT_FOR);
     }
 
     /// Otherwise a server that is slow to start would be blamed for not closing a connection that it has only just accepted.
     #[test]
     fn the_time_to_close_a_connection_begins_when_the_worker_ends_it() {
         let (ours, _server) = UnixStream::pair().unwrap();
-        let mut probe = Probe::of_process(Moment::ZERO, ours.into(), true);
+        let mut accept_test = AcceptTest::of_process(Moment::ZERO, ours.into(), true);
         let mut check = |now, has_waiting| {
-            let before = std::mem::replace(&mut probe, Probe::of_address(now, false));
-            probe = before.check(now, None, has_waiting, Duration::ZERO).unwrap();
-            probe.waits_for(now)
+            let before = std::mem::replace(&mut accept_test, AcceptTest::of_address(now, false));
+            accept_test = before.check(now, None, has_waiting, Duration::ZERO).unwrap();
+            accept_test.waits_for(now)
         };
         let started = Moment::ZERO + Duration::from_secs(9);
         assert_eq!(check(started, true), (Duration::from_secs(9), false));

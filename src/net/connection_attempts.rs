@@ -12,7 +12,7 @@ use zhit_core::protocol::limits::CONNECT_TIMEOUT;
 use super::{Address, dial};
 
 /// The maximum number of hosts that are probed at a time. Each may need a thread for its name lookup.
-const PROBES_MAX: usize = 128;
+const ATTEMPTS_MAX: usize = 128;
 
 /// How many addresses of a host are probed. IPv6 and IPv4 take turns, so this covers both.
 const ADDRESSES_PER_HOST: usize = 2;
@@ -23,7 +23,7 @@ const DESCRIPTOR_SHARE: usize = 4;
 /// The size of libzmq's greeting. Reading all that has arrived lets the connection close without a reset.
 const GREETING_BYTES_MAX: usize = 64;
 
-struct Probe {
+struct ConnectionAttempt {
     host: String,
     address: Address,
     /// The connections in progress; `None` during the name lookup.
@@ -32,7 +32,7 @@ struct Probe {
     until: Moment,
 }
 
-impl Probe {
+impl ConnectionAttempt {
     /// Returns whether the host's broker greets, once that is known.
     fn turn(&mut self, now: Moment) -> Option<bool> {
         if self.sockets.is_none()
@@ -67,9 +67,9 @@ fn has_greeted(socket: &OwnedFd) -> Option<bool> {
 
 /// The running probes. Dropping one closes its connections.
 #[derive(Default)]
-pub(super) struct Probes(Vec<Probe>);
+pub(super) struct ConnectionAttempts(Vec<ConnectionAttempt>);
 
-impl Probes {
+impl ConnectionAttempts {
     /// How many more probes may begin now.
     pub(super) fn room(&self) -> usize {
         // The soft limit counts, because commands that only send requests do not raise it.
@@ -77,11 +77,11 @@ impl Probes {
             .current
             .and_then(|limit| usize::try_from(limit).ok());
         let affordable = allowed.unwrap_or(usize::MAX) / DESCRIPTOR_SHARE / ADDRESSES_PER_HOST;
-        PROBES_MAX.min(affordable).saturating_sub(self.0.len())
+        ATTEMPTS_MAX.min(affordable).saturating_sub(self.0.len())
     }
 
     pub(super) fn begin(&mut self, now: Moment, host: String, address: Address) {
-        self.0.push(Probe {
+        self.0.push(ConnectionAttempt {
             host,
             address,
             sockets: None,
@@ -92,10 +92,10 @@ impl Probes {
     /// Returns the hosts whose probes have finished, and whether each has greeted.
     pub(super) fn turn(&mut self, now: Moment) -> Vec<(String, bool)> {
         let mut results = Vec::new();
-        for mut probe in std::mem::take(&mut self.0) {
-            match probe.turn(now) {
-                Some(accepts) => results.push((probe.host, accepts)),
-                None => self.0.push(probe),
+        for mut attempt in std::mem::take(&mut self.0) {
+            match attempt.turn(now) {
+                Some(accepts) => results.push((attempt.host, accepts)),
+                None => self.0.push(attempt),
             }
         }
         results
@@ -109,12 +109,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn probes_fit_into_the_soft_limit_on_descriptors() {
+    fn attempts_fit_into_the_soft_limit_on_descriptors() {
         let lowered = Rlimit {
             current: Some(64),
             ..getrlimit(Resource::Nofile)
         };
         setrlimit(Resource::Nofile, lowered).unwrap();
-        assert_eq!(Probes::default().room(), 8);
+        assert_eq!(ConnectionAttempts::default().room(), 8);
     }
 }

@@ -7,7 +7,7 @@ use zhit_core::diagnosis::Symptom;
 use zhit_core::fleet::ServerId;
 use zhit_core::protocol::{Moment, SocketFraming};
 
-use super::probe::{Finding, Probe};
+use super::accept_test::{AcceptTest, Finding};
 use super::process::SupervisedProcess;
 use super::watched::{ListeningProcess, LoadingTemplate, Watched};
 use crate::layout::{Server, ServerAddress};
@@ -18,7 +18,7 @@ use crate::worker::server::shared::endpoint::Endpoint;
 use crate::worker::server::shared::{Context, Launch, News};
 
 #[derive(Default)]
-pub(super) struct Prober {
+pub(super) struct AcceptTester {
     /// Whether the last server that passed a probe announced its readiness itself. If so, the next one probably will.
     expects_ready: bool,
 }
@@ -30,7 +30,7 @@ enum Target<'a> {
 }
 
 enum Progress {
-    Continues(Probe),
+    Continues(AcceptTest),
     Works {
         connection: Option<OwnedFd>,
         has_said_so: bool,
@@ -38,18 +38,18 @@ enum Progress {
     Failed,
 }
 
-impl Prober {
+impl AcceptTester {
     /// The probe for a new process, which will accept `connection`.
-    pub(super) fn first_probe(&self, now: Moment, connection: OwnedFd, launch: &Launch) -> Probe {
+    pub(super) fn first_test(&self, now: Moment, connection: OwnedFd, launch: &Launch) -> AcceptTest {
         let has_frames = launch.server.framing == SocketFraming::Zhit;
-        let mut probe = Probe::of_process(now, connection, has_frames);
+        let mut accept_test = AcceptTest::of_process(now, connection, has_frames);
         if launch.is_trusted {
-            probe = probe.trusting();
+            accept_test = accept_test.trusting();
         }
         if has_frames {
-            probe = probe.believing(launch.is_trusted && self.expects_ready);
+            accept_test = accept_test.believing(launch.is_trusted && self.expects_ready);
         }
-        probe
+        accept_test
     }
 
     /// Continues the probe of a server, and returns the server's next state. `None` means that its process has been dropped.
@@ -64,26 +64,26 @@ impl Prober {
         let next = match watched {
             Watched::Address {
                 server,
-                probe: Some(probe),
+                accept_test: Some(accept_test),
             } => {
-                let progress = check(now, context, id, probe, Target::Address(server.address()), news);
-                let probe = self.report(id, progress, None, news);
-                Watched::Address { server, probe }
+                let progress = check(now, context, id, accept_test, Target::Address(server.address()), news);
+                let accept_test = self.report(id, progress, None, news);
+                Watched::Address { server, accept_test }
             }
-            Watched::Starting(mut listening, probe) => {
-                let progress = check(now, context, id, probe, listening.target(), news);
+            Watched::Starting(mut listening, accept_test) => {
+                let progress = check(now, context, id, accept_test, listening.target(), news);
                 match self.report(id, progress, Some(&mut listening.process), news) {
-                    Some(probe) => Watched::Starting(listening, probe),
+                    Some(accept_test) => Watched::Starting(listening, accept_test),
                     None => Watched::Running(listening, None),
                 }
             }
-            Watched::Running(mut listening, Some(probe)) => {
-                let progress = check(now, context, id, probe, listening.target(), news);
-                let probe = self.report(id, progress, Some(&mut listening.process), news);
-                Watched::Running(listening, probe)
+            Watched::Running(mut listening, Some(accept_test)) => {
+                let progress = check(now, context, id, accept_test, listening.target(), news);
+                let accept_test = self.report(id, progress, Some(&mut listening.process), news);
+                Watched::Running(listening, accept_test)
             }
             Watched::Loading(template) => return advance_loading(now, context, *template, news),
-            unprobed => unprobed,
+            untested => untested,
         };
         Some(next)
     }
@@ -95,9 +95,9 @@ impl Prober {
         progress: Progress,
         process: Option<&mut SupervisedProcess>,
         news: &mut Vec<News>,
-    ) -> Option<Probe> {
+    ) -> Option<AcceptTest> {
         match progress {
-            Progress::Continues(probe) => return Some(probe),
+            Progress::Continues(accept_test) => return Some(accept_test),
             Progress::Works {
                 connection,
                 has_said_so,
@@ -124,15 +124,15 @@ fn advance_loading(now: Moment, context: &Context, template: LoadingTemplate, ne
         launch,
         mut process,
         loading,
-        probe,
+        accept_test,
     } = template;
     let target = Target::Process(&mut process, &launch.endpoint);
-    match check(now, context, launch.id, probe, target, news) {
-        Progress::Continues(probe) => Some(Watched::Loading(Box::new(LoadingTemplate {
+    match check(now, context, launch.id, accept_test, target, news) {
+        Progress::Continues(accept_test) => Some(Watched::Loading(Box::new(LoadingTemplate {
             launch,
             process,
             loading,
-            probe,
+            accept_test,
         }))),
         Progress::Works { .. } => {
             news.push(News::NoTemplate(launch.id));
@@ -151,31 +151,31 @@ fn check(
     now: Moment,
     context: &Context,
     id: ServerId,
-    probe: Probe,
+    accept_test: AcceptTest,
     target: Target<'_>,
     news: &mut Vec<News>,
 ) -> Progress {
     let (checked, process) = match target {
-        Target::Address(address) => (probe.check(now, address, false, context.wait_max()), None),
+        Target::Address(address) => (accept_test.check(now, address, false, context.wait_max()), None),
         Target::Process(process, endpoint) => {
-            let checked = probe.check(now, None, endpoint.has_waiting(), context.wait_max());
+            let checked = accept_test.check(now, None, endpoint.has_waiting(), context.wait_max());
             (checked, Some(process))
         }
     };
     let finding = match checked {
-        Ok(probe) => {
-            let (waited, must_close) = probe.waits_for(now);
+        Ok(accept_test) => {
+            let (waited, must_close) = accept_test.waits_for(now);
             // Look for a debugger only once the patience has run out, because the check takes milliseconds and most servers start before
             // then.
             let is_held = waited >= context.timing.patience
                 && process.is_some_and(|process| process.info.debugger.look(now) == Debugged::Held);
-            let symptom = Symptom::ProbeWaits {
+            let symptom = Symptom::AcceptTestWaits {
                 waited,
                 must_close,
                 is_held,
             };
             news.push(News::Symptom(id, symptom));
-            return Progress::Continues(probe);
+            return Progress::Continues(accept_test);
         }
         Err(finding) => finding,
     };
@@ -208,18 +208,18 @@ fn check(
 pub(super) fn begin_at_address(server: Arc<Server>, has_hung: bool) -> Watched {
     // Some servers ban hosts that connect and send nothing, so the probe normally leaves its connection open for a Hit.
     let must_close = has_hung && server.framing == SocketFraming::Zhit;
-    let probe = Some(Probe::of_address(clock::now(), must_close));
-    Watched::Address { server, probe }
+    let accept_test = Some(AcceptTest::of_address(clock::now(), must_close));
+    Watched::Address { server, accept_test }
 }
 
 /// Probes a server that used to work.
 pub(super) fn recheck(watched: &mut Watched) {
     let now = clock::now();
     match watched {
-        Watched::Address { probe, .. } => *probe = Some(Probe::of_address(now, false)),
-        Watched::Running(listening, probe) => {
+        Watched::Address { accept_test, .. } => *accept_test = Some(AcceptTest::of_address(now, false)),
+        Watched::Running(listening, accept_test) => {
             if let Ok(Some((connection, _))) = listening.endpoint.connect() {
-                *probe = Some(Probe::of_process(now, connection, false));
+                *accept_test = Some(AcceptTest::of_process(now, connection, false));
             }
         }
         _ => {}

@@ -6,10 +6,10 @@ use crate::protocol::Moment;
 use crate::protocol::mutation::{Rule, is_off};
 
 /// The shortest pause between two probes. Doubling a `grace` of zero would get nowhere.
-const PROBE_PAUSE_MIN: Duration = Duration::from_secs(1);
+const TEST_HIT_PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// The longest pause between two probes, which bounds how long a repaired worker stays unused.
-pub const PROBE_PAUSE_MAX: Duration = Duration::from_secs(300);
+pub const TEST_HIT_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, Debug)]
 struct Pause {
@@ -18,16 +18,16 @@ struct Pause {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Probes {
+pub(super) struct TestHits {
     first_pause: Duration,
     /// `None` unless the worker steps back.
     pause: Option<Pause>,
 }
 
-impl Probes {
+impl TestHits {
     pub(super) fn new(grace: Duration) -> Self {
         Self {
-            first_pause: grace.clamp(PROBE_PAUSE_MIN, PROBE_PAUSE_MAX),
+            first_pause: grace.clamp(TEST_HIT_PAUSE_MIN, TEST_HIT_PAUSE_MAX),
             pause: None,
         }
     }
@@ -47,9 +47,9 @@ impl Probes {
     pub(super) fn on_failure(&mut self, now: Moment) {
         if let Some(pause) = &mut self.pause
             && now.since(pause.set_at) >= pause.length / 2
-            && !is_off(Rule::SteadyProbes)
+            && !is_off(Rule::SteadyTestHits)
         {
-            pause.length = (pause.length * 2).min(PROBE_PAUSE_MAX);
+            pause.length = (pause.length * 2).min(TEST_HIT_PAUSE_MAX);
             pause.set_at = now;
         }
     }

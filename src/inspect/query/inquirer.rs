@@ -33,7 +33,7 @@ pub(crate) enum Obstacle {
     Refusal(String),
 }
 
-pub(crate) struct Prober<'a> {
+pub(crate) struct Inquirer<'a> {
     pub(crate) brokers: BrokerClient,
     stop: &'a Stop,
     waker: Waker,
@@ -52,7 +52,7 @@ pub(crate) struct Prober<'a> {
     pub(crate) warns_of_cluster: bool,
 }
 
-impl<'a> Prober<'a> {
+impl<'a> Inquirer<'a> {
     pub(crate) fn new(
         options: &PingOptions,
         context: &Context,
