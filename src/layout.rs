@@ -69,8 +69,8 @@ pub use scalars::{
     AtLeastOne, Count, Liveness, MemoryBytes, Name, OneOf, Period, Span, SpanOrZero, parse_bytes, parse_duration,
 };
 pub use settings::{
-    Allowed, Change, FixedSettings, Kept, Key, Listing, OnBroadcast, ProgramSettings, RecordSettings, Recording, Role,
-    Setting, Settings, Shape, Source, Syntax, Upkeep, WorkerSettings,
+    Allowed, Change, FixedSettings, Key, Listing, OnBroadcast, ProgramSettings, RecordSettings, RecordedHits,
+    Recording, Role, Setting, Settings, Shape, Source, Syntax, Upkeep, WorkerSettings,
 };
 pub use tracker::Tracker;
 

@@ -12,7 +12,7 @@ mod event_loop;
 mod greeting;
 mod guest;
 mod heartbeat;
-mod kept_hits;
+mod lasting_hits;
 mod newcomer;
 mod offers;
 mod options;

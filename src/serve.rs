@@ -39,7 +39,7 @@ pub fn run(
     stop: &Arc<Stop>,
 ) -> Result<(), Failure> {
     // The socket of a kept pool leads to its keeper, and any watchdog belongs to the application.
-    if !options.is_kept {
+    if !options.is_python_pool {
         watchdog::start()?;
     }
     // A worker would wait for a missing program, but here a user is waiting for "ready".
@@ -51,8 +51,8 @@ pub fn run(
         return Err(cause.into());
     }
     let dir = open(&options.listen.place)?;
-    if options.is_kept {
-        worker::kept::announce(options.replay_with.take());
+    if options.is_python_pool {
+        worker::python_pool::announce(options.replay_with.take());
         notify(&[b"X_ZHIT_HOME=", dir.path().as_os_str().as_encoded_bytes(), b"\n"].concat());
         crate::sockets::stops::enable();
     }
@@ -80,7 +80,10 @@ pub fn run(
         info!(target: FOREGROUND, "reloading the {what}");
         Ok(options.worker)
     };
-    let for_keeper = options.is_kept.then(|| follow_keeper(&options, stop)).transpose()?;
+    let for_keeper = options
+        .is_python_pool
+        .then(|| follow_keeper(&options, stop))
+        .transpose()?;
     let foreground = Arc::new(Foreground::new(address, options.is_private, files, for_keeper));
     let ServeOptions {
         worker,

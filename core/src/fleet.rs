@@ -303,11 +303,11 @@ impl Fleet {
     /// Begins a Hit on the [vacant](Self::vacant) server and returns that server.
     pub fn claim(&mut self, now: Moment, left: Option<ServerId>, out: &mut Vec<Action>) -> Option<ServerId> {
         let id = self.vacant(left)?;
-        let is_kept = self.renewed_as(id).is_none()
+        let keeps_place = self.renewed_as(id).is_none()
             && self
                 .trial
                 .is_some_and(|trial| trial.suspends_max_hits(self.position(id).policy()));
-        self.position_mut(id).claim(now, id, is_kept, out);
+        self.position_mut(id).claim(now, id, keeps_place, out);
         if let (Some(_), Some(trial)) = (self.renewed_as(id), &mut self.trial) {
             trial.on_hit(now + self.latest.policy.grace);
             self.go_on_renewing(now, out);

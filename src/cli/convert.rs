@@ -151,7 +151,7 @@ fn location(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Lo
         announce_start();
     }
     let found = match role {
-        CommandArgs::Serve(args) if args.kept => Location::of_kept_pool(place),
+        CommandArgs::Serve(args) if args.kept => Location::of_python_pool(place),
         CommandArgs::Ping(args) if args.wait_ready.is_none() => Location::to_show(place),
         CommandArgs::Top(_) => Location::to_show(place),
         _ => Location::find(place, serves),

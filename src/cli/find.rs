@@ -52,7 +52,7 @@ impl Location {
     }
 
     /// The location of `zhit serve --kept`. If the layout has hosts, only its defaults are used.
-    pub(super) fn of_kept_pool(args: &PlaceArgs) -> Result<Self, String> {
+    pub(super) fn of_python_pool(args: &PlaceArgs) -> Result<Self, String> {
         let file = args.layout.clone().or_else(|| layout::find().file);
         match file.map(|file| read(&file, args, &mut Vec::new())) {
             Some(Err(_)) => Ok(Self::apart(args, true)),

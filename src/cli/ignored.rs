@@ -73,7 +73,7 @@ pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec
     };
     match command {
         // The user did not type the flags of a `zhit.Pool`.
-        Command::Serve(options) if options.is_kept => {}
+        Command::Serve(options) if options.is_python_pool => {}
         Command::Serve(options) => rules.worker(&options.worker),
         Command::Worker(options) => rules.worker(options),
         Command::Broker(options) => rules.place(&options.place),

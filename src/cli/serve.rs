@@ -175,7 +175,7 @@ pub(super) fn options(
         worker,
         listen,
         is_private,
-        is_kept: args.kept,
+        is_python_pool: args.kept,
         replay_with: args.replay_with,
         watched,
     })

@@ -20,8 +20,8 @@ use zhit_core::protocol::SocketFraming;
 use zhit_core::protocol::mesh::LayoutDigest;
 
 use super::{
-    Allowed, Builtin, Ends, Framing, Guest, Handler, Host, Kept, Layout, Listen, Pool, Recording, ServerAddress,
-    ServerSource, Upkeep,
+    Allowed, Builtin, Ends, Framing, Guest, Handler, Host, Layout, Listen, Pool, RecordedHits, Recording,
+    ServerAddress, ServerSource, Upkeep,
 };
 use crate::net::Address;
 
@@ -249,10 +249,10 @@ fn upkeep(upkeep: &Upkeep) -> String {
 }
 
 fn recording(recording: &Recording) -> String {
-    let kept = match recording.kept {
-        Kept::All => "All",
-        Kept::Failed => "Failed",
-        Kept::FailedOrRaised => "FailedOrRaised",
+    let kept = match recording.hits {
+        RecordedHits::All => "All",
+        RecordedHits::Failed => "Failed",
+        RecordedHits::FailedOrRaised => "FailedOrRaised",
     };
     format!(
         "Recording {{ dir: {:?}, kept: {kept}, document_bytes: {} }}",

@@ -28,7 +28,7 @@ pub use field::{Shape, Syntax};
 pub use fixed::{FixedSettings, OnBroadcast};
 pub(super) use keys::{KeyReader, SettingKeys, key_names};
 pub use program::ProgramSettings;
-pub use records::{Kept, RecordSettings, Recording};
+pub use records::{RecordSettings, RecordedHits, Recording};
 pub use sandbox::Allowed;
 pub use server::Upkeep;
 pub use worker::WorkerSettings;

@@ -302,7 +302,7 @@ impl CallerPhase {
         let stays = match &mut self {
             Self::New(caller) if is_raw => has_bytes(&caller.connection),
             Self::Waiting(waiting) if is_raw => has_bytes(&waiting.connection),
-            Self::New(caller) => caller.continues_kept_hit(),
+            Self::New(caller) => caller.continues_lasting_hit(),
             Self::Waiting(waiting) => !waiting.driver.session.is_opener(),
             _ => false,
         };
@@ -523,7 +523,7 @@ impl Waiting {
         if session.is_opener()
             && let Some(guest) = self.guest.take()
         {
-            shared.kept_hits.add(now, session, guest);
+            shared.lasting_hits.add(now, session, guest);
         }
         true
     }

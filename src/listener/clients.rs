@@ -199,7 +199,7 @@ impl<'a> Clients<'a> {
         }
         let key = message.head().hit;
         if matches!(&message, Message::Closed(closed) if closed.reason != ClosedReason::Superseded) {
-            self.shared.hits.has_ended |= self.shared.kept_hits.end(key, host);
+            self.shared.hits.has_ended |= self.shared.lasting_hits.end(key, host);
         }
         let id = self.shared.hits.client_of(key);
         if let Some(driver) = id.and_then(|id| self.table.get_mut(id)?.driver()) {
@@ -290,19 +290,19 @@ impl<'a> Clients<'a> {
         let ids = self.ids();
         let Shared {
             hits,
-            kept_hits,
+            lasting_hits,
             brokers,
             offers,
             ..
         } = &mut self.shared;
-        hits.has_ended |= kept_hits.ask_about_all(now, brokers);
+        hits.has_ended |= lasting_hits.ask_about_all(now, brokers);
         brokers.choose_watched();
         brokers.forget_gone(|host| {
             let is_there = |id: &Id| {
                 let driver = self.table.get_mut(*id).and_then(CallerPhase::driver);
                 driver.is_some_and(|driver| driver.session.host() == Some(host))
             };
-            kept_hits.has_any_on(host) || ids.iter().any(is_there)
+            lasting_hits.has_any_on(host) || ids.iter().any(is_there)
         });
         offers.forget_routes();
         self.shared.backlogs.on_tick(now, !self.postponed.is_empty());

@@ -144,7 +144,7 @@ impl Newcomer {
     }
 
     /// Whether the client's options name a Hit. Reads the options if they have arrived.
-    pub(super) fn continues_kept_hit(&mut self) -> bool {
+    pub(super) fn continues_lasting_hit(&mut self) -> bool {
         match &mut self.phase {
             Phase::Silent { greeting, .. } => {
                 matches!(
@@ -182,7 +182,7 @@ impl Newcomer {
     /// deadline for both of these waits, and for finding a slot.
     fn admit(&mut self, now: Moment, mut requested: Options, until: Moment, shared: &mut Shared<'_>) -> Admission {
         let wanted = requested.hit.as_ref().map(|hit| hit.key);
-        let is_counted = wanted.is_some_and(|key| shared.kept_hits.is_of(key, &self.guest));
+        let is_counted = wanted.is_some_and(|key| shared.lasting_hits.is_of(key, &self.guest));
         let (busy, why) = if wanted.is_some_and(|key| shared.hits.client_of(key).is_some()) {
             (Busy::Other, "another client is using this Hit")
         } else if shared.is_full() {

@@ -10,7 +10,7 @@ use zhit_core::session::Config;
 use super::backlogs::Backlogs;
 use super::brokers::SharedBrokers;
 use super::counts::{Hits, Readers};
-use super::kept_hits::KeptHits;
+use super::lasting_hits::LastingHits;
 use super::offers::Offers;
 use super::options::ListenOptions;
 use super::passed;
@@ -31,7 +31,7 @@ pub(super) struct Shared<'a> {
     pub(super) offers: Offers,
     pub(super) backlogs: Backlogs,
     pub(super) readers: Readers,
-    pub(super) kept_hits: KeptHits,
+    pub(super) lasting_hits: LastingHits,
     pub(super) workers: WatchedWorkers<'a>,
     /// Set during shutdown: when to disconnect clients that have sent nothing.
     pub(super) first_byte_until: Option<Moment>,
@@ -53,7 +53,7 @@ impl<'a> Shared<'a> {
             offers: Offers::default(),
             backlogs: Backlogs::default(),
             readers: Readers::default(),
-            kept_hits: KeptHits::default(),
+            lasting_hits: LastingHits::default(),
             workers: WatchedWorkers::new(dir)?,
             first_byte_until: None,
         })

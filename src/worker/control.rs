@@ -193,7 +193,7 @@ impl Control {
             && self.heartbeats.broker.is_some()
             && !self.worker.has_order(ShutdownOrder::Drain)
         {
-            if foreground.is_kept() && self.worker.servers.keep_trying() {
+            if foreground.is_python_pool() && self.worker.servers.keep_trying() {
                 foreground.report_serving();
             }
             if self.worker.servers.have_started() {

@@ -41,7 +41,7 @@ use crate::sockets::keep_tail;
 use crate::term::shell;
 use crate::worker::handler::{Excess, Exit};
 use crate::worker::journal::recorder::Recorder;
-use crate::worker::kept;
+use crate::worker::python_pool;
 use crate::worker::server::ProcessInfo;
 
 /// These limits keep a server that crashes on every start from filling the disk.
@@ -370,7 +370,7 @@ impl CrashReports {
             });
             if let Err(error) = written {
                 let path = reports.archive.path_of(&name);
-                let remedy = kept::wording("; choose another directory with --crashes.", ".");
+                let remedy = python_pool::wording("; choose another directory with --crashes.", ".");
                 warn!("cannot write {}: {error}{remedy} The report begins:", path.display());
                 // Skip the server's output, which is already in the log.
                 let hits = head.lines().take_while(|line| !line.is_empty());

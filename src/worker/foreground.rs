@@ -53,7 +53,7 @@ impl Foreground {
         self.shutdown_at.get().copied()
     }
 
-    pub(super) const fn is_kept(&self) -> bool {
+    pub(super) const fn is_python_pool(&self) -> bool {
         self.for_keeper.is_some()
     }
 
@@ -75,7 +75,7 @@ impl Foreground {
     pub(super) fn report_ready(&self, options: &FixedOptions, handler: &Handler) {
         self.is_ready.store(true, Ordering::Release);
         // A keeper forwards the log to an application, whose user did not choose this address.
-        if !self.is_kept() {
+        if !self.is_python_pool() {
             info!(target: FOREGROUND, "ready on {} with {} (pool {})", self.address, handlers(options, handler), options.pool);
         }
         notify::ready();

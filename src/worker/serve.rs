@@ -18,7 +18,7 @@ use super::program_dir::ProgramDir;
 use super::server::Servers;
 use super::shared::{HostDrain, ShutdownOrder, Worker};
 use super::slot::SlotThread;
-use super::{kept, pool_mates};
+use super::{pool_mates, python_pool};
 use crate::layout::Place;
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::{Context, Interest, KeyChecker, Poll};
@@ -335,7 +335,7 @@ impl Entry {
                 }
             });
             let thread = thread.map_err(|error| {
-                let remedy = kept::wording("lower --slots or raise the limit", "raise the limit");
+                let remedy = python_pool::wording("lower --slots or raise the limit", "raise the limit");
                 format!("cannot start a slot's thread: {error}; {remedy} on processes (ulimit -u)")
             })?;
             control.slots.push((waker, thread));
@@ -355,10 +355,10 @@ impl Entry {
         worker.servers.drain();
         let mut until = None;
         let mut is_abandoned = false;
-        let is_kept = worker.foreground.as_ref().is_some_and(|one| one.is_kept());
+        let is_python_pool = worker.foreground.as_ref().is_some_and(|one| one.is_python_pool());
         let grace = worker.reloadable().grace;
         let ends_at = || {
-            if is_kept {
+            if is_python_pool {
                 None
             } else {
                 Some(worker.foreground.as_ref()?.shutdown_at()? + grace)
@@ -384,13 +384,13 @@ impl Entry {
             if is_idle || stop.stage() >= 2 {
                 break;
             }
-            let left = if is_abandoned || is_kept {
+            let left = if is_abandoned || is_python_pool {
                 None
             } else {
                 until.map(|until| until.since(clock::now()))
             };
             control.turn(left.unwrap_or(interval))?;
-            if !is_abandoned && !is_kept && until.is_some_and(|until| clock::now() >= until) {
+            if !is_abandoned && !is_python_pool && until.is_some_and(|until| clock::now() >= until) {
                 warn!("the grace period has expired; ending the remaining Hits");
                 is_abandoned = true;
                 control.order(ShutdownOrder::Abandon);

@@ -47,7 +47,7 @@ impl Retry {
 #[derive(Debug)]
 pub enum FirstRequest {
     /// The server may not have received anything yet. If it never does, these bytes go to another server.
-    Kept(Vec<Bytes>),
+    Buffered(Vec<Bytes>),
     /// The server exited without reading the request, so the Hit needs another one.
     Seeking {
         /// The bytes to send to the next server.
@@ -76,7 +76,7 @@ impl FirstRequest {
     /// The bytes that would be resent to another server.
     pub fn sent(&self) -> &[Bytes] {
         match self {
-            Self::Kept(sent) | Self::Seeking { sent, .. } => sent,
+            Self::Buffered(sent) | Self::Seeking { sent, .. } => sent,
             Self::Taken => &[],
         }
     }
@@ -91,7 +91,7 @@ impl FirstRequest {
         if self.sent_bytes() > UNREAD_BYTES_MAX {
             *self = Self::Taken;
         }
-        if let Self::Kept(sent) | Self::Seeking { sent, .. } = self {
+        if let Self::Buffered(sent) | Self::Seeking { sent, .. } = self {
             sent.push(bytes.clone());
         }
     }
@@ -103,7 +103,7 @@ impl FirstRequest {
 
     /// Decides the next step after the server exited without receiving anything. `is_last` returns true if no other server will work.
     pub fn search(&mut self, now: Moment, is_last: impl FnOnce() -> bool) -> Search {
-        if let Self::Kept(sent) = self {
+        if let Self::Buffered(sent) = self {
             let sent = std::mem::take(sent);
             let retry = Retry::within(now, SEARCH_MAX);
             *self = Self::Seeking {
@@ -150,7 +150,7 @@ impl FirstRequest {
     pub const fn search_at(&self) -> Option<Moment> {
         match self {
             Self::Seeking { retry, .. } => Some(retry.at),
-            Self::Kept(_) | Self::Taken => None,
+            Self::Buffered(_) | Self::Taken => None,
         }
     }
 }
@@ -159,15 +159,15 @@ impl FirstRequest {
 mod tests {
     use super::*;
 
-    fn kept(bytes: &[u8]) -> FirstRequest {
-        let mut first = FirstRequest::Kept(Vec::new());
+    fn buffered(bytes: &[u8]) -> FirstRequest {
+        let mut first = FirstRequest::Buffered(Vec::new());
         first.on_sent(&Bytes::copy_from_slice(bytes));
         first
     }
 
     #[test]
     fn a_stranded_hit_tries_with_pauses_until_its_time_is_over() {
-        let (mut first, start) = (kept(b"E\0\0\0\x01x"), Moment::ZERO);
+        let (mut first, start) = (buffered(b"E\0\0\0\x01x"), Moment::ZERO);
         let times = [start, start, start + RETRY_PAUSE, start + SEARCH_MAX];
         let expected = [Search::Connect, Search::Wait, Search::Connect, Search::GiveUp];
         assert_eq!(times.map(|now| first.search(now, || false)), expected);
@@ -175,14 +175,14 @@ mod tests {
 
     #[test]
     fn only_one_short_frame_is_indivisible() {
-        assert!(kept(b"E\0\0\0\x01x").is_indivisible());
-        assert!(!kept(b"D\0\0\0\x01xE\0\0\0\0").is_indivisible());
+        assert!(buffered(b"E\0\0\0\x01x").is_indivisible());
+        assert!(!buffered(b"D\0\0\0\x01xE\0\0\0\0").is_indivisible());
         assert!(!FirstRequest::Taken.is_indivisible());
     }
 
     #[test]
     fn a_server_has_read_a_part_of_more_bytes_than_a_socket_takes() {
-        let mut first = kept(&vec![0; UNREAD_BYTES_MAX + 1]);
+        let mut first = buffered(&vec![0; UNREAD_BYTES_MAX + 1]);
         first.on_sent(&Bytes::new());
         assert_eq!(first.search(Moment::ZERO, || false), Search::GiveUp);
     }

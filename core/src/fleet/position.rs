@@ -463,7 +463,7 @@ impl Position {
     }
 
     /// Begins a Hit on this server. If `is_kept` is set, `--max-hits` does not apply.
-    pub(super) fn claim(&mut self, now: Moment, id: ServerId, is_kept: bool, out: &mut Vec<Action>) {
+    pub(super) fn claim(&mut self, now: Moment, id: ServerId, keeps_place: bool, out: &mut Vec<Action>) {
         let policy = self.policy;
         let hits_max = self.hits_max(id);
         let Some(server) = self.servers.get_mut(&id) else {
@@ -481,7 +481,7 @@ impl Position {
         let ends_soon = self
             .pace
             .is_some_and(|pace| pace.saturating_mul(left) <= self.start_time);
-        let is_limited = policy.max_hits.is_some() && !is_kept;
+        let is_limited = policy.max_hits.is_some() && !keeps_place;
         if is_limited && left == 0 {
             self.on(now, id, Event::WornOut, out);
         } else if is_limited

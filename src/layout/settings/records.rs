@@ -103,8 +103,8 @@ impl RecordSettings {
     /// The Hits to record.
     pub fn recording(&self) -> Option<Recording> {
         let mut recording = Recording::of(self.record.clone(), self.record_failed.clone())?;
-        if self.record_raised && recording.kept == Kept::Failed {
-            recording.kept = Kept::FailedOrRaised;
+        if self.record_raised && recording.hits == RecordedHits::Failed {
+            recording.hits = RecordedHits::FailedOrRaised;
         }
         if let Some(bytes) = self.record_max {
             recording.document_bytes = bytes;
@@ -140,14 +140,14 @@ pub struct Recording {
     /// The directory of the files.
     pub dir: PathBuf,
     /// The Hits whose files are kept.
-    pub kept: Kept,
+    pub hits: RecordedHits,
     /// The size of the largest document that a recording keeps in full.
     pub document_bytes: u64,
 }
 
 /// Which Hits' recordings are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kept {
+pub enum RecordedHits {
     /// Every Hit.
     All,
     /// Hits that were lost, or had a failed request.
@@ -162,11 +162,15 @@ impl Recording {
 
     /// Records every Hit in the directory `all`, or else failed Hits in `failed`. Returns `None` if neither is set.
     pub fn of(all: Option<PathBuf>, failed: Option<PathBuf>) -> Option<Self> {
-        let kept = if all.is_some() { Kept::All } else { Kept::Failed };
+        let hits = if all.is_some() {
+            RecordedHits::All
+        } else {
+            RecordedHits::Failed
+        };
         let document_bytes = Self::DOCUMENT_BYTES;
         all.or(failed).map(|dir| Self {
             dir,
-            kept,
+            hits,
             document_bytes,
         })
     }

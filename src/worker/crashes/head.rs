@@ -16,7 +16,7 @@ use crate::runtime::state::{HitStage, ServedHit};
 use crate::term::shell;
 use crate::worker::handler::Excess;
 use crate::worker::journal::recorder::{self, Recorder};
-use crate::worker::kept;
+use crate::worker::python_pool;
 
 /// The signals with which the kernel or a library terminates a program after an error (signal(7), "Core").
 const CRASHES: [u8; 10] = [3, 4, 5, 6, 7, 8, 11, 24, 25, 31];
@@ -120,7 +120,7 @@ pub(super) fn describe(
         }
     }
     if records.is_none() && running > 0 {
-        text += if kept::is_kept() {
+        text += if python_pool::is_python_pool() {
             "\nTo replay such a Hit, pass record_failed=\"DIR\" to zhit.Pool or zhit.Executor.\n"
         } else {
             "\nTo replay such a Hit, start zhit serve with --record-failed DIR.\n"
@@ -136,7 +136,7 @@ fn replay(recorder: &Recorder, name: &str, longest: Duration) -> String {
         return format!("its record is incomplete: {}", gap.advice());
     }
     let path = shell::quote(recorder.archive.path_of(name));
-    if let Some(command) = kept::replay_command() {
+    if let Some(command) = python_pool::replay_command() {
         return format!("{command} {path}");
     }
     format!("{} client --pool debug --replay {path}", shell::zhit())

@@ -91,7 +91,7 @@ enum Phase {
     /// Waiting for a request.
     Idle,
     /// Waiting for another Hit.
-    Kept,
+    Reusable,
     /// A request is arriving. It is written to the co-process once it is complete.
     Receiving(PendingRequest),
     /// The request is complete, and its reply is due.
@@ -222,7 +222,7 @@ impl Coprocess {
         let is_muted = self.hidden.is_muted();
         // Before the first request, output cannot contain data from an earlier Hit.
         let is_between_requests =
-            self.history.is_used() && self.hidden.is_empty() && matches!(self.phase, Phase::Idle | Phase::Kept);
+            self.history.is_used() && self.hidden.is_empty() && matches!(self.phase, Phase::Idle | Phase::Reusable);
         let mut pumped = TurnResult::default();
         self.process.pump(now, self.readable(room), &mut pumped);
         // Check this before stderr, because zhit's own warning about an invalid control line looks like output from the program.
@@ -346,7 +346,7 @@ impl RunningHandler for Coprocess {
                 *until = (now + grace).min(*until);
                 return;
             }
-            Phase::Idle | Phase::Kept => {
+            Phase::Idle | Phase::Reusable => {
                 self.phase = Phase::Retiring {
                     close_at: None,
                     stop_at: now,
@@ -368,9 +368,9 @@ impl RunningHandler for Coprocess {
             Phase::Replying(..) | Phase::Retiring { .. } if self.process.is_stopping() => None,
             Phase::Replying(_, Some(interruption)) => Some(interruption.stop_at),
             Phase::Retiring { close_at, stop_at } => earliest(*close_at, Some(*stop_at)),
-            Phase::Kept if self.is_resetting() => None,
-            Phase::Kept if self.is_starting() => self.start_limit_at,
-            Phase::Kept => self.history.idle_until(),
+            Phase::Reusable if self.is_resetting() => None,
+            Phase::Reusable if self.is_starting() => self.start_limit_at,
+            Phase::Reusable => self.history.idle_until(),
             Phase::Idle | Phase::Dying(..) | Phase::NotStarted { .. } => None,
         };
         earliest(earliest(self.process.next_deadline(), self.hidden.give_up_at()), due)

@@ -14,7 +14,7 @@ use zhit_core::text::human::size;
 use crate::os::family::Family;
 use crate::os::memory::{Meter, Usage, can_add_up, keep_peak};
 use crate::os::{clock, resident_bytes, signal_process, signals, start_ticks};
-use crate::worker::kept;
+use crate::worker::python_pool;
 
 /// The assumed worst-case allocation rate, which requires several threads and huge pages. The guard measures again before a process could
 /// use up its headroom at this rate.
@@ -42,7 +42,7 @@ impl Excess {
 }
 
 fn name_of_limit() -> &'static str {
-    if kept::is_kept() {
+    if python_pool::is_python_pool() {
         "kill_memory"
     } else {
         "--kill-memory"

@@ -23,8 +23,8 @@ use self::target::Target;
 use super::background::{Background, Queue};
 use crate::os::{clock, program_name, user_name, user_of};
 use crate::runtime::RuntimeDir;
-use crate::worker::kept;
 use crate::worker::options::FixedOptions;
+use crate::worker::python_pool;
 use zhit_core::protocol::Member;
 
 /// The maximum number of bytes queued for the disk.
@@ -78,7 +78,7 @@ impl AccessLog {
         };
         let refuse = |error| {
             let path = crate::os::locate(path).display().to_string();
-            let remedy = kept::wording("choose another --access-log", "choose another access_log");
+            let remedy = python_pool::wording("choose another --access-log", "choose another access_log");
             format!("cannot write the access log {path}: {error}; {remedy}, or create the file for this user")
         };
         let mut target = Target::new(path);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::worker::kept::is_kept;
+use crate::worker::python_pool::is_python_pool;
 
 /// A report names only recent Hits, so older gaps are forgotten.
 const GAPS_MAX: usize = 4096;
@@ -25,8 +25,12 @@ impl Gap {
     pub(in crate::worker) fn advice(self) -> &'static str {
         match self {
             Self::Arriving | Self::Unsent => "the caller had not sent all of its request",
-            Self::TooLarge if is_kept() => "the caller sent too much data; call the class yourself with the same data",
-            Self::Disk if is_kept() => "the disk was full or too slow; choose another directory for record_failed",
+            Self::TooLarge if is_python_pool() => {
+                "the caller sent too much data; call the class yourself with the same data"
+            }
+            Self::Disk if is_python_pool() => {
+                "the disk was full or too slow; choose another directory for record_failed"
+            }
             Self::TooLarge => "the caller sent too much data; raise --record-max",
             Self::Disk => "the disk was full or too slow; choose another directory for --record-failed",
         }

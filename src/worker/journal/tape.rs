@@ -10,10 +10,10 @@ use zhit_core::{Exit, frame};
 
 use super::gaps::Gap;
 use super::recorder::{Job, Recorder, name_of};
-use crate::layout::Kept;
+use crate::layout::RecordedHits;
 use crate::runtime::state::SlotFile;
 use crate::sockets::recording::Body;
-use crate::worker::kept;
+use crate::worker::python_pool;
 
 /// A long request is written in parts of this size. Once this much has been sent, the Hit can no longer move to another slot.
 const PART_BYTES: usize = 1024 * 1024;
@@ -78,8 +78,8 @@ impl Tape {
             return self.set_gap(Some(Gap::TooLarge));
         }
         body.bytes.extend_from_slice(bytes);
-        if kept::is_kept() && *length == body.bytes.len() as u64 {
-            kept::hide_key(&mut body.bytes);
+        if python_pool::is_python_pool() && *length == body.bytes.len() as u64 {
+            python_pool::hide_key(&mut body.bytes);
         }
         if body.bytes.len() >= PART_BYTES {
             let part = [&frame::head_of_body(body.bytes.len(), false)[..], &body.bytes].concat();
@@ -111,7 +111,7 @@ impl Tape {
             request.body.write(&mut frames);
             self.set_gap((!is_whole).then_some(Gap::Unsent));
         }
-        self.has_failed |= has_raised && self.recorder.options.kept == Kept::FailedOrRaised;
+        self.has_failed |= has_raised && self.recorder.options.hits == RecordedHits::FailedOrRaised;
         match (&end.reply, &end.next) {
             (Some((Status::Ok, _)), _) => reply.write(&mut frames),
             (Some((status, why)), _) => {
@@ -171,7 +171,7 @@ impl Tape {
     /// The Hit has ended.
     pub(super) fn close(self) {
         if self.size > 0 {
-            let keep = self.has_failed || self.recorder.options.kept == Kept::All;
+            let keep = self.has_failed || self.recorder.options.hits == RecordedHits::All;
             let slot = self.slot.number;
             self.recorder.writer.send(0, Job::End { slot, keep });
         }

@@ -9,7 +9,7 @@ use zhit_core::protocol::message::Readiness;
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId};
 
-use super::kept_program::KeptProgram;
+use super::reused_program::ReusedProgram;
 use super::warm_programs::WarmPrograms;
 use crate::layout::Handler;
 use crate::net::Poll;
@@ -32,7 +32,7 @@ pub(super) enum Provided {
 pub(super) struct HandlerFactory {
     worker: Arc<Worker>,
     slot: SlotId,
-    kept: KeptProgram,
+    reused: ReusedProgram,
     warm: WarmPrograms,
 }
 
@@ -41,7 +41,7 @@ impl HandlerFactory {
         Self {
             worker: Arc::clone(worker),
             slot,
-            kept: KeptProgram::new(Arc::clone(worker), slot),
+            reused: ReusedProgram::new(Arc::clone(worker), slot),
             warm: WarmPrograms::new(Arc::clone(worker), slot),
         }
     }
@@ -76,12 +76,12 @@ impl HandlerFactory {
         context: &RequestContext<'_>,
         timeout_at: Option<Moment>,
     ) -> Result<Provided, String> {
-        self.kept.turn(now);
-        self.kept.on_request_waiting(now);
+        self.reused.turn(now);
+        self.reused.on_request_waiting(now);
         if self.makes_wait(timeout_at) {
             return Ok(Provided::Later);
         }
-        let spare = self.kept.take(options).or_else(|| self.warm.take(now, options));
+        let spare = self.reused.take(options).or_else(|| self.warm.take(now, options));
         let program = match spare {
             Some(spare) => spare,
             // The program may outlive this Hit, so it must not receive anything that belongs to the Hit.
@@ -99,21 +99,21 @@ impl HandlerFactory {
 
     /// Keeps the program of a finished Hit, or returns it if it must exit with that Hit.
     pub(super) fn keep(&mut self, program: Box<Coprocess>, options: &Arc<Generation>) -> Result<(), Box<Coprocess>> {
-        self.kept.keep(clock::now(), program, options)
+        self.reused.keep(clock::now(), program, options)
     }
 
     /// Keeps a program whose request has failed while it was still starting.
     pub(super) fn keep_spared(&mut self, program: Coprocess, options: &Arc<Generation>) {
-        self.kept.keep_new(clock::now(), program, options);
+        self.reused.keep_new(clock::now(), program, options);
     }
 
     /// What the next Hit would find.
     pub(super) fn readiness(&self) -> Readiness {
-        if self.kept.is_resetting() {
+        if self.reused.is_resetting() {
             Readiness::Resetting
-        } else if self.kept.is_starting() {
+        } else if self.reused.is_starting() {
             Readiness::Starting
-        } else if self.kept.has_program() || self.warm.has_reusable_program() {
+        } else if self.reused.has_program() || self.warm.has_reusable_program() {
             Readiness::Ready
         } else {
             Readiness::Usual
@@ -122,17 +122,17 @@ impl HandlerFactory {
 
     /// Whether a request with this deadline would get [`Provided::Later`].
     pub(super) fn makes_wait(&self, timeout_at: Option<Moment>) -> bool {
-        self.kept.makes_wait(timeout_at)
+        self.reused.makes_wait(timeout_at)
     }
 
     /// Whether programs that have served Hits are still exiting.
     pub(super) fn has_exiting_programs(&self) -> bool {
-        self.kept.has_exiting_programs()
+        self.reused.has_exiting_programs()
     }
 
     /// Runs a turn for the programs that have no Hit.
     pub(super) fn turn(&mut self, now: Moment) {
-        self.kept.turn(now);
+        self.reused.turn(now);
         self.warm.turn(now);
     }
 
@@ -147,7 +147,7 @@ impl HandlerFactory {
         match self.warm.start(clock::now(), &options) {
             Ok(mut program) => {
                 program.start_reporter = Some(reporter);
-                self.kept.keep_new(clock::now(), program, &options);
+                self.reused.keep_new(clock::now(), program, &options);
             }
             Err(_) if self.worker.health.read(Health::needs_resource_check) => test.lock().on_shortage(),
             Err(cause) => reporter.fail(&cause),
@@ -155,9 +155,10 @@ impl HandlerFactory {
     }
 
     fn availability(&self, has_hit: bool) -> Availability {
-        if has_hit || self.worker.has_order(ShutdownOrder::Drain) || self.kept.programs().any(Coprocess::is_resetting) {
+        if has_hit || self.worker.has_order(ShutdownOrder::Drain) || self.reused.programs().any(Coprocess::is_resetting)
+        {
             Availability::Busy
-        } else if self.kept.programs().next().is_some() {
+        } else if self.reused.programs().next().is_some() {
             Availability::Clearing
         } else if self.warm.has_started_any() {
             Availability::Cleared
@@ -168,25 +169,25 @@ impl HandlerFactory {
 
     /// Starts a warm program if one is missing. If `expects_return`, the current Hit's program will be kept and counts as a warm one.
     pub(super) fn keep_warm(&mut self, expects_return: bool) {
-        let reused = usize::from(expects_return || self.kept.has_program());
+        let reused = usize::from(expects_return || self.reused.has_program());
         self.warm.replenish(reused);
     }
 
     /// Stops all programs that have no Hit, because the worker's grace period has expired.
     pub(super) fn abandon(&mut self, now: Moment, grace: Duration) {
         self.warm.clear();
-        self.kept.abandon(now, grace);
+        self.reused.abandon(now, grace);
     }
 
     pub(super) fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
-        for program in self.kept.programs().chain(self.warm.initializing()) {
+        for program in self.reused.programs().chain(self.warm.initializing()) {
             program.wait_for(usize::MAX, poll);
         }
     }
 
     /// When the next turn is due. No warm program starts while a request `is_running`.
     pub(super) fn next_deadline(&self, is_running: bool) -> Option<Moment> {
-        let programs = self.kept.programs().chain(self.warm.initializing());
+        let programs = self.reused.programs().chain(self.warm.initializing());
         let turn_at = programs.filter_map(RunningHandler::next_deadline).min();
         let check_at = if is_running { None } else { self.warm.check_at() };
         earliest(turn_at, check_at)

@@ -8,7 +8,7 @@ use zhit_core::protocol::Moment;
 use crate::net::{Interest, Poll};
 use crate::os::{clock, flood};
 use crate::sockets::Leaving;
-use crate::worker::kept;
+use crate::worker::python_pool;
 
 /// The slot stops accepting Hits when this many clients have unread replies, or when it holds this many bytes for them.
 const READERS_MAX: usize = 128;
@@ -82,7 +82,7 @@ impl LeavingClients {
 impl Drop for LeavingClients {
     fn drop(&mut self) {
         if let readers @ 1.. = self.readers().count() {
-            let remedy = kept::wording("; a longer --grace gives them more time", "");
+            let remedy = python_pool::wording("; a longer --grace gives them more time", "");
             warn!("the worker is exiting, so {readers} clients of a slot will lose the rest of their replies{remedy}");
         }
     }

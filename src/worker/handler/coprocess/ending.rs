@@ -99,7 +99,7 @@ impl Coprocess {
                 if may_log_line(now) {
                     warn!("{cause}");
                 }
-                let has_request = !matches!(self.phase, Phase::Idle | Phase::Kept);
+                let has_request = !matches!(self.phase, Phase::Idle | Phase::Reusable);
                 self.phase = Phase::NotStarted {
                     summary: format!(
                         "cannot start the program, because --init failed: {summary}; see the worker's log; the next request tries again"
@@ -140,7 +140,9 @@ impl Coprocess {
         let reply = match std::mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Receiving(_) | Phase::Replying(..) => Some((Status::Exit(BROKEN_FRAMING), why.clone())),
             Phase::ReadingRest(reply, _) | Phase::Sparing(reply) => Some(reply),
-            Phase::Idle | Phase::Kept | Phase::Retiring { .. } | Phase::Dying(..) | Phase::NotStarted { .. } => None,
+            Phase::Idle | Phase::Reusable | Phase::Retiring { .. } | Phase::Dying(..) | Phase::NotStarted { .. } => {
+                None
+            }
         };
         self.phase = Phase::Dying(why, reply);
         self.process.stop(now, Status::Cancelled, Duration::ZERO);
@@ -148,7 +150,7 @@ impl Coprocess {
 
     /// Lets a process that is no longer needed exit by itself.
     pub(super) fn begin_exit_wait(&mut self, now: Moment) {
-        if let Phase::Idle | Phase::Kept = self.phase {
+        if let Phase::Idle | Phase::Reusable = self.phase {
             self.hidden.clear();
             self.phase = Phase::Retiring {
                 close_at: Some(now + self.close_after),
@@ -185,7 +187,7 @@ impl Coprocess {
                 reply: Some(reply.clone()),
                 next: Next::Nothing(format!("{} was still starting", self.process.name)),
             };
-            self.phase = Phase::Kept;
+            self.phase = Phase::Reusable;
             return Some(end);
         }
         let exit = self.process.exit();

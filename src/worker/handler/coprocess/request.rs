@@ -132,7 +132,7 @@ impl Coprocess {
         self.history.on_stray_output("stdout", bytes);
         if matches!(
             self.phase,
-            Phase::Kept | Phase::Sparing(_) | Phase::Retiring { .. } | Phase::Dying(..) | Phase::NotStarted { .. }
+            Phase::Reusable | Phase::Sparing(_) | Phase::Retiring { .. } | Phase::Dying(..) | Phase::NotStarted { .. }
         ) {
             return;
         }

@@ -23,7 +23,7 @@ impl Coprocess {
 
     /// Whether the last request has ended its Hit, and left the program starting.
     pub const fn is_spared(&self) -> bool {
-        matches!(self.phase, Phase::Kept)
+        matches!(self.phase, Phase::Reusable)
     }
 
     /// Whether a request with this deadline could outlast the limit of a kept start. It must then leave the program kept until the start
@@ -52,7 +52,7 @@ impl Coprocess {
 
     /// Keeps a co-process that has received no request. Its idle time counts from the end of its start-up.
     pub fn keep_unused(&mut self, now: Moment) {
-        self.phase = Phase::Kept;
+        self.phase = Phase::Reusable;
         if !self.is_starting() {
             self.on_started(now);
         } else if self.has_delayed_request || !self.is_candidate() {
@@ -77,7 +77,7 @@ impl Coprocess {
     /// Fails a start-up that has taken too long while the program was kept.
     pub(super) fn enforce_start_limit(&mut self, now: Moment) -> Option<Failure> {
         let is_overdue = self.start_limit_at.is_some_and(|at| at <= now);
-        if !matches!(self.phase, Phase::Kept) || !self.is_starting() || !is_overdue {
+        if !matches!(self.phase, Phase::Reusable) || !self.is_starting() || !is_overdue {
             return None;
         }
         let limit = format_duration(UNATTENDED_START_MAX);
@@ -87,7 +87,7 @@ impl Coprocess {
 
     /// Begins a kept program's idle time. Call this when its start-up has ended.
     pub(super) fn on_started(&mut self, now: Moment) {
-        if let (Phase::Kept, Some(reuse)) = (&self.phase, &self.lifecycle.reuse) {
+        if let (Phase::Reusable, Some(reuse)) = (&self.phase, &self.lifecycle.reuse) {
             self.history.begin_idle(now, reuse);
         }
     }

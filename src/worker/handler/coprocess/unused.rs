@@ -79,7 +79,7 @@ impl Coprocess {
         }
         let resident_bytes = || self.process.resident_bytes();
         self.history.on_hit_end(now, reuse, circumstances, resident_bytes)?;
-        self.phase = Phase::Kept;
+        self.phase = Phase::Reusable;
         let Some(reset) = &reuse.reset else { return Ok(()) };
         // Pending output must not be mistaken for the reply to the reset.
         self.turn_unused(now);
@@ -92,7 +92,7 @@ impl Coprocess {
     }
 
     /// Runs a turn of a kept co-process. Returns why it must exit, or `None` if it may stay.
-    pub fn check_kept(&mut self, now: Moment, circumstances: Circumstances) -> Option<Reason> {
+    pub fn check_reusable(&mut self, now: Moment, circumstances: Circumstances) -> Option<Reason> {
         self.turn_unused(now);
         if let Phase::Dying(cause, _) | Phase::NotStarted { cause, .. } = &self.phase {
             self.history.note(Reason::Ended(cause.clone()));

@@ -162,8 +162,8 @@ fn a_start_without_a_request_has_a_time_limit() {
     let mut hit = Served::with_ends("exec sleep 1000", Ends::Marked(Arc::new(marks)), NO_LIMITS);
     hit.process.keep_unused(now());
     let limit_at = hit.process.next_deadline().unwrap();
-    assert_eq!(hit.process.check_kept(now(), Circumstances::default()), None);
-    let reason = hit.process.check_kept(limit_at, Circumstances::default()).unwrap();
+    assert_eq!(hit.process.check_reusable(now(), Circumstances::default()), None);
+    let reason = hit.process.check_reusable(limit_at, Circumstances::default()).unwrap();
     assert!(
         reason.to_string().contains("did not finish starting within 2m"),
         "{reason}"
@@ -182,15 +182,15 @@ fn the_start_that_a_reload_tests_is_limited_only_once_a_request_waits() {
     hit.process.start_reporter = test.on_slot(1, Availability::Cleared);
     hit.process.keep_unused(now());
     let later = now() + Duration::from_secs(600);
-    assert_eq!(hit.process.check_kept(later, Circumstances::default()), None);
+    assert_eq!(hit.process.check_reusable(later, Circumstances::default()), None);
     hit.process.on_request_waiting(later);
     let limit_at = later + Duration::from_secs(120);
     assert_eq!(
         [Some(limit_at), None].map(|at| hit.process.may_fail_before(at)),
         [false, true]
     );
-    assert_eq!(hit.process.check_kept(later, Circumstances::default()), None);
-    assert!(hit.process.check_kept(limit_at, Circumstances::default()).is_some());
+    assert_eq!(hit.process.check_reusable(later, Circumstances::default()), None);
+    assert!(hit.process.check_reusable(limit_at, Circumstances::default()).is_some());
     let (_, cause) = test.lock().outcome();
     assert!(cause.contains("did not finish starting within 2m"), "{cause}");
 }

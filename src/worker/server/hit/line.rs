@@ -68,7 +68,7 @@ impl SocketLine {
             stream,
             framing,
             claim,
-            first: FirstRequest::Kept(Vec::new()),
+            first: FirstRequest::Buffered(Vec::new()),
             decoder: Decoder::default(),
             input: Bytes::new(),
             reads_left: READS_MAX,

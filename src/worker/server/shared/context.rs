@@ -39,8 +39,8 @@ impl Context {
     }
 
     /// Whether a Python pool started this worker, so that the user did not write its command line.
-    pub(super) fn is_kept(&self) -> bool {
-        self.foreground.as_ref().is_some_and(|one| one.is_kept())
+    pub(super) fn is_python_pool(&self) -> bool {
+        self.foreground.as_ref().is_some_and(|one| one.is_python_pool())
     }
 
     /// Whether a new version gets a single attempt to start instead of a trial. This applies to the first start of `zhit serve`, and to

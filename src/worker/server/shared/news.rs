@@ -17,7 +17,7 @@ use super::state::{Advice, LogLine, State};
 use super::task::Task;
 use super::versions::SETTLED_AFTER;
 use crate::worker::crashes::Ending;
-use crate::worker::kept;
+use crate::worker::python_pool;
 use crate::worker::server::loan::Memory;
 
 /// How long an unused connection to an address is kept for the next Hit. Some servers allow only a few connections.
@@ -233,7 +233,7 @@ impl State {
             self.oversize = None;
             return;
         };
-        let excess = kept::wording("already has more than --max-memory", "already has more than max_memory");
+        let excess = python_pool::wording("already has more than --max-memory", "already has more than max_memory");
         let text = format!(
             "a new server {excess} ({}), so each one is replaced after its first Hit; raise the limit",
             size(limit)

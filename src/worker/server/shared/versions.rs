@@ -12,7 +12,7 @@ use super::state::{LogLine, State};
 use super::task::Task;
 use crate::layout::{Handler, Server, Upkeep};
 use crate::term::log;
-use crate::worker::kept;
+use crate::worker::python_pool;
 
 /// Servers start once their files have been unchanged for this long, because editors and compilers write in several steps.
 pub(super) const SETTLED_AFTER: Duration = Duration::from_millis(100);
@@ -51,7 +51,7 @@ impl Servers {
             stops_first: upkeep.stops_first,
             belongs_to_hit: upkeep.processes.is_some() && slots == 1,
             grace,
-            has_keeper: kept::is_kept(),
+            has_keeper: python_pool::is_python_pool(),
             shrinking: upkeep.min_processes.map(|minimum| Shrinking {
                 minimum,
                 after: upkeep.shrink_after.unwrap_or(SHRINK_AFTER),

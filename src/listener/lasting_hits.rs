@@ -11,7 +11,7 @@ use super::brokers::SharedBrokers;
 use super::guest::{Counted, Guest};
 
 #[derive(Debug)]
-struct Kept {
+struct LastingHit {
     guest: Counted,
     /// The host of its slot, or `None` for this host.
     host: Option<String>,
@@ -22,29 +22,29 @@ struct Kept {
 
 /// The sessions that guests have opened through this listener. Each is tracked until its broker reports that it has ended.
 #[derive(Debug, Default)]
-pub(super) struct KeptHits(HashMap<HitKey, Kept>);
+pub(super) struct LastingHits(HashMap<HitKey, LastingHit>);
 
-impl KeptHits {
+impl LastingHits {
     /// Counts a session that has received its slot.
     pub(super) fn add(&mut self, now: Moment, session: &Session, guest: Counted) {
-        let kept = Kept {
+        let lasting = LastingHit {
             guest,
             host: session.host().map(str::to_owned),
             ttl: session.config.ttl,
             asked_at: now,
         };
-        self.0.insert(session.key(), kept);
+        self.0.insert(session.key(), lasting);
     }
 
     /// Whether this session already counts against this guest.
     pub(super) fn is_of(&self, hit: HitKey, guest: &Guest) -> bool {
-        self.0.get(&hit).is_some_and(|kept| kept.guest.is_of(guest))
+        self.0.get(&hit).is_some_and(|lasting| lasting.guest.is_of(guest))
     }
 
     /// Handles a broker's report that a Hit has ended, and returns whether the Hit was counted. Only reports from the session's own host
     /// are trusted, because a client could present the key to another host, which does not know the session.
     pub(super) fn end(&mut self, hit: HitKey, host: Option<&str>) -> bool {
-        let is_its_host = self.0.get(&hit).is_some_and(|kept| kept.host.as_deref() == host);
+        let is_its_host = self.0.get(&hit).is_some_and(|lasting| lasting.host.as_deref() == host);
         is_its_host && self.0.remove(&hit).is_some()
     }
 
@@ -52,17 +52,17 @@ impl KeptHits {
     /// whether there were any.
     pub(super) fn ask_about_all(&mut self, now: Moment, brokers: &mut SharedBrokers<'_>) -> bool {
         let before = self.0.len();
-        self.0.retain(|hit, kept| {
-            if brokers.ask_about(*hit, kept.host.as_deref()) {
-                kept.asked_at = now;
+        self.0.retain(|hit, lasting| {
+            if brokers.ask_about(*hit, lasting.host.as_deref()) {
+                lasting.asked_at = now;
             }
-            now.since(kept.asked_at) < kept.ttl
+            now.since(lasting.asked_at) < lasting.ttl
         });
         self.0.len() < before
     }
 
     pub(super) fn has_any_on(&self, host: &str) -> bool {
-        self.0.values().any(|kept| kept.host.as_deref() == Some(host))
+        self.0.values().any(|lasting| lasting.host.as_deref() == Some(host))
     }
 }
 
@@ -74,11 +74,11 @@ mod tests {
 
     #[test]
     fn only_the_host_of_a_session_can_report_its_end() {
-        let (key, mut kept_hits) = (HitKey::from_bytes([7; 16]), KeptHits::default());
+        let (key, mut lasting_hits) = (HitKey::from_bytes([7; 16]), LastingHits::default());
         let session = Session::open(Moment::ZERO, key, Config::default());
-        kept_hits.add(Moment::ZERO, &session, Guest::default().count());
+        lasting_hits.add(Moment::ZERO, &session, Guest::default().count());
         assert_eq!(
-            [Some("beta"), None, None].map(|host| kept_hits.end(key, host)),
+            [Some("beta"), None, None].map(|host| lasting_hits.end(key, host)),
             [false, true, false]
         );
     }

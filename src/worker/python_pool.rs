@@ -10,13 +10,13 @@ pub fn announce(replay_with: Option<String>) {
     let _ = REPLAY.set(replay_with);
 }
 
-pub(super) fn is_kept() -> bool {
+pub(super) fn is_python_pool() -> bool {
     REPLAY.get().is_some()
 }
 
 /// Chooses the wording for part of a message. Users of `zhit.Pool` pass arguments instead of flags, and some flags have no equivalent.
 pub(super) fn wording(for_shell: &'static str, for_pool: &'static str) -> &'static str {
-    if is_kept() { for_pool } else { for_shell }
+    if is_python_pool() { for_pool } else { for_shell }
 }
 
 /// The replay command, which takes the path of a recording.

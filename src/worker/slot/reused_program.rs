@@ -15,20 +15,20 @@ use crate::worker::options::EXITING_PROGRAMS_MAX;
 use crate::worker::shared::{ShutdownOrder, Worker};
 
 /// The kept program, if there is one, and its predecessors that are still exiting.
-pub(super) struct KeptProgram {
+pub(super) struct ReusedProgram {
     worker: Arc<Worker>,
     slot: SlotId,
     /// The program, and the options that it was started with.
-    kept: Option<(Coprocess, Arc<Generation>)>,
+    current: Option<(Coprocess, Arc<Generation>)>,
     exiting: Vec<Coprocess>,
 }
 
-impl KeptProgram {
+impl ReusedProgram {
     pub(super) const fn new(worker: Arc<Worker>, slot: SlotId) -> Self {
         Self {
             worker,
             slot,
-            kept: None,
+            current: None,
             exiting: Vec::new(),
         }
     }
@@ -44,28 +44,28 @@ impl KeptProgram {
             self.log(&program, &reason);
             return Err(program);
         }
-        self.kept = Some((*program, Arc::clone(options)));
+        self.current = Some((*program, Arc::clone(options)));
         Ok(())
     }
 
     /// Keeps a program that has served no Hit yet.
     pub(super) fn keep_new(&mut self, now: Moment, mut program: Coprocess, options: &Arc<Generation>) {
         program.keep_unused(now);
-        self.kept = Some((program, Arc::clone(options)));
+        self.current = Some((program, Arc::clone(options)));
     }
 
     /// The program for a Hit with these options. Call [`turn`](Self::turn) first, to see its latest output.
     pub(super) fn take(&mut self, options: &Arc<Generation>) -> Option<Coprocess> {
-        let (program, _) = self.kept.take_if(|(_, own)| Arc::ptr_eq(own, options))?;
+        let (program, _) = self.current.take_if(|(_, own)| Arc::ptr_eq(own, options))?;
         Some(program)
     }
 
     /// Reads and discards the programs' output, and retires the kept program if necessary.
     pub(super) fn turn(&mut self, now: Moment) {
-        if let Some((mut program, options)) = self.kept.take() {
+        if let Some((mut program, options)) = self.current.take() {
             let circumstances = self.circumstances(&options);
-            match program.check_kept(now, circumstances) {
-                None => self.kept = Some((program, options)),
+            match program.check_reusable(now, circumstances) {
+                None => self.current = Some((program, options)),
                 Some(reason) => {
                     if let Some(cause) = program.start_failure()
                         && !circumstances.is_outdated
@@ -96,16 +96,16 @@ impl KeptProgram {
     }
 
     pub(super) const fn has_program(&self) -> bool {
-        self.kept.is_some()
+        self.current.is_some()
     }
 
     pub(super) fn is_starting(&self) -> bool {
-        self.kept.as_ref().is_some_and(|(program, _)| program.is_starting())
+        self.current.as_ref().is_some_and(|(program, _)| program.is_starting())
     }
 
     /// Call this when a request needs the program.
     pub(super) fn on_request_waiting(&mut self, now: Moment) {
-        if let Some((program, _)) = &mut self.kept {
+        if let Some((program, _)) = &mut self.current {
             program.on_request_waiting(now);
         }
     }
@@ -113,11 +113,11 @@ impl KeptProgram {
     /// Whether a request with this deadline must wait before it takes the program.
     pub(super) fn makes_wait(&self, timeout_at: Option<Moment>) -> bool {
         let makes_wait = |program: &Coprocess| program.is_resetting() || program.may_fail_before(timeout_at);
-        self.kept.as_ref().is_some_and(|(program, _)| makes_wait(program))
+        self.current.as_ref().is_some_and(|(program, _)| makes_wait(program))
     }
 
     pub(super) fn is_resetting(&self) -> bool {
-        self.kept.as_ref().is_some_and(|(program, _)| program.is_resetting())
+        self.current.as_ref().is_some_and(|(program, _)| program.is_resetting())
     }
 
     pub(super) const fn has_exiting_programs(&self) -> bool {
@@ -125,7 +125,7 @@ impl KeptProgram {
     }
 
     pub(super) fn programs(&self) -> impl Iterator<Item = &Coprocess> {
-        self.kept.iter().map(|(program, _)| program).chain(&self.exiting)
+        self.current.iter().map(|(program, _)| program).chain(&self.exiting)
     }
 
     fn circumstances(&self, options: &Arc<Generation>) -> Circumstances {
