@@ -145,7 +145,7 @@ impl Slot {
             ttl_ms: milliseconds(TTL),
             timeout_ms: last.map_or(0, |hit| hit.lease().timeout_ms),
             server_speaks_first: last.is_some_and(|hit| hit.lease().server_speaks_first),
-            tell: true,
+            is_socket_caller: true,
             listener: last.map_or(0, |hit| hit.lease().listener),
             ..Open::default()
         };
@@ -357,11 +357,14 @@ impl Slot {
         self.offer = None;
         self.report_end_at = None;
         let Open {
-            attempt, process, tell, ..
+            attempt,
+            process,
+            is_socket_caller,
+            ..
         } = open;
         let hit = self.hit.insert(Box::new(Hit::new(now, open, opened, out)));
         let opened = hit.opened(attempt);
-        if tell && let Some(listener) = process {
+        if is_socket_caller && let Some(listener) = process {
             out.push(Action::SendToProcess(listener, opened.clone()));
         }
         out.push(Action::Send(opened));

@@ -318,7 +318,7 @@ impl Lease {
             Command::Opened => {
                 if let State::Asked(pending) = &self.state {
                     // A listener may already have passed the connection to the slot, which then watches both.
-                    let is_watched = pending.open.tell && pending.open.process.is_some();
+                    let is_watched = pending.open.is_socket_caller && pending.open.process.is_some();
                     self.is_new = !pending.may_run && !is_watched;
                 }
                 self.state = State::Leased;

@@ -62,7 +62,7 @@ pub struct Open {
     pub hold: bool,
     /// The slot also sends its OPENED directly to `process`, which then passes its client's connection to the slot.
     #[n(11)]
-    pub tell: bool,
+    pub is_socket_caller: bool,
     /// The Hit ends with this process, if it runs on the slot's host.
     #[cbor(n(12), decode_with = "fields::optional")]
     pub process: Option<ProcessIdentity>,

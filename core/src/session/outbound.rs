@@ -147,7 +147,7 @@ impl Session {
             timeout_ms: config.timeout_ms(),
             hold: config.leave == Leave::Hold,
             pool: config.pool.clone(),
-            tell: config.is_listener,
+            is_socket_caller: config.is_listener,
             listener: config.listener,
             was_queued: self.was_queued(),
             process: config.process,

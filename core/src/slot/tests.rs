@@ -866,7 +866,7 @@ fn a_client_that_comes_too_late_returns_before_its_listener_hears_of_the_end() {
     for comes in [false, true] {
         let mut bench = Bench::registered();
         bench.receive(Message::Open(Open {
-            tell: true,
+            is_socket_caller: true,
             process: Some(OPENER),
             ..lease(1)
         }));
@@ -891,7 +891,7 @@ fn a_server_that_speaks_first_waits_for_the_connection_of_its_client() {
         let mut bench = Bench::registered();
         bench.receive(Message::Open(Open {
             server_speaks_first: true,
-            tell: is_passed,
+            is_socket_caller: is_passed,
             process: Some(ProcessIdentity {
                 pid: 7,
                 start_ticks: 1,

@@ -154,7 +154,7 @@ fn on_end_of_coprocess(program: &mut Coprocess, hit: &Hit, end: &End) {
         program.on_client_left();
     }
     let has_succeeded = end.reply.as_ref().is_some_and(|(status, _)| status.is_ok());
-    if hit.lease().tell && program.has_complained() && has_succeeded {
+    if hit.lease().is_socket_caller && program.has_complained() && has_succeeded {
         warn_of_lost_stderr(program.name());
     }
 }

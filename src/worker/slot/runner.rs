@@ -434,7 +434,7 @@ impl Runner {
     /// Sends zhit's own hints and warnings to the client's stderr.
     fn pass_on_remarks(&mut self, hit: &mut Hit, remarks: &[Remark]) {
         // A caller that connects through a socket never sees the stderr of a successful request, so log the remarks.
-        if hit.lease().tell {
+        if hit.lease().is_socket_caller {
             self.log_remarks(hit, remarks);
         }
         let remarks = Bytes::from(Remark::lines(remarks));
@@ -447,7 +447,7 @@ impl Runner {
     /// Shows advice to a person, and keeps it out of what programs read: the access log, and the reason that a socket caller gets for a
     /// failure.
     fn pass_on_advice(&self, hit: &mut Hit, advice: &[Remark]) {
-        if hit.lease().tell {
+        if hit.lease().is_socket_caller {
             self.log_remarks(hit, advice);
         } else {
             hit.on_remark(Bytes::from(Remark::lines(advice)));
@@ -513,7 +513,7 @@ impl Runner {
         }
         let has_frames =
             matches!(&self.options.handler, Handler::Server(server) if server.framing == SocketFraming::Zhit);
-        if has_frames && hit.lease().tell && matches!(end.next, Next::Nothing(_)) {
+        if has_frames && hit.lease().is_socket_caller && matches!(end.next, Next::Nothing(_)) {
             // Drop the failed reply, because it would make the caller think that the Hit is still running.
             end.reply.take_if(|(status, _)| *status == Status::Deadline);
         }
@@ -529,7 +529,7 @@ impl Runner {
             && end.reply.is_none()
             && !hit.is_over()
             // In `zhit serve`, the listener already reports its caller's lost Hit in the same log.
-            && !(self.worker.foreground.is_some() && hit.lease().tell)
+            && !(self.worker.foreground.is_some() && hit.lease().is_socket_caller)
         {
             warn!(slot = %self.slot, hit = %hit.key().id(), "the Hit has ended: {why}");
         }

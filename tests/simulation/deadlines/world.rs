@@ -77,7 +77,7 @@ fn new_slot(now: Moment, client: Client) -> Slot {
             attempt: Attempt(1),
             term: TERM,
             ttl_ms: milliseconds(TTL),
-            tell: !client.is_listener(),
+            is_socket_caller: !client.is_listener(),
             ..Open::default()
         };
         let close = Close {

@@ -245,7 +245,7 @@ fn opening() -> Vec<Sample> {
     };
     let held = Open {
         hold: true,
-        tell: true,
+        is_socket_caller: true,
         process,
         ..open()
     };

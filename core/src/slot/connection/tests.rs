@@ -103,7 +103,7 @@ impl Bench {
         let lease = Open {
             hit: KEY,
             attach: Attach(1),
-            tell: true,
+            is_socket_caller: true,
             term: Term(1),
             ..Open::default()
         };

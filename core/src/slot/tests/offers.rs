@@ -57,7 +57,7 @@ fn a_slot_does_not_wait_long_for_the_caller_of_a_stopped_listener() {
     for is_passed in [false, true] {
         let mut bench = Bench::registered();
         bench.receive(Message::Open(Open {
-            tell: true,
+            is_socket_caller: true,
             listener: 7,
             ..lease(1)
         }));
