@@ -82,7 +82,7 @@ impl Driver {
         // Read the slot's messages first, because the slot may have answered just before the death that the broker reports.
         self.receive_from_slot()?;
         for _ in 0..MESSAGES_PER_TURN_MAX {
-            let Some(message) = broker.recv()? else { break };
+            let Some(message) = broker.recv_from_broker()? else { break };
             on_broker_message(&message);
             self.session
                 .on_message(clock::now(), Route::Broker, message, &mut self.outbox);
@@ -151,7 +151,7 @@ impl Driver {
             if let Some((host, messages)) = self.session.take_farewell() {
                 let before = brokers.of(host.as_deref())?;
                 for message in messages {
-                    let (Sent::Done | Sent::NoRoute) = before.say(&message)?;
+                    let (Sent::Done | Sent::NoRoute) = before.send_to_broker(&message)?;
                 }
             }
             let broker = brokers.of(self.session.host())?;
@@ -161,7 +161,7 @@ impl Driver {
             let mut lacks_broker = false;
             for (route, message) in std::mem::take(&mut self.outbox) {
                 let sent = match (route, &mut self.slot) {
-                    (Route::Broker, _) => broker.say(&message)?,
+                    (Route::Broker, _) => broker.send_to_broker(&message)?,
                     (Route::Direct, Some((_, slot))) => slot.send(&message)?,
                     (Route::Direct, None) => Sent::NoRoute,
                 };

@@ -257,7 +257,7 @@ impl<'a> Runner<'a> {
 
     fn receive(&mut self) -> Result<(), Failure> {
         for _ in 0..MESSAGES_PER_TURN_MAX {
-            let Some((host, received)) = self.brokers.hear()? else {
+            let Some((host, received)) = self.brokers.recv_from_any_host()? else {
                 break;
             };
             let now = clock::now();
@@ -289,7 +289,7 @@ impl<'a> Runner<'a> {
         {
             RelayStep::Stay => {}
             RelayStep::Check => {
-                let (Sent::Done | Sent::NoRoute) = self.brokers.ask(&Message::Ping(Ping { nonce: 0 }))?;
+                let (Sent::Done | Sent::NoRoute) = self.brokers.ask_broker(&Message::Ping(Ping { nonce: 0 }))?;
             }
             RelayStep::Leave => _ = self.brokers.connect_to_next_host()?,
         }
@@ -335,7 +335,7 @@ impl<'a> Runner<'a> {
                     let host = &self.options.config.hosts[place];
                     // If there is no connection, `wait` notices the next one, and the coordinator sends everything
                     // again.
-                    let (Sent::Done | Sent::NoRoute) = self.brokers.send(host, &message)?;
+                    let (Sent::Done | Sent::NoRoute) = self.brokers.send_to_host(host, &message)?;
                 }
                 Action::Lines(place, channel, lines) => {
                     let (output, text) = self.report.lines(&self.coordinator.members()[place], channel, &lines);

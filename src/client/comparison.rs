@@ -105,7 +105,7 @@ impl Comparison {
             None => {
                 // Ask again, because the question is lost if the broker dies.
                 if last.is_none_or(|last| now.since(last) >= self.timing.interval) {
-                    let (Sent::Done | Sent::NoRoute) = broker.ask(&Message::Ping(Ping { nonce: 0 }))?;
+                    let (Sent::Done | Sent::NoRoute) = broker.ask_broker(&Message::Ping(Ping { nonce: 0 }))?;
                     self.asked_at = Some((first.unwrap_or(now), now));
                 }
                 return Ok(None);

@@ -173,7 +173,7 @@ fn print_name(session: &Session, broker: &mut BrokerClient) -> Result<(), Failur
         // Without its key, nobody could use or close the Hit.
         let hit = session.key().id();
         let by = "its client".to_owned();
-        let _ = broker.say(&Message::EndHit(EndHit {
+        let _ = broker.send_to_broker(&Message::EndHit(EndHit {
             hit,
             by,
             ..EndHit::default()

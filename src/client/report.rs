@@ -145,13 +145,13 @@ fn pools<'a>(
     let mut asked = BTreeSet::new();
     let mut pools = BTreeSet::new();
     for host in hosts {
-        if broker.send(host, &Message::Ping(Ping { nonce: 0 }))? == Sent::Done {
+        if broker.send_to_host(host, &Message::Ping(Ping { nonce: 0 }))? == Sent::Done {
             asked.insert(host.clone());
         }
     }
     let until = clock::now() + WAIT_MIN;
     while !asked.is_empty()
-        && let Some((host, message)) = broker.hear_until(until)?
+        && let Some((host, message)) = broker.wait_for_any_host(until)?
     {
         match message {
             Ok(Message::Pong(pong)) => pools.extend(pong.workers.into_iter().map(|worker| worker.pool)),

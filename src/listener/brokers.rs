@@ -118,7 +118,7 @@ impl<'a> SharedBrokers<'a> {
     pub(super) fn ask_watched(&mut self, now: Moment) {
         for (host, question) in self.watch.on_tick(now) {
             if let Ok(broker) = self.of(Some(&host))
-                && broker.say(&question).is_ok_and(|sent| sent == Sent::NoRoute)
+                && broker.send_to_broker(&question).is_ok_and(|sent| sent == Sent::NoRoute)
                 && let Some(advice) = broker.explain_unknown_key()
                 && self.watch.on_refused(now, &host)
             {
@@ -192,7 +192,7 @@ impl<'a> SharedBrokers<'a> {
             attach: Attach(0),
             ack: AckPoint::default(),
         });
-        let sent = self.of(host).and_then(|broker| broker.say(&question));
+        let sent = self.of(host).and_then(|broker| broker.send_to_broker(&question));
         sent.is_ok_and(|sent| sent == Sent::Done)
     }
 
@@ -205,7 +205,7 @@ impl<'a> SharedBrokers<'a> {
             pool: pool.to_owned(),
         });
         for broker in &mut self.clients {
-            if broker.say(&message).is_ok_and(|sent| sent == Sent::Done) {
+            if broker.send_to_broker(&message).is_ok_and(|sent| sent == Sent::Done) {
                 return;
             }
         }
@@ -244,7 +244,7 @@ impl<'a> SharedBrokers<'a> {
     }
 
     fn tell_host(&mut self, host: Option<&str>, message: &Message) {
-        let _ = self.of(host).and_then(|broker| broker.say(message));
+        let _ = self.of(host).and_then(|broker| broker.send_to_broker(message));
     }
 
     /// Abandons a Hit because of an error in this process.

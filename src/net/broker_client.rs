@@ -279,7 +279,7 @@ impl BrokerClient {
     ///
     /// # Errors
     /// [`NetError::Zmq`]. Without a connection, the result is [`Sent::NoRoute`], not an error.
-    pub fn say(&mut self, message: &Message) -> Result<Sent, NetError> {
+    pub fn send_to_broker(&mut self, message: &Message) -> Result<Sent, NetError> {
         let named = self.cluster.with_name(message, self.other_host.is_some());
         let sent = self.link.send(named.as_ref().unwrap_or(message))?;
         match sent {
@@ -319,11 +319,11 @@ impl BrokerClient {
         let Some(host) = self.other_host.clone() else {
             return Ok(());
         };
-        if self.send(&host, &Message::Ping(Ping { nonce }))? == Sent::NoRoute {
+        if self.send_to_host(&host, &Message::Ping(Ping { nonce }))? == Sent::NoRoute {
             return Ok(());
         }
         let until = clock::now() + longest;
-        while let Some((_, message)) = self.hear_until(until)? {
+        while let Some((_, message)) = self.wait_for_any_host(until)? {
             if matches!(message, Ok(Message::Pong(pong)) if pong.nonce == nonce) {
                 break;
             }
@@ -333,27 +333,27 @@ impl BrokerClient {
 
     /// Sends a message to the broker of `host` without waiting. If another broker is connected, it forwards the
     /// message.
-    pub fn send(&mut self, host: &str, message: &Message) -> Result<Sent, NetError> {
+    pub fn send_to_host(&mut self, host: &str, message: &Message) -> Result<Sent, NetError> {
         // A broker accepts MANAGE only over a direct connection, where it can see the sender's key.
         if (self.other_host.is_none() && host == self.own_host) || matches!(message, Message::Manage(_)) {
-            return self.say(message);
+            return self.send_to_broker(message);
         }
-        self.say(&Message::Relay(Relay::to(host, message)))
+        self.send_to_broker(&Message::Relay(Relay::to(host, message)))
     }
 
     /// Sends a question to the connected broker without waiting. The broker of another host wraps its answer in RELAY.
-    pub fn ask(&mut self, question: &Message) -> Result<Sent, NetError> {
+    pub fn ask_broker(&mut self, question: &Message) -> Result<Sent, NetError> {
         let host = self.other_host.as_ref().unwrap_or(&self.own_host).clone();
-        self.send(&host, question)
+        self.send_to_host(&host, question)
     }
 
     /// Asks the connected broker for the hosts in its layout, unless they are already known. Call this before other
-    /// questions: a broker answers in order, so [`hear`](Self::hear) receives the hosts first.
+    /// questions: a broker answers in order, so [`recv_from_any_host`](Self::recv_from_any_host) receives the hosts first.
     pub fn ask_for_hosts(&mut self) -> Result<Sent, NetError> {
         if self.hosts_of_broker.is_some() {
             return Ok(Sent::Done);
         }
-        self.ask(&Message::ListHosts(ListHosts))
+        self.ask_broker(&Message::ListHosts(ListHosts))
     }
 
     /// Makes the next [`ask_for_hosts`](Self::ask_for_hosts) ask again, because the broker's layout may have changed.
@@ -378,7 +378,7 @@ impl BrokerClient {
     }
 
     /// Returns the next message from the connected broker, if there is one.
-    pub fn recv(&mut self) -> Result<Option<Message>, NetError> {
+    pub fn recv_from_broker(&mut self) -> Result<Option<Message>, NetError> {
         let mut message = self.link.recv()?;
         while message
             .as_ref()
@@ -399,9 +399,9 @@ impl BrokerClient {
     }
 
     /// Returns the next message from any broker, if there is one. The connected broker forwards messages from the others.
-    pub fn hear(&mut self) -> Result<Option<HostMessage>, NetError> {
+    pub fn recv_from_any_host(&mut self) -> Result<Option<HostMessage>, NetError> {
         self.note_refusal();
-        while let Some(message) = self.recv()? {
+        while let Some(message) = self.recv_from_broker()? {
             let host = self.other_host.as_ref().unwrap_or(&self.own_host);
             let (host, message) = match message {
                 Message::Disconnect(Disconnect::Forbidden) => {
@@ -431,10 +431,10 @@ impl BrokerClient {
         Ok(None)
     }
 
-    /// Like [`hear`](Self::hear), but waits for a message until `until`.
-    pub fn hear_until(&mut self, until: Moment) -> Result<Option<HostMessage>, NetError> {
+    /// Like [`recv_from_any_host`](Self::recv_from_any_host), but waits for a message until `until`.
+    pub fn wait_for_any_host(&mut self, until: Moment) -> Result<Option<HostMessage>, NetError> {
         loop {
-            let message = self.hear()?;
+            let message = self.recv_from_any_host()?;
             let left = until.since(clock::now());
             if message.is_some() || left.is_zero() {
                 return Ok(message);

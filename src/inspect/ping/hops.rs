@@ -268,7 +268,7 @@ impl Hops<'_> {
         self.nonce = nonce;
         let request_sent_at = clock::now();
         // If there is no broker, the message is lost, and the wait ends without an answer.
-        let _ = self.broker.say(&message)?;
+        let _ = self.broker.send_to_broker(&message)?;
         let answered = self.wait_until(until, |all| all.answered == nonce)?;
         Ok(answered.then(|| clock::now().since(request_sent_at)))
     }

@@ -170,7 +170,7 @@ impl<'a> Inquirer<'a> {
             if self.brokers.other_host().is_none() {
                 self.brokers.connect_to_host(None)?;
             }
-            while let Some((host, mut message)) = self.brokers.hear()? {
+            while let Some((host, mut message)) = self.brokers.recv_from_any_host()? {
                 let now = clock::now();
                 match &mut message {
                     Ok(Message::State(state)) if host == self.own_host => name_user(state),
@@ -247,7 +247,7 @@ impl<'a> Inquirer<'a> {
             return Ok(false);
         }
         for (host, message) in questions {
-            if self.brokers.send(host, message)? != Sent::Done {
+            if self.brokers.send_to_host(host, message)? != Sent::Done {
                 return Ok(false);
             }
         }
