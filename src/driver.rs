@@ -82,7 +82,9 @@ impl Driver {
         // Read the slot's messages first, because the slot may have answered just before the death that the broker reports.
         self.receive_from_slot()?;
         for _ in 0..MESSAGES_PER_TURN_MAX {
-            let Some(message) = broker.recv_from_broker()? else { break };
+            let Some(message) = broker.recv_from_broker()? else {
+                break;
+            };
             on_broker_message(&message);
             self.session
                 .on_message(clock::now(), Route::Broker, message, &mut self.outbox);

@@ -99,7 +99,7 @@ impl RelayChoice {
             match self.attempts.get(host) {
                 None => due.push((Moment::ZERO, host)),
                 Some(ConnectionAttempt::Finished { at, .. }) if now.since(*at) >= RESULT_LIFETIME => {
-                    due.push((*at, host))
+                    due.push((*at, host));
                 }
                 Some(_) => {}
             }

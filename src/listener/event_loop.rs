@@ -294,7 +294,9 @@ impl<'a> Listener<'a> {
         for at in 0..self.clients.shared.brokers.clients.len() {
             for _ in 0..MESSAGES_PER_TURN_MAX {
                 let broker = &mut self.clients.shared.brokers.clients[at];
-                let Some(message) = broker.recv_from_broker()? else { break };
+                let Some(message) = broker.recv_from_broker()? else {
+                    break;
+                };
                 let host = broker.other_host().map(str::to_owned);
                 if host.is_none() {
                     self.heartbeat

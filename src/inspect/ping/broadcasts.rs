@@ -36,7 +36,9 @@ pub(super) fn ask(
     let until = clock::now() + options.wait;
     let refusals = inquirer.brokers.refusals().len();
     for host in &hosts {
-        let _ = inquirer.brokers.send_to_host(host, &Message::ListBroadcasts(ListBroadcasts))?;
+        let _ = inquirer
+            .brokers
+            .send_to_host(host, &Message::ListBroadcasts(ListBroadcasts))?;
     }
     let worker = options.target.as_ref().and_then(|target| target.worker);
     let mut all: BTreeMap<BroadcastId, Broadcast> = BTreeMap::new();
@@ -45,7 +47,8 @@ pub(super) fn ask(
         && inquirer.signal().is_none()
         && inquirer.brokers.refusals().len() == refusals
     {
-        if let Some((host, Ok(Message::Roster(roster)))) = inquirer.brokers.wait_for_any_host(clock::now() + CHECK_PAUSE)?
+        if let Some((host, Ok(Message::Roster(roster)))) =
+            inquirer.brokers.wait_for_any_host(clock::now() + CHECK_PAUSE)?
             && hosts.remove(&host)
         {
             for one in roster

@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use humantime::format_duration;
 use tracing::warn;
-use zhit_core::health::Event;
 use zhit_core::protocol::message::{Channel, Readiness, State, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};

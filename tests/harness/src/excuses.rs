@@ -25,8 +25,8 @@ pub(crate) fn judge(test: &str, reasons: &str) -> Result<Completion, Failed> {
 
 /// Each line of the list has a prefix of the test's name (or `*` for any test), followed by part of the reason.
 fn is_excused(list: &Path, test: &str, reason: &str) -> Result<bool, String> {
-    let text = fs::read_to_string(list).map_err(|error| format!("cannot read {}: {error}", list.display()))?;
-    let mut entries = text
+    let content = fs::read_to_string(list).map_err(|error| format!("cannot read {}: {error}", list.display()))?;
+    let mut entries = content
         .lines()
         .filter(|line| !line.starts_with('#'))
         .filter_map(|line| line.trim().split_once(' '));
