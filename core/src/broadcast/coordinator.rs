@@ -4,7 +4,6 @@
 //! next broker, and none of them runs the request twice (rule B2). If a host cannot list its workers, the host itself goes on the list. The
 //! counts always add up (rule B4).
 
-mod cancel;
 mod roster;
 mod streams;
 
@@ -19,13 +18,16 @@ use super::member::{Books, BroadcastVerdict, Member};
 use super::{Batch, Mode, Targets};
 use crate::protocol::ids::{self, BroadcastId};
 use crate::protocol::limits::MEMBERS_LISTED_MAX;
-use crate::protocol::message::{Answer, Channel, Condition, Confirm, Fate, Ran, WorkState};
+use crate::protocol::message::{Answer, Cancel, Channel, Condition, Confirm, Fate, Ran, WorkState};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Message, Moment, Status};
 use crate::text::human::span;
 
 /// How often to ask the brokers about workers that have not answered.
 pub const CHECK_EVERY: Duration = Duration::from_millis(250);
+
+const TOO_OLD: &str =
+    "too old to cancel: the worker or its broker runs zhit 0.8.0 or older, so the command may still run";
 
 /// Settings of a broadcast.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -403,6 +405,53 @@ impl Coordinator {
         };
         let timeout = self.config.timeout.map(|timeout| self.began_at + timeout);
         timeout.map_or(due, |at| at.min(due))
+    }
+
+    /// Whether the broadcast is being cancelled.
+    pub const fn is_cancelling(&self) -> bool {
+        self.is_cancelling
+    }
+
+    /// Cancels this broadcast. It closes when the commands have ended and their output has arrived.
+    pub fn cancel(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if self.phase != Phase::Asking {
+            self.end();
+        } else if !std::mem::replace(&mut self.is_cancelling, true) {
+            self.skip_unasked(now, out);
+            let places: Vec<usize> = (0..self.members.len()).collect();
+            self.cancel_on(now, &places, out);
+        }
+    }
+
+    /// Tells these workers to cancel, unless they already have a result.
+    fn cancel_on(&mut self, now: Moment, places: &[usize], out: &mut Vec<Action>) {
+        let open = places
+            .iter()
+            .copied()
+            .filter(|place| self.members[*place].verdict.is_none());
+        let (able, old): (Vec<_>, Vec<_>) = open.partition(|place| self.members[*place].can_cancel);
+        out.extend(
+            self.by_host(&able)
+                .into_iter()
+                .map(|(host, members)| self.cancellation(host, members)),
+        );
+        for place in old {
+            self.settle(
+                now,
+                place,
+                BroadcastVerdict::Failed(Status::Refused, TOO_OLD.to_owned()),
+                out,
+            );
+        }
+    }
+
+    fn cancellation(&self, host: usize, members: Vec<ids::Member>) -> Action {
+        let cancel = Cancel {
+            id: self.config.id,
+            members,
+            path: ids::ReturnPath::default(),
+        };
+        Action::Send(host, Message::Cancel(cancel))
     }
 }
 

@@ -3,7 +3,6 @@
 
 mod demand;
 mod failing;
-mod readiness;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -286,6 +285,27 @@ impl Worker {
     fn count_hung(&self, now: Moment, patience: Duration) -> u32 {
         let busy = self.slots().filter(|(_, slot)| slot.hit.is_some());
         busy.filter(|(number, _)| self.is_hung(now, *number, patience)).count() as u32
+    }
+
+    /// Moves the best slot for a new Hit to the front of the idle list.
+    ///
+    /// That is the ready slot that became idle last, so that a quiet pool lets its other programs expire. A slot without a program
+    /// comes before one whose program is still starting, because that start may be stuck. A slot that is resetting comes last. Visiting
+    /// every slot costs far less than a program's start.
+    fn put_readiest_first(&mut self, now: Moment, silence_max: Duration) {
+        let has = |readiness: Readiness, number: u32| {
+            let slot = self.threads.get(&number);
+            slot.is_some_and(|slot| slot.readiness == readiness && self.may_serve(slot))
+                && self.is_responsive(now, number, silence_max)
+        };
+        let ready = self.idle.iter().rposition(|number| has(Readiness::Ready, *number));
+        let first = |readiness| self.idle.iter().position(|number| has(readiness, *number));
+        let best = ready
+            .or_else(|| first(Readiness::Usual))
+            .or_else(|| first(Readiness::Starting));
+        if let Some(number) = best.and_then(|position| self.idle.remove(position)) {
+            self.idle.push_front(number);
+        }
     }
 }
 
