@@ -8,7 +8,7 @@
 //! | `settings` | declares the settings of a pool, each with its flag and its key |
 //! | `kind`, `scalars`, `addresses`, `commands` | read single values, also for the command line |
 //! | `check` | checks that the keys are consistent with each other |
-//! | `reuse_doubts` | warns of unsafe or misleading settings of kept programs |
+//! | `reuse_doubts` | warns of unsafe or misleading settings of reused programs |
 //! | `error`, `position` | describe errors, and find their line and column |
 //! | `listed` | adds the hosts that name servers list |
 //! | `tracker` | detects that the file has changed since a process read it |

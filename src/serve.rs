@@ -38,7 +38,7 @@ pub fn run(
     context: &Context,
     stop: &Arc<Stop>,
 ) -> Result<(), Failure> {
-    // The socket of a kept pool leads to its keeper, and any watchdog belongs to the application.
+    // The socket of a Python pool leads to its keeper, and any watchdog belongs to the application.
     if !options.is_python_pool {
         watchdog::start()?;
     }

@@ -213,7 +213,7 @@ impl Dialogue {
         self.is_overdue = false;
     }
 
-    /// Builds the frames that precede a request. Before the first request, these tell the server what the line is for. In a kept Hit, each
+    /// Builds the frames that precede a request. Before the first request, these tell the server what the line is for. In a lasting Hit, each
     /// caller sends its own label.
     fn introduce(&mut self, asker: Asker<'_>, line: &impl Line) -> Option<Bytes> {
         if !matches!(self.phase, Phase::Idle) || self.framing != SocketFraming::Zhit {

@@ -8,7 +8,7 @@
 //! | `shortages` | what the host lacks | the same if a start failed; otherwise the worker steps back |
 //! | `hit` | what the requests of one Hit show | |
 //! | `results` | how requests have ended | the worker steps back after five crashed Hits |
-//! | `probes` | how often a worker that steps back gets a Hit | |
+//! | `test_hits` | how often a worker that steps back gets a Hit | |
 //! | `start_test` | whether a reused program starts after a reload | the reload is refused |
 //! | `report` | how these combine with each other, and with the state of the servers | |
 
@@ -45,7 +45,7 @@ pub enum Event {
     StartFailed(String),
     /// A start failed because the host lacks a resource.
     StartLacked(String),
-    /// A probe repeated the steps of a start. Contains the resource that is still lacking, if any.
+    /// A resource check repeated the steps of a start. Contains the resource that is still lacking, if any.
     ResourcesChecked(Option<String>),
     /// zhit's directories were checked. Contains the one that is full, if any.
     SpaceChecked(Option<String>),
@@ -55,7 +55,7 @@ pub enum Event {
     ProgramRuns,
     /// A reload gives the new program a fresh start.
     Reloaded {
-        /// The pause before the first probe, if the worker steps back.
+        /// The pause before the first test Hit, if the worker steps back.
         grace: Duration,
     },
 }
@@ -91,7 +91,7 @@ pub struct Health {
 }
 
 impl Health {
-    /// A healthy worker. If it steps back, its first probe follows after `grace`.
+    /// A healthy worker. If it steps back, its first test Hit follows after `grace`.
     pub fn new(grace: Duration) -> Self {
         Self {
             test_hits: TestHits::new(grace),
@@ -132,7 +132,7 @@ impl Health {
         if result == RequestResult::Succeeded {
             self.shortages.full_directory = None;
         }
-        // After crashes, a reply is no failed probe, because its Hit may still end well.
+        // After crashes, a reply is no failed test Hit, because its Hit may still end well.
         let has_run = matches!(result, RequestResult::Succeeded | RequestResult::Failed(_));
         if !has_run || self.shortages.full_directory.is_some() {
             self.test_hits.on_failure(now);
@@ -149,7 +149,7 @@ impl Health {
         self.can_start(now) && self.setback().is_none() && !are_servers_failing
     }
 
-    /// Whether the worker must keep probing for the resource that a start lacked.
+    /// Whether the worker must keep checking for the resource that a start lacked.
     pub const fn needs_resource_check(&self) -> bool {
         self.shortages.of_start().is_some()
     }

@@ -1,7 +1,7 @@
 //! Chooses the *relay*: the broker through which a command reaches the cluster. Pure.
 //!
 //! A command prefers its own host's broker. Without one, it dials the hosts that the user named, and then the others. If the host that it
-//! dials does not accept the connection promptly, it *probes* all hosts at once with plain TCP connections, so that it need not wait for
+//! dials does not accept the connection promptly, it makes a plain TCP *connection attempt* to all hosts at once, so that it need not wait for
 //! dead hosts one after another.
 
 mod watch;
@@ -12,10 +12,10 @@ use std::time::Duration;
 pub use self::watch::{Presence, RelayStep, RelayWatch};
 use crate::protocol::Moment;
 
-/// How long a host has to accept the connection before the others are probed. Within a continent, a round trip is shorter.
+/// How long a host has to accept the connection before the others are tried. Within a continent, a round trip is shorter.
 pub const HEAD_START: Duration = Duration::from_millis(150);
 
-/// How long the result of a probe is trusted. A command that keeps waiting then probes again, because the host may have started.
+/// How long the result of a connection attempt is trusted. A command that keeps waiting then tries again, because the host may have started.
 const RESULT_LIFETIME: Duration = Duration::from_secs(2);
 
 /// The other hosts in name order, starting after this one, so that hosts do not all fall back to the same one.
@@ -31,7 +31,7 @@ enum ConnectionAttempt {
     Finished { at: Moment, accepts: bool },
 }
 
-/// The order in which a command tries the other hosts, and what its probes have found.
+/// The order in which a command tries the other hosts, and what its connection attempts have found.
 #[derive(Clone, Debug)]
 pub struct RelayChoice {
     own_host: String,
@@ -82,7 +82,7 @@ impl RelayChoice {
         }
     }
 
-    /// Returns up to `room` hosts to probe now. Call this while the dialled host has not accepted the connection, which was begun at
+    /// Returns up to `room` hosts to try now. Call this while the dialled host has not accepted the connection, which was begun at
     /// `dialled_at`.
     pub fn begin_attempts<T>(
         &mut self,
@@ -112,13 +112,13 @@ impl RelayChoice {
         hosts
     }
 
-    /// Records whether a probed host accepted the connection in time.
+    /// Records whether a host accepted the connection in time.
     pub fn on_attempt(&mut self, now: Moment, host: String, accepts: bool) {
         self.attempts
             .insert(host, ConnectionAttempt::Finished { at: now, accepts });
     }
 
-    /// Forgets the running probes, because the command has found a relay.
+    /// Forgets the running connection attempts, because the command has found a relay.
     pub fn cancel_attempts(&mut self) {
         self.attempts
             .retain(|_, attempt| !matches!(attempt, ConnectionAttempt::Running));

@@ -167,7 +167,7 @@ impl Config {
     fn silence_before_loss(&self) -> Duration {
         match self.leave {
             Leave::Close | Leave::Detach => self.ttl,
-            // A kept Hit can be silent for longer, but its client cannot wait that long.
+            // A lasting Hit can be silent for longer, but its client cannot wait that long.
             Leave::Keep => self.ttl.min(self.broker_replaced_within()),
             // While a slot has no broker, it does not end a Hit because of a silent holder (rule A4).
             Leave::Hold => self.ttl.max(self.broker_replaced_within()),

@@ -237,7 +237,7 @@ impl Series<'_> {
         )
     }
 
-    /// Prints a remark if the prober uses the broker of another host, once for each host.
+    /// Prints a remark if the inquirer uses the broker of another host, once for each host.
     fn announce_other_host(&mut self) {
         let asks_from_outside = self.inquirer.remote_target().is_some() && self.inquirer.is_outside_without_broker();
         if !self.is_without_broker

@@ -2,7 +2,7 @@
 //!
 //! | module | task |
 //! |---|---|
-//! | `prober`, `cluster` | send questions to brokers and slots, and wait for the answers |
+//! | `inquirer`, `cluster` | send questions to brokers and slots, and wait for the answers |
 //! | `inquiry` | records which question has which answer |
 //! | `failure` | explains why no broker has answered |
 //! | `failed_starts` | finds the Python pools that cannot start |

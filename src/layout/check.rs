@@ -154,7 +154,7 @@ pub fn odd_modes(layout: &Layout) -> impl Iterator<Item = Misplaced> {
     })
 }
 
-/// Finds [doubtful settings](reuse_doubts) of kept programs.
+/// Finds [doubtful settings](reuse_doubts) of reused programs.
 pub fn odd_programs(layout: &Layout) -> impl Iterator<Item = Misplaced> {
     layout.pools.iter().flat_map(|(name, pool)| {
         let doubts = reuse_doubts(&pool.handler, pool.has_overruled_reuse).into_iter();

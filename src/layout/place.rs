@@ -119,7 +119,7 @@ pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: b
         let is_chosen = |recorded: &Identity| recorded.host == host || recorded.dir == host;
         return recorded.filter(is_chosen).unwrap_or_else(|| Identity::new(host));
     }
-    // This probes the address of every host, which takes milliseconds in a large layout.
+    // This checks the address of every host, which takes milliseconds in a large layout.
     let by_address = LazyCell::new(|| layout.host_here());
     if let Some(recorded) = &recorded
         && let Some(host) = layout.hosts.get(&recorded.host)

@@ -1,4 +1,4 @@
-//! Finds settings of a kept program that are valid, but unsafe or probably not what the user meant.
+//! Finds settings of a reused program that are valid, but unsafe or probably not what the user meant.
 
 use super::handler::{Ends, Framing, Handler};
 

@@ -227,7 +227,7 @@ impl CallerPhase {
         caller.turn(now, shared)
     }
 
-    /// Returns the options, start time and standing of a caller that is waiting for a slot. Continuing a kept Hit requires no slot.
+    /// Returns the options, start time and standing of a caller that is waiting for a slot. Continuing a lasting Hit requires no slot.
     pub(super) fn standing(&self) -> Option<(&Config, Moment, Standing)> {
         let Self::Waiting(caller) = self else { return None };
         let session = &caller.driver.session;
@@ -294,7 +294,7 @@ impl CallerPhase {
     }
 
     /// Handles a client that closed its connection. With `raw` framing, the client is kept as long as it has bytes for the server. A caller
-    /// that is continuing a kept Hit is kept until it has attached, because only then can it end or renew the Hit. `has_unread` is set if
+    /// that is continuing a lasting Hit is kept until it has attached, because only then can it end or renew the Hit. `has_unread` is set if
     /// the client did not read everything that it was sent.
     pub(super) fn on_hangup(mut self, now: Moment, has_unread: bool, shared: &mut Shared<'_>) -> Self {
         let is_raw = shared.options.framing == SocketFraming::Raw;
@@ -512,7 +512,7 @@ impl Waiting {
         false
     }
 
-    /// Sends the key with which a later caller can continue a kept Hit, and counts the Hit for its guest. Returns false if the caller left.
+    /// Sends the key with which a later caller can continue a lasting Hit, and counts the Hit for its guest. Returns false if the caller left.
     fn send_key(&mut self, now: Moment, shared: &mut Shared<'_>) -> bool {
         let session = &self.driver.session;
         // The listener has written at most a few bytes, so the socket has room.

@@ -6,7 +6,7 @@ use zhit_core::protocol::limits::UNUSED_BROKER_LIFETIME;
 use zhit_core::protocol::message::{ListHosts, Listens};
 use zhit_core::protocol::{Message, Moment};
 
-/// How often to probe a broker from an older release, in case a newer broker has replaced it unnoticed. Each probe counts as activity, so
+/// How often to ask a broker from an older release, in case a newer broker has replaced it unnoticed. Each question counts as activity, so
 /// the pause must be long enough for an unused broker to exit.
 const ASK_OLD_BROKER_AFTER: Duration = UNUSED_BROKER_LIFETIME.saturating_mul(2);
 

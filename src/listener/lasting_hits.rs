@@ -1,5 +1,5 @@
-//! Counts the kept Hits ("sessions" in the manual) of guests that have a limit (`hits`).
-//! A kept Hit occupies its slot even while no client is connected.
+//! Counts the lasting Hits ("sessions" in the manual) of guests that have a limit (`hits`).
+//! A lasting Hit occupies its slot even while no client is connected.
 
 use std::collections::HashMap;
 use std::time::Duration;

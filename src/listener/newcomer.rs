@@ -264,7 +264,7 @@ impl Newcomer {
                     "{client}: cannot keep a session for {ttl}: it ends after {hours}h without a caller; set ttl={hours}h or less"
                 );
             }
-            // A kept Hit must also outlive this process.
+            // A lasting Hit must also outlive this process.
             config.leave = Leave::Keep;
             config.ttl = ttl.min(TTL_MAX);
             config.process = None;

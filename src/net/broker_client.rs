@@ -243,7 +243,7 @@ impl BrokerClient {
         self.search.choice.prefer(hosts);
     }
 
-    /// Says that any living host will do. Until a broker answers, [`is_down`](Self::is_down) may then probe all hosts.
+    /// Says that any living host will do. Until a broker answers, [`is_down`](Self::is_down) may then try all hosts.
     pub const fn search_any_host(&mut self) {
         self.search.begin();
     }

@@ -11,13 +11,13 @@ use zhit_core::protocol::limits::CONNECT_TIMEOUT;
 
 use super::{Address, dial};
 
-/// The maximum number of hosts that are probed at a time. Each may need a thread for its name lookup.
+/// The maximum number of hosts that are tried at a time. Each may need a thread for its name lookup.
 const ATTEMPTS_MAX: usize = 128;
 
-/// How many addresses of a host are probed. IPv6 and IPv4 take turns, so this covers both.
+/// How many addresses of a host are tried. IPv6 and IPv4 take turns, so this covers both.
 const ADDRESSES_PER_HOST: usize = 2;
 
-/// Probes may use at most one in this many of the process's file descriptors.
+/// Connection attempts may use at most one in this many of the process's file descriptors.
 const DESCRIPTOR_SHARE: usize = 4;
 
 /// The size of libzmq's greeting. Reading all that has arrived lets the connection close without a reset.
@@ -65,12 +65,12 @@ fn has_greeted(socket: &OwnedFd) -> Option<bool> {
     }
 }
 
-/// The running probes. Dropping one closes its connections.
+/// The running connection attempts. Dropping one closes its connections.
 #[derive(Default)]
 pub(super) struct ConnectionAttempts(Vec<ConnectionAttempt>);
 
 impl ConnectionAttempts {
-    /// How many more probes may begin now.
+    /// How many more connection attempts may begin now.
     pub(super) fn room(&self) -> usize {
         // The soft limit counts, because commands that only send requests do not raise it.
         let allowed = getrlimit(Resource::Nofile)
@@ -89,7 +89,7 @@ impl ConnectionAttempts {
         });
     }
 
-    /// Returns the hosts whose probes have finished, and whether each has greeted.
+    /// Returns the hosts whose connection attempts have finished, and whether each has greeted.
     pub(super) fn turn(&mut self, now: Moment) -> Vec<(String, bool)> {
         let mut results = Vec::new();
         for mut attempt in std::mem::take(&mut self.0) {

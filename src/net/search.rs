@@ -1,4 +1,4 @@
-//! The search for a living host: runs the probes that a [`RelayChoice`] asks for.
+//! The search for a living host: runs the connection attempts that a [`RelayChoice`] asks for.
 
 use zhit_core::protocol::Moment;
 use zhit_core::relay::RelayChoice;
@@ -10,7 +10,7 @@ use crate::os::clock;
 pub(super) struct Search {
     pub(super) choice: RelayChoice,
     attempts: ConnectionAttempts,
-    /// Set while the command would accept any host. Otherwise it needs the one that it dialled, and probing others is pointless.
+    /// Set while the command would accept any host. Otherwise it needs the one that it dialled, and trying others is pointless.
     is_active: bool,
     dialled_at: Moment,
     first_to_accept: Option<String>,
@@ -44,12 +44,12 @@ impl Search {
         }
     }
 
-    /// Whether the probes have already shown that this host should be skipped.
+    /// Whether the connection attempts have already shown that this host should be skipped.
     pub(super) fn is_known_down(&self, host: &str) -> bool {
         self.is_active && self.choice.should_skip(clock::now(), host)
     }
 
-    /// Advances the probes, and returns whether to skip the dialled host. Call this while that host has not answered.
+    /// Advances the connection attempts, and returns whether to skip the dialled host. Call this while that host has not answered.
     pub(super) fn should_skip(&mut self, host: &str, is_accepted: bool, others: &Others) -> bool {
         if !self.is_active {
             return false;

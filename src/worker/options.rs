@@ -24,7 +24,7 @@ fn files_of_slot(handler: &Handler) -> usize {
     match handler {
         // Only the connection to the broker. If no more files are available, clients reach the slot through the broker.
         Handler::Builtin(_) => 3,
-        // Plus the socket, pipe and probe of a process and of its successor.
+        // Plus the socket, pipe and accept test of a process and of its successor.
         Handler::Server(server) if server.upkeep().processes.is_some() => 20,
         // Plus sockets for clients and the server.
         Handler::Server(_) => 12,

@@ -194,7 +194,7 @@ impl Reloads {
         options.log_doubts(&before.doubts);
         crate::term::log::mark_own_lines(options.handler.upkeep().has_plain_output);
         let is_same = before.options == options;
-        // A shortage that has ended since the last probe must not prevent the test.
+        // A shortage that has ended since the last resource check must not prevent the test.
         worker.check_resources();
         // The new generation replaces a program that is being tested, so such a test must begin again.
         let is_testing = before

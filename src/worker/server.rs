@@ -2,7 +2,7 @@
 //!
 //! | module | thread | task |
 //! |---|---|---|
-//! | `supervisor` | control | starts servers and templates, probes them, forwards their output and reports their exits |
+//! | `supervisor` | control | starts servers and templates, tests them, forwards their output and reports their exits |
 //! | `broadcast` | control | sends a broadcast to every server process |
 //! | `hit` | the slots' | claims a server, connects to it, and serves a Hit over that connection or lends it the caller's |
 //! | `shared` | both | owns the state that these threads share, and the only lock around it |

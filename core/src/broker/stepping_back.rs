@@ -100,7 +100,7 @@ impl Shared {
             .has_healthy_sleeper(self.now, pool, self.config.silence_max())
     }
 
-    /// Takes an idle slot that any client may use. A failing worker that is due its next probing Hit comes first, followed by
+    /// Takes an idle slot that any client may use. A failing worker that is due its next test Hit comes first, followed by
     /// healthy workers.
     pub(super) fn take_unrestricted(&mut self, pool: &str) -> Option<SlotKey> {
         if !self.registry.has_failing(pool) {

@@ -13,7 +13,7 @@ pub struct ServerCondition {
     pub state: ServerState,
     /// Describes a problem, or is empty.
     pub trouble: String,
-    /// The pause between two probes, if only a refused version is left.
+    /// The pause between two test Hits, if only a refused version is left.
     pub test_hit_pause: Option<Duration>,
     /// The progress of the latest version, and a description of its problem.
     pub renewal: (Outcome, String),

@@ -1,14 +1,14 @@
-//! The pause between the probing Hits of a worker that steps back (rule Q6).
+//! The pause between the test Hits of a worker that steps back (rule Q6).
 
 use std::time::Duration;
 
 use crate::protocol::Moment;
 use crate::protocol::mutation::{Rule, is_off};
 
-/// The shortest pause between two probes. Doubling a `grace` of zero would get nowhere.
+/// The shortest pause between two test Hits. Doubling a `grace` of zero would get nowhere.
 const TEST_HIT_PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// The longest pause between two probes, which bounds how long a repaired worker stays unused.
+/// The longest pause between two test Hits, which bounds how long a repaired worker stays unused.
 pub const TEST_HIT_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,7 @@ impl TestHits {
         }
     }
 
-    /// Begins or ends the probes.
+    /// Begins or ends the test Hits.
     pub(super) fn follow(&mut self, now: Moment, steps_back: bool) {
         let first = Pause {
             length: self.first_pause,
@@ -41,8 +41,8 @@ impl TestHits {
         self.pause = steps_back.then_some(self.pause.unwrap_or(first));
     }
 
-    /// Doubles the pause after a failed probe. The worker also gets Hits for which no healthy slot is free, and a burst
-    /// of those must not count as many probes. Half a pause suffices as the distance, because a probe may fail faster
+    /// Doubles the pause after a failed test Hit. The worker also gets Hits for which no healthy slot is free, and a burst
+    /// of those must not count as many test Hits. Half a pause suffices as the distance, because a test Hit may fail faster
     /// than the Hit before it.
     pub(super) fn on_failure(&mut self, now: Moment) {
         if let Some(pause) = &mut self.pause

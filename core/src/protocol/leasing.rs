@@ -60,7 +60,7 @@ pub struct Open {
     /// The client holds the Hit for other clients (`--hold`). The Hit ends when the holder's process ends.
     #[n(10)]
     pub hold: bool,
-    /// The slot also sends its OPENED directly to `process`, which then passes its client's connection to the slot.
+    /// The client is a listener, which asks for a caller on its socket. The slot then also sends OPENED directly to `process`, which passes the caller's connection to the slot.
     #[n(11)]
     pub is_socket_caller: bool,
     /// The Hit ends with this process, if it runs on the slot's host.

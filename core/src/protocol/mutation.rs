@@ -62,7 +62,7 @@ pub enum Rule {
     UnsentUrgent,
     /// Q6: such a client is sent there again each time it returns.
     SentAgain,
-    /// Q6: the pause between a failing worker's probes never grows.
+    /// Q6: the pause between a failing worker's test Hits never grows.
     SteadyTestHits,
     /// Q6: any result resets the count of crashed Hits, even if its own Hit crashes later.
     AnyResultResets,

@@ -31,7 +31,7 @@ pub(super) enum StartError {
 
 /// The explanation of a failed start, classified by what is at fault.
 pub(super) enum FailedStart {
-    /// The program is not at fault, so the worker resumes after a successful probe.
+    /// The program is not at fault, so the worker resumes after a successful resource check.
     Shortage(String),
     /// The program is at fault, and only starting it again can show whether the problem is fixed.
     Program(String),

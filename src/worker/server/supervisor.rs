@@ -9,7 +9,7 @@
 //! | `watched` | the states of a server, from its start until its exit |
 //! | `starting`, `process` | start a server process |
 //! | `preload`, `template`, `channel` | load templates, and order copies from them |
-//! | `probes`, `probe` | find out whether servers accept connections |
+//! | `accept_tester`, `accept_test` | find out whether servers accept connections |
 //! | `unended` | waits for servers to close the connections of finished Hits |
 //! | `output`, `start_output` | forward what the processes print |
 //! | `exits` | ends processes, and describes how they ended |
@@ -159,7 +159,7 @@ impl Supervisor {
         });
     }
 
-    /// Continues the probes, and notices processes that no longer accept connections.
+    /// Continues the accept tests, and notices processes that no longer accept connections.
     fn observe_connections(&mut self, now: Moment) {
         let context = self.servers.context();
         let is_tested = |_: &ServerId, watched: &mut Watched| watched.active_test().is_some();

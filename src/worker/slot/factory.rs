@@ -24,7 +24,7 @@ pub(super) enum Provided {
     Single(Box<dyn RunningHandler>),
     /// A handler for the whole Hit.
     Coprocess(Box<Coprocess>),
-    /// The kept program is still running `--reset`, or a start that may be stuck. Ask again once it has finished.
+    /// The reused program is still running `--reset`, or a start that may be stuck. Ask again once it has finished.
     Later,
 }
 

@@ -28,7 +28,7 @@ pub(super) enum HitHandler {
     Single(Box<dyn RunningHandler>),
     /// A program for the whole Hit.
     Coprocess(Box<Coprocess>),
-    /// A request waits until the kept program has answered `--reset`, has finished starting, or has been replaced.
+    /// A request waits until the reused program has answered `--reset`, has finished starting, or has been replaced.
     AwaitingProgram(WaitingRequest),
 }
 

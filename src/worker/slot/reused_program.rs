@@ -14,7 +14,7 @@ use crate::worker::handler::{Circumstances, Coprocess, Reason, RunningHandler as
 use crate::worker::options::EXITING_PROGRAMS_MAX;
 use crate::worker::shared::{ShutdownOrder, Worker};
 
-/// The kept program, if there is one, and its predecessors that are still exiting.
+/// The reused program, if there is one, and its predecessors that are still exiting.
 pub(super) struct ReusedProgram {
     worker: Arc<Worker>,
     slot: SlotId,
@@ -60,7 +60,7 @@ impl ReusedProgram {
         Some(program)
     }
 
-    /// Reads and discards the programs' output, and retires the kept program if necessary.
+    /// Reads and discards the programs' output, and retires the reused program if necessary.
     pub(super) fn turn(&mut self, now: Moment) {
         if let Some((mut program, options)) = self.current.take() {
             let circumstances = self.circumstances(&options);

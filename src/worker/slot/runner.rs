@@ -297,7 +297,7 @@ impl Runner {
         self.batch_until = has_queue.then(|| self.batch_until.unwrap_or(began_at + BATCH_SPAN));
     }
 
-    /// Begins a request that is waiting for the kept program once it may, or fails it at its deadline. Only a reset can outlast that.
+    /// Begins a request that is waiting for the reused program once it may, or fails it at its deadline. Only a reset can outlast that.
     fn await_program(&mut self, hit: &mut Hit) {
         let HitHandler::AwaitingProgram(request) = self.handler else {
             return;

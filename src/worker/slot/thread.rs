@@ -142,7 +142,7 @@ impl SlotThread {
             }
             // The reply, or the end of the Hit, travels back to the caller in the same turn.
             self.turn_caller()?;
-            // The offer below must know whether a reset has finished, and `is_finished` whether a kept program is still exiting.
+            // The offer below must know whether a reset has finished, and `is_finished` whether a reused program is still exiting.
             self.io.runner.turn_unused_programs();
             let may_offer = self.follow_program(now) && may_offer;
             // Check for silence only now that the steps above have recorded any activity of the handler, the caller and the loan.

@@ -30,7 +30,7 @@ pub(crate) struct Issuer {
     choice: RelayChoice,
     watch: RelayWatch,
     dialled_at: Moment,
-    /// The hosts that are being probed, and since when.
+    /// The hosts that are being tried, and since when.
     attempts: Vec<(String, Moment)>,
     no_route: bool,
     connection: u64,

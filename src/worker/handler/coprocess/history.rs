@@ -92,7 +92,7 @@ pub struct Circumstances {
     pub is_exiting: bool,
     /// The worker has newer options than the program.
     pub is_outdated: bool,
-    /// The slot has no room for a kept program.
+    /// The slot has no room for a reused program.
     pub is_crowded: bool,
 }
 
@@ -222,7 +222,7 @@ impl History {
         Ok(())
     }
 
-    /// Why a kept program must exit now; `None` if it may stay.
+    /// Why a reused program must exit now; `None` if it may stay.
     pub(super) fn reason_to_end(&self, now: Moment, circumstances: Circumstances) -> Option<Reason> {
         if let Some(flaw) = self.flaw() {
             return Some(flaw.clone());

@@ -26,7 +26,7 @@ impl Coprocess {
         matches!(self.phase, Phase::Reusable)
     }
 
-    /// Whether a request with this deadline could outlast the limit of a kept start. It must then leave the program kept until the start
+    /// Whether a request with this deadline could outlast the limit for a reused program's start. It must then leave the program alone until the start
     /// has ended, so that it gets a new program if this one is stuck.
     pub fn may_fail_before(&self, timeout_at: Option<Moment>) -> bool {
         let is_earlier = |limit_at| timeout_at.is_none_or(|timeout_at| limit_at < timeout_at);
@@ -85,7 +85,7 @@ impl Coprocess {
         self.hidden.fail(&self.process.name, cause.into(), true)
     }
 
-    /// Begins a kept program's idle time. Call this when its start-up has ended.
+    /// Begins a reused program's idle time. Call this when its start-up has ended.
     pub(super) fn on_started(&mut self, now: Moment) {
         if let (Phase::Reusable, Some(reuse)) = (&self.phase, &self.lifecycle.reuse) {
             self.history.begin_idle(now, reuse);

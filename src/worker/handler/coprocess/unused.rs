@@ -91,7 +91,7 @@ impl Coprocess {
         Ok(())
     }
 
-    /// Runs a turn of a kept co-process. Returns why it must exit, or `None` if it may stay.
+    /// Runs a turn of a reused co-process. Returns why it must exit, or `None` if it may stay.
     pub fn check_reusable(&mut self, now: Moment, circumstances: Circumstances) -> Option<Reason> {
         self.turn_unused(now);
         if let Phase::Dying(cause, _) | Phase::NotStarted { cause, .. } = &self.phase {

@@ -65,7 +65,7 @@ impl Endpoint {
         self.listening.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Creates the socket, and returns a first connection for the probe.
+    /// Creates the socket, and returns a first connection for the accept test.
     pub(crate) fn listen(&self, now: Moment) -> io::Result<OwnedFd> {
         let listening = Listening {
             socket: ServerSocket::create(&self.path)?,

@@ -34,7 +34,7 @@ pub(crate) enum News {
         why: String,
         is_being_written: bool,
     },
-    /// A probe succeeded. `connection` is the probe's connection, if it is still open, and `bytes` is the resident memory of the process.
+    /// An accept test succeeded. `connection` is the accept test's connection, if it is still open, and `bytes` is the resident memory of the process.
     Works {
         id: ServerId,
         connection: Option<OwnedFd>,
@@ -55,7 +55,7 @@ pub(crate) enum News {
     Debugged(ServerId),
     /// A server that should have been stopped has no process, so it has already ended.
     Gone(ServerId),
-    /// A new process has exited without accepting the probe's connection. [`Exited`](Self::Exited) follows.
+    /// A new process has exited without accepting the test's connection. [`Exited`](Self::Exited) follows.
     NeverAccepted,
     Exited(ServerId, Exited),
     /// This server's process has loaded its code. If it is not safe to fork, `fitness` gives the reason.
@@ -200,7 +200,7 @@ impl State {
         let Some(entry) = self.entries.get_mut(&id) else { return };
         let address = entry.server.address();
         if address.is_some() {
-            // Some servers ban hosts that connect and send nothing, so the next Hit uses the probe's connection.
+            // Some servers ban hosts that connect and send nothing, so the next Hit uses the accept test's connection.
             entry.spare = connection.map(|connection| (connection, self.now));
         }
         let shown_pid = if self.context.processes > 1 { entry.pid() } else { 0 };

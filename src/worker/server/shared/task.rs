@@ -14,7 +14,7 @@ use crate::layout::Server;
 pub(crate) enum Task {
     /// Forget the output of earlier starts, because all servers are being replaced.
     BeginAttempt,
-    /// Probe the server at an address. If it `has_hung`, the probe also checks that it closes connections again.
+    /// Test the server at an address. If it `has_hung`, the accept test also checks that it closes connections again.
     Connect {
         id: ServerId,
         server: Arc<Server>,
@@ -22,7 +22,7 @@ pub(crate) enum Task {
     },
     /// Create the socket and start the process. With `--preload`, a `Load` or `Copy` provides the process later.
     Start(Launch),
-    /// Probe a working server again, because it closed a Hit's connection without a reply.
+    /// Test a working server again, because it closed a Hit's connection without a reply.
     Recheck(ServerId),
     /// Refuse the connections that a running process has not accepted.
     MoveWaiting(Arc<Endpoint>),
@@ -60,7 +60,7 @@ pub(crate) struct Launch {
     /// The number of its position, from 1.
     pub(crate) number: u32,
     pub(crate) slots: u32,
-    /// Whether the same program has just worked in this position, so that a shorter probe is enough.
+    /// Whether the same program has just worked in this position, so that a shorter accept test is enough.
     pub(crate) is_trusted: bool,
     /// Whether the fleet gives up if this start fails.
     pub(crate) is_only_attempt: bool,

@@ -1,6 +1,6 @@
 //! Finds out whether a server works: opens a connection, sends nothing, and closes it. A server must close it, too.
 //!
-//! The probe pauses between these steps, unless a new process announces its readiness on the connection.
+//! The accept test pauses between these steps, unless a new process announces its readiness on the connection.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -36,21 +36,21 @@ pub(super) struct AcceptTest {
     kept_for: Duration,
     /// Whether the server may announce its readiness, and whether it has.
     ready: Ready,
-    /// Whether input on the connection wakes the loop. Input that the probe leaves unread would wake it forever.
+    /// Whether input on the connection wakes the loop. Input that the accept test leaves unread would wake it forever.
     listens: bool,
-    /// When the probe began, or when it began to wait for the end of the connection.
+    /// When the accept test began, or when it began to wait for the end of the connection.
     began_at: Moment,
     check_at: Moment,
 }
 
-/// The meaning of the frame [`READY`] for a probe.
+/// The meaning of the frame [`READY`] for an accept test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ready {
     /// The server is not new, or uses another protocol.
     Ignored,
     /// The frame may arrive, and ends the current pause if it does.
     Possible,
-    /// The frame will probably arrive, so the probe rarely checks whether the server has accepted the connection.
+    /// The frame will probably arrive, so the accept test rarely checks whether the server has accepted the connection.
     Expected,
     Heard,
 }
@@ -67,7 +67,7 @@ enum Step {
     Closing(OwnedFd),
 }
 
-/// The result of a probe.
+/// The result of an accept test.
 #[derive(Debug)]
 pub(super) enum Finding {
     /// The server works.
@@ -84,14 +84,14 @@ pub(super) enum Finding {
 }
 
 impl AcceptTest {
-    /// Probes a server process, with a connection to its socket.
+    /// Tests a server process, with a connection to its socket.
     pub(super) const fn of_process(now: Moment, connection: OwnedFd, must_close: bool) -> Self {
         let mut accept_test = Self::new(now, Step::Queued(connection), must_close);
         accept_test.listens = true;
         accept_test
     }
 
-    /// Probes the server at an address.
+    /// Tests the server at an address.
     pub(super) fn of_address(now: Moment, must_close: bool) -> Self {
         let until = now + CONNECT_MAX;
         Self::new(now, Step::Connecting(None, until), must_close)
@@ -109,20 +109,20 @@ impl AcceptTest {
         }
     }
 
-    /// Adapts the probe to a program that has just worked in another process, so it does not wait to see whether the server keeps the
+    /// Adapts the accept test to a program that has just worked in another process, so it does not wait to see whether the server keeps the
     /// connection open.
     pub(super) const fn trusting(mut self) -> Self {
         self.kept_for = Duration::ZERO;
         self
     }
 
-    /// Adapts the probe to a process that may announce its readiness. `is_expected` means that the same program has done so before.
+    /// Adapts the accept test to a process that may announce its readiness. `is_expected` means that the same program has done so before.
     pub(super) const fn believing(mut self, is_expected: bool) -> Self {
         self.ready = if is_expected { Ready::Expected } else { Ready::Possible };
         self
     }
 
-    /// Restarts the clock for a process that started after the probe was created, such as a copy that waited for its template.
+    /// Restarts the clock for a process that started after the accept test was created, such as a copy that waited for its template.
     pub(super) const fn on_process_started(&mut self, now: Moment) {
         self.began_at = now;
     }
@@ -169,12 +169,12 @@ impl AcceptTest {
         self.check_at
     }
 
-    /// How long the probe has been waiting for the server's next step, and whether that step is closing the connection.
+    /// How long the accept test has been waiting for the server's next step, and whether that step is closing the connection.
     pub(super) const fn waits_for(&self, now: Moment) -> (Duration, bool) {
         (now.since(self.began_at), matches!(self.step, Step::Closing(_)))
     }
 
-    /// Continues the probe, or ends it with a finding. `address` is set if the server is not a process of this worker, and `has_waiting`
+    /// Continues the accept test, or ends it with a finding. `address` is set if the server is not a process of this worker, and `has_waiting`
     /// says whether connections are queued for the process. Blocks on an address for up to `wait_max`.
     pub(super) fn check(
         self,

@@ -19,11 +19,11 @@ use crate::worker::server::shared::{Context, Launch, News};
 
 #[derive(Default)]
 pub(super) struct AcceptTester {
-    /// Whether the last server that passed a probe announced its readiness itself. If so, the next one probably will.
+    /// Whether the last server that passed an accept test announced its readiness itself. If so, the next one probably will.
     expects_ready: bool,
 }
 
-/// The server that a probe is talking to.
+/// The server that an accept test is talking to.
 enum Target<'a> {
     Address(Option<&'a ServerAddress>),
     Process(&'a mut SupervisedProcess, &'a Endpoint),
@@ -39,7 +39,7 @@ enum Progress {
 }
 
 impl AcceptTester {
-    /// The probe for a new process, which will accept `connection`.
+    /// The accept test for a new process, which will accept `connection`.
     pub(super) fn first_test(&self, now: Moment, connection: OwnedFd, launch: &Launch) -> AcceptTest {
         let has_frames = launch.server.framing == SocketFraming::Zhit;
         let mut accept_test = AcceptTest::of_process(now, connection, has_frames);
@@ -52,7 +52,7 @@ impl AcceptTester {
         accept_test
     }
 
-    /// Continues the probe of a server, and returns the server's next state. `None` means that its process has been dropped.
+    /// Continues the accept test of a server, and returns the server's next state. `None` means that its process has been dropped.
     pub(super) fn advance(
         &mut self,
         now: Moment,
@@ -88,7 +88,7 @@ impl AcceptTester {
         Some(next)
     }
 
-    /// Reports a server that works. Returns the probe if it is not over.
+    /// Reports a server that works. Returns the accept test if it is not over.
     fn report(
         &mut self,
         id: ServerId,
@@ -146,7 +146,7 @@ fn advance_loading(now: Moment, context: &Context, template: LoadingTemplate, ne
     }
 }
 
-/// Continues a probe, and reports any symptom that it finds.
+/// Continues an accept test, and reports any symptom that it finds.
 fn check(
     now: Moment,
     context: &Context,
@@ -204,15 +204,15 @@ fn check(
     Progress::Failed
 }
 
-/// Begins to probe a server that runs elsewhere.
+/// Begins to test a server that runs elsewhere.
 pub(super) fn begin_at_address(server: Arc<Server>, has_hung: bool) -> Watched {
-    // Some servers ban hosts that connect and send nothing, so the probe normally leaves its connection open for a Hit.
+    // Some servers ban hosts that connect and send nothing, so the accept test normally leaves its connection open for a Hit.
     let must_close = has_hung && server.framing == SocketFraming::Zhit;
     let accept_test = Some(AcceptTest::of_address(clock::now(), must_close));
     Watched::Address { server, accept_test }
 }
 
-/// Probes a server that used to work.
+/// Tests a server that used to work.
 pub(super) fn recheck(watched: &mut Watched) {
     let now = clock::now();
     match watched {

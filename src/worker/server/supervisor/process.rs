@@ -209,7 +209,7 @@ impl SupervisedProcess {
         })
     }
 
-    /// The process has passed a probe. Returns its resident memory.
+    /// The process has passed an accept test. Returns its resident memory.
     pub(super) fn on_works(&mut self) -> u64 {
         self.info.debugger.on_works();
         self.start_lines = None;

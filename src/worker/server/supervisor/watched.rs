@@ -35,15 +35,15 @@ pub(super) enum Watched {
         server: Arc<Server>,
         accept_test: Option<AcceptTest>,
     },
-    /// The server's socket exists, but no template is ready to fork it yet. The probe is paused until the server has a process.
+    /// The server's socket exists, but no template is ready to fork it yet. The accept test is paused until the server has a process.
     AwaitingTemplate(AcceptTest),
     /// Its process is loading the code, and will become a template.
     Loading(Box<LoadingTemplate>),
     /// A template is forking its process.
     AwaitingCopy(Box<OrderedCopy>),
-    /// Its process exists, and its first probe is under way.
+    /// Its process exists, and its first accept test is under way.
     Starting(Box<ListeningProcess>, AcceptTest),
-    /// Its first probe is over. It is probed again if it closes a connection without a reply.
+    /// Its first accept test is over. It is tested again if it closes a connection without a reply.
     Running(Box<ListeningProcess>, Option<AcceptTest>),
 }
 
@@ -57,7 +57,7 @@ pub(super) struct LoadingTemplate {
     pub(super) launch: Launch,
     pub(super) process: SupervisedProcess,
     pub(super) loading: Loading,
-    /// This probe succeeds only if the program starts serving instead of becoming a template.
+    /// This accept test succeeds only if the program starts serving instead of becoming a template.
     pub(super) accept_test: AcceptTest,
 }
 
@@ -85,7 +85,7 @@ impl Watched {
         }
     }
 
-    /// The probe, if there is one and it is not paused.
+    /// The accept test, if there is one and it is not paused.
     pub(super) fn active_test(&self) -> Option<&AcceptTest> {
         match self {
             Self::Address { accept_test, .. } | Self::Running(_, accept_test) => accept_test.as_ref(),
