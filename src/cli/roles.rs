@@ -123,6 +123,7 @@ fn serve(options: ServeOptions, stop: &Arc<Stop>) -> Result<Exit, Failure> {
 }
 
 fn broker(options: &BrokerOptions, stop: &Stop) -> Result<Exit, Failure> {
+    net::return_free_memory();
     let _watched = feed_watchdog()?;
     let dir = open(&options.place)?;
     match options.origin {
