@@ -6,10 +6,11 @@ use std::{env, fs};
 
 use zeromq_src::{Build, LibLocation};
 
-/// The definitions of libzmq's own build on Linux. `HAVE_FORK` is left out: it costs a `getpid` in each check of a socket, to
-/// notice child processes that use the sockets of their parent. zhit has no such processes.
+/// The definitions of libzmq's own build on Linux. `HAVE_FORK` is left out: it costs a `getpid` in each check of a
+/// socket, to notice child processes that use the sockets of their parent. zhit has no such processes.
 ///
-/// `ZMQ_HAVE_IFADDRS` is left out, too: libzmq would take each address for the name of an interface, and abort if it cannot ask netlink.
+/// `ZMQ_HAVE_IFADDRS` is left out, too: libzmq would take each address for the name of an interface, and abort if it
+/// cannot ask netlink.
 const FEATURES: [&str; 25] = [
     "HAVE_ACCEPT4",
     "HAVE_CLOCK_GETTIME",

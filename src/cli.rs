@@ -1,7 +1,7 @@
 //! Defines all commands, with their help. Completions and man pages are generated from here.
 //!
-//! `main.rs` calls [`parse`] and passes the options to `cli/roles.rs`. Only this module uses clap. Each command has a file that declares
-//! its flags and turns them into options. Flags that several commands share live in `flags/`.
+//! `main.rs` calls [`parse`] and passes the options to `cli/roles.rs`. Only this module uses clap. Each command has a
+//! file that declares its flags and turns them into options. Flags that several commands share live in `flags/`.
 
 mod broadcast;
 mod broker;
@@ -126,13 +126,15 @@ pub fn command() -> clap::Command {
     texts::with_groups(Cli::command())
 }
 
-/// The help heading for the flags of [`PlaceArgs`]. `-h` omits them, because clap would show them before the other headings.
+/// The help heading for the flags of [`PlaceArgs`]. `-h` omits them, because clap would show them before the other
+/// headings.
 const COMMON: &str = "Options for all commands";
 
 /// Run a library or program in separate processes, with crash isolation and a reserved thread for each unit of work
 ///
-/// A unit of work is called a Hit, and a worker's threads are called slots. A client reserves one slot for its Hit, waiting if all
-/// are busy, and sends its requests there in order. Each host has a broker that tracks free slots; workers start it automatically.
+/// A unit of work is called a Hit, and a worker's threads are called slots. A client reserves one slot for its Hit,
+/// waiting if all are busy, and sends its requests there in order. Each host has a broker that tracks free slots;
+/// workers start it automatically.
 #[derive(Debug, Parser)]
 #[command(
     name = "zhit",
@@ -148,7 +150,8 @@ struct Cli {
     role: CommandArgs,
 }
 
-// Texts that mention a variable use `help`: in a doc comment, clippy would require backticks, which would then appear in the help.
+// Texts that mention a variable use `help`: in a doc comment, clippy would require backticks, which would then appear
+// in the help.
 #[derive(Clone, Debug, Args)]
 struct PlaceArgs {
     /// Name of the cluster [default: the layout's, or default]
@@ -183,81 +186,88 @@ enum CommandArgs {
     Broker(broker::BrokerArgs),
     /// Serve requests with a program, a server or a builtin
     ///
-    /// By default, CMD runs once per request. It reads the request from stdin and writes the reply to stdout. A non-zero exit code fails
-    /// the request. With --request-end or --framing, CMD starts once for each Hit. With --server, it starts once, and serves each Hit on a
-    /// thread.
+    /// By default, CMD runs once per request. It reads the request from stdin and writes the reply to stdout. A
+    /// non-zero exit code fails the request. With --request-end or --framing, CMD starts once for each Hit. With
+    /// --server, it starts once, and serves each Hit on a thread.
     ///
     /// CMD runs without a shell. For pipes and variables, use -- sh -c 'TEXT'.
     Worker(Box<worker::WorkerArgs>),
     /// Send requests to a slot and print the replies
     ///
     /// All requests belong to one Hit: the same slot serves them, in order. If one fails, the rest still run. By
-    /// default, the worker runs its program once per request. With --request-end, --framing or --server, one process serves the
-    /// whole Hit.
+    /// default, the worker runs its program once per request. With --request-end, --framing or --server, one process
+    /// serves the whole Hit.
     ///
     /// Only replies go to stdout. The reply to stdin is printed unchanged. Replies to arguments and lines end with a
     /// newline.
     Client(Box<client::ClientArgs>),
     /// Send a request to every worker of a pool
     ///
-    /// Each worker runs its --on-broadcast command once, with the request on stdin, even if all its slots are busy. With
-    /// --broadcast-to-server, its server answers instead. A worker with neither flag returns statistics, and adds
+    /// Each worker runs its --on-broadcast command once, with the request on stdin, even if all its slots are busy.
+    /// With --broadcast-to-server, its server answers instead. A worker with neither flag returns statistics, and adds
     /// a warning unless the request is "stats". zhit prints the last part of each command's stderr.
     ///
-    /// zhit waits until each worker answers, exits, hangs or becomes unreachable, then explains any missing answers and prints the totals.
+    /// zhit waits until each worker answers, exits, hangs or becomes unreachable, then explains any missing answers and
+    /// prints the totals.
     Broadcast(broadcast::BroadcastArgs),
     /// Show the broker, workers and slots
     ///
     /// Without TARGET, zhit ping shows this host in detail, and the other hosts of the layout in a table.
     ///
-    /// The exit code is 3 if a slot hangs, a server fails, a worker is silent, a broker or host does not answer, or a broker reports a
-    /// problem, such as clients waiting for a pool without workers. With --hops, it is 3 if an answer is lost.
+    /// The exit code is 3 if a slot hangs, a server fails, a worker is silent, a broker or host does not answer, or a
+    /// broker reports a problem, such as clients waiting for a pool without workers. With --hops, it is 3 if an answer
+    /// is lost.
     #[command(visible_alias = "status")]
     Ping(ping::PingArgs),
     /// Run your server and create a socket for its callers
     ///
-    /// Each connection to the socket is a Hit: one thread of the server serves all its requests, in order. CMD inherits a
-    /// listening socket as file descriptor 3; zhit.h and zhit.serve in Python use it. zhit restarts CMD after a crash.
+    /// Each connection to the socket is a Hit: one thread of the server serves all its requests, in order. CMD inherits
+    /// a listening socket as file descriptor 3; zhit.h and zhit.serve in Python use it. zhit restarts CMD after a
+    /// crash.
     ///
-    /// With --per-request, CMD is instead an ordinary program, such as pdftotext, which zhit runs once for each request.
+    /// With --per-request, CMD is instead an ordinary program, such as pdftotext, which zhit runs once for each
+    /// request.
     ///
-    /// With --request-end, --reply-end or --framing lines, netstring or u32, CMD is an unmodified program that keeps reading requests from
-    /// stdin, such as exiftool. Each of the --slots runs its own copy, and --reuse keeps that copy for later callers.
+    /// With --request-end, --reply-end or --framing lines, netstring or u32, CMD is an unmodified program that keeps
+    /// reading requests from stdin, such as exiftool. Each of the --slots runs its own copy, and --reuse keeps that
+    /// copy for later callers.
     ///
     /// This command combines a worker and a listener. Outside a terminal, SIGHUP replaces the server without downtime.
     Serve(Box<serve::ServeArgs>),
     /// Create a socket that opens a Hit for each connection
     ///
-    /// Workers serve the Hits, on this host or on others. docs/callers.md shows clients for Python, PHP, Node, Java, .NET
-    /// and C.
+    /// Workers serve the Hits, on this host or on others. docs/callers.md shows clients for Python, PHP, Node, Java,
+    /// .NET and C.
     ///
-    /// Outside a terminal, SIGHUP replaces the listener with a new process without downtime. If CMD is given, it receives the signal
-    /// instead.
+    /// Outside a terminal, SIGHUP replaces the listener with a new process without downtime. If CMD is given, it
+    /// receives the signal instead.
     Listen(Box<listen::ListenArgs>),
     /// Show pools, hosts, long requests and waiting clients, live
     ///
-    /// The screen refreshes every second, or every --interval. The bottom line lists the keys. Without a terminal, zhit prints each
-    /// update as text, --count times or until you stop it.
+    /// The screen refreshes every second, or every --interval. The bottom line lists the keys. Without a terminal, zhit
+    /// prints each update as text, --count times or until you stop it.
     Top(top::TopArgs),
     /// Serve metrics and the health of this host over HTTP
     ///
-    /// /metrics is the Prometheus endpoint. /healthz is for load balancers and Kubernetes: its status is 200 if a worker of
-    /// this host is ready, and otherwise 503, with the reason. /healthz?pool=NAME asks for a worker of that pool.
+    /// /metrics is the Prometheus endpoint. /healthz is for load balancers and Kubernetes: its status is 200 if a
+    /// worker of this host is ready, and otherwise 503, with the reason. /healthz?pool=NAME asks for a worker of that
+    /// pool.
     Metrics(metrics::MetricsArgs),
     /// Make hosts reread the layout and replace their servers
     ///
-    /// The broker, the workers and the listeners of each HOST read their own copy of the layout; zhit copies no files. No zhit process
-    /// exits, no running Hit is interrupted, and private pools stay as they are.
+    /// The broker, the workers and the listeners of each HOST read their own copy of the layout; zhit copies no files.
+    /// No zhit process exits, no running Hit is interrupted, and private pools stay as they are.
     ///
-    /// zhit prints each process's outcome; see docs/maintain.md#trials for how new servers take over. The exit code is 3 if a process
-    /// refuses the reload, exceeds --wait or runs an older release. The first two stop the rollout.
+    /// zhit prints each process's outcome; see docs/maintain.md#trials for how new servers take over. The exit code is
+    /// 3 if a process refuses the reload, exceeds --wait or runs an older release. The first two stop the rollout.
     Reload(orders::ReloadArgs),
     /// Stop sending new Hits to a host and wait for running ones
     ///
-    /// Waiting clients and the host's own callers go to other hosts. Running Hits, sessions and private pools are not interrupted. The host
-    /// still answers broadcasts, and serves zhit client --on.
+    /// Waiting clients and the host's own callers go to other hosts. Running Hits, sessions and private pools are not
+    /// interrupted. The host still answers broadcasts, and serves zhit client --on.
     ///
-    /// The host stays drained until zhit resume or a reboot, even if you restart its broker and workers or interrupt this command.
+    /// The host stays drained until zhit resume or a reboot, even if you restart its broker and workers or interrupt
+    /// this command.
     Drain(orders::DrainArgs),
     /// Return a drained host to service
     ///
@@ -265,18 +275,20 @@ enum CommandArgs {
     Resume(orders::ResumeArgs),
     /// Check a layout file and show what it would change
     ///
-    /// zhit checks every cluster in FILE, and compares FILE with the current layout. The exit code is 0 if FILE is valid, and 2 otherwise.
+    /// zhit checks every cluster in FILE, and compares FILE with the current layout. The exit code is 0 if FILE is
+    /// valid, and 2 otherwise.
     Check(check::CheckArgs),
     /// Create a key for this host or user, and print its public half
     ///
-    /// Add the public key to the layout of each host that must accept it: under `hosts` for a host, or `access` for a guest.
+    /// Add the public key to the layout of each host that must accept it: under `hosts` for a host, or `access` for a
+    /// guest.
     ///
-    /// The secret key stays in its file, which only you can read. To share it with a service that runs as another user, use that
-    /// user's group: `chgrp GROUP FILE; chmod 640 FILE`. zhit never overwrites a key.
+    /// The secret key stays in its file, which only you can read. To share it with a service that runs as another user,
+    /// use that user's group: `chgrp GROUP FILE; chmod 640 FILE`. zhit never overwrites a key.
     Keygen(keygen::KeygenArgs),
     /// Print the completion script for bash, zsh or fish
     ///
-    /// The Debian package installs these scripts, but pip and cargo do not. Load the script in your shell's start-up file; in zsh, do so
-    /// after compinit.
+    /// The Debian package installs these scripts, but pip and cargo do not. Load the script in your shell's start-up
+    /// file; in zsh, do so after compinit.
     Completions(completions::CompletionsArgs),
 }

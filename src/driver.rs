@@ -1,4 +1,5 @@
-//! Connects a session to the network: sends its messages to the broker and the slot, and feeds it their answers and the current time.
+//! Connects a session to the network: sends its messages to the broker and the slot, and feeds it their answers and the
+//! current time.
 
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
@@ -44,8 +45,8 @@ impl Brokers for BrokerClient {
     }
 }
 
-/// The host of a slot (`None` for the client's own host) and the slot's endpoint on that host. The endpoint alone is not unique, because
-/// slots on different hosts can share it.
+/// The host of a slot (`None` for the client's own host) and the slot's endpoint on that host. The endpoint alone is
+/// not unique, because slots on different hosts can share it.
 type SlotAddress = (Option<String>, String);
 
 /// A session with its own connection to its slot. The connections to brokers can be shared, so each call gets them as
@@ -73,13 +74,15 @@ impl Driver {
         }
     }
 
-    /// Receives all pending messages and sends the responses. Each message from the broker is first passed to `on_broker_message`.
+    /// Receives all pending messages and sends the responses. Each message from the broker is first passed to
+    /// `on_broker_message`.
     pub(crate) fn receive(
         &mut self,
         broker: &mut BrokerClient,
         mut on_broker_message: impl FnMut(&Message),
     ) -> Result<(), NetError> {
-        // Read the slot's messages first, because the slot may have answered just before the death that the broker reports.
+        // Read the slot's messages first, because the slot may have answered just before the death that the broker
+        // reports.
         self.receive_from_slot()?;
         for _ in 0..MESSAGES_PER_TURN_MAX {
             let Some(message) = broker.recv_from_broker()? else {
@@ -88,7 +91,8 @@ impl Driver {
             on_broker_message(&message);
             self.session
                 .on_message(clock::now(), Route::Broker, message, &mut self.outbox);
-            // Send now, because the answer may move the session to another host, after which messages from the previous host are ignored.
+            // Send now, because the answer may move the session to another host, after which messages from the previous
+            // host are ignored.
             self.send(broker)?;
         }
         Ok(())
@@ -105,7 +109,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Advances the session's clock, connects to the slot if the session wants a direct connection, and sends the session's messages.
+    /// Advances the session's clock, connects to the slot if the session wants a direct connection, and sends the
+    /// session's messages.
     pub(crate) fn turn(&mut self, brokers: &mut impl Brokers) -> Result<(), NetError> {
         if self.session.wants_hosts() {
             self.session.on_hosts(brokers.listed());
@@ -174,7 +179,8 @@ impl Driver {
                 self.session.on_no_route(now, route, &message, &mut self.outbox);
                 lacks_broker |= route == Route::Broker;
             }
-            // Report this once for all these messages. A second call would blame the next host, and the session would switch hosts forever.
+            // Report this once for all these messages. A second call would blame the next host, and the session would
+            // switch hosts forever.
             if lacks_broker && (broker.is_down() || broker.is_unreachable()) {
                 self.session.on_unreachable(clock::now(), &mut self.outbox);
                 if self.session.host() != broker.other_host() {

@@ -8,8 +8,9 @@
 //! | `names` | prints the cluster's names for shell completion |
 //! | `query` | the queries that these commands share |
 //!
-//! Exit codes: 0 if all is well; 3 if a ping was lost, a host, worker or slot is missing, hangs or is silent, or a server
-//! does not work; 4 without a broker; 5 if `--wait-ready` found no slot; 7 if other hosts refuse access; 128+n after signal n.
+//! Exit codes: 0 if all is well; 3 if a ping was lost, a host, worker or slot is missing, hangs or is silent, or a
+//! server does not work; 4 without a broker; 5 if `--wait-ready` found no slot; 7 if other hosts refuse access; 128+n
+//! after signal n.
 
 use zhit_core::Exit;
 

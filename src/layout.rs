@@ -84,7 +84,8 @@ use crate::net::Address;
 /// The maximum size of a layout file.
 pub const LAYOUT_BYTES_MAX: usize = 1024 * 1024;
 
-/// The maximum number of hosts in a cluster: a broker has a socket for every other host, and a libzmq context has room for 4,096.
+/// The maximum number of hosts in a cluster: a broker has a socket for every other host, and a libzmq context has room
+/// for 4,096.
 pub const HOSTS_MAX: usize = 4000;
 
 /// The highest limit on concurrent Hits that a layout can set for a guest.
@@ -106,7 +107,8 @@ pub struct Layout {
     /// Its hosts, by name. If there are none, the layout is valid on every host.
     #[serde(default, deserialize_with = "value::<BTreeMap<String, Host>, _>")]
     pub hosts: BTreeMap<String, Host>,
-    /// The entries under `hosts` that stand for all hosts in a set of SRV records, by name. The hosts discovered so far are in `hosts`.
+    /// The entries under `hosts` that stand for all hosts in a set of SRV records, by name. The hosts discovered so far
+    /// are in `hosts`.
     #[serde(skip)]
     pub listings: BTreeMap<String, Host>,
     /// Its pools, by name.

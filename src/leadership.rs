@@ -10,8 +10,8 @@
 //! | [`takeover`] | runs in that process: takes the broker's role |
 //! | [`incident`] | reports what the workers did about a hung broker |
 //!
-//! A broker started by a worker is called *elected* in flags and JSON, although no vote is involved. Rules L1 to L22 are in
-//! src/leadership/README.md.
+//! A broker started by a worker is called *elected* in flags and JSON, although no vote is involved. Rules L1 to L22
+//! are in src/leadership/README.md.
 
 pub mod incident;
 mod spawn;

@@ -1,7 +1,8 @@
 //! `zhit listen`: each connection to a Unix socket or a TCP port is a Hit.
 //!
-//! This file manages the process's lifecycle: it serves, hands over to a successor after SIGHUP, and exits. `event_loop` waits for events,
-//! `clients` dispatches each one to its client in the `table`, and `caller_phase` defines the phases of a client.
+//! This file manages the process's lifecycle: it serves, hands over to a successor after SIGHUP, and exits.
+//! `event_loop` waits for events, `clients` dispatches each one to its client in the `table`, and `caller_phase`
+//! defines the phases of a client.
 
 mod backlogs;
 mod brokers;
@@ -68,8 +69,8 @@ enum Phase {
     Exiting(Moment),
 }
 
-/// Serves a socket's clients until `stop` requests a shutdown, the command exits, or a successor takes over. Returns the command's exit
-/// code, if there is a command. `read` is used by `zhit reload`.
+/// Serves a socket's clients until `stop` requests a shutdown, the command exits, or a successor takes over. Returns
+/// the command's exit code, if there is a command. `read` is used by `zhit reload`.
 pub fn listen(
     options: &ListenOptions,
     read: ReadOptions,
@@ -91,14 +92,15 @@ pub fn listen(
     run(listener, options, stop, replace)
 }
 
-/// Creates the socket or inherits it from the service manager. From then on, clients can connect and wait to be accepted.
+/// Creates the socket or inherits it from the service manager. From then on, clients can connect and wait to be
+/// accepted.
 pub fn open(options: &ListenOptions) -> Result<Listening, Failure> {
     raise_descriptor_limit();
     open_socket(options, inherited_sockets())
 }
 
-/// Serves the clients of an [open] socket until `stop` requests a shutdown. Reporting readiness to the service manager is left to the
-/// calling code. SIGHUP acts like `zhit reload`; without `read`, the listener ignores both.
+/// Serves the clients of an [open] socket until `stop` requests a shutdown. Reporting readiness to the service manager
+/// is left to the calling code. SIGHUP acts like `zhit reload`; without `read`, the listener ignores both.
 pub fn listen_on(
     socket: Listening,
     options: &ListenOptions,

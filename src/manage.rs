@@ -1,6 +1,7 @@
 //! The commands that change a running cluster: `zhit reload`, `drain`, `resume` and `client --close ID`.
 //!
-//! `orders` delivers an operator's order to the broker of one host. Each command then waits for the order to take effect.
+//! `orders` delivers an operator's order to the broker of one host. Each command then waits for the order to take
+//! effect.
 
 mod close;
 mod drain;

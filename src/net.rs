@@ -1,7 +1,7 @@
 //! Sends and receives messages, encrypts them between hosts, and finds brokers. Only this module uses libzmq.
 //!
-//! Only [`Poll::wait`] blocks. A socket belongs to one thread at a time. Addresses are checked before they are passed to
-//! libzmq, because the `zmq` crate panics on some system errors.
+//! Only [`Poll::wait`] blocks. A socket belongs to one thread at a time. Addresses are checked before they are passed
+//! to libzmq, because the `zmq` crate panics on some system errors.
 
 pub mod broker_client;
 mod cluster_check;

@@ -1,6 +1,8 @@
-//! The operating system: processes, signals, the clock, and the user's configuration. It knows nothing of the runtime directory.
+//! The operating system: processes, signals, the clock, and the user's configuration. It knows nothing of the runtime
+//! directory.
 //!
-//! All unsafe code of this crate is in `confinement`, `mapped`, `memory`, `spawn`, `tcp`, `vfork` and `exec`. Each block says why it is sound.
+//! All unsafe code of this crate is in `confinement`, `mapped`, `memory`, `spawn`, `tcp`, `vfork` and `exec`. Each
+//! block says why it is sound.
 
 mod about;
 mod archive;

@@ -1,5 +1,5 @@
-//! The sandbox of a worker's programs (docs/sandbox.md). This module chooses their paths and variables, and gives each process a private
-//! directory. `os/confinement.rs` makes the kernel enforce it.
+//! The sandbox of a worker's programs (docs/sandbox.md). This module chooses their paths and variables, and gives each
+//! process a private directory. `os/confinement.rs` makes the kernel enforce it.
 
 mod doubts;
 mod paths;
@@ -84,7 +84,8 @@ impl Cell {
 pub enum Role<'a> {
     /// The server is unrelated to them.
     Alone,
-    /// The server is a template. It may use all private directories, because its copies can only narrow the rules that they inherit.
+    /// The server is a template. It may use all private directories, because its copies can only narrow the rules that
+    /// they inherit.
     Template,
     /// The server is a copy. It may read its template's directory, and uses the paths that the template resolved.
     CopyOf(&'a Home),
@@ -208,7 +209,8 @@ impl Sandbox {
         &self.parent
     }
 
-    /// Removes all private directories, as dropping the sandbox would. A crash report's thread may still hold it when the worker exits.
+    /// Removes all private directories, as dropping the sandbox would. A crash report's thread may still hold it when
+    /// the worker exits.
     pub fn remove_directories(&self) {
         let base = self.base.lock().unwrap_or_else(PoisonError::into_inner);
         if base.is_in_place() {
@@ -230,7 +232,8 @@ impl Sandbox {
         paths::links(self.allowed.read.iter().chain(&self.allowed.write), dir)
     }
 
-    /// The private directory is both the working directory and `HOME`, so two allowed paths may need the same name in it.
+    /// The private directory is both the working directory and `HOME`, so two allowed paths may need the same name in
+    /// it.
     fn check_links(&self) -> Result<(), String> {
         if self.in_home.is_empty() || start_dir().canonicalize().ok() == self.user_home.canonicalize().ok() {
             return Ok(());
@@ -310,7 +313,8 @@ impl Sandbox {
             .env("ZHIT_SANDBOX", "1");
 
         let resolved = home.resolved.clone().map_or_else(|| self.resolve(), Ok)?;
-        // The first program to run in this directory is the server. Keep it readable, because a debugger needs its symbols.
+        // The first program to run in this directory is the server. Keep it readable, because a debugger needs its
+        // symbols.
         let program = path_of(command.get_program()).and_then(|path| resolved.resolve(&path));
         let programs = [program.clone(), home.program.get_or_init(|| program).clone()];
         let own = [path, Path::new("/dev/null")].into_iter();
@@ -381,8 +385,8 @@ impl Home {
         &self.path
     }
 
-    /// For a template, the descriptor number at which it must keep this directory open. In each copy, the same descriptor refers to the
-    /// copy's own directory.
+    /// For a template, the descriptor number at which it must keep this directory open. In each copy, the same
+    /// descriptor refers to the copy's own directory.
     pub const fn fd(&self) -> Option<RawFd> {
         self.fd
     }
@@ -399,8 +403,8 @@ impl Drop for Home {
         if !self.is_in_place() {
             return;
         }
-        // Removing many or large files would block the loop for too long (rule A1). Any files that remain are removed when the base is
-        // dropped.
+        // Removing many or large files would block the loop for too long (rule A1). Any files that remain are removed
+        // when the base is dropped.
         if fs::remove_dir(&self.path).is_err() {
             let path = std::mem::take(&mut self.path);
             let _ = signals::spawn("remover", move || _ = remove_tree(&path));

@@ -1,4 +1,5 @@
-//! `zhit serve`: a worker with a server or a program, and its listener, as threads of one process. They use the host's ordinary broker.
+//! `zhit serve`: a worker with a server or a program, and its listener, as threads of one process. They use the host's
+//! ordinary broker.
 
 mod lookup;
 mod options;
@@ -26,8 +27,8 @@ use crate::term::log::FOREGROUND;
 use crate::worker::handler::cannot_start_handler;
 use crate::worker::{self, Foreground};
 
-/// Runs the worker and the listener until `stop` requests a shutdown. `open` opens the runtime directory. After SIGHUP, `reread` returns
-/// the options from the current layout.
+/// Runs the worker and the listener until `stop` requests a shutdown. `open` opens the runtime directory. After SIGHUP,
+/// `reread` returns the options from the current layout.
 ///
 /// # Errors
 /// If the listener, the worker or its server cannot start, the program is missing, or the listener or the worker fails.
@@ -122,8 +123,8 @@ pub fn run(
     worker.end().and(result)
 }
 
-/// Makes this command shut down when its stdin is closed, which happens even if the keeper is killed. Returns the description of the pool
-/// that the keeper needs.
+/// Makes this command shut down when its stdin is closed, which happens even if the keeper is killed. Returns the
+/// description of the pool that the keeper needs.
 fn follow_keeper(options: &ServeOptions, stop: &Arc<Stop>) -> io::Result<String> {
     let stop = Arc::clone(stop);
     signals::spawn("keeper", move || {

@@ -1,9 +1,10 @@
 //! Plain sockets, which let a program in any language act as the client or server of a Hit without `ZeroMQ`.
 //!
-//! docs/sockets.md specifies the frames. [`frame`](zhit_core::frame) encodes and decodes them without doing I/O. [`Stream`] does
-//! non-blocking reads and writes. [`Listening`] is the socket that clients connect to, and [`Acceptor`] accepts them. [`Caller`] connects a
-//! client to its Hit, and [`handover`] passes the client's connection to the slot. [`pump`] forwards the bytes of busy connections.
-//! [`recording`] reads and writes files that contain a Hit's frames. [`stops`] lets a Python pool stop a job.
+//! docs/sockets.md specifies the frames. [`frame`](zhit_core::frame) encodes and decodes them without doing I/O.
+//! [`Stream`] does non-blocking reads and writes. [`Listening`] is the socket that clients connect to, and [`Acceptor`]
+//! accepts them. [`Caller`] connects a client to its Hit, and [`handover`] passes the client's connection to the slot.
+//! [`pump`] forwards the bytes of busy connections. [`recording`] reads and writes files that contain a Hit's frames.
+//! [`stops`] lets a Python pool stop a job.
 
 mod accepting;
 mod caller;

@@ -1,7 +1,7 @@
 //! `zhit worker`: a process that serves Hits with one thread per slot.
 //!
-//! `serve.rs` starts the threads, and `control.rs` talks to the broker. `slot/thread.rs` runs a slot's state machine and, through
-//! `slot/runner.rs`, its handler (`handler/`).
+//! `serve.rs` starts the threads, and `control.rs` talks to the broker. `slot/thread.rs` runs a slot's state machine
+//! and, through `slot/runner.rs`, its handler (`handler/`).
 
 mod broadcast_runner;
 mod control;

@@ -58,7 +58,8 @@ fn open(key: HitKey) -> Message {
     })
 }
 
-/// A broker that has served for a while, with this many idle slots. Each worker also registers its control thread, as number 0.
+/// A broker that has served for a while, with this many idle slots. Each worker also registers its control thread, as
+/// number 0.
 fn broker(slots: u32) -> (Machine, Moment) {
     let started_at = Moment::from_micros(1_000_000);
     let config = Config {

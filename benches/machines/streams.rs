@@ -1,5 +1,5 @@
-//! Time that both ends of a stream need for a request and its reply, without a network. They copy no bytes, so a long body needs time
-//! only for its packets.
+//! Time that both ends of a stream need for a request and its reply, without a network. They copy no bytes, so a long
+//! body needs time only for its packets.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! The callers that are waiting in a listener for one pool (rule O7).
 //!
-//! A caller either takes an offer or asks the broker. With a permit from the broker, the listener may instead *backlog* new callers: they
-//! wait here, and the oldest takes the next offer. When the permit ends, they all ask the broker. The permit ends if:
+//! A caller either takes an offer or asks the broker. With a permit from the broker, the listener may instead *backlog*
+//! new callers: they wait here, and the oldest takes the next offer. When the permit ends, they all ask the broker. The
+//! permit ends if:
 //!
 //! - the broker sends RECALL, or has not renewed the permit for [`PERMIT_LIFETIME`];
 //! - a caller asks the broker, because it cannot wait any longer or cannot take the available offer.
@@ -78,7 +79,8 @@ impl<K: Copy + Ord> Backlog<K> {
     /// Decides what a new caller does. `None` means that it enters the backlog.
     pub fn arrival(&self, now: Moment, has_offer: bool) -> Option<Turn> {
         let has_permit = now < self.permit_until;
-        // A permit is granted only when all slots are busy, so an offer proves that the broker's queue has emptied in the meantime.
+        // A permit is granted only when all slots are busy, so an offer proves that the broker's queue has emptied in
+        // the meantime.
         let is_first = self.callers.is_empty() && (has_permit || self.queued == 0);
         if has_offer && is_first {
             Some(Turn::Offer)

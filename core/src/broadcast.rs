@@ -1,4 +1,5 @@
-//! The state machines for broadcasts: [`coordinator`] for the issuer, and [`answers`] for each worker. See core/src/broadcast/README.md.
+//! The state machines for broadcasts: [`coordinator`] for the issuer, and [`answers`] for each worker. See
+//! core/src/broadcast/README.md.
 
 pub mod answers;
 pub mod coordinator;

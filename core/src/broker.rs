@@ -175,9 +175,9 @@ impl Machine {
         });
     }
 
-    /// Completes [`Action::StoreDrain`]. A drain takes effect even if it could not be stored, because a host with a full disk is the one
-    /// most in need of draining. A resume that could not be stored has no effect, since the next broker would silently drain the host
-    /// again.
+    /// Completes [`Action::StoreDrain`]. A drain takes effect even if it could not be stored, because a host with a
+    /// full disk is the one most in need of draining. A resume that could not be stored has no effect, since the next
+    /// broker would silently drain the host again.
     pub fn on_drain_stored(
         &mut self,
         now: Moment,
@@ -230,8 +230,8 @@ impl Machine {
         })
     }
 
-    /// Records a slot's CLOSED. Call this before the message is [routed](Self::route), so that a client that misses it can still learn why
-    /// the Hit ended and which requests ran.
+    /// Records a slot's CLOSED. Call this before the message is [routed](Self::route), so that a client that misses it
+    /// can still learn why the Hit ended and which requests ran.
     pub fn on_closed(&mut self, from: Peer, closed: crate::protocol::message::Closed) {
         self.leasing.on_closed(&self.shared, from, closed);
     }
@@ -309,7 +309,8 @@ impl Machine {
     fn on_open(&mut self, from: Peer, owner: String, open: Open) {
         self.last_used_at = self.shared.now;
         if open.attach == Attach(0) {
-            // Attach number 0 would open a Hit without a client. The slot would have nobody to answer, and the Hit would never time out.
+            // Attach number 0 would open a Hit without a client. The slot would have nobody to answer, and the Hit
+            // would never time out.
             return self.shared.send(from, Message::Disconnect(Disconnect::Unexpected));
         }
         if self.shared.registry.hides(&open.pool, from) {
@@ -349,14 +350,14 @@ impl Machine {
         self.shared.send(asker, answer);
     }
 
-    /// Handles the exit of a worker's process. Its slots receive no new Hits, but its handler processes may still be running. Returns the
-    /// worker's connections.
+    /// Handles the exit of a worker's process. Its slots receive no new Hits, but its handler processes may still be
+    /// running. Returns the worker's connections.
     pub fn on_process_ended(&mut self, worker: Member) -> BTreeSet<Peer> {
         self.members.on_process_ended(&mut self.shared, worker)
     }
 
-    /// Handles a worker's death once its last handler process has exited (rule O9). `state` is its state file, if there is one, and shows
-    /// which requests ran.
+    /// Handles a worker's death once its last handler process has exited (rule O9). `state` is its state file, if there
+    /// is one, and shows which requests ran.
     pub fn on_worker_died(&mut self, now: Moment, id: Member, state: Option<&WorkerState>, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
             let members = &mut machine.members;
@@ -386,8 +387,8 @@ impl Machine {
         });
     }
 
-    /// Whether the owner of `key` may send this message for an open Hit. `key` is `None` if the cluster uses no keys, in which case
-    /// everything is allowed.
+    /// Whether the owner of `key` may send this message for an open Hit. `key` is `None` if the cluster uses no keys,
+    /// in which case everything is allowed.
     pub fn admits(&self, key: Option<PublicKey>, head: Head) -> bool {
         self.guests.admits(&self.shared, &self.leasing, key, head)
     }
@@ -429,8 +430,8 @@ impl Machine {
                     self.dispatch_relayed(from, sender, &relay);
                 }
             }
-            // A RELAY without a return path comes from a process that has no broker of its own. A message that another broker has already
-            // forwarded is never forwarded again.
+            // A RELAY without a return path comes from a process that has no broker of its own. A message that another
+            // broker has already forwarded is never forwarded again.
             Message::Relay(relay) if relay.path.0.is_empty() => self.mesh.forward(shared, from, relay),
             Message::Relay(relay) => {
                 let note = format!(
@@ -439,8 +440,8 @@ impl Machine {
                 );
                 shared.send(from, mesh::undeliverable(relay.host, relay.path, note));
             }
-            // The client will try another host and resolve the address again. If it was trying to resume a Hit, that Hit is lost, because
-            // the Hit's host is gone.
+            // The client will try another host and resolve the address again. If it was trying to resume a Hit, that
+            // Hit is lost, because the Hit's host is gone.
             Message::Open(open)
                 if !open.resume && !open.wanted_host.is_empty() && open.wanted_host != shared.config.host =>
             {
@@ -507,14 +508,14 @@ impl Machine {
         self.mesh.check_refusals(refusal_of, out);
     }
 
-    /// Returns the connection to use and the message to send, wrapped in RELAY if the recipient is behind another broker. Returns `None` if
-    /// that broker is no longer connected.
+    /// Returns the connection to use and the message to send, wrapped in RELAY if the recipient is behind another
+    /// broker. Returns `None` if that broker is no longer connected.
     pub fn wrap_for_relay(&self, to: Peer, message: Message) -> Option<(Peer, Message)> {
         self.mesh.wrap_for_relay(&self.shared.config, to, message)
     }
 
-    /// Records when each of a worker's event loops last ran, and whether the corresponding handler is hung. The control thread comes first,
-    /// followed by the slots.
+    /// Records when each of a worker's event loops last ran, and whether the corresponding handler is hung. The control
+    /// thread comes first, followed by the slots.
     pub fn on_loop_turns(&mut self, id: Member, loops: Vec<(Moment, bool)>) {
         self.shared.registry.set_loops(id, loops);
     }
@@ -587,7 +588,8 @@ impl Machine {
         self.trouble = trouble.map(str::to_owned);
     }
 
-    /// The term of a newer broker, if a slot has reported one. Slots then decline all leases from this broker (rule L10).
+    /// The term of a newer broker, if a slot has reported one. Slots then decline all leases from this broker (rule
+    /// L10).
     pub fn later_term(&self) -> Option<Term> {
         Some(self.members.highest_term()).filter(|highest| *highest > self.shared.config.term)
     }
@@ -617,7 +619,8 @@ impl Machine {
         self.last_used_at
     }
 
-    /// Whether this broker should exit because it has been unused for too long. Applies only to brokers that a worker started.
+    /// Whether this broker should exit because it has been unused for too long. Applies only to brokers that a worker
+    /// started.
     pub fn is_unused(&self, now: Moment) -> bool {
         let (registered, leases, queued, _) = self.counts();
         self.shared.config.started_by_worker

@@ -1,6 +1,7 @@
 //! Decides what a worker does about a server that fails, hangs or is held by a debugger.
 //!
-//! [`diagnose`] has a row for each symptom. The caller observes the server, and looks for debuggers. The [`Fleet`] starts and ends servers.
+//! [`diagnose`] has a row for each symptom. The caller observes the server, and looks for debuggers. The [`Fleet`]
+//! starts and ends servers.
 
 use std::time::Duration;
 
@@ -11,12 +12,12 @@ use crate::protocol::message::ServerState;
 use crate::protocol::{Status, Timing};
 use crate::text::human::size;
 
-/// How long a new server may take to accept connections, as a multiple of the patience. Some servers need a minute. After this time,
-/// clients without `--wait` stop waiting for the server.
+/// How long a new server may take to accept connections, as a multiple of the patience. Some servers need a minute.
+/// After this time, clients without `--wait` stop waiting for the server.
 pub const START_PATIENCES: u32 = 12;
 
-/// Once a debugger has held a server for this many intervals, waiting Hits move to another server. Tools that only read the stacks, such as
-/// `pstack`, finish sooner.
+/// Once a debugger has held a server for this many intervals, waiting Hits move to another server. Tools that only read
+/// the stacks, such as `pstack`, finish sooner.
 const HELD_INTERVALS: u32 = 2;
 
 /// Facts about the server that shows a symptom, including how long its worker waits for it.
@@ -28,7 +29,8 @@ pub struct Facts {
     pub address: Option<String>,
     /// The process id, or 0 if there is no process.
     pub pid: u32,
-    /// Whether the server is known to use `zhit.h` or `zhit.serve`. If so, only its `setup` can keep it from accepting connections.
+    /// Whether the server is known to use `zhit.h` or `zhit.serve`. If so, only its `setup` can keep it from accepting
+    /// connections.
     pub has_library: bool,
     /// The worker's interval and patience.
     pub timing: Timing,

@@ -1,7 +1,9 @@
-//! A slot's dialogue with its server during one Hit. Decides when a request ends and when the server counts as hung. Pure.
+//! A slot's dialogue with its server during one Hit. Decides when a request ends and when the server counts as hung.
+//! Pure.
 //!
-//! This machine decides, and a [`Line`] moves the bytes. The slot calls [`begin`](Dialogue::begin) for each request, then
-//! [`feed`](Dialogue::feed) for each of its pieces, and [`turn`](Dialogue::turn) after each call, event or deadline.
+//! This machine decides, and a [`Line`] moves the bytes. The slot calls [`begin`](Dialogue::begin) for each request,
+//! then [`feed`](Dialogue::feed) for each of its pieces, and [`turn`](Dialogue::turn) after each call, event or
+//! deadline.
 //!
 //! | phase | the server must | if it does not |
 //! |---|---|---|
@@ -12,9 +14,10 @@
 //! | `Retiring` | close the line within the grace | it counts as hung |
 //! | `Finished` | nothing | |
 //!
-//! A single request cannot be killed, so the server also counts as hung if a late reply or the end of a cancelled request is overdue by
-//! more than the grace period. A process that belongs to its Hit only has until shortly after the deadline. If the client
-//! [stopped](Dialogue::kill_unless_ended) the request, the process is killed but does not count as hung.
+//! A single request cannot be killed, so the server also counts as hung if a late reply or the end of a cancelled
+//! request is overdue by more than the grace period. A process that belongs to its Hit only has until shortly after the
+//! deadline. If the client [stopped](Dialogue::kill_unless_ended) the request, the process is killed but does not count
+//! as hung.
 
 pub mod first_request;
 mod request;
@@ -42,10 +45,11 @@ const HELD_PAUSE: Duration = Duration::from_millis(500);
 /// If a server crashes during an upload, the caller has this long to send the rest for the recording.
 pub const REST_WITHIN: Duration = Duration::from_secs(10);
 
-/// A [`Dialogue`]'s access to the server and its socket. Some queries take milliseconds, so the dialogue makes them only when needed.
+/// A [`Dialogue`]'s access to the server and its socket. Some queries take milliseconds, so the dialogue makes them
+/// only when needed.
 pub trait Line {
-    /// Writes part of a request. The line keeps a copy until the server has received something, in case the Hit must move to another
-    /// server.
+    /// Writes part of a request. The line keeps a copy until the server has received something, in case the Hit must
+    /// move to another server.
     fn write(&mut self, bytes: Bytes);
     /// Writes a frame immediately, without keeping a copy.
     fn write_now(&mut self, frame: Bytes);
@@ -55,8 +59,8 @@ pub trait Line {
     fn flush(&mut self);
     /// The number of bytes that have not been written to the socket yet.
     fn unwritten(&self) -> usize;
-    /// Reads the next frame, or at most `room` bytes of one. Returns `None` if nothing has arrived, there is no room, or this turn has read
-    /// enough.
+    /// Reads the next frame, or at most `room` bytes of one. Returns `None` if nothing has arrived, there is no room,
+    /// or this turn has read enough.
     fn next(&mut self, room: usize) -> Result<Option<Frame>, String>;
 
     /// Whether the server has closed the line.
@@ -72,8 +76,8 @@ pub trait Line {
 
     /// Whether the server is certain to have run nothing (rule O3). Call this after the server has closed the line.
     fn has_run_nothing(&self) -> bool;
-    /// Moves the Hit to another server, because this one ran nothing. `is_complete` says whether the first request is complete. Returns
-    /// true if the Hit continues, even if it is still waiting for a server.
+    /// Moves the Hit to another server, because this one ran nothing. `is_complete` says whether the first request is
+    /// complete. Returns true if the Hit continues, even if it is still waiting for a server.
     fn find_other_server(&mut self, now: Moment, is_complete: bool) -> bool;
     /// Prevents the Hit from moving to another server.
     fn stay_with_server(&mut self);
@@ -98,8 +102,8 @@ pub trait Line {
     fn method(&self) -> String;
     /// Builds a message from the server's name and what it did.
     fn describe(&self, done: impl Display) -> String;
-    /// Explains why the server closed the line. Returns `None` if the server is still exiting, because the worker will soon know its exit
-    /// status.
+    /// Explains why the server closed the line. Returns `None` if the server is still exiting, because the worker will
+    /// soon know its exit status.
     fn describe_loss(&mut self, now: Moment, when: &str) -> Option<String>;
 }
 
@@ -132,7 +136,8 @@ pub struct Dialogue {
     /// The last label sent to the server, or `None` before the first frame.
     label: Option<String>,
     late: Option<Late>,
-    /// The deadline by which the server must reply, resume reading, or close the line of a finished Hit. After that, it is considered hung.
+    /// The deadline by which the server must reply, resume reading, or close the line of a finished Hit. After that, it
+    /// is considered hung.
     give_up_at: Option<Moment>,
     /// Whether a debugger has delayed the end of the current request.
     is_overdue: bool,
@@ -213,8 +218,8 @@ impl Dialogue {
         self.is_overdue = false;
     }
 
-    /// Builds the frames that precede a request. Before the first request, these tell the server what the line is for. In a lasting Hit, each
-    /// caller sends its own label.
+    /// Builds the frames that precede a request. Before the first request, these tell the server what the line is for.
+    /// In a lasting Hit, each caller sends its own label.
     fn introduce(&mut self, asker: Asker<'_>, line: &impl Line) -> Option<Bytes> {
         if !matches!(self.phase, Phase::Idle) || self.framing != SocketFraming::Zhit {
             return None;
@@ -226,7 +231,8 @@ impl Dialogue {
         };
         // A server that runs elsewhere may be a listener, which refuses options that it does not know.
         let has_options = is_first && line.is_own_process();
-        // After a loan, the server already has its options and ignores these. They are needed only if the Hit moves to another server.
+        // After a loan, the server already has its options and ignores these. They are needed only if the Hit moves to
+        // another server.
         let options = has_options.then(|| frame::options_of_hit(slot, label));
         let is_new = match &self.label {
             Some(known) => known != label,
@@ -249,7 +255,8 @@ impl Dialogue {
         request.is_complete = end;
         request.recording_room = request.recording_room.saturating_sub(bytes.len() as u64);
         if self.framing == SocketFraming::Zhit {
-            // The options are sent along with the request, so that a server that has received nothing has not begun the Hit.
+            // The options are sent along with the request, so that a server that has received nothing has not begun the
+            // Hit.
             if let Some(options) = request.options.take() {
                 line.write(options);
             }
@@ -262,8 +269,8 @@ impl Dialogue {
         true
     }
 
-    /// Makes as much progress as possible, passing at most `room` bytes of the reply to `output`. Returns `Some` when the request or the
-    /// Hit ends.
+    /// Makes as much progress as possible, passing at most `room` bytes of the reply to `output`. Returns `Some` when
+    /// the request or the Hit ends.
     pub fn turn(
         &mut self,
         now: Moment,
@@ -307,7 +314,8 @@ impl Dialogue {
             // The server crashed while freeing the Hit's state, which the recording must show.
             (true, true) if self.recorded_bytes > 0 && line.has_process_ended() => line.describe_loss(now, ""),
             (true, true) => return Some(Next::Done),
-            // Nothing is lost if the line closes before the first request, because that request will go to another server.
+            // Nothing is lost if the line closes before the first request, because that request will go to another
+            // server.
             (true, false) if self.has_begun(line) => line.describe_loss(now, ""),
             _ => self.give_up_if_due(now, line),
         };
@@ -357,7 +365,8 @@ impl Dialogue {
 
     // Methods for cancelling a request and ending the Hit.
 
-    /// Cancels the request once the server has received all of it. A truncated request would force the server to end the Hit.
+    /// Cancels the request once the server has received all of it. A truncated request would force the server to end
+    /// the Hit.
     pub fn cancel_after_end(&mut self, now: Moment, line: &mut impl Line) {
         match &mut self.phase {
             Phase::Replying(request) if !request.is_complete && request.cancel == Cancel::No => {
@@ -368,7 +377,8 @@ impl Dialogue {
         }
     }
 
-    /// Kills the server's process unless the request ends by this time. Used when the client stops a request that it has cancelled.
+    /// Kills the server's process unless the request ends by this time. Used when the client stops a request that it
+    /// has cancelled.
     pub fn kill_unless_ended(&mut self, by: Moment, line: &impl Line) {
         if let Phase::Replying(request) = &mut self.phase
             && line.is_own_process()
@@ -413,8 +423,8 @@ impl Dialogue {
         self.give_up_at.get_or_insert(now + self.grace);
     }
 
-    /// Abandons the line and returns the reason if the server has not met its obligations within the grace period. Further requests do not
-    /// extend that period.
+    /// Abandons the line and returns the reason if the server has not met its obligations within the grace period.
+    /// Further requests do not extend that period.
     fn give_up_if_due(&mut self, now: Moment, line: &mut impl Line) -> Option<String> {
         if self.late.is_some() {
             self.give_up_at.get_or_insert(now + self.grace);
@@ -440,15 +450,16 @@ impl Dialogue {
         Some(with_report(text, report.as_deref()))
     }
 
-    /// If a debugger paused the server during an expired timeout of length `span`, returns the new deadline. The timeout is suspended while
-    /// the server is paused, and starts over when the debugger releases it.
+    /// If a debugger paused the server during an expired timeout of length `span`, returns the new deadline. The
+    /// timeout is suspended while the server is paused, and starts over when the debugger releases it.
     fn delay(&mut self, now: Moment, span: Duration, line: &impl Line) -> Option<Moment> {
         let at = line.held_at(now)? + span.max(HELD_PAUSE);
         self.is_overdue |= at > now;
         (at > now).then_some(at)
     }
 
-    /// Call this when the slot drops the line. If the server may still be running the Hit, returns the time by which it must have finished.
+    /// Call this when the slot drops the line. If the server may still be running the Hit, returns the time by which it
+    /// must have finished.
     pub fn busy_until(&self, now: Moment, line: &impl Line) -> Option<Moment> {
         let has_ended = line.is_closed() || matches!(self.phase, Phase::Finished);
         let is_busy = self.has_begun(line) && !has_ended && !self.is_cut_off;
@@ -517,14 +528,14 @@ impl Dialogue {
         matches!(self.phase, Phase::Resumed { .. })
     }
 
-    /// Whether the server is waiting for the caller, either for more of the request or for `room` for the reply. Returns `None` if no
-    /// request is running, or if it was cancelled.
+    /// Whether the server is waiting for the caller, either for more of the request or for `room` for the reply.
+    /// Returns `None` if no request is running, or if it was cancelled.
     ///
     /// A hung server may appear to be waiting. It is found out when it fails to end the request after the deadline.
     pub fn awaits_caller(&self, room: usize, line: &impl Line) -> Option<bool> {
         let request = self.wanted()?;
-        // A raw request may be complete although its stream is still open, and a raw server at an address need not close a line that was
-        // cut. Silence is then the only sign of a hang.
+        // A raw request may be complete although its stream is still open, and a raw server at an address need not
+        // close a line that was cut. Silence is then the only sign of a hang.
         let must_close = self.framing == SocketFraming::Zhit || line.is_own_process();
         let awaits_input = must_close && !request.is_complete && line.unwritten() == 0;
         Some(self.late.is_none() && (awaits_input || room == 0))

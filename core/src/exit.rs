@@ -10,7 +10,8 @@ pub enum Exit {
     HandlerFailed,
     /// The command line, the layout or the runtime directory cannot be used.
     Usage,
-    /// A check found a problem (`zhit ping --help` lists them), a broadcast matched no worker, or a worker or host did not answer.
+    /// A check found a problem (`zhit ping --help` lists them), a broadcast matched no worker, or a worker or host did
+    /// not answer.
     Incomplete,
     /// The client found no broker.
     NoBroker,
@@ -22,7 +23,8 @@ pub enum Exit {
     Refused,
     /// A deadline passed.
     Deadline,
-    /// Terminated by this signal. `main` kills the process with the same signal, because only that makes a shell break out of a loop.
+    /// Terminated by this signal. `main` kills the process with the same signal, because only that makes a shell break
+    /// out of a loop.
     Signal(u8),
     /// The exit code of the command that `client --hold` or `listen` ran.
     Command(u8),
@@ -32,7 +34,8 @@ pub enum Exit {
 const SIGNAL_BASE: u8 = 128;
 
 impl Exit {
-    /// All codes with their meaning, for help, man pages and docs/troubleshoot.md. Lines of `zhit --help` must fit 80 columns.
+    /// All codes with their meaning, for help, man pages and docs/troubleshoot.md. Lines of `zhit --help` must fit 80
+    /// columns.
     pub const TABLE: [(&'static str, &'static str); 10] = [
         ("0", "success"),
         ("1", "a request failed"),

@@ -1,7 +1,7 @@
 //! Decides when a worker's servers start and stop, and which of them receives new Hits. Pure.
 //!
-//! A server is a process that the worker starts, or an address that it connects to. The fleet has one *position* for each of
-//! `--processes`. This file chooses among the positions.
+//! A server is a process that the worker starts, or an address that it connects to. The fleet has one *position* for
+//! each of `--processes`. This file chooses among the positions.
 //!
 //! | module | decides |
 //! |---|---|
@@ -35,14 +35,15 @@ use self::versions::{Attempts, Version};
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
 
-/// Identifies one of a worker's servers. Within a position, newer servers have higher ids. A server that restarts after a failure keeps its
-/// id.
+/// Identifies one of a worker's servers. Within a position, newer servers have higher ids. A server that restarts after
+/// a failure keeps its id.
 pub type ServerId = u64;
 
 /// An action for the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Start the server, and find out whether it works. With `--preload`, a [`TemplateAction`] provides its process later.
+    /// Start the server, and find out whether it works. With `--preload`, a [`TemplateAction`] provides its process
+    /// later.
     Start(ServerId),
     /// End the Hits whose connections the server has not accepted. They have not begun.
     Refuse(ServerId),
@@ -86,7 +87,8 @@ pub enum Event {
     PlaceFreed,
     /// The server answered a broadcast, or no longer needs to.
     BroadcastEnded,
-    /// The process exited, or the address does not answer. This is news if the server failed so soon that the next start must wait.
+    /// The process exited, or the address does not answer. This is news if the server failed so soon that the next
+    /// start must wait.
     Failed,
     /// The server is running but unusable, and must be replaced.
     Hung,
@@ -94,11 +96,13 @@ pub enum Event {
     Silent,
     /// The server left one Hit open but still serves others. It is replaced once its successor works.
     StuckHit,
-    /// A debugger has paused the server. The server is replaced once its successor works, unless only one may run at a time.
+    /// A debugger has paused the server. The server is replaced once its successor works, unless only one may run at a
+    /// time.
     Held,
     /// The server was due to be stopped or killed, but a debugger is attached. It stops after the debugger detaches.
     Debugged,
-    /// The server is dedicated to one Hit and did not finish that Hit in time. The server is aborted, and its successor starts immediately.
+    /// The server is dedicated to one Hit and did not finish that Hit in time. The server is aborted, and its successor
+    /// starts immediately.
     Overdue,
     /// The server has reached its limit of Hits, or has grown too large.
     WornOut,
@@ -115,12 +119,14 @@ pub struct Policy {
     pub max_hits: Option<u32>,
     /// The old server ends before the new one starts (`--stop-first`).
     pub stops_first: bool,
-    /// Set if each process has a single slot, so that zhit may kill the process because of that slot's Hit (`--processes`).
+    /// Set if each process has a single slot, so that zhit may kill the process because of that slot's Hit
+    /// (`--processes`).
     pub belongs_to_hit: bool,
-    /// The time between SIGTERM and SIGKILL. With `stops_first`, running Hits also have this long to finish before SIGTERM.
+    /// The time between SIGTERM and SIGKILL. With `stops_first`, running Hits also have this long to finish before
+    /// SIGTERM.
     pub grace: Duration,
-    /// Set if the worker serves a Python `zhit.Pool` (`--kept`). Such users pass no flags and write no server, so messages give different
-    /// advice.
+    /// Set if the worker serves a Python `zhit.Pool` (`--kept`). Such users pass no flags and write no server, so
+    /// messages give different advice.
     pub has_keeper: bool,
     /// If `None`, all positions stay awake.
     pub shrinking: Option<Shrinking>,
@@ -147,14 +153,16 @@ pub struct Summary {
 #[derive(Debug)]
 pub struct Fleet {
     positions: Vec<Position>,
-    /// A stand-in for the first position, in which a new version is tried while all regular positions run the `fallback`.
+    /// A stand-in for the first position, in which a new version is tried while all regular positions run the
+    /// `fallback`.
     canary: Position,
     /// The canary's first server of the latest version.
     candidate: Option<ServerId>,
     latest: Version,
     /// The old version, while its template keeps serving during a trial.
     fallback: Option<Version>,
-    /// Each position's first server of the latest version, or `None` if it has not been renewed yet. Empty if no server is wanted.
+    /// Each position's first server of the latest version, or `None` if it has not been renewed yet. Empty if no server
+    /// is wanted.
     renewed: Vec<Option<ServerId>>,
     /// The position that was most recently allowed to upgrade, and its first server on that version.
     turn: Option<(usize, ServerId)>,
@@ -260,7 +268,8 @@ impl Fleet {
         is_news || gives_up
     }
 
-    /// Stops providing servers for new Hits. Running Hits finish, and Hits that are waiting for a starting server still get it.
+    /// Stops providing servers for new Hits. Running Hits finish, and Hits that are waiting for a starting server still
+    /// get it.
     pub fn drain(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.renewed.clear();
         self.fallback = None;
@@ -281,7 +290,8 @@ impl Fleet {
         self.all_mut().for_each(|position| position.leave(now, out));
     }
 
-    /// Sets the number of Hits that are over but still running in the server at an address. Each one still occupies a place.
+    /// Sets the number of Hits that are over but still running in the server at an address. Each one still occupies a
+    /// place.
     pub fn set_stuck(&mut self, hits: u32) {
         self.positions[0].stuck = hits;
     }
@@ -291,7 +301,8 @@ impl Fleet {
         self.all_mut().for_each(|position| position.hurry(now, grace));
     }
 
-    /// The least busy server with room for a Hit. If the Hit is moving, `left` is the server that it is moving away from.
+    /// The least busy server with room for a Hit. If the Hit is moving, `left` is the server that it is moving away
+    /// from.
     pub fn vacant(&self, left: Option<ServerId>) -> Option<ServerId> {
         // Beyond the minimum, fill the first positions completely so that the others can sleep.
         let shared = self.minimum().saturating_sub(1);
@@ -315,8 +326,8 @@ impl Fleet {
         Some(id)
     }
 
-    /// Begins a broadcast and returns the servers that must answer it, which are all those that have started. They keep running until the
-    /// [end](Event::BroadcastEnded) of the broadcast, even if their last Hit ends earlier.
+    /// Begins a broadcast and returns the servers that must answer it, which are all those that have started. They keep
+    /// running until the [end](Event::BroadcastEnded) of the broadcast, even if their last Hit ends earlier.
     pub fn begin_broadcast(&mut self) -> Vec<ServerId> {
         self.all_mut().flat_map(Position::begin_broadcast).collect()
     }
@@ -352,8 +363,8 @@ impl Fleet {
         self.all().flat_map(Position::summaries)
     }
 
-    /// Runs whatever is due; an early or repeated call changes nothing. With templates, call this after every event that starts or ends a
-    /// process.
+    /// Runs whatever is due; an early or repeated call changes nothing. With templates, call this after every event
+    /// that starts or ends a process.
     pub fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.follow_demand(now, out);
         self.go_on_renewing(now, out);

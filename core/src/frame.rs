@@ -21,8 +21,8 @@ const STOP: u8 = b'S';
 /// `F`: the request failed.
 pub const FAILED: u8 = b'F';
 const PROGRESS: u8 = b'P';
-/// The type of a connection's optional first frame, which contains one `key=value` option per line. The listener reads this frame
-/// (`src/listener/greeting.rs`).
+/// The type of a connection's optional first frame, which contains one `key=value` option per line. The listener reads
+/// this frame (`src/listener/greeting.rs`).
 pub const OPTIONS: u8 = b'H';
 /// The type of the frame that tells a server the label of the caller whose requests follow.
 pub const LABEL: u8 = b'N';
@@ -71,7 +71,8 @@ pub enum Frame {
     Key(String),
     /// `X`: the Hit is over.
     Over(Over),
-    /// `L`: the server returns a lent connection. The payload is one byte for the phase, followed by the bytes that the server did not use.
+    /// `L`: the server returns a lent connection. The payload is one byte for the phase, followed by the bytes that the
+    /// server did not use.
     GivenBack(Bytes),
 }
 
@@ -158,7 +159,8 @@ impl Decoder {
         matches!(self.0, State::Head(_, 0))
     }
 
-    /// Takes the next frame or piece of a body from `input`, or returns `None` if more bytes are needed. Skips frames of unknown types.
+    /// Takes the next frame or piece of a body from `input`, or returns `None` if more bytes are needed. Skips frames
+    /// of unknown types.
     ///
     /// # Errors
     /// Explains why the bytes are not a valid frame. The rest of the input is then unreadable too.
@@ -239,9 +241,9 @@ pub fn is_one_method(bytes: &[u8]) -> bool {
     matches!(bytes, [METHOD, 0, 0, 0, length, name @ ..] if name.len() == usize::from(*length))
 }
 
-/// Checks whether `count` bytes form exactly one request. Returns `Less` if they are only the beginning of a request, and `Greater` if more
-/// data follows the request or they are not a request at all. `first` is a prefix of those bytes; if the prefix does not show where the
-/// request ends, the request may be complete.
+/// Checks whether `count` bytes form exactly one request. Returns `Less` if they are only the beginning of a request,
+/// and `Greater` if more data follows the request or they are not a request at all. `first` is a prefix of those bytes;
+/// if the prefix does not show where the request ends, the request may be complete.
 pub fn compare_with_request(first: &[u8], count: usize) -> Ordering {
     let mut end = 0;
     while let Some(&kind) = first.get(end) {

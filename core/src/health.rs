@@ -170,7 +170,8 @@ impl Health {
         }
     }
 
-    /// How long the broker should wait between two Hits while healthy workers have room; `None` without a [setback](Self::setback).
+    /// How long the broker should wait between two Hits while healthy workers have room; `None` without a
+    /// [setback](Self::setback).
     pub fn test_hit_pause(&self) -> Option<Duration> {
         self.test_hits.pause()
     }

@@ -1,7 +1,8 @@
 //! Which hosts serve which pools, for a listener on a machine without a broker (rule Q3). Pure.
 //!
-//! The listener polls each host itself, so that callers do not have to discover that a host is gone. A host counts as serving from its
-//! first answer until it stops reporting the pool, loses its connection, or leaves a query unanswered for an interval.
+//! The listener polls each host itself, so that callers do not have to discover that a host is gone. A host counts as
+//! serving from its first answer until it stops reporting the pool, loses its connection, or leaves a query unanswered
+//! for an interval.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,16 +1,16 @@
 //! Decides when a slot takes a lent connection back. Pure.
 //!
-//! The server's thread and the slot share a [`Word`]. Each changes it only if the other one has not done so meanwhile. The
-//! thread moves from `Lent` to `Idle`, and for each request to `Read`, `Run`, `Write` and `Idle`. If something unusual
-//! happens, one side ends the loan:
+//! The server's thread and the slot share a [`Word`]. Each changes it only if the other one has not done so meanwhile.
+//! The thread moves from `Lent` to `Idle`, and for each request to `Read`, `Run`, `Write` and `Idle`. If something
+//! unusual happens, one side ends the loan:
 //!
 //! | phase | the slot takes the connection | then the Hit |
 //! |---|---|---|
 //! | `Lent`, `Run` | `Back` | continues through the worker |
 //! | `Idle`, `Read`, `Write` | `Over`, because the thread may have read bytes, or written some | ends |
 //!
-//! The thread can give the connection back in any phase (`Given`), along with the bytes that it has not used. When the client has no more
-//! requests, the thread sets `Over` itself.
+//! The thread can give the connection back in any phase (`Given`), along with the bytes that it has not used. When the
+//! client has no more requests, the thread sets `Over` itself.
 //!
 //! [`Lender`] watches a loan, and [`LoanEnd`] determines the consequences of its end.
 
@@ -21,8 +21,8 @@ use crate::protocol::Moment;
 /// The slot checks the loan at least this often.
 pub const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// After a deadline, a thread has this long to write a frame or return its unused bytes. The slot checks frequently in the meantime,
-/// because a busy thread is rarely in any other phase.
+/// After a deadline, a thread has this long to write a frame or return its unused bytes. The slot checks frequently in
+/// the meantime, because a busy thread is rarely in any other phase.
 const WRITE_MAX: Duration = Duration::from_millis(100);
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
@@ -38,7 +38,8 @@ pub enum Phase {
     Over,
     /// The server's thread may take the connection.
     Lent,
-    /// The thread is waiting to read a request. The request number in the word is the last one answered, or 0 if there was none.
+    /// The thread is waiting to read a request. The request number in the word is the last one answered, or 0 if there
+    /// was none.
     Idle,
     /// The thread is reading the rest of the request.
     Read,
@@ -122,8 +123,8 @@ pub enum Cause {
     Late,
     /// The client has sent no request for too long.
     Idle,
-    /// The Hit can only continue through the worker, or the worker needs the connection. Also used if the deadline is near and the thread
-    /// has not taken the connection.
+    /// The Hit can only continue through the worker, or the worker needs the connection. Also used if the deadline is
+    /// near and the thread has not taken the connection.
     Needed,
     /// The server corrupted the shared memory, so any request may have run.
     Damage,
@@ -151,7 +152,8 @@ pub enum Begun {
     Whole,
 }
 
-/// The end of a loan. The Hit either [continues](Self::goes_on), is [ended by its caller](Self::has_caller_left), or is lost.
+/// The end of a loan. The Hit either [continues](Self::goes_on), is [ended by its caller](Self::has_caller_left), or is
+/// lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LoanEnd {
     /// Why the loan ended.
@@ -202,7 +204,8 @@ impl LoanEnd {
         if self.goes_on() { Phase::Back } else { Phase::Over }
     }
 
-    /// If the slot must end the Hit immediately, even though the server may still be using the connection, describes what the server did.
+    /// If the slot must end the Hit immediately, even though the server may still be using the connection, describes
+    /// what the server did.
     pub fn why_lost(self) -> Option<&'static str> {
         match self.cause {
             _ if self.goes_on() || self.has_caller_left() => None,
@@ -247,11 +250,11 @@ pub struct View {
     pub has_line_ended: bool,
     /// Whether the client has closed its connection.
     pub has_client_left: bool,
-    /// Whether the client has sent bytes that are still unread. Between requests, this is also set if the server's process is suspended,
-    /// because the server may have read some bytes just before.
+    /// Whether the client has sent bytes that are still unread. Between requests, this is also set if the server's
+    /// process is suspended, because the server may have read some bytes just before.
     pub has_unread: bool,
-    /// Whether only the worker can continue, because the client sent something after its request or a debugger holds the server during a
-    /// call.
+    /// Whether only the worker can continue, because the client sent something after its request or a debugger holds
+    /// the server during a call.
     pub needs_worker: bool,
     /// In `Lent`, whether the client has yet to send some or all of its first request.
     pub is_incomplete: bool,
@@ -268,8 +271,8 @@ pub struct Lender {
     active_at: Moment,
     /// When the server last sent something, or `None` if that has already been reported.
     output_at: Option<Moment>,
-    /// When the thread became overdue with a read, or with a write after a deadline. In `Lent`, when the client's first request began to
-    /// wait.
+    /// When the thread became overdue with a read, or with a write after a deadline. In `Lent`, when the client's first
+    /// request began to wait.
     stuck_since: Option<Moment>,
     /// When the client closed its connection.
     left_at: Option<Moment>,
@@ -370,7 +373,8 @@ impl Lender {
         self.since
     }
 
-    /// Whether this word is a valid successor to the last one. A faulty server can write anything into the shared memory.
+    /// Whether this word is a valid successor to the last one. A faulty server can write anything into the shared
+    /// memory.
     pub fn is_possible(&self, word: Word) -> bool {
         let is_old = word.phase == Phase::Back
             || (word.phase == Phase::Lent && (self.word.phase != Phase::Lent || word.request > 0));
@@ -432,12 +436,12 @@ impl Lender {
         }
         let passed = |since: Moment, limit: Option<Duration>| limit.is_some_and(|limit| now.since(since) >= limit);
         if word.phase == Phase::Lent && view.has_unread {
-            // While the server is still preparing, the request stays unread in the client's connection, so it can still move to another
-            // server.
+            // While the server is still preparing, the request stays unread in the client's connection, so it can still
+            // move to another server.
             self.stuck_since.get_or_insert(now);
         }
-        // Only the worker can fail the request at its deadline. The worker must have read the whole request by then, or the entire Hit
-        // would be lost.
+        // Only the worker can fail the request at its deadline. The worker must have read the whole request by then, or
+        // the entire Hit would be lost.
         let is_late_soon = |at| self.is_late(now + self.look_every(), at);
         let needs_worker = view.needs_worker || self.asked_at().is_some_and(is_late_soon);
         match word.phase {

@@ -1,7 +1,8 @@
 //! The decision logic of zhit: its protocol and its state machines.
 //!
-//! A machine takes the time and an event, and returns actions. Nothing here reads a clock, a file or a socket, so tests and simulators run
-//! the same code as the program. Each module uses only the modules below it in this list (`tests/repository/modules.rs`).
+//! A machine takes the time and an event, and returns actions. Nothing here reads a clock, a file or a socket, so tests
+//! and simulators run the same code as the program. Each module uses only the modules below it in this list
+//! (`tests/repository/modules.rs`).
 
 pub mod health;
 pub mod host_watch;

@@ -1,7 +1,7 @@
 //! Tracks a caller after the listener has passed its connection to a slot.
 //!
-//! The slot serves the caller. The listener counts the Hit until it ends, and keeps a copy of the connection for as long as it may have to
-//! step in: until the first request begins, or to the end if the caller has a `--timeout`.
+//! The slot serves the caller. The listener counts the Hit until it ends, and keeps a copy of the connection for as
+//! long as it may have to step in: until the first request begins, or to the end if the caller has a `--timeout`.
 //!
 //! | event | *offered*: the broker may not know the Hit | *leased* | *orphaned*: the broker has reported the worker's death |
 //! |---|---|---|---|
@@ -12,12 +12,13 @@
 //! | worker stopped | time out | time out | time out |
 //! | tick, after an interval | *leased* and ask, if the slot's loop has run | ask | end |
 //!
-//! A caller *can move* to another slot if its first request has not begun, it is still connected, and the listener can tell when the worker
-//! and all its servers are dead. The listener asks again on every tick, because a new broker does not know who is waiting for the Hit to
-//! end.
+//! A caller *can move* to another slot if its first request has not begun, it is still connected, and the listener can
+//! tell when the worker and all its servers are dead. The listener asks again on every tick, because a new broker does
+//! not know who is waiting for the Hit to end.
 //!
-//! A query about an offered Hit can reach the broker before the slot's own report does, or before the broker has read a dead worker's state
-//! file. If the broker does not know such a Hit, the caller is therefore *in doubt*, and the slot's record decides on the next tick.
+//! A query about an offered Hit can reach the broker before the slot's own report does, or before the broker has read a
+//! dead worker's state file. If the broker does not know such a Hit, the caller is therefore *in doubt*, and the slot's
+//! record decides on the next tick.
 
 use std::time::Duration;
 
@@ -47,7 +48,8 @@ pub enum Event<'a> {
     },
     /// An interval has passed.
     Tick {
-        /// Whether the slot's loop has run since it received the connection. Until then, the broker does not know an offered Hit.
+        /// Whether the slot's loop has run since it received the connection. Until then, the broker does not know an
+        /// offered Hit.
         has_turned: bool,
     },
 }
@@ -96,7 +98,8 @@ pub struct SlotRecord {
 enum State {
     Offered,
     Leased,
-    /// The broker does not know this offered Hit. Either it has not heard of the Hit yet, or it has already forgotten it.
+    /// The broker does not know this offered Hit. Either it has not heard of the Hit yet, or it has already forgotten
+    /// it.
     InDoubt,
     /// The broker can notice a worker's death before the listener does, and before the worker's servers exit.
     Orphaned {
@@ -123,16 +126,16 @@ pub struct PassedConnection {
     state: State,
 }
 
-/// Whether this CLOSED can arrive before the listener has noticed that the caller can move. If so, first deliver [`Event::HandedBack`] and
-/// [`Event::WorkerEnded`], if they are due.
+/// Whether this CLOSED can arrive before the listener has noticed that the caller can move. If so, first deliver
+/// [`Event::HandedBack`] and [`Event::WorkerEnded`], if they are due.
 pub fn may_overtake(closed: &Closed) -> bool {
     // An answer to `Action::Ask` has no attach number, and may not know how many requests were started.
     closed.started == 0 || closed.reason == ClosedReason::WorkerDied || closed.attach == Attach(0)
 }
 
 impl PassedConnection {
-    /// Starts tracking a connection that was passed to the sender of `opened`. `watched` is that slot's worker, if the listener can detect
-    /// its death.
+    /// Starts tracking a connection that was passed to the sender of `opened`. `watched` is that slot's worker, if the
+    /// listener can detect its death.
     pub fn new(
         now: Moment,
         opened: &Opened,
@@ -171,8 +174,8 @@ impl PassedConnection {
         self.watched
     }
 
-    /// Whether the listener still needs its copy of the connection. While the copy is open, the client cannot notice that the worker has
-    /// died.
+    /// Whether the listener still needs its copy of the connection. While the copy is open, the client cannot notice
+    /// that the worker has died.
     pub const fn keeps_copy(&self) -> bool {
         self.keeps_copy
     }
@@ -196,7 +199,8 @@ impl PassedConnection {
         self.silence_max.is_some_and(|most| now.since(since) >= most)
     }
 
-    /// Derives this interval's event. `was_stopped` means that the listener itself was not running, so it must not judge others (rule A3).
+    /// Derives this interval's event. `was_stopped` means that the listener itself was not running, so it must not
+    /// judge others (rule A3).
     pub fn event_of_tick(&self, now: Moment, records: &[SlotRecord], was_stopped: bool) -> Event<'static> {
         let is_it = |record: &&SlotRecord| {
             SlotId::new(record.worker.worker, record.number) == self.slot
@@ -225,15 +229,16 @@ impl PassedConnection {
             Some(started) if is_silent && started != SEQ_UNKNOWN && !was_stopped => Event::WorkerStopped {
                 has_started: started > 0,
             },
-            // For a watched worker, `Event::WorkerEnded` follows once its servers are dead too. The listener must keep the caller until
-            // then.
+            // For a watched worker, `Event::WorkerEnded` follows once its servers are dead too. The listener must keep
+            // the caller until then.
             _ => Event::Tick {
                 has_turned: (record.has_ended && self.watched.is_none()) || record.turned_at > self.passed_at,
             },
         }
     }
 
-    /// Handles an event. Calls `look` only while it [keeps the copy](Self::keeps_copy), and never for a Hit that ends normally.
+    /// Handles an event. Calls `look` only while it [keeps the copy](Self::keeps_copy), and never for a Hit that ends
+    /// normally.
     pub fn on_event(&mut self, now: Moment, event: Event<'_>, look: impl Fn() -> Look) -> Option<Action> {
         match event {
             Event::SlotEnded => Some(Action::End(None)),
@@ -289,8 +294,9 @@ impl PassedConnection {
     fn end(&self, closed: &Closed, look: impl Fn() -> Look) -> Action {
         let is_loss = match closed.reason {
             ClosedReason::Done | ClosedReason::Unknown | ClosedReason::Superseded | ClosedReason::HolderGone => false,
-            // A client that left before its worker died has lost nothing. For any other reason, the slot already knows whether the client
-            // had left, and a client that is gone now may have left only because it received the error.
+            // A client that left before its worker died has lost nothing. For any other reason, the slot already knows
+            // whether the client had left, and a client that is gone now may have left only because it received the
+            // error.
             ClosedReason::WorkerDied if self.keeps_copy && look().has_left => false,
             // With `raw`, a server ends its reply by closing the connection.
             _ => self.framing != SocketFraming::Raw || closed.answered == 0,

@@ -19,8 +19,8 @@ pub enum AccessRole {
     Host,
 }
 
-/// Commands that a broker accepts from other hosts, each with the lowest role that may send it, and its purpose. Messages that share a
-/// command share its permission, because a broker checks a relayed message by its head alone.
+/// Commands that a broker accepts from other hosts, each with the lowest role that may send it, and its purpose.
+/// Messages that share a command share its permission, because a broker checks a relayed message by its head alone.
 pub const TABLE: [(Command, AccessRole, &str); 17] = [
     (Command::Open, AccessRole::Client, "lease a slot"),
     (Command::Withdraw, AccessRole::Client, "withdraw that request"),

@@ -3,8 +3,8 @@
 //! This module is pure: it reads no clock, file or socket. Time comes in as a [`Moment`], and bytes as
 //! [`bytes::Bytes`]. Invalid input from a peer returns an error, and never causes a panic.
 //!
-//! Start with the table in [`message`], then read [`stream`]. `docs/how-it-works.md` links to the rules that comments cite by number, such
-//! as O4. Tests use [`mutation`] to switch off one rule at a time.
+//! Start with the table in [`message`], then read [`stream`]. `docs/how-it-works.md` links to the rules that comments
+//! cite by number, such as O4. Tests use [`mutation`] to switch off one rule at a time.
 
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 

@@ -1,8 +1,8 @@
 //! Chooses the *relay*: the broker through which a command reaches the cluster. Pure.
 //!
-//! A command prefers its own host's broker. Without one, it dials the hosts that the user named, and then the others. If the host that it
-//! dials does not accept the connection promptly, it makes a plain TCP *connection attempt* to all hosts at once, so that it need not wait for
-//! dead hosts one after another.
+//! A command prefers its own host's broker. Without one, it dials the hosts that the user named, and then the others.
+//! If the host that it dials does not accept the connection promptly, it makes a plain TCP *connection attempt* to all
+//! hosts at once, so that it need not wait for dead hosts one after another.
 
 mod watch;
 
@@ -12,10 +12,12 @@ use std::time::Duration;
 pub use self::watch::{Presence, RelayStep, RelayWatch};
 use crate::protocol::Moment;
 
-/// How long a host has to accept the connection before the others are tried. Within a continent, a round trip is shorter.
+/// How long a host has to accept the connection before the others are tried. Within a continent, a round trip is
+/// shorter.
 pub const HEAD_START: Duration = Duration::from_millis(150);
 
-/// How long the result of a connection attempt is trusted. A command that keeps waiting then tries again, because the host may have started.
+/// How long the result of a connection attempt is trusted. A command that keeps waiting then tries again, because the
+/// host may have started.
 const RESULT_LIFETIME: Duration = Duration::from_secs(2);
 
 /// The other hosts in name order, starting after this one, so that hosts do not all fall back to the same one.
@@ -82,8 +84,8 @@ impl RelayChoice {
         }
     }
 
-    /// Returns up to `room` hosts to try now. Call this while the dialled host has not accepted the connection, which was begun at
-    /// `dialled_at`.
+    /// Returns up to `room` hosts to try now. Call this while the dialled host has not accepted the connection, which
+    /// was begun at `dialled_at`.
     pub fn begin_attempts<T>(
         &mut self,
         now: Moment,
@@ -124,7 +126,8 @@ impl RelayChoice {
             .retain(|_, attempt| !matches!(attempt, ConnectionAttempt::Running));
     }
 
-    /// Whether this host is down although another one is up. If all are down, the dialled host is as good as any to wait for.
+    /// Whether this host is down although another one is up. If all are down, the dialled host is as good as any to
+    /// wait for.
     pub fn should_skip(&self, now: Moment, host: &str) -> bool {
         self.accepts(now, host) == Some(false)
             && self.attempts.keys().any(|other| self.accepts(now, other) == Some(true))

@@ -3,9 +3,9 @@
 //! It opens the Hit, sends requests and receives replies. If the broker dies, it resumes the Hit. At the end, it knows
 //! which requests were answered, which may have run, and which never ran.
 //!
-//! The machine is pure: the code that drives it sends the returned messages and reads the clock. `phase.rs` defines the phases,
-//! `exchange.rs` holds the requests and replies, `inbound.rs` handles received messages, and `outbound.rs` builds outgoing ones.
-//! `leaving.rs` gives up on a host or slot, and `closing.rs` ends another client's Hit.
+//! The machine is pure: the code that drives it sends the returned messages and reads the clock. `phase.rs` defines the
+//! phases, `exchange.rs` holds the requests and replies, `inbound.rs` handles received messages, and `outbound.rs`
+//! builds outgoing ones. `leaving.rs` gives up on a host or slot, and `closing.rs` ends another client's Hit.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -64,15 +64,16 @@ pub struct Config {
     pub trace: TraceId,
     /// Identifies a listener's TCP client, such as `web1 at 10.0.0.5`. Empty for other clients.
     pub origin: String,
-    /// How long to wait for a slot. `None` waits indefinitely, or for [`WAIT`](crate::protocol::limits::WAIT) if there is no broker or the
-    /// pool has no worker.
+    /// How long to wait for a slot. `None` waits indefinitely, or for [`WAIT`](crate::protocol::limits::WAIT) if there
+    /// is no broker or the pool has no worker.
     pub wait: Option<Duration>,
-    /// How long to wait while the pool has no running server and one is waking up. `wait` restarts afterwards. If `None`, only `wait`
-    /// applies.
+    /// How long to wait while the pool has no running server and one is waking up. `wait` restarts afterwards. If
+    /// `None`, only `wait` applies.
     pub start_wait: Option<Duration>,
     /// How long the Hit survives if the client is silent.
     pub ttl: Duration,
-    /// The deadline of each request, which the slot should enforce. If it does not, the client gives up one interval later.
+    /// The deadline of each request, which the slot should enforce. If it does not, the client gives up one interval
+    /// later.
     pub timeout: Option<Duration>,
     /// The time between heartbeats.
     pub interval: Duration,
@@ -88,7 +89,8 @@ pub struct Config {
     pub hosts: Hosts,
     /// The maximum number of reply bytes that this process buffers.
     pub replies_max: u64,
-    /// Whether this process is a listener that can pass its client's connection to the slot. If so, the slot also sends it OPENED directly.
+    /// Whether this process is a listener that can pass its client's connection to the slot. If so, the slot also sends
+    /// it OPENED directly.
     pub is_listener: bool,
     /// The random number of this listener, if the caller can take an offer (rule O7); otherwise 0.
     pub listener: u64,
@@ -134,7 +136,8 @@ pub enum Leave {
     Close,
     /// The Hit waits for another client, up to its ttl.
     Detach,
-    /// Like `Detach`, even if this client [abandons](Session::abandon) the Hit, because another client already knows its key.
+    /// Like `Detach`, even if this client [abandons](Session::abandon) the Hit, because another client already knows
+    /// its key.
     Keep,
     /// This client keeps the Hit for other clients, until it [abandons](Session::abandon) the Hit.
     Hold,
@@ -197,9 +200,12 @@ impl Config {
 /// 1. Begin with [`open`](Self::open) for a new Hit, or with [`attach`](Self::attach) for the Hit of an earlier client.
 /// 2. Repeat until there is an [`outcome`](Self::outcome):
 ///    1. Pass on what has happened: [`on_message`](Self::on_message) for each message, and [`on_tick`](Self::on_tick).
-///    2. Take the replies with [`next_reply`](Self::next_reply), and report with [`consumed`](Self::consumed) what their reader received.
-///    3. [`write`](Self::write) requests while there is [`room`](Self::room). After the last one, call [`complete`](Self::complete).
-///    4. Call [`flush`](Self::flush), and send the messages in the outbox. Return to [`on_no_route`](Self::on_no_route) what you cannot send.
+///    2. Take the replies with [`next_reply`](Self::next_reply), and report with [`consumed`](Self::consumed) what
+///       their reader received.
+///    3. [`write`](Self::write) requests while there is [`room`](Self::room). After the last one, call
+///       [`complete`](Self::complete).
+///    4. Call [`flush`](Self::flush), and send the messages in the outbox. Return to [`on_no_route`](Self::on_no_route)
+///       what you cannot send.
 ///    5. Wait for a message or for input, at most until [`next_deadline`](Self::next_deadline).
 /// 3. [`ledger`](Self::ledger) says which requests ran, and [`describe`] puts that into words. To stop earlier, call
 ///    [`abandon`](Self::abandon), and send the outbox.
@@ -285,13 +291,15 @@ impl Session {
         let mut session = Self::open(now, key, config);
         session.attach = Attach(2);
         session.client = client;
-        // The slot's answer contains the number of this client's first request. Nothing may be written before it arrives.
+        // The slot's answer contains the number of this client's first request. Nothing may be written before it
+        // arrives.
         session.exchange = Exchange::new(1, 0, session.config.replies_max);
         session
     }
 
-    /// Continues a Hit in the thread of its slot, which has answered `opened`. The client's connection was passed to that
-    /// thread, so there is no broker in between. The server may have answered earlier requests of this client itself.
+    /// Continues a Hit in the thread of its slot, which has answered `opened`. The client's connection was passed to
+    /// that thread, so there is no broker in between. The server may have answered earlier requests of this client
+    /// itself.
     pub fn in_slot_thread(now: Moment, opened: &Opened, config: Config) -> Self {
         let ttl = Duration::from_millis(opened.ttl_ms.into());
         let mut session = Self::open(now, opened.hit, Config { ttl, ..config });
@@ -311,14 +319,14 @@ impl Session {
         session
     }
 
-    /// Credits the time spent waiting for an earlier slot, so that the client keeps its place in the queue. Call this before the first
-    /// message.
+    /// Credits the time spent waiting for an earlier slot, so that the client keeps its place in the queue. Call this
+    /// before the first message.
     pub fn add_earlier_wait(&mut self, now: Moment, waited: Duration) {
         self.phase = Phase::Asking(Asking::new(now, waited));
     }
 
-    /// Records that the client is waiting in its listener's backlog, which counts as time in a queue. The client joins the broker's queue
-    /// with its first OPEN, because the broker resumes leasing slots right after a recall.
+    /// Records that the client is waiting in its listener's backlog, which counts as time in a queue. The client joins
+    /// the broker's queue with its first OPEN, because the broker resumes leasing slots right after a recall.
     pub const fn on_backlog(&mut self) {
         self.selector.joins_queue = true;
         if let Phase::Asking(asking) = &mut self.phase {
@@ -349,8 +357,8 @@ impl Session {
         self.key
     }
 
-    /// How the Hit ended, or `None` if it has not. Once there is an outcome, the machine neither sends nor accepts messages, but there may
-    /// still be replies to read.
+    /// How the Hit ended, or `None` if it has not. Once there is an outcome, the machine neither sends nor accepts
+    /// messages, but there may still be replies to read.
     pub const fn outcome(&self) -> Option<&Outcome> {
         match &self.phase {
             Phase::Ended { outcome, .. } => Some(outcome),
@@ -478,8 +486,8 @@ impl Session {
         !self.is_opener() && !self.config.counts_from_one
     }
 
-    /// Records that the user did not receive the Hit's key. If this client opened the Hit, no other client can continue it, so the Hit ends
-    /// when this client does.
+    /// Records that the user did not receive the Hit's key. If this client opened the Hit, no other client can continue
+    /// it, so the Hit ends when this client does.
     pub const fn on_key_missed(&mut self) {
         if self.is_opener() {
             self.config.leave = Leave::Close;
@@ -500,8 +508,8 @@ impl Session {
         self.send_at = now;
     }
 
-    /// Whether the client could use hosts that have joined since it started. This is not the case while a broker may have its OPEN (rule
-    /// O6).
+    /// Whether the client could use hosts that have joined since it started. This is not the case while a broker may
+    /// have its OPEN (rule O6).
     pub fn wants_hosts(&self) -> bool {
         self.config.hosts.may_join && self.wait_reason().is_some() && self.sent().is_none()
     }
@@ -519,8 +527,8 @@ impl Session {
         }
     }
 
-    /// Sets the hosts that answer the client's listener and serve the pool. If the client is waiting at a host that has dropped out, it
-    /// leaves, provided that rule O6 allows it.
+    /// Sets the hosts that answer the client's listener and serve the pool. If the client is waiting at a host that has
+    /// dropped out, it leaves, provided that rule O6 allows it.
     pub fn on_serving<'a>(&mut self, now: Moment, hosts: impl IntoIterator<Item = &'a String>) {
         let serving = if is_off(Rule::UnwatchedHosts) {
             BTreeSet::new()
@@ -538,9 +546,9 @@ impl Session {
         if awaits_answer { self.host() } else { None }
     }
 
-    /// Restarts the clocks if this process was suspended, so that it does not blame others for the silence (rule A3). A running client
-    /// calls this at least once per interval, so a gap of two intervals indicates a suspension. The user's `--wait` and `--timeout` keep
-    /// running.
+    /// Restarts the clocks if this process was suspended, so that it does not blame others for the silence (rule A3). A
+    /// running client calls this at least once per interval, so a gap of two intervals indicates a suspension. The
+    /// user's `--wait` and `--timeout` keep running.
     fn check_clock(&mut self, now: Moment) {
         if self.outcome().is_some() {
             return;
@@ -567,8 +575,8 @@ impl Session {
         }
     }
 
-    /// Handles a message that could not be sent because its route has no connection. If the broker of an open Hit has died, the machine
-    /// resumes the Hit through the next broker.
+    /// Handles a message that could not be sent because its route has no connection. If the broker of an open Hit has
+    /// died, the machine resumes the Hit through the next broker.
     pub fn on_no_route(&mut self, now: Moment, route: Route, message: &Message, out: &mut Outbox) {
         self.check_clock(now);
         if route == Route::Direct {
@@ -606,7 +614,8 @@ impl Session {
             Phase::Asking(asking) if asking.step == Step::Waiting => asking.step = Step::Opening,
             Phase::Open(hit) if !hit.is_resuming => {
                 hit.is_resuming = true;
-                // The client has not asked the broker until now, so give the broker a full interval to answer, even if the ttl is short.
+                // The client has not asked the broker until now, so give the broker a full interval to answer, even if
+                // the ttl is short.
                 let asks_at = (now + self.config.interval).before(self.config.ttl);
                 self.silent_since = hit.last_message_at.max(asks_at);
             }
@@ -615,8 +624,8 @@ impl Session {
         self.send_at = now;
     }
 
-    /// Handles a prolonged failure to connect to the broker of [`host`](Self::host). The client asks another host, unless this one may be
-    /// running its request (rule O6).
+    /// Handles a prolonged failure to connect to the broker of [`host`](Self::host). The client asks another host,
+    /// unless this one may be running its request (rule O6).
     pub fn on_unreachable(&mut self, now: Moment, out: &mut Outbox) {
         if self.phase.step() != Some(Step::Withdrawing) {
             self.leave_host(now);
@@ -737,8 +746,8 @@ impl Session {
         self.flush(now, out);
     }
 
-    /// How long a broker may take to answer OPEN. If there is a third host to try, the limit must leave enough of `--wait` to ask that host
-    /// too.
+    /// How long a broker may take to answer OPEN. If there is a third host to try, the limit must leave enough of
+    /// `--wait` to ask that host too.
     fn answer_within(&self) -> Duration {
         let interval = self.config.interval;
         match self.config.wait {

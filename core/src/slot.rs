@@ -1,4 +1,5 @@
-//! The state machine of a slot. The slot's thread feeds it messages and handler events, and performs the [`Action`]s that it returns.
+//! The state machine of a slot. The slot's thread feeds it messages and handler events, and performs the [`Action`]s
+//! that it returns.
 //!
 //! A slot serves one [`Hit`] at a time. See "Hits" in core/src/slot/README.md.
 
@@ -25,7 +26,8 @@ pub use hit::{End, Hit, Next, PassedClient, Reply, Resume, Running};
 pub use offering::Offering;
 use registration::Registration;
 
-/// The maximum time for which the broker may believe that a slot is idle after a client took the slot's offer. Most such Hits end sooner.
+/// The maximum time for which the broker may believe that a slot is idle after a client took the slot's offer. Most
+/// such Hits end sooner.
 const UNKNOWN_TO_BROKER_MAX: Duration = Duration::from_millis(5);
 
 /// The same limit for a caller that had to wait. Its listener reports the busy slots in the meantime.
@@ -49,8 +51,8 @@ pub enum Action {
     /// Write this step into the worker's state file before the next action. After [`Step::Ended`], remove the Hit's
     /// scratch directory.
     Record(Step),
-    /// The Hit ended before its listener passed the client's connection. Return the connection if it has arrived, and make later attempts
-    /// by the listener fail. Both must happen before the next action, which reports the end.
+    /// The Hit ended before its listener passed the client's connection. Return the connection if it has arrived, and
+    /// make later attempts by the listener fail. Both must happen before the next action, which reports the end.
     TurnAway,
     /// Start the handler for this request. [`Hit::next_input`] returns its input.
     Start {
@@ -59,9 +61,11 @@ pub enum Action {
         /// The request's time limit, counted from now.
         timeout: Option<Duration>,
     },
-    /// End the running request: send SIGTERM to the handler, and SIGKILL after the grace period. Then call [`Hit::on_end`].
+    /// End the running request: send SIGTERM to the handler, and SIGKILL after the grace period. Then call
+    /// [`Hit::on_end`].
     Stop,
-    /// The Hit is over: let the handler that served all of it exit, and kill it after the grace period. Then call [`Hit::on_end`].
+    /// The Hit is over: let the handler that served all of it exit, and kill it after the grace period. Then call
+    /// [`Hit::on_end`].
     Retire,
 }
 
@@ -87,7 +91,8 @@ pub struct Slot {
     last_hit: Option<Box<Hit>>,
     /// When to report that Hit's end. The slot repeats the report every interval until the broker answers RELEASED.
     report_end_at: Option<Moment>,
-    /// Recently ended Hits, each with the attach number of its last client. A client that starts over has a higher one (rule O3).
+    /// Recently ended Hits, each with the attach number of its last client. A client that starts over has a higher one
+    /// (rule O3).
     ended_hits: VecDeque<(HitKey, Attach)>,
     /// Addresses of the slot's own socket, which OPENED names.
     endpoints: Vec<String>,
@@ -127,8 +132,8 @@ impl Slot {
         self.hit.as_ref().map(|hit| (hit.key(), hit.is_over()))
     }
 
-    /// Offers a Hit to a listener, which passes its next client straight to this slot (rule O7). Returns OPENED for the listener, or `None`
-    /// if the slot is not accepting Hits or the broker may have another client for it.
+    /// Offers a Hit to a listener, which passes its next client straight to this slot (rule O7). Returns OPENED for the
+    /// listener, or `None` if the slot is not accepting Hits or the broker may have another client for it.
     ///
     /// Call this only after the Hit of one of the listener's clients. The next one usually expects the same deadline.
     pub fn offer(&mut self, key: impl FnOnce() -> Option<HitKey>) -> Option<Message> {
@@ -174,8 +179,8 @@ impl Slot {
         self.offer = None;
     }
 
-    /// Handles the arrival of this Hit's client. If the Hit was only an offer so far, the slot now starts serving it. The handler may not
-    /// be ready yet.
+    /// Handles the arrival of this Hit's client. If the Hit was only an offer so far, the slot now starts serving it.
+    /// The handler may not be ready yet.
     pub fn on_client_came(
         &mut self,
         now: Moment,
@@ -275,14 +280,15 @@ impl Slot {
         }
     }
 
-    /// Whether the slot would accept this lease. If so, its thread connects to the server first. If that fails, it calls
-    /// [`decline`](Self::decline) instead of [`on_message`](Self::on_message).
+    /// Whether the slot would accept this lease. If so, its thread connects to the server first. If that fails, it
+    /// calls [`decline`](Self::decline) instead of [`on_message`](Self::on_message).
     pub fn would_accept(&self, open: &Open) -> bool {
         let is_free = self.hit.is_none() && self.registration.broker.is_some();
         is_free && self.decline_reason(open).is_none() && !self.is_forbidden(open)
     }
 
-    /// Whether the pool is private, and the client is on another host. Brokers of release 0.2.0 lease slots to such clients.
+    /// Whether the pool is private, and the client is on another host. Brokers of release 0.2.0 lease slots to such
+    /// clients.
     /// Needed by: workers that use a broker of 0.2.0.
     fn is_forbidden(&self, open: &Open) -> bool {
         self.registration.me.is_private && !(open.host.is_empty() && open.owner.is_empty())
@@ -301,8 +307,8 @@ impl Slot {
         }
     }
 
-    /// Declines a lease, so that the broker gives the Hit to another slot. If this slot is not serving a Hit, it receives no further leases
-    /// until it registers again.
+    /// Declines a lease, so that the broker gives the Hit to another slot. If this slot is not serving a Hit, it
+    /// receives no further leases until it registers again.
     pub fn decline(&mut self, now: Moment, open: &Open, reason: DeclineReason, out: &mut Vec<Action>) {
         if self
             .hit
@@ -320,8 +326,9 @@ impl Slot {
         })));
     }
 
-    /// Handles a CLOSE that arrives while a lease is waiting for the slot to [be able to accept it](Self::would_accept). If the CLOSE ends
-    /// that Hit, the slot takes the lease and reports the end. Otherwise it would later wait for a client that has already left.
+    /// Handles a CLOSE that arrives while a lease is waiting for the slot to [be able to accept
+    /// it](Self::would_accept). If the CLOSE ends that Hit, the slot takes the lease and reports the end. Otherwise it
+    /// would later wait for a client that has already left.
     pub fn close_waiting(&mut self, now: Moment, waiting: &mut Option<Open>, close: &Close, out: &mut Vec<Action>) {
         // The broker sends attach number 0.
         let is_end = matches!(close.reason, CloseReason::Done | CloseReason::Abandoned);
@@ -410,8 +417,8 @@ impl Slot {
         self.registration.register_within(now, Duration::ZERO);
     }
 
-    /// Handles the lack of a connection to a broker. Clients cannot reach the slot, so their silence does not count (rule A4). The slot
-    /// registers once a broker is available.
+    /// Handles the lack of a connection to a broker. Clients cannot reach the slot, so their silence does not count
+    /// (rule A4). The slot registers once a broker is available.
     pub fn on_no_route(&mut self, now: Moment) {
         if let Some(hit) = &mut self.hit {
             hit.restart_clocks(now);
@@ -454,8 +461,8 @@ impl Slot {
         self.flush(now, out);
     }
 
-    /// Sends whatever is due, and finishes a Hit whose handler has ended. Call this once after reporting handler events; the other methods
-    /// flush by themselves.
+    /// Sends whatever is due, and finishes a Hit whose handler has ended. Call this once after reporting handler
+    /// events; the other methods flush by themselves.
     pub fn flush(&mut self, now: Moment, out: &mut Vec<Action>) {
         if let Some(hit) = &mut self.hit {
             hit.flush(now, out);

@@ -91,7 +91,8 @@ pub struct WorkerState {
     pub pool: String,
     /// The last broadcasts that the worker has started (rule B2), in order.
     pub broadcasts: Vec<RanBroadcast>,
-    /// Process groups that serve no Hit (a broadcast's handler, servers and spare processes), with the start times of their leaders.
+    /// Process groups that serve no Hit (a broadcast's handler, servers and spare processes), with the start times of
+    /// their leaders.
     pub groups: Vec<(u32, u64)>,
     /// The last incident with a broker that this worker has recorded.
     pub incident: String,

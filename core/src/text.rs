@@ -1,7 +1,7 @@
 //! Cleans up text that people type or save. Layouts, keys, options and environment variables pass through here.
 //!
-//! Editors and spreadsheets add a byte order mark, white space or quotes around a value. These are harmless and are removed. Inside a
-//! value, lookalike and invisible characters are errors, and [`misleading`] identifies them.
+//! Editors and spreadsheets add a byte order mark, white space or quotes around a value. These are harmless and are
+//! removed. Inside a value, lookalike and invisible characters are errors, and [`misleading`] identifies them.
 
 pub mod choice;
 pub mod escape;
@@ -136,8 +136,8 @@ pub fn misleading(text: &str) -> Option<Misleading> {
     all_misleading(text).next()
 }
 
-/// The first character in a name or number that is easily mistaken for a plain one, such as a Cyrillic letter. Paths may contain such
-/// letters.
+/// The first character in a name or number that is easily mistaken for a plain one, such as a Cyrillic letter. Paths
+/// may contain such letters.
 pub fn misleading_in_name(text: &str) -> Option<Misleading> {
     if text.contains('/') {
         return misleading(text);
@@ -282,7 +282,8 @@ pub fn without_secrets(text: &str) -> String {
     safe
 }
 
-/// Whether a word looks like a fragment of a secret key without its prefix. A public key's prefix is part of the same word.
+/// Whether a word looks like a fragment of a secret key without its prefix. A public key's prefix is part of the same
+/// word.
 fn is_key_data(word: &str) -> bool {
     let data = word.strip_prefix('1').unwrap_or(word).to_ascii_lowercase();
     let distinct = KEY_ALPHABET.chars().filter(|c| data.contains(*c)).count();

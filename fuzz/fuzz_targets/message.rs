@@ -1,5 +1,5 @@
-//! Messages: decoding never panics, and a decoded message stays the same if it is encoded and decoded again. Only secret
-//! keys in its explanations are lost: the first encoding removes them.
+//! Messages: decoding never panics, and a decoded message stays the same if it is encoded and decoded again. Only
+//! secret keys in its explanations are lost: the first encoding removes them.
 #![no_main]
 
 use bytes::Bytes;

@@ -1,4 +1,5 @@
-//! Replies to `zhit client --call`: any bytes give the same output or an error, however they are split, and `--json` prints valid JSON.
+//! Replies to `zhit client --call`: any bytes give the same output or an error, however they are split, and `--json`
+//! prints valid JSON.
 #![no_main]
 
 use bytes::Bytes;

@@ -1,5 +1,5 @@
-//! Buffers output for a slow reader. A stream must not block on a full pipe, because it has to keep the workers' output alive and react to
-//! Ctrl-C. Stdout and stderr share one queue, so their lines do not mix if both go to the same pipe.
+//! Buffers output for a slow reader. A stream must not block on a full pipe, because it has to keep the workers' output
+//! alive and react to Ctrl-C. Stdout and stderr share one queue, so their lines do not mix if both go to the same pipe.
 
 use std::collections::VecDeque;
 use std::io::Write as _;
@@ -27,7 +27,8 @@ impl Backlog {
         self.0.front().map(|(output, _)| output)
     }
 
-    /// Writes as much as possible without blocking, or everything if `may_block` is set. If stdout fails, its text is dropped.
+    /// Writes as much as possible without blocking, or everything if `may_block` is set. If stdout fails, its text is
+    /// dropped.
     pub(super) fn write(&mut self, bar: &mut Bar, may_block: bool) -> Result<(), Failure> {
         while let Some((output, text)) = self.0.front_mut() {
             let mut length = text.len();

@@ -1,4 +1,5 @@
-//! Warnings about patterns that probably select different workers than the user intended. They appear before any worker is asked. Pure.
+//! Warnings about patterns that probably select different workers than the user intended. They appear before any worker
+//! is asked. Pure.
 
 use zhit_core::broadcast::coordinator::Coordinator;
 use zhit_core::broadcast::member::Member;

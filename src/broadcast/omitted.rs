@@ -10,8 +10,8 @@ use zhit_core::text::one_line;
 
 use crate::term::Folder;
 
-/// The maximum number of names that a pattern's ranges are expanded to, so that each name can be checked separately. A larger pattern only
-/// needs to match one worker.
+/// The maximum number of names that a pattern's ranges are expanded to, so that each name can be checked separately. A
+/// larger pattern only needs to match one worker.
 const NAMES_CHECKED_MAX: usize = 1000;
 
 /// Returns the notes to print once the broadcast has finished.
@@ -55,7 +55,8 @@ pub(super) fn notes(all: &Coordinator, folder: &Folder) -> Vec<String> {
     notes
 }
 
-/// Returns the names and patterns in `--to` that match no worker. The `empty` hosts and the `late` workers are covered by other notes.
+/// Returns the names and patterns in `--to` that match no worker. The `empty` hosts and the `late` workers are covered
+/// by other notes.
 fn missing(all: &Coordinator, empty: &[String], late: &[String]) -> Vec<String> {
     let globs = &all.config().targets.globs;
     // While a host is pending, the list of workers is not final and has no entry for that host.

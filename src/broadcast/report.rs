@@ -145,7 +145,8 @@ impl Report<'_> {
         Some(format!("{word}{colon}{}", one_line(&evidence)))
     }
 
-    /// Formats a single hint about all workers that may not have seen the request. Those that succeeded count only on a terminal.
+    /// Formats a single hint about all workers that may not have seen the request. Those that succeeded count only on a
+    /// terminal.
     fn newline_hint(&self, members: &[Member]) -> String {
         let needs_hint = |member: &&Member| match member.verdict {
             None => false,
@@ -192,7 +193,8 @@ impl Report<'_> {
         text.err += &self.folded_failures(members.iter().filter(|member| !is_found(member)));
     }
 
-    /// Prints each distinct reply once, below the names of its workers. Replies that differ in status are listed separately.
+    /// Prints each distinct reply once, below the names of its workers. Replies that differ in status are listed
+    /// separately.
     fn groups(&self, members: &[Member], out: &mut Vec<u8>) {
         let mut groups: BTreeMap<(String, &[u8]), Vec<String>> = BTreeMap::new();
         for member in members {
@@ -291,8 +293,8 @@ const fn status(member: &Member) -> Option<Status> {
     }
 }
 
-/// Returns the exit code for the worst result (rule B5). If `largest` is set and all failures came from handlers, returns the largest of
-/// their exit codes instead.
+/// Returns the exit code for the worst result (rule B5). If `largest` is set and all failures came from handlers,
+/// returns the largest of their exit codes instead.
 pub(super) fn exit(all: &Coordinator, largest: bool) -> Exit {
     let books = all.books();
     if all.timed_out() {
@@ -320,7 +322,8 @@ fn code(status: Status) -> u8 {
     }
 }
 
-/// A job log in the format of GNU parallel, which can retry failed jobs from it. `began` is the broadcast's start, in seconds since 1970.
+/// A job log in the format of GNU parallel, which can retry failed jobs from it. `began` is the broadcast's start, in
+/// seconds since 1970.
 pub(super) fn joblog(now: Moment, began: u64, all: &Coordinator, request: &str) -> String {
     let mut text = "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n".to_owned();
     for (number, member) in (1..).zip(all.members()) {

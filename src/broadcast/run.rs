@@ -89,9 +89,9 @@ fn request(options: &BroadcastOptions, stop: &Stop, waker: &Waker) -> Result<Byt
     Ok(bytes.into())
 }
 
-/// Explains why `host` is unreachable, if it is this machine and the machine is outside a cluster that uses no keys. The broadcast
-/// includes such a machine if it runs a broker or workers. The cluster's brokers would mistake it for a host that is
-/// missing from their layout, and advise adding it.
+/// Explains why `host` is unreachable, if it is this machine and the machine is outside a cluster that uses no keys.
+/// The broadcast includes such a machine if it runs a broker or workers. The cluster's brokers would mistake it for a
+/// host that is missing from their layout, and advise adding it.
 fn explain_outside(options: &BroadcastOptions, host: &str) -> Option<String> {
     (options.is_outside && host == options.place.host).then(|| {
         let why = "this machine is not a host of the cluster, and no local broker answered";
@@ -249,8 +249,8 @@ impl<'a> Runner<'a> {
         self.options.config.mode == Mode::Stream && self.stop.stage() > 0
     }
 
-    /// Whether there is no point in continuing, because the reader of stdout has exited and there is no job log. Ctrl-C also kills the
-    /// reader in a pipeline, and in that case a streamed broadcast must still be cancelled.
+    /// Whether there is no point in continuing, because the reader of stdout has exited and there is no job log. Ctrl-C
+    /// also kills the reader in a pipeline, and in that case a streamed broadcast must still be cancelled.
     fn is_pointless(&self) -> bool {
         self.stdout_failure.is_some() && self.options.joblog.is_none() && !self.must_cancel()
     }

@@ -46,7 +46,8 @@ impl Blockers {
     }
 }
 
-/// The lines for stderr about workers that were asked but never finished: after a timeout or a signal, or because they hang.
+/// The lines for stderr about workers that were asked but never finished: after a timeout or a signal, or because they
+/// hang.
 pub(super) fn still_running(all: &Coordinator, folder: &Folder) -> Option<String> {
     let running = all.members().iter().filter(|member| member.may_still_run());
     let names: Vec<String> = running.map(Member::name).collect();

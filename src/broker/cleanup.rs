@@ -1,5 +1,5 @@
-//! Removes what dead workers leave behind: their handlers' processes and their files. This runs in a separate thread, because scanning all
-//! processes or files can take longer than the broker's loop is allowed to block (rule A1).
+//! Removes what dead workers leave behind: their handlers' processes and their files. This runs in a separate thread,
+//! because scanning all processes or files can take longer than the broker's loop is allowed to block (rule A1).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -67,7 +67,8 @@ impl Cleanup {
         })
     }
 
-    /// Queues the cleanup of a dead worker. [`cleared`](Self::cleared) returns the worker once the cleanup has finished.
+    /// Queues the cleanup of a dead worker. [`cleared`](Self::cleared) returns the worker once the cleanup has
+    /// finished.
     pub(super) fn clean_up_after(&self, dead: Member) {
         // The thread runs as long as `self.ended` exists, so this cannot fail.
         let _ = self.ended.as_ref().map(|ended| ended.send(dead));
@@ -140,8 +141,8 @@ fn clear(dir: &RuntimeDir, dead: &[Cleared]) {
     }
 }
 
-/// The state files of dead workers, and when this thread first saw each one. They are kept for twice the ttl after that, because they tell
-/// clients which requests ran (rule O4).
+/// The state files of dead workers, and when this thread first saw each one. They are kept for twice the ttl after
+/// that, because they tell clients which requests ran (rule O4).
 #[derive(Default)]
 struct OldFiles(BTreeMap<Member, Moment>);
 

@@ -1,7 +1,8 @@
 //! The connections that this broker makes to the brokers of other hosts.
 //!
-//! The state machine decides which hosts to try: a GREET opens a connection, and [`hang_up`](Connections::hang_up) closes it. To avoid
-//! delaying local Hits, these sockets have their own I/O thread, and each turn of the loop opens or closes only a few.
+//! The state machine decides which hosts to try: a GREET opens a connection, and [`hang_up`](Connections::hang_up)
+//! closes it. To avoid delaying local Hits, these sockets have their own I/O thread, and each turn of the loop opens or
+//! closes only a few.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -18,7 +19,8 @@ use crate::net::{Context, Dealer, Interest, Key, NetError, Poll, Ready, Received
 /// The maximum number of pauses between two checks for news from other hosts. Four pauses make one interval.
 const NEWS_PAUSES_MAX: u32 = 4;
 
-/// The maximum number of connection attempts, and of sockets closed, in one turn of the loop. They take about a millisecond.
+/// The maximum number of connection attempts, and of sockets closed, in one turn of the loop. They take about a
+/// millisecond.
 const ATTEMPTS_PER_TURN_MAX: usize = 32;
 
 /// The connection to another host.
@@ -34,7 +36,8 @@ struct Connection {
 
 impl Connection {
     fn send(&mut self, frames: Encoded, reply_until: Moment) -> Result<(), NetError> {
-        // Without a connection, the message is lost. The broker repeats GREET, and other senders repeat their questions.
+        // Without a connection, the message is lost. The broker repeats GREET, and other senders repeat their
+        // questions.
         if self.dealer.send(frames)? == Sent::Done {
             self.is_established = true;
             self.reply_until = self.reply_until.max(reply_until);
@@ -58,7 +61,8 @@ pub(super) struct Connections {
     closing: Vec<Connection>,
     /// Set after a failure to open a socket has been logged, and cleared by the next success.
     has_warned: bool,
-    /// When to next read the connections that are not polled. Their messages can wait, and polling every socket is slow.
+    /// When to next read the connections that are not polled. Their messages can wait, and polling every socket is
+    /// slow.
     check_news_at: Moment,
     last_read_host: String,
 }
@@ -224,8 +228,8 @@ impl Connections {
         keys.collect()
     }
 
-    /// Records the poll's results, and returns the hosts whose connections broke. `pause` is how long news from other hosts may stay unread
-    /// in a small cluster.
+    /// Records the poll's results, and returns the hosts whose connections broke. `pause` is how long news from other
+    /// hosts may stay unread in a small cluster.
     pub(super) fn on_polled(
         &mut self,
         now: Moment,

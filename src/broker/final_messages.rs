@@ -1,5 +1,5 @@
-//! Delays reporting a worker's death until the broker has read the worker's last messages. Messages from other processes do not extend the
-//! delay. Pure.
+//! Delays reporting a worker's death until the broker has read the worker's last messages. Messages from other
+//! processes do not extend the delay. Pure.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -9,8 +9,8 @@ use zhit_core::protocol::{Member, Moment, Peer};
 /// How long libzmq needs to drain a dead worker's connections.
 const READ_TIME: Duration = Duration::from_millis(10);
 
-/// libzmq reads its connections round-robin. So if another connection was read this many times and the worker's was not read at all, the
-/// worker's is empty. Twice is not enough, because a closing connection can make libzmq skip others.
+/// libzmq reads its connections round-robin. So if another connection was read this many times and the worker's was not
+/// read at all, the worker's is empty. Twice is not enough, because a closing connection can make libzmq skip others.
 const OTHER_READS_MIN: u32 = 4;
 
 /// Workers whose processes have ended, but whose last messages may be unread.
@@ -63,8 +63,8 @@ impl FinalMessages {
         *self.other_reads.entry(from).or_default() += 1;
     }
 
-    /// Returns the workers whose last messages have been read. Call this after reading a turn's messages, with `is_drained` set if none
-    /// were left unread.
+    /// Returns the workers whose last messages have been read. Call this after reading a turn's messages, with
+    /// `is_drained` set if none were left unread.
     pub(super) fn take_finished(&mut self, is_drained: bool) -> Vec<Member> {
         if !is_drained && self.other_reads.values().all(|times| *times < OTHER_READS_MIN) {
             return Vec::new();

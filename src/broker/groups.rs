@@ -1,5 +1,5 @@
-//! Kills processes started by the handlers of dead workers (rule O9). Most are in process groups listed in the workers' state files. Those
-//! that left their groups are identified by their environment.
+//! Kills processes started by the handlers of dead workers (rule O9). Most are in process groups listed in the workers'
+//! state files. Those that left their groups are identified by their environment.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,19 +17,19 @@ const SCANS_MAX: u32 = 8;
 /// How long to wait for the processes killed by one scan to exit.
 const END_WAIT: Duration = Duration::from_millis(500);
 
-/// Kills the process groups listed in the state files of dead workers, and returns the number of killed processes. There may be hundreds of
-/// groups, so they share each scan of `/proc`.
+/// Kills the process groups listed in the state files of dead workers, and returns the number of killed processes.
+/// There may be hundreds of groups, so they share each scan of `/proc`.
 ///
-/// The kernel does not reuse a group id while any process in the group is alive. So if the process with that id has a different start time
-/// from the group's leader, the id belongs to another group, which must not be killed. If there is no such process, the session
-/// distinguishes the group from a later one with the same id.
+/// The kernel does not reuse a group id while any process in the group is alive. So if the process with that id has a
+/// different start time from the group's leader, the id belongs to another group, which must not be killed. If there is
+/// no such process, the session distinguishes the group from a later one with the same id.
 pub(super) fn kill_groups<'a>(dead: impl IntoIterator<Item = &'a WorkerState>) -> usize {
     let dead: Vec<_> = dead.into_iter().filter(|worker| has_groups(worker)).collect();
     if dead.is_empty() {
         return 0;
     }
-    // A worker that gave up its entry may still be running under a new one (rule L22). Its current handlers carry the same environment
-    // variables as the old ones, so only workers that really exited are matched by environment.
+    // A worker that gave up its entry may still be running under a new one (rule L22). Its current handlers carry the
+    // same environment variables as the old ones, so only workers that really exited are matched by environment.
     let exited = dead
         .iter()
         .filter(|worker| !(worker.left && is_running(worker.pid, worker.start_ticks)));
@@ -48,8 +48,8 @@ pub(super) fn kill_groups<'a>(dead: impl IntoIterator<Item = &'a WorkerState>) -
     for _ in 0..SCANS_MAX {
         let theirs = all_processes().filter(|(pid, stat)| !stat.has_ended() && is_theirs(*pid));
         let ending: Vec<Signalled> = theirs.filter_map(|(pid, stat)| kill(pid, stat.start_ticks)).collect();
-        // Rule O9: a client's retry must not overlap with the old handler. The wait is limited, because a process stuck in the kernel must
-        // not block the cleanup.
+        // Rule O9: a client's retry must not overlap with the old handler. The wait is limited, because a process stuck
+        // in the kernel must not block the cleanup.
         let until = clock::now() + END_WAIT;
         killed.extend(ending.iter().map(Signalled::pid));
         let is_left = |process: &Signalled| !process.ends_within(until.since(clock::now()));

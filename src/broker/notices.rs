@@ -7,8 +7,8 @@ use zhit_core::text::one_line;
 
 use crate::os::{clock, flood};
 
-/// Logs an event about another host or a listener. Some lines are rate-limited, because any process that can connect can claim to be a host and change
-/// its claim each time.
+/// Logs an event about another host or a listener. Some lines are rate-limited, because any process that can connect
+/// can claim to be a host and change its claim each time.
 pub(super) fn log_notice(host: &str, notice: &Notice) {
     match notice {
         Notice::Replaced(_) | Notice::OtherLayout if !flood::may_log_line(clock::now()) => {}

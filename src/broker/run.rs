@@ -31,8 +31,8 @@ const WORKERS_CHECK_PAUSE: Duration = Duration::from_millis(20);
 /// How long an idle broker that is about to exit waits for the first message from clients that have just connected.
 const LAST_CLIENTS_WITHIN: Duration = Duration::from_millis(50);
 
-/// Whether members of the services' group may send this message. They have an operator's rights, except that the state machine does not let
-/// them manage the host, or use it while it is drained.
+/// Whether members of the services' group may send this message. They have an operator's rights, except that the state
+/// machine does not let them manage the host, or use it while it is drained.
 fn may_send(frames: &Encoded) -> bool {
     let is_of_listener = |command| matches!(command, Command::Backlog | Command::Recall);
     Head::peek(&frames.header)
@@ -49,7 +49,8 @@ pub(super) struct Loop {
     /// The state file of this host's brokers.
     file: BrokerFile,
     dir: RuntimeDir,
-    /// Cleared while the broker is refusing slots for lack of file descriptors, so that the warning is logged only once.
+    /// Cleared while the broker is refusing slots for lack of file descriptors, so that the warning is logged only
+    /// once.
     has_room: bool,
     discovery: Discovery,
     /// A pending request to reload the layout. It is safe to drop, because the sender repeats it.
@@ -100,8 +101,8 @@ impl Loop {
             self.machine.set_drain(clock::now(), Some(drain), &mut self.actions);
         }
         let (leases, known_since) = self.file.leases();
-        // Only dead workers that held a recent lease are needed right away. There may be thousands of others, so the cleanup reads those
-        // later.
+        // Only dead workers that held a recent lease are needed right away. There may be thousands of others, so the
+        // cleanup reads those later.
         let served_by = leases.iter().filter_map(|lease| Some(lease.slot?.0)).collect();
         let workers = self.workers.read_earlier(&served_by);
         let earlier = EarlierState {
@@ -146,7 +147,8 @@ impl Loop {
         self.perform()
     }
 
-    /// Refuses clients that connected at the last moment. Without an answer, they could not tell whether their requests ran.
+    /// Refuses clients that connected at the last moment. Without an answer, they could not tell whether their requests
+    /// ran.
     pub(super) fn refuse_last_clients(&mut self, stop: &Waker) -> Result<(), Failure> {
         self.sockets.hide();
         self.stop_leasing()?;
@@ -280,7 +282,8 @@ impl Loop {
                 return Ok(());
             }
         };
-        // Pulls skip the check: a stream sends one for every part, and checking all workers that often would be too slow.
+        // Pulls skip the check: a stream sends one for every part, and checking all workers that often would be too
+        // slow.
         if matches!(&message, Message::Ask(ask) if ask.pull.is_none())
             || matches!(message, Message::Confirm(_) | Message::Cancel(_) | Message::Check(_))
         {

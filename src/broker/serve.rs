@@ -17,8 +17,8 @@ use crate::runtime::state::BrokerFile;
 use crate::runtime::{HostLock, RuntimeDir, link_layout};
 use crate::term::exit::Failure;
 
-/// Serves until `stop` receives a signal. A broker started by a worker also exits when it is unused. `read_options` rereads the options
-/// after SIGHUP.
+/// Serves until `stop` receives a signal. A broker started by a worker also exits when it is unused. `read_options`
+/// rereads the options after SIGHUP.
 ///
 /// # Errors
 /// [`Failure`] if the broker cannot start, or its files in the runtime directory are lost.
@@ -57,8 +57,8 @@ pub fn serve(
     broker.set_layout(&options.place.host, options.layout.clone())?;
     broker.recover()?;
     link_layout(dir, options.place.layout_file());
-    // Record a turn now. Otherwise workers that voted against this broker during a slow start would see no sign of life until its first
-    // real turn (rule L12).
+    // Record a turn now. Otherwise workers that voted against this broker during a slow start would see no sign of life
+    // until its first real turn (rule L12).
     broker.file().record_turn(clock::now());
     broker.file().serve(options.layout.digest());
     let (host, pid) = (&options.place.host, std::process::id());
@@ -142,8 +142,8 @@ impl RunningBroker<'_> {
         let mut may_change_host = true;
         while self.stop.stage() == 0 {
             let mut must_reload = false;
-            // Rule L22: check the files every interval. This comes first because another broker may have started while this process was
-            // paused.
+            // Rule L22: check the files every interval. This comes first because another broker may have started while
+            // this process was paused.
             if clock::now().since(checked_at) >= self.options.timing.interval {
                 if !self.lock.is_in_place() || !self.broker.file().is_in_place() {
                     let what = "cannot serve: the broker's files were removed from the runtime directory; start the broker again";
@@ -225,8 +225,8 @@ impl RunningBroker<'_> {
         Ok(())
     }
 
-    /// Prepares to exit after a signal. If another broker takes over, running Hits continue there. Otherwise they may finish within the
-    /// grace period.
+    /// Prepares to exit after a signal. If another broker takes over, running Hits continue there. Otherwise they may
+    /// finish within the grace period.
     fn finish(&mut self) -> Result<(), Failure> {
         self.broker.stop_leasing()?;
         if self.lock.has_starter()? {

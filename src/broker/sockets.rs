@@ -1,4 +1,5 @@
-//! The broker's sockets: a ROUTER for this host, a ROUTER for connections from other hosts, and a DEALER for each other host.
+//! The broker's sockets: a ROUTER for this host, a ROUTER for connections from other hosts, and a DEALER for each other
+//! host.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -26,8 +27,9 @@ const NAME_CHECK_PAUSE: Duration = Duration::from_secs(10);
 /// A failure to listen is logged once, after this many attempts.
 const TRIES_BEFORE_WARNING: u32 = 5;
 
-/// The maximum number of unread messages on a connection to another host. Further messages are dropped, so that a peer that never reads
-/// cannot exhaust memory. A Hit notices the gap and resends its data, and other senders repeat their questions.
+/// The maximum number of unread messages on a connection to another host. Further messages are dropped, so that a peer
+/// that never reads cannot exhaust memory. A Hit notices the gap and resends its data, and other senders repeat their
+/// questions.
 pub(super) const UNREAD_MESSAGES_MAX: i32 = 1000;
 
 /// The sender of a message.
@@ -174,8 +176,8 @@ impl Listener {
     }
 }
 
-/// The poll keys of the socket for other hosts and of the connection to each of them. A connection is polled only while an answer is
-/// expected.
+/// The poll keys of the socket for other hosts and of the connection to each of them. A connection is polled only while
+/// an answer is expected.
 pub(super) type PollKeys = (Option<Key>, Vec<Option<Key>>);
 
 /// All sockets of a broker.
@@ -189,8 +191,8 @@ pub(super) struct Sockets {
 }
 
 impl Sockets {
-    /// Listens in `dir` for this host's processes. A connection to another host counts as broken after `silence_max` without traffic, or
-    /// longer if there are many hosts.
+    /// Listens in `dir` for this host's processes. A connection to another host counts as broken after `silence_max`
+    /// without traffic, or longer if there are many hosts.
     pub(super) fn new(context: &Context, dir: &RuntimeDir, silence_max: Duration) -> Result<Self, NetError> {
         let mut local = Router::new(context)?;
         listen(&mut local, dir)?;
@@ -209,8 +211,8 @@ impl Sockets {
         self.local.hide();
     }
 
-    /// Listens in `dir` again if a socket was removed, and opens the socket for the services' group if the group has just gained access to
-    /// the directory. Existing connections are kept.
+    /// Listens in `dir` again if a socket was removed, and opens the socket for the services' group if the group has
+    /// just gained access to the directory. Existing connections are kept.
     pub(super) fn restore(&mut self, dir: &RuntimeDir) -> Result<(), NetError> {
         if !self.local.is_still_bound() {
             warn!("{} was removed; listening there again", dir.broker_socket().display());
@@ -225,7 +227,8 @@ impl Sockets {
         Ok(())
     }
 
-    /// Applies a layout's hosts and keys. `me` is this host. Keeps the connections to hosts whose address and keys are unchanged.
+    /// Applies a layout's hosts and keys. `me` is this host. Keeps the connections to hosts whose address and keys are
+    /// unchanged.
     pub(super) fn set_layout(&mut self, me: &str, layout: &Layout) -> Result<(), NetError> {
         self.context.admit_only(layout.principals().into_keys().collect());
         let mut hosts = layout.remotes();
@@ -245,8 +248,8 @@ impl Sockets {
         Ok(())
     }
 
-    /// Sends a message. If the receiver has disconnected, the message is lost. That is safe: a slot notices a silent client, the broker
-    /// notices a worker's exit, and other hosts repeat their questions.
+    /// Sends a message. If the receiver has disconnected, the message is lost. That is safe: a slot notices a silent
+    /// client, the broker notices a worker's exit, and other hosts repeat their questions.
     pub(super) fn send(&mut self, to: Peer, frames: Encoded) -> Result<Sent, NetError> {
         let router = match to.side() {
             Side::Local => Some(&mut self.local),
@@ -289,8 +292,8 @@ impl Sockets {
         (public, self.others.poll(now, poll))
     }
 
-    /// Records the poll's results, and returns the hosts whose connections broke. `pause` is how long news from other hosts may stay unread
-    /// in a small cluster.
+    /// Records the poll's results, and returns the hosts whose connections broke. `pause` is how long news from other
+    /// hosts may stay unread in a small cluster.
     pub(super) fn on_polled(
         &mut self,
         now: Moment,

@@ -1,7 +1,7 @@
 //! Watches the processes of this host's workers and reports when they exit.
 //!
-//! A process cannot be watched if it runs in another container or no descriptor is free. The broker then polls the worker's locks to see
-//! whether it is alive.
+//! A process cannot be watched if it runs in another container or no descriptor is free. The broker then polls the
+//! worker's locks to see whether it is alive.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -18,7 +18,8 @@ use crate::runtime::{RuntimeDir, life_of_worker};
 /// The maximum number of exits that one call of [`WorkerExits::ended`] returns. The next poll reports the rest.
 const ENDS_PER_CALL_MAX: usize = 256;
 
-/// The watched processes. Each is held open from the moment it registers, so that a later process with the same pid is not mistaken for it.
+/// The watched processes. Each is held open from the moment it registers, so that a later process with the same pid is
+/// not mistaken for it.
 ///
 /// They share one epoll set, so the loop polls a single descriptor however many workers there are.
 pub(super) struct WorkerExits {
@@ -100,7 +101,8 @@ impl WorkerExits {
         }
     }
 
-    /// Returns the workers that have exited, and stops watching them because their descriptors would stay readable. Each is reported once.
+    /// Returns the workers that have exited, and stops watching them because their descriptors would stay readable.
+    /// Each is reported once.
     pub(super) fn ended(&mut self) -> Vec<Member> {
         let mut events: Vec<epoll::Event> = Vec::with_capacity(ENDS_PER_CALL_MAX);
         let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };

@@ -55,7 +55,8 @@ impl WorkerMonitor {
             warn!(%error, "cannot read the state files of the workers; if a worker dies, its clients may not learn which requests ran");
             Workers::default()
         });
-        // Rule L21: treat a dead worker as alive until all its handlers' processes are gone. The worker's own process cannot be watched.
+        // Rule L21: treat a dead worker as alive until all its handlers' processes are gone. The worker's own process
+        // cannot be watched.
         for worker in &mut workers.all {
             if !worker.alive && has_groups(worker) {
                 worker.alive = true;
@@ -80,7 +81,8 @@ impl WorkerMonitor {
             }
             Life::Ended => {}
         }
-        // A pid of 0 means that the worker was already known to be dead and only its handlers remain, so there is nothing to log.
+        // A pid of 0 means that the worker was already known to be dead and only its handlers remain, so there is
+        // nothing to log.
         if pid > 0 {
             warn!(
                 "worker {} died before the broker could watch it (pid {pid})",
@@ -106,15 +108,16 @@ impl WorkerMonitor {
         self.final_messages.on_message(from);
     }
 
-    /// Cleans up after the dead workers whose last messages were read. `is_drained` means that no message was left unread.
+    /// Cleans up after the dead workers whose last messages were read. `is_drained` means that no message was left
+    /// unread.
     pub(super) fn on_messages_read(&mut self, is_drained: bool) {
         for dead in self.final_messages.take_finished(is_drained) {
             self.cleanup.clean_up_after(dead);
         }
     }
 
-    /// Reads when each worker's loops last turned, and whether its handlers are hung. Does nothing and returns `false` if the last check
-    /// was less than `pause` ago.
+    /// Reads when each worker's loops last turned, and whether its handlers are hung. Does nothing and returns `false`
+    /// if the last check was less than `pause` ago.
     pub(super) fn check(&mut self, now: Moment, pause: Duration, machine: &mut Machine) -> bool {
         if now < self.checked_at + pause {
             return false;
@@ -166,8 +169,8 @@ impl WorkerMonitor {
         }
     }
 
-    /// Handles a worker's exit. Its clients are told once the broker has read the worker's last messages and all its handlers' processes
-    /// are gone (rule O9).
+    /// Handles a worker's exit. Its clients are told once the broker has read the worker's last messages and all its
+    /// handlers' processes are gone (rule O9).
     fn worker_ended(&mut self, worker: Member, machine: &mut Machine) {
         self.exits.remove(worker);
         let peers = machine.on_process_ended(worker);
@@ -176,8 +179,8 @@ impl WorkerMonitor {
 
     fn end_cleared_workers(&self, machine: &mut Machine, actions: &mut Vec<Action>) {
         for dead in self.cleanup.cleared() {
-            // If the cleanup found a registered worker only through its file, the worker has just died. Its last messages must be read
-            // first, so leave it to `worker_ended`.
+            // If the cleanup found a registered worker only through its file, the worker has just died. Its last
+            // messages must be read first, so leave it to `worker_ended`.
             if !dead.is_only_file || !machine.is_registered(dead.member) {
                 let now = clock::now();
                 let state = dead.state.as_ref();

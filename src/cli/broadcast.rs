@@ -40,21 +40,22 @@ pub(super) struct BroadcastArgs {
     all: bool,
     /// Ask only these workers, such as 'alpha/*', 'alpha/w[1-8,12],beta' or @TAG
     ///
-    /// @TAG selects the hosts and pools that have this tag in the layout. The flag is repeatable. If you give both names and tags, a
-    /// worker must match one of each.
+    /// @TAG selects the hosts and pools that have this tag in the layout. The flag is repeatable. If you give both
+    /// names and tags, a worker must match one of each.
     ///
     /// A range ignores leading zeros, so 'node[01-03]' selects node1 as well as node01. zhit warns if that happens.
     #[arg(long, value_name = "WORKERS")]
     to: Vec<String>,
     /// Leave out these workers; takes the same patterns and tags as --to
     ///
-    /// Matching any name or tag excludes a worker. zhit doesn't contact an excluded host, so you can exclude one that is down.
+    /// Matching any name or tag excludes a worker. zhit doesn't contact an excluded host, so you can exclude one that
+    /// is down.
     #[arg(long, value_name = "WORKERS")]
     except: Vec<String>,
     /// List the workers that would be asked, and run nothing
     ///
-    /// zhit reads no request and writes no --joblog. The exit code is 3 if a host is
-    /// unreachable or too few workers match. With --fold, the list is a single pattern for --to. In JSON, each worker is "skipped".
+    /// zhit reads no request and writes no --joblog. The exit code is 3 if a host is unreachable or too few workers
+    /// match. With --fold, the list is a single pattern for --to. In JSON, each worker is "skipped".
     #[arg(long, conflicts_with = "cancel")]
     dry_run: bool,
     /// Run nothing and exit with code 3 if fewer than N workers match
@@ -62,7 +63,8 @@ pub(super) struct BroadcastArgs {
     expect: Option<u32>,
     /// Count a worker without --on-broadcast or --broadcast-to-server as failed
     ///
-    /// By default such a worker returns statistics and counts as ok. The request "stats" and an empty request are exempt.
+    /// By default such a worker returns statistics and counts as ok. The request "stats" and an empty request are
+    /// exempt.
     #[arg(long, conflicts_with = "cancel")]
     strict: bool,
     /// Print lines as they are written, with no output limit; Ctrl-C then cancels the broadcast
@@ -70,7 +72,8 @@ pub(super) struct BroadcastArgs {
     stream: bool,
     /// Cancel the broadcast with this id, which zhit ping shows
     ///
-    /// Workers drop the broadcast if it is queued, or stop its command if it is running. Without --pool, this applies to every pool.
+    /// Workers drop the broadcast if it is queued, or stop its command if it is running. Without --pool, this applies
+    /// to every pool.
     #[arg(long, value_name = "ID", value_parser = id, conflicts_with_all = ["request", "stream", "batch", "stop_after", "expect"])]
     cancel: Option<BroadcastId>,
     /// Ask this many workers at a time, such as 4 or 25%
@@ -210,7 +213,8 @@ pub(super) fn options(
     })
 }
 
-/// Refuses the exclusions of Ansible (`!db*`) and pdsh (`-db1`) in `--to`. They match no host, so they would exclude nothing.
+/// Refuses the exclusions of Ansible (`!db*`) and pdsh (`-db1`) in `--to`. They match no host, so they would exclude
+/// nothing.
 fn refuse_negations(to: &[String]) -> Result<(), String> {
     for list in to {
         // `targets` reports invalid patterns.

@@ -29,8 +29,8 @@ pub(super) struct CallArgs {
     /// Each REQUEST is an argument, and its first separator decides the type. name@FILE sends bytes, one name@- streams
     /// stdin, and name:=@FILE reads JSON from a file. Omit the name for a positional argument, as in :=6.
     ///
-    /// Text prints with a final newline, bytes print exactly, null prints nothing, and other values print as one line of JSON. A generator
-    /// prints each item. An exception goes to stderr, and the exit code is 1.
+    /// Text prints with a final newline, bytes print exactly, null prints nothing, and other values print as one line
+    /// of JSON. A generator prints each item. An exception goes to stderr, and the exit code is 1.
     #[arg(long, value_name = "METHOD", conflicts_with_all = NO_CALL)]
     call: Option<String>,
     /// Pass an argument to a Python class's constructor, in a Hit's first command; repeatable
@@ -41,14 +41,14 @@ pub(super) struct CallArgs {
     object: Option<u64>,
     /// Close the instance of a shared Hit after this call
     ///
-    /// Otherwise, a Python context manager sees Lost when the Hit ends, and may roll back. A client with its own Hit always closes the
-    /// instance.
+    /// Otherwise, a Python context manager sees Lost when the Hit ends, and may roll back. A client with its own Hit
+    /// always closes the instance.
     #[arg(hide_short_help = true, long, conflicts_with_all = NO_CALL)]
     last: bool,
     /// Write the bytes that the method streams or returns to FILE
     ///
-    /// A regular file is replaced only on success. If the method produces text or a collection instead of bytes, the exit code is 1.
-    /// With -, the bytes go to stdout and no other value is printed.
+    /// A regular file is replaced only on success. If the method produces text or a collection instead of bytes, the
+    /// exit code is 1. With -, the bytes go to stdout and no other value is printed.
     ///
     /// zhit syncs a temporary file and renames it, keeping the old file's mode and ACL. If that is impossible, as for a
     /// single-file mount, it overwrites FILE instead. If that fails too, the error says where the result is.

@@ -57,21 +57,22 @@ pub(super) struct ClientArgs {
     lines: bool,
     /// Replay a Hit recorded by zhit worker --record and compare the replies
     ///
-    /// The exit code is 1 if a reply differs, or if the recording is incomplete. The requests run again, so use a --pool without real
-    /// traffic.
+    /// The exit code is 1 if a reply differs, or if the recording is incomplete. The requests run again, so use a
+    /// --pool without real traffic.
     #[arg(hide_short_help = true, long, value_name = "FILE", conflicts_with_all = ["requests", "lines", "hold", "open", "close"])]
     replay: Option<PathBuf>,
     /// Pool that serves the requests [default: the layout's, or default]
     ///
     /// A NAME with a slash, such as ./app.sock, means the private pool of the zhit serve at that socket.
     ///
-    /// With --hit or under --hold, this must be the pool of that Hit. Otherwise no request runs, and the exit code is 2.
+    /// With --hit or under --hold, this must be the pool of that Hit. Otherwise no request runs, and the exit code
+    /// is 2.
     #[arg(long, value_name = "NAME", value_parser = values::pool_or_socket)]
     pool: Option<String>,
     /// Run the Hit on this host [default: any host with a free slot]
     ///
-    /// The client waits for a slot there, even if other hosts are idle. A drained host still accepts --on from the user who
-    /// runs it, other hosts, and guests with `operator: true`.
+    /// The client waits for a slot there, even if other hosts are idle. A drained host still accepts --on from the user
+    /// who runs it, other hosts, and guests with `operator: true`.
     #[arg(hide_short_help = true, long, value_name = "HOST", value_parser = Name::read, conflicts_with_all = ["local", "hit", "close"])]
     on: Option<String>,
     #[command(flatten)]
@@ -91,14 +92,14 @@ pub(super) struct ClientArgs {
     exit_status: bool,
     /// When to show a progress bar on stderr [default: auto]
     ///
-    /// The bar counts the answered requests, or shows the percentage and remaining time for a file on stdin. With auto, there is no bar
-    /// while you type requests, or if stdout is a pipe.
+    /// The bar counts the answered requests, or shows the percentage and remaining time for a file on stdin. With auto,
+    /// there is no bar while you type requests, or if stdout is a pipe.
     #[arg(hide_short_help = true, long, value_name = "WHEN", default_value = "auto", hide_default_value = true, value_parser = choice::<Progress>())]
     progress: Progress,
     /// Enlarge the pipes on stdin and stdout to 1 MiB if a body is large
     ///
-    /// This saves CPU time. However, Linux allows each user only 64 MiB of pipes by default, so with dozens of such clients at once, the
-    /// user's other programs get very small pipes.
+    /// This saves CPU time. However, Linux allows each user only 64 MiB of pipes by default, so with dozens of such
+    /// clients at once, the user's other programs get very small pipes.
     #[arg(hide_short_help = true, long)]
     wide_pipes: bool,
     /// Run a worker and a broker inside this command
@@ -151,8 +152,8 @@ struct HitUseArgs {
     hit: Option<HitName>,
     /// End the Hit with this KEY, or an ID from zhit ping --hits
     ///
-    /// With an ID, the Hit ends even if its client is using it, and the client's error says who ended it. On a cluster with keys,
-    /// a guest can end only its own Hits, while an operator can end any.
+    /// With an ID, the Hit ends even if its client is using it, and the client's error says who ended it. On a cluster
+    /// with keys, a guest can end only its own Hits, while an operator can end any.
     #[arg(long, value_name = "KEY", value_parser = values::parse::<HitToClose>, conflicts_with_all = ["requests", "lines", "local"])]
     close: Option<HitToClose>,
 }
@@ -232,7 +233,8 @@ pub(super) fn options(
         ));
     }
     let record = args.replay.as_deref().map(read_record).transpose()?;
-    // A client falls back to other hosts while its own broker is silent, and the broker for --local takes a moment to start.
+    // A client falls back to other hosts while its own broker is silent, and the broker for --local takes a moment to
+    // start.
     let others = if args.local {
         Others::default()
     } else {

@@ -16,7 +16,8 @@ use crate::layout::{self, Layout};
 use crate::runtime::announce_start;
 use crate::term::shell::join;
 
-/// Parses a command line that begins with the program's name. `is_reload` is set when a running process rereads its layout.
+/// Parses a command line that begins with the program's name. `is_reload` is set when a running process rereads its
+/// layout.
 pub(super) fn parse(
     words: impl IntoIterator<Item = OsString>,
     stdin_is_terminal: bool,

@@ -16,15 +16,15 @@ use crate::runtime::Identity;
 /// The name of the cluster, and of a client's pool, if neither a flag nor the layout sets one.
 pub(super) const DEFAULT: &str = "default";
 
-/// The cluster used for the pools that Python's `zhit.Pool` starts on a host of a real cluster. This separate cluster has no layout, so it
-/// needs neither the host's key nor its port.
+/// The cluster used for the pools that Python's `zhit.Pool` starts on a host of a real cluster. This separate cluster
+/// has no layout, so it needs neither the host's key nor its port.
 pub(super) const APART: &str = "zhit-py";
 
 /// How long a command waits for the name server that lists hosts.
 const LISTED_WITHIN: Duration = Duration::from_secs(3);
 
-/// The shorter timeout that applies if this host has a broker. The broker also queries the name server, so waiting only helps until the
-/// broker has received its first answer.
+/// The shorter timeout that applies if this host has a broker. The broker also queries the name server, so waiting only
+/// helps until the broker has received its first answer.
 const LISTED_SOON: Duration = Duration::from_millis(200);
 
 /// The host, cluster and layout of this process.
@@ -72,7 +72,8 @@ impl Location {
         Self::without_layout(&args, serves)
     }
 
-    /// The location for `zhit ping` and `zhit top`, which fall back to the pools in [`APART`] if there is nothing else to show.
+    /// The location for `zhit ping` and `zhit top`, which fall back to the pools in [`APART`] if there is nothing else
+    /// to show.
     pub(super) fn to_show(args: &PlaceArgs) -> Result<Self, String> {
         let has_broker = |place: &Place, find: fn(&str, &str) -> _| matches!(find(&place.cluster, &place.dir), Ok(path) if matches!(runtime::expects_broker(&path), Ok(true)));
         let found = Self::find(args, false);
@@ -155,7 +156,8 @@ impl Location {
     }
 }
 
-/// Reads this cluster's layout from a file. Returns `None` if this is the configured file and it defines only other clusters.
+/// Reads this cluster's layout from a file. Returns `None` if this is the configured file and it defines only other
+/// clusters.
 fn read(file: &Path, args: &PlaceArgs, notes: &mut Vec<String>) -> Result<Option<Layout>, String> {
     let name = layout::name_of(file);
     let (mut layouts, doubt) =
@@ -229,8 +231,8 @@ fn place_in(cluster: String, args: &PlaceArgs, layout: &Layout, serves: bool) ->
     place
 }
 
-/// Finds the key for connections to other hosts, and its path. For brokers and workers, it must match the key that the layout lists for
-/// their host.
+/// Finds the key for connections to other hosts, and its path. For brokers and workers, it must match the key that the
+/// layout lists for their host.
 fn find_key(
     file: Option<&Path>,
     serves: bool,

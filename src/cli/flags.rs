@@ -1,7 +1,7 @@
 //! Flags that several commands share.
 //!
-//! A doc comment on a struct of flags would replace the help of its command, so these structs use plain comments. `-h` omits the flags
-//! marked `hide_short_help`.
+//! A doc comment on a struct of flags would replace the help of its command, so these structs use plain comments. `-h`
+//! omits the flags marked `hide_short_help`.
 
 mod hit;
 mod json;

@@ -6,7 +6,8 @@ use crate::inspect::Target;
 use crate::layout::{Layout, Place, names};
 use crate::net::Others;
 
-/// The error for an unknown host. If the name looks like a worker's, such as w1, the error shows the syntax for naming a worker.
+/// The error for an unknown host. If the name looks like a worker's, such as w1, the error shows the syntax for naming
+/// a worker.
 pub(super) fn unknown_host(name: &str, here: &str, layout: &Layout) -> String {
     let mut all = names(&layout.hosts);
     if all.is_empty() {
@@ -49,7 +50,8 @@ pub(super) fn is_guest(place: &Place, layout: &Layout) -> bool {
     layout.is_closed() && !layout.hosts.contains_key(&place.host)
 }
 
-/// Whether this machine is outside the cluster, with or without keys. Without keys, a name server may still list it later.
+/// Whether this machine is outside the cluster, with or without keys. Without keys, a name server may still list it
+/// later.
 pub(super) fn is_outside(place: &Place, layout: &Layout) -> bool {
     let is_fixed = layout.listings.is_empty() && !layout.remotes().is_empty();
     is_guest(place, layout) || (is_fixed && !layout.hosts.contains_key(&place.host))

@@ -1,7 +1,7 @@
 //! Warns about flags that have no effect on their command. They are not errors, because existing scripts pass them.
 //!
-//! `cli/tests/flags.txt` lists where each flag has an effect, and a test compares that table with the rules here. Only a running client can
-//! compare `--pool` and `--ttl` with an open Hit (`client/comparison.rs`).
+//! `cli/tests/flags.txt` lists where each flag has an effect, and a test compares that table with the rules here. Only
+//! a running client can compare `--pool` and `--ttl` with an open Hit (`client/comparison.rs`).
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -225,8 +225,8 @@ impl Rules<'_> {
         }
     }
 
-    /// Whether `--host` refers to this machine. That is the case if the flag repeats the name that zhit would pick anyway, or if it is
-    /// needed to find the local broker.
+    /// Whether `--host` refers to this machine. That is the case if the flag repeats the name that zhit would pick
+    /// anyway, or if it is needed to find the local broker.
     fn is_own_host(&self, place: &Place) -> bool {
         let variable = std::env::var("ZHIT_HOST").ok().filter(|host| !host.is_empty());
         let usual = layout::identify(&place.cluster, variable, self.layout, false);

@@ -20,7 +20,8 @@ pub(super) struct ListenArgs {
     address: Option<ServerAddress>,
     /// The only pool that callers can use [default: they can choose one]
     ///
-    /// The pool's `listen` key supplies defaults for the other flags. A caller that names no pool uses the default pool.
+    /// The pool's `listen` key supplies defaults for the other flags. A caller that names no pool uses the default
+    /// pool.
     #[arg(long, value_name = "NAME", value_parser = Name::read)]
     pool: Option<String>,
     /// Protocol of the socket [default: zhit]

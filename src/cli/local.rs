@@ -1,4 +1,5 @@
-//! `zhit client --local`: runs a broker, a worker and the client as threads of one process, in a temporary runtime directory.
+//! `zhit client --local`: runs a broker, a worker and the client as threads of one process, in a temporary runtime
+//! directory.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -50,7 +51,8 @@ fn run_in(
 ) -> Result<Exit, Failure> {
     let place = runtime::RuntimePath::new(Some(base), &options.place.cluster, &options.place.host)?;
     let context = Context::new()?;
-    // Marking the host as given stops the threads from looking for another host name, and stops errors from asking for a key.
+    // Marking the host as given stops the threads from looking for another host name, and stops errors from asking for
+    // a key.
     options.place.is_given = true;
     options.place.lacks_key = false;
     let broker_options = BrokerOptions {

@@ -16,8 +16,8 @@ use zhit_core::text::{one_line, quoted, value, without_secrets};
 use crate::term;
 use crate::term::log::{FOREGROUND, Log, SERVER_OUTPUT};
 
-/// The environment variable for the log filter: a level, `MODULE=LEVEL` for one module, or a comma-separated list of these. The default is
-/// `info`.
+/// The environment variable for the log filter: a level, `MODULE=LEVEL` for one module, or a comma-separated list of
+/// these. The default is `info`.
 const LOG_VARIABLE: &str = "ZHIT_LOG";
 
 /// Logs to stderr.
@@ -25,7 +25,8 @@ pub(super) fn log() {
     log_to(Log::default, term::Screen::stderr().has_colour());
 }
 
-/// Logs to stderr for `zhit serve`. By default, only problems, the servers' output and a few lines from the command itself are shown.
+/// Logs to stderr for `zhit serve`. By default, only problems, the servers' output and a few lines from the command
+/// itself are shown.
 pub(super) fn log_quietly() {
     let quiet = Targets::new()
         .with_default(LevelFilter::WARN)
@@ -112,7 +113,8 @@ fn with_servers(filter: Targets) -> Targets {
     filter.with_target(SERVER_OUTPUT, LevelFilter::INFO)
 }
 
-/// Escapes control characters in each message. Messages contain text from handlers and clients, which could otherwise forge log lines.
+/// Escapes control characters in each message. Messages contain text from handlers and clients, which could otherwise
+/// forge log lines.
 struct Escaped;
 
 impl<'a> FormatFields<'a> for Escaped {

@@ -11,8 +11,8 @@ use zhit_core::text;
 use super::{Cli, CommandArgs};
 use crate::term::shell::{join, quote};
 
-/// Rejects an option or `--` that begins with a long dash, as chat apps and word processors produce. It would otherwise be sent as a
-/// request.
+/// Rejects an option or `--` that begins with a long dash, as chat apps and word processors produce. It would otherwise
+/// be sent as a request.
 pub(super) fn long_dash(words: &[OsString]) -> Option<String> {
     let is_plain = |word: &&OsString| *word != "--";
     let runs_program = words
@@ -44,7 +44,8 @@ pub(super) fn long_dash(words: &[OsString]) -> Option<String> {
     })
 }
 
-/// Warns about `--layout "$UNSET"`, which may select the wrong cluster. An empty `$ZHIT_LAYOUT` is the usual way to unset it.
+/// Warns about `--layout "$UNSET"`, which may select the wrong cluster. An empty `$ZHIT_LAYOUT` is the usual way to
+/// unset it.
 pub(super) fn empty_layout(matches: &clap::ArgMatches) -> Option<String> {
     let command = matches.subcommand_name()?;
     let is_empty = matches.get_raw("layout")?.next_back()?.is_empty();
@@ -85,8 +86,8 @@ pub(super) fn with_short_values(mut error: clap::Error) -> clap::Error {
 
 const CALL_TIP: &str = "write a method's arguments as name=TEXT or name:=JSON, or without a name, as in :=-5";
 
-/// Replaces clap's advice on unknown arguments. Clap always suggests putting them after `--`, but `zhit client -- --misspelt` would send
-/// the flag as a request.
+/// Replaces clap's advice on unknown arguments. Clap always suggests putting them after `--`, but
+/// `zhit client -- --misspelt` would send the flag as a request.
 pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     error.remove(ContextKind::Suggested);
     if error.kind() == ErrorKind::UnknownArgument

@@ -39,8 +39,8 @@ pub(super) struct PingArgs {
     wait: Duration,
     /// Before the first ping, wait up to this long until a worker is ready
     ///
-    /// The worker must be on TARGET's host (by default, this one). On a machine outside the cluster that has no broker, workers on any
-    /// host count, but without --pool or --workers, zhit waits the full time first.
+    /// The worker must be on TARGET's host (by default, this one). On a machine outside the cluster that has no broker,
+    /// workers on any host count, but without --pool or --workers, zhit waits the full time first.
     #[arg(long, value_name = "TIME", value_parser = Span::read)]
     pub(super) wait_ready: Option<Duration>,
     /// With --wait-ready: wait for N workers, across all hosts or on TARGET
@@ -48,7 +48,8 @@ pub(super) struct PingArgs {
     workers: Option<u32>,
     /// List the Hits of all hosts or of TARGET: what each is doing, for how long, and for whom
     ///
-    /// Hung Hits come first. The rest are sorted by how long their request has been running or their client has been idle, longest first.
+    /// Hung Hits come first. The rest are sorted by how long their request has been running or their client has been
+    /// idle, longest first.
     #[arg(long, conflicts_with_all = ["count", "interval", "wait_ready", "vote", "hops"])]
     hits: bool,
     /// Show which workers of this host consider the broker hung

@@ -1,5 +1,5 @@
-//! Combines a worker's flags with the keys of its pool, for `zhit worker` and `zhit serve`. A flag overrides the key, which overrides the
-//! default.
+//! Combines a worker's flags with the keys of its pool, for `zhit worker` and `zhit serve`. A flag overrides the key,
+//! which overrides the default.
 
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,8 @@ pub(super) fn inherited_keys(pool: Option<&Pool>, handler: &Handler, names_handl
     if matches!(handler, Handler::Builtin(_)) {
         keys.upkeep.kill_memory = None;
     }
-    // A different server than the one in the layout may not support broadcasts, and would treat them as ordinary requests.
+    // A different server than the one in the layout may not support broadcasts, and would treat them as ordinary
+    // requests.
     if !pool.handler.is_same_server(handler) {
         keys.worker.broadcast_to_server = false;
     }

@@ -15,7 +15,8 @@ use crate::layout::{
 use crate::os::descriptors_max;
 use crate::serve::{ServeOptions, private_pool};
 
-/// The number of file descriptors that the listener needs for itself, and for each connection over TCP or to a slot on another host.
+/// The number of file descriptors that the listener needs for itself, and for each connection over TCP or to a slot on
+/// another host.
 const LISTENER_FILES: usize = 32;
 const FILES_PER_CALLER: usize = 3;
 
@@ -39,14 +40,15 @@ pub(super) struct ServeArgs {
     listen: Option<ServerAddress>,
     /// Join this pool, and use its keys in the layout [default: a private pool]
     ///
-    /// The pool's keys supply defaults for CMD, --listen and the other flags. All workers in the pool share its Hits, including workers on
-    /// other hosts. Without --pool, the server handles only connections to this socket.
+    /// The pool's keys supply defaults for CMD, --listen and the other flags. All workers in the pool share its Hits,
+    /// including workers on other hosts. Without --pool, the server handles only connections to this socket.
     #[arg(long, value_name = "NAME", value_parser = Name::read)]
     pool: Option<String>,
     /// Run CMD anew for each request
     ///
-    /// The request is its stdin and the reply its stdout, as with `zhit worker -- CMD`. Use this for converters such as pdftotext, and set
-    /// the number of concurrent callers with --slots. A pool whose handler is such a program does not need this flag.
+    /// The request is its stdin and the reply its stdout, as with `zhit worker -- CMD`. Use this for converters such as
+    /// pdftotext, and set the number of concurrent callers with --slots. A pool whose handler is such a program does
+    /// not need this flag.
     #[arg(long, conflicts_with_all = ["connect", "framing", "request_end", "reply_end", "warm", "kept"])]
     per_request: bool,
     /// Restart the server when a file in CMD changes
@@ -65,8 +67,8 @@ pub(super) struct ServeArgs {
     connect: Option<ServerAddress>,
     /// Protocol of the server and its callers, or of a program's pipes [default: zhit]
     ///
-    /// With `lines`, `netstring` or `u32`, CMD is a program that reads requests from stdin and writes replies to stdout. Its callers still
-    /// speak zhit's frames.
+    /// With `lines`, `netstring` or `u32`, CMD is a program that reads requests from stdin and writes replies to
+    /// stdout. Its callers still speak zhit's frames.
     #[arg(hide_short_help = true, long, value_name = "HOW", value_parser = values::choice::<AnyFraming>(), requires = "source")]
     framing: Option<AnyFraming>,
     /// For the keeper of a `zhit.Pool`: finish when stdin ends, and stay apart from a cluster
@@ -181,8 +183,8 @@ pub(super) fn options(
     })
 }
 
-/// Returns the server or program named on the command line, or else the pool's handler. CMD is treated as a program if `--per-request`,
-/// `--request-end`, `--reply-end` or a pipe framing is given.
+/// Returns the server or program named on the command line, or else the pool's handler. CMD is treated as a program if
+/// `--per-request`, `--request-end`, `--reply-end` or a pipe framing is given.
 fn handler(args: &ServeArgs, layout: &Layout) -> Result<Handler, String> {
     let flags = &args.settings.values.program;
     let marks = flags.marks()?;
@@ -218,7 +220,8 @@ fn handler_of_pool(args: &ServeArgs, layout: &Layout) -> Result<Handler, String>
     }
 }
 
-/// Rejects the flags that only a server can use. The errors of `zhit worker` would suggest `--server`, which this command lacks.
+/// Rejects the flags that only a server can use. The errors of `zhit worker` would suggest `--server`, which this
+/// command lacks.
 fn check_flags_of_program(args: &ServeArgs) -> Result<(), String> {
     let flags = &args.settings.values;
     let cause = "it applies only to servers, but this program reads requests from stdin";

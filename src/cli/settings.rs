@@ -17,7 +17,8 @@ pub(super) fn timing_of(command: &CommandArgs, layout: &Layout) -> Result<Timing
         CommandArgs::Worker(args) => &args.timing,
         CommandArgs::Broadcast(args) => &args.timing,
         CommandArgs::Client(args) if !args.ends_a_hit() => &args.timing,
-        // These commands ignore `patience`, so they work even with a layout that requires --patience for other commands.
+        // These commands ignore `patience`, so they work even with a layout that requires --patience for other
+        // commands.
         CommandArgs::Client(args) => return Ok(resolve(&args.timing, layout)),
         CommandArgs::Ping(_)
         | CommandArgs::Top(_)

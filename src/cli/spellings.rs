@@ -1,7 +1,7 @@
 //! Translates the spellings of zhit 0.2 into today's commands, such as `client --listen PATH` into `listen PATH`.
 //!
-//! Scripts and systemd units still use these spellings, and so does every running listener of that release: after SIGHUP, it starts this
-//! program with its own arguments.
+//! Scripts and systemd units still use these spellings, and so does every running listener of that release: after
+//! SIGHUP, it starts this program with its own arguments.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;

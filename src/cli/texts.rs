@@ -22,7 +22,8 @@ const GROUPS: [(&str, &[&str]); 5] = [
 /// Number of examples in `-h`, which must fit on one screen.
 const SHORT_EXAMPLES: usize = 2;
 
-/// Each command's name, followed by its examples: a line of explanation, then the command line. Both must fit in 80 columns.
+/// Each command's name, followed by its examples: a line of explanation, then the command line. Both must fit in 80
+/// columns.
 const EXAMPLES: &str = "\
 zhit
 Serve your library to a web application from four processes

@@ -23,8 +23,8 @@ pub(super) struct WorkerArgs {
     pub(super) pool: String,
     /// Start CMD once, as a server for all Hits
     ///
-    /// zhit opens a connection to it for each Hit. CMD inherits a listening socket as file descriptor 3, and must serve each connection
-    /// on a thread. zhit restarts it after a crash.
+    /// zhit opens a connection to it for each Hit. CMD inherits a listening socket as file descriptor 3, and must serve
+    /// each connection on a thread. zhit restarts it after a crash.
     #[arg(long, requires = "cmd")]
     server: bool,
     /// Use a running server: its Unix socket, or HOST:PORT
@@ -32,12 +32,14 @@ pub(super) struct WorkerArgs {
     connect: Option<ServerAddress>,
     /// Serve with a builtin instead of a program
     ///
-    /// Given no program or builtin, the worker takes the pool's handler from the layout. If the layout has no pools, it uses `hello`.
+    /// Given no program or builtin, the worker takes the pool's handler from the layout. If the layout has no pools, it
+    /// uses `hello`.
     #[arg(long, value_name = "NAME", value_parser = choice::<Builtin>(), conflicts_with_all = ["cmd", "no_deadlines", "warm"], conflicts_with = "server", conflicts_with_all = of_started_server())]
     builtin: Option<Builtin>,
     /// Start CMD once for each Hit, with this framing
     ///
-    /// HOW separates its requests and replies. With --server and --connect: the socket protocol, zhit or raw [default: zhit].
+    /// HOW separates its requests and replies. With --server and --connect: the socket protocol, zhit or raw [default:
+    /// zhit].
     #[arg(long, value_name = "HOW", value_parser = choice::<AnyFraming>(), conflicts_with = "builtin")]
     framing: Option<AnyFraming>,
     #[command(flatten)]
@@ -121,7 +123,8 @@ pub(super) fn handler_of(pool: &str, layout: &Layout) -> Result<Handler, String>
     })
 }
 
-/// Warns that other hosts cannot reach this worker if the layout has no entry for this host. That is allowed, but the name may be misspelt.
+/// Warns that other hosts cannot reach this worker if the layout has no entry for this host. That is allowed, but the
+/// name may be misspelt.
 pub(super) fn warn_if_unreachable(place: &Place, layout: &Layout) {
     let entries = layout.entries();
     // Without keys, a name server may list this host later.

@@ -107,8 +107,8 @@ impl Caller {
         self.piece.is_some()
     }
 
-    /// Prints as much as is ready and fits into the sink. `printer` reports the handler's stderr and failed requests, as
-    /// it does for plain requests.
+    /// Prints as much as is ready and fits into the sink. `printer` reports the handler's stderr and failed requests,
+    /// as it does for plain requests.
     pub(super) fn print(
         &mut self,
         now: Moment,
@@ -139,7 +139,8 @@ impl Caller {
         Ok(())
     }
 
-    /// Returns the exit code, and puts the file in place if the call succeeded. `exit` is the outcome of the Hit and its requests.
+    /// Returns the exit code, and puts the file in place if the call succeeded. `exit` is the outcome of the Hit and
+    /// its requests.
     pub(super) fn finish(&mut self, exit: Exit) -> Result<Exit, Failure> {
         if !self.converter.conversation().is_over() {
             self.converter.conversation().on_failure("no reply");

@@ -1,4 +1,5 @@
-//! Checks `--pool` and `--ttl` against a Hit that another client opened. The slot reports the ttl, and its broker reports the pool.
+//! Checks `--pool` and `--ttl` against a Hit that another client opened. The slot reports the ttl, and its broker
+//! reports the pool.
 
 use std::time::Duration;
 

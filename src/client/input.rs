@@ -15,7 +15,8 @@ use super::meter::Meter;
 use crate::client::Input;
 use crate::os::PipeWidener;
 
-/// Stdin is read only if there is at least this much room. More room often follows soon, and small reads would make small packets.
+/// Stdin is read only if there is at least this much room. More room often follows soon, and small reads would make
+/// small packets.
 const READ_ROOM_MIN: usize = 16 * 1024;
 
 /// The number of bytes at the start of stdin that are used to detect its encoding.
@@ -104,7 +105,8 @@ impl Source {
         }
     }
 
-    /// Writes as much as fits into the session, and tells it when there are no more requests. Returns the number of bytes written.
+    /// Writes as much as fits into the session, and tells it when there are no more requests. Returns the number of
+    /// bytes written.
     pub(super) fn pump(&mut self, now: Moment, session: &mut Session) -> u64 {
         if self.stdin == Stdin::Whole && session.answered() >= session.seq() {
             // The handler answered without reading the whole request, so the rest of stdin is not needed.
@@ -134,7 +136,8 @@ impl Source {
         matches!(self.stdin, Stdin::Lines | Stdin::Whole | Stdin::Stream) && self.parts.is_empty() && has_room()
     }
 
-    /// Reads from stdin once. Call this when stdin is readable. Returns a warning about the encoding of lines, at most once.
+    /// Reads from stdin once. Call this when stdin is readable. Returns a warning about the encoding of lines, at most
+    /// once.
     pub(super) fn read_stdin(&mut self, session: &Session) -> io::Result<Option<&'static str>> {
         let room = session.room().unwrap_or(0).min(CHUNK_BYTES_MAX);
         let mut buffer = Vec::with_capacity(room);
@@ -174,8 +177,8 @@ impl Source {
     }
 }
 
-/// Returns a warning if these first bytes of stdin suggest an unsuitable encoding. zhit sends lines unchanged, because they need not be
-/// text.
+/// Returns a warning if these first bytes of stdin suggest an unsuitable encoding. zhit sends lines unchanged, because
+/// they need not be text.
 const fn encoding_warning(start: &[u8]) -> Option<&'static str> {
     match start {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=255, 0, 1..=255, 0] | [0, 1..=255, 0, 1..=255] => Some(

@@ -1,5 +1,5 @@
-//! Measures how much of a client's input has been processed, for the progress bar. The position in stdin would be misleading, because the
-//! client sends megabytes ahead of the handler.
+//! Measures how much of a client's input has been processed, for the progress bar. The position in stdin would be
+//! misleading, because the client sends megabytes ahead of the handler.
 
 use std::collections::VecDeque;
 
@@ -57,8 +57,8 @@ impl Meter {
 
     pub(super) fn extent(&mut self, session: &Session) -> Extent {
         if let (None, Some((done, _))) = (self.extent.answered, &mut self.extent.bytes) {
-            // The credit is one window ahead of what the handler has read. Between heartbeats, the number of bytes sent approximates the
-            // credit.
+            // The credit is one window ahead of what the handler has read. Between heartbeats, the number of bytes sent
+            // approximates the credit.
             let credit = session.work().map_or(0, |work| work.ack.limit);
             *done = credit
                 .max(self.sent)

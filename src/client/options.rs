@@ -93,7 +93,8 @@ impl FromStr for HitToClose {
 pub enum HitUse {
     /// A new Hit, which ends with the client.
     Own,
-    /// A new Hit for other clients to use (`--open`). The client prints the Hit's name, and the Hit stays open until its ttl expires.
+    /// A new Hit for other clients to use (`--open`). The client prints the Hit's name, and the Hit stays open until
+    /// its ttl expires.
     Open,
     /// A new Hit that lasts as long as this command runs (`--hold`). The command is never empty.
     Hold(Vec<OsString>),

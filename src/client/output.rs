@@ -1,7 +1,7 @@
 //! Writes replies to stdout, stderr or a file without blocking the loop, which must send heartbeats.
 //!
-//! Short output that fits into the pipe is written immediately, and a separate thread writes everything else. While that thread has a large
-//! backlog, the client stops accepting replies, so the slot cannot outrun the reader.
+//! Short output that fits into the pipe is written immediately, and a separate thread writes everything else. While
+//! that thread has a large backlog, the client stops accepting replies, so the slot cannot outrun the reader.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -55,7 +55,8 @@ pub(super) fn cannot_write(path: &Path, error: &io::Error) -> Failure {
 pub(super) struct Sink {
     pub(super) bar: Bar,
     waker: Waker,
-    /// The channels to the writer thread, which returns a byte count or an error for each job. The thread starts on first use.
+    /// The channels to the writer thread, which returns a byte count or an error for each job. The thread starts on
+    /// first use.
     thread: Option<(Sender<Job>, Receiver<Written>)>,
     /// Bytes that the thread has not written yet.
     unwritten: usize,
@@ -111,7 +112,8 @@ impl Sink {
         Ok(())
     }
 
-    /// Collects the results of the writer thread. This is slower than [`has_room`](Self::has_room), so call it once per batch of replies.
+    /// Collects the results of the writer thread. This is slower than [`has_room`](Self::has_room), so call it once per
+    /// batch of replies.
     ///
     /// # Errors
     /// The first error of a stream. After it, nothing more is written.

@@ -56,7 +56,8 @@ impl Replay {
         self.replies < self.recorded
     }
 
-    /// The next request, and whether it is the last one. Each request waits for the previous reply, which may contain handles that it uses.
+    /// The next request, and whether it is the last one. Each request waits for the previous reply, which may contain
+    /// handles that it uses.
     pub(super) fn next_request(&mut self) -> Option<(Vec<u8>, bool)> {
         if self.sent != self.replies {
             return None;
@@ -76,7 +77,8 @@ impl Replay {
         Some(format!("request {}, {}: no reply", self.sent, self.method.as_ref()?))
     }
 
-    /// Adds a part of a reply. Once the reply is complete, returns a description if it differs from the record or belongs to a call.
+    /// Adds a part of a reply. Once the reply is complete, returns a description if it differs from the record or
+    /// belongs to a call.
     pub(super) fn on_piece(&mut self, piece: &Piece) -> Option<String> {
         if piece.channel == Channel::Body {
             self.reply.push(&piece.bytes);
@@ -108,7 +110,8 @@ impl Replay {
         }
     }
 
-    /// Learns the handles in a call's reply, and normalises both replies for comparison. Returns a description of the outcome.
+    /// Learns the handles in a call's reply, and normalises both replies for comparison. Returns a description of the
+    /// outcome.
     fn read_answer(&mut self, status: Status) -> String {
         let new = Answer::of(&self.reply);
         if let Some((_, Some(Reply::Answer(recorded)))) = self.record.requests.get_mut(self.replies) {

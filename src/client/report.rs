@@ -164,8 +164,8 @@ fn pools<'a>(
     Ok(pools)
 }
 
-/// Explains what happened to any unanswered requests from the Hit's earlier clients (rule O8). `first` is the number of this client's first
-/// request.
+/// Explains what happened to any unanswered requests from the Hit's earlier clients (rule O8). `first` is the number of
+/// this client's first request.
 pub(super) fn describe_earlier_requests(left: Left, first: u64) -> Option<String> {
     let ran = left.started;
     let ran = (ran > left.answered).then(|| {

@@ -27,7 +27,8 @@ use crate::runtime;
 use crate::term::exit::Failure;
 use crate::term::{Bar, Output};
 
-/// The maximum time between two turns of the loop, which keeps the progress bar moving and ensures that a silent slot is noticed.
+/// The maximum time between two turns of the loop, which keeps the progress bar moving and ensures that a silent slot
+/// is noticed.
 const TURN_MAX: Duration = Duration::from_millis(250);
 
 /// Environment variable with the name of the Hit, for the command of `--hold`.
@@ -65,8 +66,8 @@ pub fn run(options: ClientOptions, dealer: Dealer, home: &runtime::RuntimePath, 
     })
 }
 
-/// Waits until the broker accepts the connection, or a signal arrives. On a busy machine, that can take longer than [`WAIT_MIN`], and a
-/// client with `--wait 0s` would report that no broker runs.
+/// Waits until the broker accepts the connection, or a signal arrives. On a busy machine, that can take longer than
+/// [`WAIT_MIN`], and a client with `--wait 0s` would report that no broker runs.
 fn wait_for_connection(broker: &mut BrokerClient, waker: &Waker, until: Moment) -> Result<(), Failure> {
     while clock::now() < until {
         let mut poll = Poll::new();
@@ -311,7 +312,8 @@ impl Client {
                 self.say(&format!("{what}; still waiting (Ctrl-C gives up)"));
             }
         } else if silence.is_none() && !is_hung {
-            // Keep the flag set while there is no slot, because the client may try other hosts and then return to the same worker.
+            // Keep the flag set while there is no slot, because the client may try other hosts and then return to the
+            // same worker.
             self.has_warned &= !session.is_open();
         } else if !std::mem::replace(&mut self.has_warned, true) {
             let slot = session.slot_name();

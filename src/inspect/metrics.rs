@@ -1,7 +1,7 @@
 //! `zhit metrics`: serves this host's metrics and health to monitoring tools over HTTP.
 //!
-//! One thread serves all clients and never blocks on any of them. Clients that arrive while the thread is waiting for the broker share the
-//! broker's answer.
+//! One thread serves all clients and never blocks on any of them. Clients that arrive while the thread is waiting for
+//! the broker share the broker's answer.
 
 pub(super) mod health;
 mod http;

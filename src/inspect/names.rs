@@ -1,4 +1,5 @@
-//! Prints the names of clusters, pools, hosts, workers and Hits for shell completion. Each line contains a name, a tab and a description.
+//! Prints the names of clusters, pools, hosts, workers and Hits for shell completion. Each line contains a name, a tab
+//! and a description.
 //!
 //! A shell waits only briefly, so names that are known without asking a broker are printed first.
 

@@ -215,8 +215,8 @@ impl Series<'_> {
         Ok(())
     }
 
-    /// If there is no target, pings the other hosts and prints their table. `uses_own_broker` is set if this host's broker has just
-    /// answered and can therefore forward the pings.
+    /// If there is no target, pings the other hosts and prints their table. `uses_own_broker` is set if this host's
+    /// broker has just answered and can therefore forward the pings.
     fn ask_others(&mut self, seq: u32, uses_own_broker: bool) -> Result<(), Failure> {
         if self.options.target.is_some() || self.options.others.is_empty() {
             return Ok(());

@@ -94,7 +94,8 @@ struct Poller<'a> {
 }
 
 impl Poller<'_> {
-    /// Passes the facts from each round to `show`. The first round is not shown, because computing rates takes two samples.
+    /// Passes the facts from each round to `show`. The first round is not shown, because computing rates takes two
+    /// samples.
     fn run(mut self, mut show: impl FnMut(&Facts) -> Result<(), Failure>) -> Result<Exit, Failure> {
         for round in 0..=self.options.count {
             let began_at = clock::now();
@@ -177,7 +178,8 @@ impl Drop for Over {
     }
 }
 
-/// The terminal in full-screen mode. Its content and settings are restored when this is dropped, and before a panic is reported.
+/// The terminal in full-screen mode. Its content and settings are restored when this is dropped, and before a panic is
+/// reported.
 struct FullScreen(Screen);
 
 impl FullScreen {
@@ -262,7 +264,8 @@ fn show(
     Ok(None)
 }
 
-/// Forwards key presses and resize events. The thread runs until the process exits, because nothing else can interrupt its wait.
+/// Forwards key presses and resize events. The thread runs until the process exits, because nothing else can interrupt
+/// its wait.
 fn read_input(sender: Sender<Event>) {
     thread::spawn(move || {
         loop {

@@ -150,7 +150,8 @@ fn host_restarts(now: &Layout, next: &Layout) -> Vec<String> {
 /// Describes the changes to a pool's workers, with one line for each way of applying them.
 fn pool_changes(name: &str, now: &Pool, next: &Pool) -> Vec<String> {
     let [before, after] = [now, next].map(|pool| FixedSettings::of(&pool.settings));
-    // Adding `processes: 1` leaves the number of processes unchanged, but makes a single-slot process belong to its Hit.
+    // Adding `processes: 1` leaves the number of processes unchanged, but makes a single-slot process belong to its
+    // Hit.
     let changes_ownership =
         before.processes() == after.processes() && now.settings.upkeep.processes != next.settings.upkeep.processes;
 

@@ -120,7 +120,8 @@ fn keys(layout: &Layout) -> impl Iterator<Item = (&String, &PublicKey, Vec<Strin
     })
 }
 
-/// Finds a pool whose workers cannot start on any host. Only `zhit check` rejects such a layout, since its other pools still work.
+/// Finds a pool whose workers cannot start on any host. Only `zhit check` rejects such a layout, since its other pools
+/// still work.
 ///
 /// # Errors
 /// The value that the workers would reject.

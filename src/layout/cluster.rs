@@ -83,8 +83,8 @@ impl Host {
         })
     }
 
-    /// Where this host listens, assuming that it is the local host and is called `name`. This works even if the name server does not list
-    /// it yet.
+    /// Where this host listens, assuming that it is the local host and is called `name`. This works even if the name
+    /// server does not list it yet.
     pub fn remote_here(&self, name: &str) -> Option<Remote> {
         let by_hostname = || {
             self.srv.as_ref()?;

@@ -1,8 +1,8 @@
-//! Commands in layouts. They run exactly as written, so an invisible character, or one that only looks like a hyphen, a space or a quote,
-//! changes what they do.
+//! Commands in layouts. They run exactly as written, so an invisible character, or one that only looks like a hyphen, a
+//! space or a quote, changes what they do.
 //!
-//! Program and option names never need such characters. Any other word may be natural language, where dashes, no-break spaces and the
-//! invisible characters of other scripts are common.
+//! Program and option names never need such characters. Any other word may be natural language, where dashes, no-break
+//! spaces and the invisible characters of other scripts are common.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -118,7 +118,8 @@ impl Kind for OsString {
     }
 }
 
-/// The option name at the start of this word, such as `--key` in `--key=1` or `-k` in `-k1`. Empty if the word is not an option.
+/// The option name at the start of this word, such as `--key` in `--key=1` or `-k` in `-k1`. Empty if the word is not
+/// an option.
 fn option_name(word: &str) -> &str {
     let rest = word.trim_start_matches(is_dash);
     let begins_option = rest.len() < word.len() && rest.starts_with(|c: char| c.is_ascii_alphanumeric());

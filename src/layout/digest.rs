@@ -1,8 +1,9 @@
 //! The hash that hosts compare to detect that their layouts differ.
 //!
-//! Hosts of different releases compare digests, so the hashed text is part of the protocol. **Never change the text for a layout that
-//! a release has accepted**; `tests/layouts/digests.txt` checks this. The text looks like Rust's `Debug` output because 0.9.0 hashed
-//! that, but all names are spelled out here, and only types of the standard library are formatted with `{:?}`.
+//! Hosts of different releases compare digests, so the hashed text is part of the protocol. **Never change the text for
+//! a layout that a release has accepted**; `tests/layouts/digests.txt` checks this. The text looks like Rust's `Debug`
+//! output because 0.9.0 hashed that, but all names are spelled out here, and only types of the standard library are
+//! formatted with `{:?}`.
 //!
 //! A new setting needs no change here: it is appended to the text, but only if it is set.
 //!
@@ -25,8 +26,8 @@ use super::{
 };
 use crate::net::Address;
 
-/// 0.8.0 added these fields, but removed them from the hashed text when unused, so that its digests matched those of 0.7.0. It also removed
-/// these strings wherever they appeared in user-supplied text.
+/// 0.8.0 added these fields, but removed them from the hashed text when unused, so that its digests matched those of
+/// 0.7.0. It also removed these strings wherever they appeared in user-supplied text.
 const OMITTED: [&str; 4] = [
     " min_processes: None, shrink_after: None,",
     ", preloads: false",

@@ -24,7 +24,8 @@ impl Source<'_> {
         }
     }
 
-    /// If the cause names a character by its code point, as in `(U+2013)`, finds that character in the value at this position.
+    /// If the cause names a character by its code point, as in `(U+2013)`, finds that character in the value at this
+    /// position.
     fn named_character(self, (line, column): (usize, usize), cause: &str) -> Option<(usize, usize)> {
         let (number, _) = cause.rsplit_once("(U+")?.1.split_once(')')?;
         let character = char::from_u32(u32::from_str_radix(number, 16).ok()?)?;
@@ -64,7 +65,8 @@ impl Source<'_> {
         {
             for number in [number, number - 1] {
                 let line = self.line(number);
-                // A word that mixes ASCII and non-ASCII letters is taken to be a key rather than text in another language.
+                // A word that mixes ASCII and non-ASCII letters is taken to be a key rather than text in another
+                // language.
                 let mut words = line.split([':', ' ']).filter(|word| !word.is_empty());
                 let key = words
                     .next()
@@ -92,7 +94,8 @@ impl Source<'_> {
         self.error(place, &(path + &cause))
     }
 
-    /// Finds control characters and conflict markers left by other programs, which never belong in YAML, and says what to do.
+    /// Finds control characters and conflict markers left by other programs, which never belong in YAML, and says what
+    /// to do.
     fn stray_text(self) -> Option<((usize, usize), &'static str)> {
         let is_stray = |c: char| c.is_control() && !matches!(c, '\n' | '\r' | '\t' | '\u{85}');
         if let Some(index) = self.text.find(is_stray) {
@@ -109,8 +112,8 @@ impl Source<'_> {
         Some(((line + 1, 1), cause))
     }
 
-    /// Finds the opening quote of a multi-line string, if that string caused the parser's error. Such a string runs either to the end of
-    /// the file, or to a quote directly before the error's position.
+    /// Finds the opening quote of a multi-line string, if that string caused the parser's error. Such a string runs
+    /// either to the end of the file, or to a quote directly before the error's position.
     fn open_quote(self, (line, column): (usize, usize), error: &str) -> Option<(usize, usize)> {
         if let Some(place) = start_of("a quoted scalar", error) {
             return Some(place);

@@ -54,7 +54,8 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for WithoutExtensions<A> {
     }
 }
 
-/// Passes an ordinary key to a seed while the parser is still at that key, so that an error has the right line and column.
+/// Passes an ordinary key to a seed while the parser is still at that key, so that an error has the right line and
+/// column.
 struct KeyFilter<S>(S);
 
 enum Filtered<K, S> {

@@ -81,8 +81,8 @@ impl Search {
     }
 }
 
-/// Whether the file is probably meant to be the layout: editors and browsers append `.txt` or ` (1)`, JSON is valid YAML, and other
-/// programs use `config.yaml` or a file named after themselves.
+/// Whether the file is probably meant to be the layout: editors and browsers append `.txt` or ` (1)`, JSON is valid
+/// YAML, and other programs use `config.yaml` or a file named after themselves.
 fn is_misnamed(name: &str) -> bool {
     let name = name.trim().to_ascii_lowercase();
     let is_named = ["layout", "config", DIRECTORY]
@@ -92,8 +92,8 @@ fn is_misnamed(name: &str) -> bool {
     name == "layout" || (is_named && has_end)
 }
 
-/// Reads the text of a layout. The path may also be a pipe, such as `/dev/fd/63`, or `-` for stdin, whose text is cached for later calls.
-/// `advice` tells the user what to do if the file does not exist.
+/// Reads the text of a layout. The path may also be a pipe, such as `/dev/fd/63`, or `-` for stdin, whose text is
+/// cached for later calls. `advice` tells the user what to do if the file does not exist.
 pub fn read_file(path: &Path, advice: &str) -> Result<String, String> {
     let name = name_of(path);
     if let Some(text) = streams().get(&absolute(path.to_owned())) {

@@ -166,8 +166,8 @@ impl Server {
         }
     }
 
-    /// Whether the server can answer broadcasts. An external server cannot, because several workers may share it and each would forward the
-    /// same broadcast.
+    /// Whether the server can answer broadcasts. An external server cannot, because several workers may share it and
+    /// each would forward the same broadcast.
     pub fn takes_broadcasts(&self) -> bool {
         matches!(self.source, ServerSource::Started { .. }) && self.framing == SocketFraming::Zhit
     }

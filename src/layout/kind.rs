@@ -9,8 +9,8 @@ use zhit_core::text;
 use zhit_core::text::quoted;
 
 thread_local! {
-    /// Set while a layout is being read the way earlier releases read it. This is thread-local because serde passes no context to the
-    /// fields of a struct.
+    /// Set while a layout is being read the way earlier releases read it. This is thread-local because serde passes no
+    /// context to the fields of a struct.
     static IS_STORED: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -23,7 +23,8 @@ pub trait Kind: Sized {
     /// Whether the text in a layout is taken literally even if it looks like a number, such as `+7` or `0x10`.
     const IS_LITERAL: bool = false;
 
-    /// Parses a value without surrounding quotes or white space. By default, any text is an error, which `error.rs` rewords.
+    /// Parses a value without surrounding quotes or white space. By default, any text is an error, which `error.rs`
+    /// rewords.
     fn parse(text: &str) -> Result<Self::Value, String> {
         Err(format!("invalid type: string {text:?}, expected {}", Self::EXPECTED))
     }

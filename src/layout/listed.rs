@@ -15,8 +15,9 @@ impl Layout {
         entries.map(|(name, host)| (name.clone(), host.clone())).collect()
     }
 
-    /// Updates the hosts of an entry in `listings`. A host that is no longer listed is kept if `stays` returns true, because the name
-    /// server may have dropped it only briefly, and a host that really exits is detected by other means.
+    /// Updates the hosts of an entry in `listings`. A host that is no longer listed is kept if `stays` returns true,
+    /// because the name server may have dropped it only briefly, and a host that really exits is detected by other
+    /// means.
     pub fn set_listed(&mut self, entry: &str, listed: &Listed, stays: impl Fn(&str) -> bool) {
         let Some(listing) = self.listings.get(entry) else {
             return;

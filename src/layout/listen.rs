@@ -45,7 +45,8 @@ impl Listen {
     /// The default permissions of a socket: only its owner may connect.
     pub const MODE: u32 = 0o600;
 
-    /// The default `--wait` of `zhit serve`. Without a limit, waiting web requests would tie up all of the web server's processes.
+    /// The default `--wait` of `zhit serve`. Without a limit, waiting web requests would tie up all of the web server's
+    /// processes.
     pub const SERVE_WAIT: Duration = Duration::from_secs(10);
 
     /// The default `--timeout` of `zhit serve`, for the same reason.

@@ -2,7 +2,8 @@
 
 use super::kind::Kind;
 
-/// The maximum length of `request_end` or `reply_end`. It bounds the output that a worker holds back while looking for a reply's end.
+/// The maximum length of `request_end` or `reply_end`. It bounds the output that a worker holds back while looking for
+/// a reply's end.
 const END_BYTES_MAX: usize = 1024;
 
 /// A variable that belongs to the program's own syntax, as in exiftool. zhit passes it on unchanged.
@@ -61,7 +62,8 @@ impl Marks {
         Err(format!("cannot find the end of a reply: {cause}"))
     }
 
-    /// Points out a `\n` that may have been meant as a newline. Many programs interpret it themselves, so it is not an error.
+    /// Points out a `\n` that may have been meant as a newline. Many programs interpret it themselves, so it is not an
+    /// error.
     pub fn escape_hint(&self) -> Option<&'static str> {
         if self.reply_end.contains(r"\n") {
             return Some(

@@ -15,8 +15,8 @@ use crate::runtime;
 use crate::runtime::Identity;
 use crate::term::shell;
 
-/// The shortest non-zero duration that a flag accepts. With anything shorter, a busy machine cannot distinguish a late message from a lost
-/// one.
+/// The shortest non-zero duration that a flag accepts. With anything shorter, a busy machine cannot distinguish a late
+/// message from a lost one.
 pub const DURATION_MIN: Duration = Duration::from_millis(1);
 
 /// The shortest heartbeat interval. Loops run four times per interval (rule A1).
@@ -36,13 +36,16 @@ const LOOKUPS_MAX: usize = 64;
 pub struct Place {
     /// The host; see [`identify`].
     pub host: String,
-    /// The name of the host's runtime directory. It differs from `host` if the machine's identity changed while processes were running.
+    /// The name of the host's runtime directory. It differs from `host` if the machine's identity changed while
+    /// processes were running.
     pub dir: String,
     /// Whether the user chose the host. If not, this machine may later be identified as a different host.
     pub is_given: bool,
-    /// The hosts of the layout that this machine may turn out to be once it receives its address. Only brokers and workers watch for that.
+    /// The hosts of the layout that this machine may turn out to be once it receives its address. Only brokers and
+    /// workers watch for that.
     pub possible_hosts: BTreeMap<String, Address>,
-    /// The SRV records that may list this machine's hostname later. If one does, the machine takes on the identity of that host.
+    /// The SRV records that may list this machine's hostname later. If one does, the machine takes on the identity of
+    /// that host.
     pub possible_records: Vec<String>,
     /// The cluster.
     pub cluster: String,
@@ -55,7 +58,8 @@ pub struct Place {
 }
 
 impl Place {
-    /// The base for the relative paths of the layout's sockets, logs and certificates. An empty path means the working directory.
+    /// The base for the relative paths of the layout's sockets, logs and certificates. An empty path means the working
+    /// directory.
     pub fn layout_directory(&self) -> &Path {
         self.layout
             .as_deref()
@@ -70,8 +74,8 @@ impl Place {
             .filter(|path| files::directory_of(path).is_some())
     }
 
-    /// Explains that a command did not ask these `hosts`, which the broker on the host `broker` knows. `home` is this host's runtime
-    /// directory.
+    /// Explains that a command did not ask these `hosts`, which the broker on the host `broker` knows. `home` is this
+    /// host's runtime directory.
     pub fn explain_unknown_hosts(&self, hosts: &str, broker: &str, home: &runtime::RuntimePath) -> String {
         let theirs =
             runtime::layout_of_broker(home).filter(|file| broker == self.host && self.layout.as_ref() != Some(file));
@@ -98,12 +102,12 @@ impl Place {
     }
 }
 
-/// Works out which host this machine is. `given` is the host that the user chose (`--host` or `$ZHIT_HOST`), and `serves` is set for a
-/// broker or a worker.
+/// Works out which host this machine is. `given` is the host that the user chose (`--host` or `$ZHIT_HOST`), and
+/// `serves` is set for a broker or a worker.
 ///
-/// If brokers or workers are already running here, they have [recorded](Identity::recorded) the answer, which holds until the layout
-/// clearly contradicts it. The first process picks the host in the layout that has this machine's address or hostname, and falls back to
-/// the hostname.
+/// If brokers or workers are already running here, they have [recorded](Identity::recorded) the answer, which holds
+/// until the layout clearly contradicts it. The first process picks the host in the layout that has this machine's
+/// address or hostname, and falls back to the hostname.
 pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: bool) -> Identity {
     let hostname = hostname();
     let fallback = if is_name(&hostname) { &hostname } else { "localhost" };
@@ -132,7 +136,8 @@ pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: b
     let listed = listed.or_else(|| if serves { ask() } else { None });
     match (listed, recorded) {
         (Some(host), Some(recorded)) => {
-            // Keep the running processes' directory, unless other processes already use the directory named after the host.
+            // Keep the running processes' directory, unless other processes already use the directory named after the
+            // host.
             let own = place.and_then(|place| place.with_host(&host).ok());
             let is_free = own.is_some_and(|own| matches!(runtime::expects_broker(&own), Ok(false)));
             let dir = if is_free { recorded.dir } else { host.clone() };
@@ -159,16 +164,16 @@ impl Place {
         }
     }
 
-    /// Records the host for other processes, unless the user chose it. Brokers and workers call this once they have locked their role in
-    /// the runtime directory `dir`.
+    /// Records the host for other processes, unless the user chose it. Brokers and workers call this once they have
+    /// locked their role in the runtime directory `dir`.
     pub fn record(&self, dir: &runtime::RuntimePath) {
         if !self.is_given {
             Identity::record(&self.host, dir);
         }
     }
 
-    /// Whether this machine may now be a different host, in which case the options must be reread. Brokers and workers call this once per
-    /// interval. It never waits for name servers.
+    /// Whether this machine may now be a different host, in which case the options must be reread. Brokers and workers
+    /// call this once per interval. It never waits for name servers.
     pub fn is_outdated(&self, dir: &runtime::RuntimePath) -> bool {
         let Some(recorded) = Identity::recorded(dir) else {
             // Another program may have removed the record.
@@ -194,7 +199,8 @@ fn records(layout: &Layout) -> Vec<String> {
     layout.listings.values().filter_map(|host| host.srv.clone()).collect()
 }
 
-/// The host whose fully qualified name in these SRV records equals the hostname. Waits up to `timeout` for the name server.
+/// The host whose fully qualified name in these SRV records equals the hostname. Waits up to `timeout` for the name
+/// server.
 fn host_in_records(hostname: &str, records: &[String], timeout: Duration) -> Option<String> {
     // A hostname without a domain is already the host's name, so no lookup is needed.
     if !hostname.contains('.') {
@@ -236,7 +242,8 @@ fn host_named(hostname: &str, layout: &Layout) -> Option<String> {
     }
 }
 
-/// The host in the layout whose name resolves to this machine. Only brokers and workers do this lookup, because it can be slow.
+/// The host in the layout whose name resolves to this machine. Only brokers and workers do this lookup, because it can
+/// be slow.
 fn host_by_lookup(layout: &Layout) -> Option<String> {
     let hosts = layout.hosts.iter();
     let named = hosts.filter_map(|(name, host)| Some((name, host.address.as_ref()?)));

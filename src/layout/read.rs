@@ -9,7 +9,8 @@ use super::error::Source;
 use super::extensions::Document;
 use super::{LAYOUT_BYTES_MAX, Layout, kind, position, weight};
 
-/// The maximum number of times that the parser may revisit an open bracket. At this limit, parsing takes less than a second.
+/// The maximum number of times that the parser may revisit an open bracket. At this limit, parsing takes less than a
+/// second.
 const BRACKETS_MAX: usize = 32 * LAYOUT_BYTES_MAX;
 
 /// The names in a table, for messages.
@@ -47,7 +48,8 @@ pub fn parse_all(file: &str, text: &str) -> Result<Layouts, String> {
     parse_checked(file, text, |_| Ok(Vec::new())).map(|(layouts, _)| layouts)
 }
 
-/// Reads all layouts in a text and also runs `check_more` on each. Returns that function's warnings with their line and column.
+/// Reads all layouts in a text and also runs `check_more` on each. Returns that function's warnings with their line and
+/// column.
 pub fn parse_checked(
     file: &str,
     text: &str,
@@ -94,8 +96,9 @@ pub fn parse_checked(
     Ok((layouts, doubts))
 }
 
-/// Whether brackets are nested so deeply that the parser would need minutes, since it revisits every open bracket at each comma and
-/// bracket. Only brackets after a comma, a colon or another bracket count; the others are part of a string.
+/// Whether brackets are nested so deeply that the parser would need minutes, since it revisits every open bracket at
+/// each comma and bracket. Only brackets after a comma, a colon or another bracket count; the others are part of a
+/// string.
 fn has_deep_brackets(text: &str) -> bool {
     let mut open = 0_usize;
     let mut looks = 0_usize;
@@ -114,8 +117,8 @@ fn has_deep_brackets(text: &str) -> bool {
     })
 }
 
-/// Reads all layouts in a stored text the way earlier releases did. The second result describes an ambiguous value: those releases accepted
-/// it, but it may not mean what its author intended.
+/// Reads all layouts in a stored text the way earlier releases did. The second result describes an ambiguous value:
+/// those releases accepted it, but it may not mean what its author intended.
 ///
 /// # Errors
 /// If earlier releases also rejected the text.

@@ -1,7 +1,7 @@
 //! Decides which changes need a restart.
 //!
-//! `zhit check` compares two layouts here. A running process compares the values that it started with to those of the new layout, and
-//! reports the result to `zhit reload` and `zhit ping`.
+//! `zhit check` compares two layouts here. A running process compares the values that it started with to those of the
+//! new layout, and reports the result to `zhit reload` and `zhit ping`.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;

@@ -1,7 +1,7 @@
 //! The settings of a pool, which flags and layout keys share.
 //!
-//! Each setting is a field and a [`Setting`] in one of the files below. The flag, the key, merging, the advice of `zhit check`, reloads
-//! and the digest all follow from that declaration.
+//! Each setting is a field and a [`Setting`] in one of the files below. The flag, the key, merging, the advice of
+//! `zhit check`, reloads and the digest all follow from that declaration.
 //!
 //! | module | contents |
 //! |---|---|

@@ -19,8 +19,8 @@ fn topics() -> impl Iterator<Item = PathBuf> {
     files.filter(|path| !path.ends_with("digests.txt"))
 }
 
-/// A case consists of a line `== NAME`, the layout, and `=> MESSAGE`. The layout is exactly the bytes between them, so if it has no final
-/// line break, the arrow is on its last line.
+/// A case consists of a line `== NAME`, the layout, and `=> MESSAGE`. The layout is exactly the bytes between them, so
+/// if it has no final line break, the arrow is on its last line.
 ///
 /// `ZHIT_LAYOUTS_WRITE=1 cargo test --lib wrong_layouts` writes the current messages.
 #[test]

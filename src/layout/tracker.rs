@@ -79,8 +79,8 @@ impl Tracker {
 
     /// Calls `read`, which returns the options from the current layout. The reload then counts as done or refused.
     pub fn read<T>(&mut self, read: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
-        // Read the text first. If the file changes between the two reads, the process then errs on the side of reporting itself as
-        // outdated.
+        // Read the text first. If the file changes between the two reads, the process then errs on the side of
+        // reporting itself as outdated.
         let text = self.watch.as_ref().and_then(|watch| read_file(&watch.file, "").ok());
         let options = read().inspect_err(|cause| self.refuse(cause))?;
         if let Some(watch) = &self.watch {
@@ -155,7 +155,8 @@ fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// If the file's stamp has changed, compares the file with what the process read. Comments and other clusters are ignored.
+/// If the file's stamp has changed, compares the file with what the process read. Comments and other clusters are
+/// ignored.
 fn look(file: &Path, cluster: &str, seen: &Mutex<Seen>) {
     let stamp = file.metadata().map_or_else(
         |_| Stamp::default(),

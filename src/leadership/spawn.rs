@@ -14,8 +14,8 @@ use crate::os::{WatchedProcess, signals, spawn};
 use crate::runtime::{HostLog, RuntimeDir};
 use crate::term::shell;
 
-/// Starts a broker. The new process exits immediately if the host already has one. The caller must reap it with [`WatchedProcess::exited`],
-/// or a zombie remains.
+/// Starts a broker. The new process exits immediately if the host already has one. The caller must reap it with
+/// [`WatchedProcess::exited`], or a zombie remains.
 ///
 /// # Errors
 /// A message with the cause and the fix.

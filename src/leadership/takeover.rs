@@ -1,5 +1,5 @@
-//! Makes this process the broker of its host. A broker started by hand first stops the current one (rules L2, L6). `zhit broker --stop`
-//! only stops it.
+//! Makes this process the broker of its host. A broker started by hand first stops the current one (rules L2, L6).
+//! `zhit broker --stop` only stops it.
 
 use std::time::Duration;
 use std::{fmt, io};
@@ -19,7 +19,8 @@ use crate::term::exit::{Ended, Failure};
 /// How long the current broker may take to exit after a signal. It does not wait for Hits, so milliseconds suffice.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The maximum number of brokers that one takeover stops. There is more than one only if a worker starts another meanwhile (rule L4).
+/// The maximum number of brokers that one takeover stops. There is more than one only if a worker starts another
+/// meanwhile (rule L4).
 const ENDED_MAX: usize = 3;
 
 /// Pause between two attempts to lock a byte of the lock file.
@@ -33,7 +34,8 @@ const SIGNAL_CHECK_PAUSE: Duration = Duration::from_millis(50);
 pub enum Origin {
     /// Started by hand. Such a broker runs until it receives a signal.
     Dedicated(Takeover),
-    /// Started by a worker. Such a broker yields to one that is started by hand, and exits when no workers or clients are left.
+    /// Started by a worker. Such a broker yields to one that is started by hand, and exits when no workers or clients
+    /// are left.
     Elected,
 }
 
@@ -110,8 +112,8 @@ pub fn become_broker(
     }
 }
 
-/// Signals the broker with this pid. Returns `false` without signalling if that process is no longer the broker, or if there is not yet
-/// enough information to decide whether stopping it is allowed.
+/// Signals the broker with this pid. Returns `false` without signalling if that process is no longer the broker, or if
+/// there is not yet enough information to decide whether stopping it is allowed.
 fn end_broker(pid: u32, takeover: Takeover, dir: &RuntimeDir, lock: HostLock) -> Result<bool, Failure> {
     let process = open_broker(pid);
     let who = Broker::of(pid, dir)?;

@@ -42,7 +42,8 @@ pub struct ThisHost {
 pub type BrokerWatcher = Watcher<ThisHost>;
 
 impl BrokerWatcher {
-    /// Starts watching this directory's broker. `started` comes from the previous watcher's [`into_started`](Self::into_started).
+    /// Starts watching this directory's broker. `started` comes from the previous watcher's
+    /// [`into_started`](Self::into_started).
     pub fn new(
         dir: &RuntimeDir,
         (place, timing): (Place, Timing),
@@ -67,7 +68,8 @@ impl BrokerWatcher {
         self.host.started
     }
 
-    /// Descriptors that become readable when a process exits. When one does, call [`on_process_end`](Self::on_process_end).
+    /// Descriptors that become readable when a process exits. When one does, call
+    /// [`on_process_end`](Self::on_process_end).
     pub fn process_descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         let broker = self.host.broker.iter().flatten();
         broker.chain(&self.host.started).map(AsFd::as_fd)
@@ -251,15 +253,16 @@ fn log_exit(pid: u32) {
 pub fn voters(dir: &RuntimeDir, lock: HostLock) -> Result<Vec<Voter>, RuntimeError> {
     let members = Workers::with_file(dir)?;
     let file_of = |id| {
-        // A dead worker with the same number may have left its file behind. The living worker's file has the more recent turn.
+        // A dead worker with the same number may have left its file behind. The living worker's file has the more
+        // recent turn.
         let its = members.iter().filter(|member| member.worker == id);
         let files = its.filter_map(|member| WorkerFile::open(dir, *member).ok().flatten());
         files.max_by_key(WorkerFile::turned_at)
     };
     let workers = lock.workers()?.into_iter();
     let workers: Vec<_> = workers.map(|(id, pid)| (id, pid, file_of(id))).collect();
-    // A worker whose file was removed registers again and votes under its new number, so its old number has no vote. Processes in other
-    // containers appear with pid 0.
+    // A worker whose file was removed registers again and votes under its new number, so its old number has no vote.
+    // Processes in other containers appear with pid 0.
     let has_another = |pid| pid != 0 && workers.iter().any(|(_, other, file)| *other == pid && file.is_some());
     let vote = |(id, pid, file): &(WorkerId, u32, Option<WorkerFile>)| {
         let votes = file.as_ref().map_or_else(|| !has_another(*pid), WorkerFile::is_voter);

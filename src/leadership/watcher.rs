@@ -1,5 +1,5 @@
-//! Watches the host's broker on behalf of one worker. In each turn of the worker's control thread, it asks [`starter`] and [`detector`]
-//! what to do, and does it.
+//! Watches the host's broker on behalf of one worker. In each turn of the worker's control thread, it asks [`starter`]
+//! and [`detector`] what to do, and does it.
 //!
 //! It reaches the host through the trait [`Host`]. `this_host` implements this for the real host, and
 //! tests/simulation/leadership for a simulated one.
@@ -28,10 +28,12 @@ pub trait Host {
     fn open_broker(&mut self, pid: Option<u32>);
     /// The broker's state file, if it can be read.
     fn broker_file(&self) -> Option<BrokerFile>;
-    /// Locks a starter's byte (rules L3 and L4). Returns `None` if other workers hold them all, or if the lock file was removed. In the
-    /// latter case, other processes would not see a broker started by this worker, and the worker will soon register again (rule L22).
+    /// Locks a starter's byte (rules L3 and L4). Returns `None` if other workers hold them all, or if the lock file was
+    /// removed. In the latter case, other processes would not see a broker started by this worker, and the worker will
+    /// soon register again (rule L22).
     fn try_starter_byte(&mut self, seconds_without: u64) -> Result<Option<Self::Byte>, RuntimeError>;
-    /// Logs that recent brokers exited soon after starting, so this worker waits for `pause` before starting the next one.
+    /// Logs that recent brokers exited soon after starting, so this worker waits for `pause` before starting the next
+    /// one.
     fn log_pause(&self, _pause: Duration) {}
     /// Starts a broker. Returns whether its process exists.
     fn start_broker(&mut self) -> bool;
@@ -39,8 +41,8 @@ pub trait Host {
     fn kill_started(&mut self);
     /// The votes of all living workers (rule L13).
     fn voters(&self) -> Result<Vec<Voter>, RuntimeError>;
-    /// Records a vote, its withdrawal or the lack of a majority in this worker's state file. `served` is the term of the last broker that
-    /// served.
+    /// Records a vote, its withdrawal or the lack of a majority in this worker's state file. `served` is the term of
+    /// the last broker that served.
     fn record_action(&mut self, action: detector::Action, served: Term);
     /// Records the kill (rule L15), and then kills the broker if `hangs` confirms that it is still hung (rule L14).
     fn kill_broker(&mut self, case: (LastTurn, Tally, Evidence), served: Term, hangs: impl FnOnce(&Self) -> bool);
@@ -57,8 +59,9 @@ struct Broker {
 }
 
 impl Broker {
-    /// The term in which this broker is serving; `None` if it is not serving yet. The state file may still describe the previous broker. We
-    /// detect that by the term rather than the pid, because a process can have a different pid inside its own container.
+    /// The term in which this broker is serving; `None` if it is not serving yet. The state file may still describe the
+    /// previous broker. We detect that by the term rather than the pid, because a process can have a different pid
+    /// inside its own container.
     fn serving_term(&self, file: &BrokerFile) -> Option<Term> {
         let state = file.state();
         (state.serves && state.term != self.previous_term).then_some(state.term)
@@ -76,7 +79,8 @@ impl Broker {
 /// Tasks for the control thread after a turn.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Due {
-    /// Set to the term of a new broker. That broker does not know any workers yet, so this worker must register with it.
+    /// Set to the term of a new broker. That broker does not know any workers yet, so this worker must register with
+    /// it.
     pub new_broker: Option<Term>,
     /// Send a PING to the broker.
     pub ping: bool,
@@ -112,7 +116,8 @@ impl<H: Host> Watcher<H> {
         }
     }
 
-    /// Whether this worker holds a starter's byte: it has started a broker that is not serving yet, or is pausing before the next start.
+    /// Whether this worker holds a starter's byte: it has started a broker that is not serving yet, or is pausing
+    /// before the next start.
     pub const fn is_starting(&self) -> bool {
         self.starter_byte.is_some()
     }
@@ -122,8 +127,8 @@ impl<H: Host> Watcher<H> {
         self.starter.next_deadline().min(self.detector.next_deadline())
     }
 
-    /// Handles a process exit. `broker` is its pid if it was the broker. `none_left` is set if all brokers started by this worker have
-    /// exited.
+    /// Handles a process exit. `broker` is its pid if it was the broker. `none_left` is set if all brokers started by
+    /// this worker have exited.
     pub fn on_end(&mut self, broker: Option<u32>, none_left: bool) {
         let now = self.host.now();
         self.starter.check_at(now);
@@ -138,7 +143,8 @@ impl<H: Host> Watcher<H> {
     /// Handles any message from the broker.
     pub fn on_answer(&mut self) {
         if self.broker.is_none() {
-            // A broker has started since the last check. Check again now, so that this worker notices promptly if that broker exits.
+            // A broker has started since the last check. Check again now, so that this worker notices promptly if that
+            // broker exits.
             self.starter.check_at(self.host.now());
         }
         self.ask_detector(Detector::on_answer);
@@ -237,7 +243,8 @@ impl<H: Host> Watcher<H> {
         }
     }
 
-    /// Kills the broker once a majority agrees. The other workers reach this point too, but only the one holding a starter's byte acts.
+    /// Kills the broker once a majority agrees. The other workers reach this point too, but only the one holding a
+    /// starter's byte acts.
     fn kill(&mut self, case: (LastTurn, Tally, Evidence)) {
         // The worker holding the first byte may be stopped, so one more byte becomes available every second.
         let late = case.2.loop_stopped().saturating_sub(self.detector.silence_limit());
@@ -246,7 +253,8 @@ impl<H: Host> Watcher<H> {
         };
         let last_turn = case.0;
         self.host.kill_broker(case, self.served, |host| {
-            // A broker that was slow to start may be serving by now, even though this worker has not seen its loop run yet.
+            // A broker that was slow to start may be serving by now, even though this worker has not seen its loop run
+            // yet.
             let serves = || {
                 host.broker_file()
                     .is_some_and(|file| broker.serving_term(&file).is_some())

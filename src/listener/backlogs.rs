@@ -40,7 +40,8 @@ impl Backlogs {
         self.is_changed |= backlog.callers().len() != before;
     }
 
-    /// Records the broker's permission to keep this pool's later callers in the backlog. The broker grants it when answering a caller.
+    /// Records the broker's permission to keep this pool's later callers in the backlog. The broker grants it when
+    /// answering a caller.
     pub(super) fn on_permit(&mut self, now: Moment, pool: &str) {
         self.pools
             .get_mut(pool)

@@ -30,9 +30,11 @@ pub(super) struct SharedBrokers<'a> {
     /// The remote host whose broker counts the callers waiting in this process.
     counting_host: Option<String>,
     has_logged_others: bool,
-    /// A random number that identifies this listener to brokers and slots. It is 0 if none could be generated, which disables the backlog.
+    /// A random number that identifies this listener to brokers and slots. It is 0 if none could be generated, which
+    /// disables the backlog.
     pub(super) number: u64,
-    /// Set once the local broker has shown that it understands BACKLOG. A 0.4.0 broker would log each one as an unknown message.
+    /// Set once the local broker has shown that it understands BACKLOG. A 0.4.0 broker would log each one as an unknown
+    /// message.
     /// Needed by: listeners beside a broker of 0.4.0.
     pub(super) knows_backlog: bool,
 }
@@ -149,8 +151,8 @@ impl<'a> SharedBrokers<'a> {
         self.dir.broker_socket()
     }
 
-    /// Called when a client could not reach a broker. If brokers with other settings are running on this machine, logs how to use them.
-    /// Only the first call does this, because the search has to read the list of all sockets.
+    /// Called when a client could not reach a broker. If brokers with other settings are running on this machine, logs
+    /// how to use them. Only the first call does this, because the search has to read the list of all sockets.
     pub(super) fn log_others(&mut self) {
         if !std::mem::replace(&mut self.has_logged_others, true)
             && let Some(advice) = other_brokers(self.dir.place())
@@ -196,7 +198,8 @@ impl<'a> SharedBrokers<'a> {
         sent.is_ok_and(|sent| sent == Sent::Done)
     }
 
-    /// Reports that one of this listener's limits turned a client away. Only one broker is told, preferably the local one.
+    /// Reports that one of this listener's limits turned a client away. Only one broker is told, preferably the local
+    /// one.
     pub(super) fn report_turned_away(&mut self, pool: &str) {
         let Ok(hit) = random_key() else { return };
         let message = Message::TurnedAway(TurnedAway {

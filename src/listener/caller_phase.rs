@@ -1,8 +1,8 @@
-//! The phases of one client, from its first byte to its last reply: who holds the connection in each phase, and how one phase leads to the
-//! next.
+//! The phases of one client, from its first byte to its last reply: who holds the connection in each phase, and how one
+//! phase leads to the next.
 //!
-//! A slot on this host receives the connection itself, after which the Hit no longer needs the listener. For all other Hits, the listener
-//! proxies the requests and replies.
+//! A slot on this host receives the connection itself, after which the Hit no longer needs the listener. For all other
+//! Hits, the listener proxies the requests and replies.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
@@ -54,7 +54,8 @@ pub(super) struct Waiting {
     driver: Driver,
     guest: Counted,
     since: Moment,
-    /// The caller stays in the [backlog](zhit_core::backlog), without contacting a broker, until its turn comes or until this time.
+    /// The caller stays in the [backlog](zhit_core::backlog), without contacting a broker, until its turn comes or
+    /// until this time.
     in_backlog_until: Option<Moment>,
 }
 
@@ -113,8 +114,8 @@ impl CallerPhase {
         Self::finish(now, Leaving::refused(now, connection, shared.options.framing, over))
     }
 
-    /// Passes a new client to a slot that has made an offer, or makes the client wait. `wanted` is the Hit that the client wants to
-    /// continue.
+    /// Passes a new client to a slot that has made an offer, or makes the client wait. `wanted` is the Hit that the
+    /// client wants to continue.
     fn begin(
         now: Moment,
         caller: Newcomer,
@@ -179,7 +180,8 @@ impl CallerPhase {
             Start::Asks(_) => {}
             Start::InBacklog => {
                 session.on_backlog();
-                // Leave the backlog shortly before the wait expires, so that the broker can explain why no slot is available.
+                // Leave the backlog shortly before the wait expires, so that the broker can explain why no slot is
+                // available.
                 let wait = session.config.wait;
                 in_backlog_until = Some(now + wait.map_or(Duration::MAX, |wait| wait.saturating_sub(WAIT_MIN)));
             }
@@ -227,7 +229,8 @@ impl CallerPhase {
         caller.turn(now, shared)
     }
 
-    /// Returns the options, start time and standing of a caller that is waiting for a slot. Continuing a lasting Hit requires no slot.
+    /// Returns the options, start time and standing of a caller that is waiting for a slot. Continuing a lasting Hit
+    /// requires no slot.
     pub(super) fn standing(&self) -> Option<(&Config, Moment, Standing)> {
         let Self::Waiting(caller) = self else { return None };
         let session = &caller.driver.session;
@@ -248,7 +251,8 @@ impl CallerPhase {
         }
     }
 
-    /// Handles an event for a passed connection. `handed_back` holds the connection that the slot returned and the bytes it had read.
+    /// Handles an event for a passed connection. `handed_back` holds the connection that the slot returned and the
+    /// bytes it had read.
     pub(super) fn on_passed_event(
         self,
         now: Moment,
@@ -293,9 +297,9 @@ impl CallerPhase {
         }
     }
 
-    /// Handles a client that closed its connection. With `raw` framing, the client is kept as long as it has bytes for the server. A caller
-    /// that is continuing a lasting Hit is kept until it has attached, because only then can it end or renew the Hit. `has_unread` is set if
-    /// the client did not read everything that it was sent.
+    /// Handles a client that closed its connection. With `raw` framing, the client is kept as long as it has bytes for
+    /// the server. A caller that is continuing a lasting Hit is kept until it has attached, because only then can it
+    /// end or renew the Hit. `has_unread` is set if the client did not read everything that it was sent.
     pub(super) fn on_hangup(mut self, now: Moment, has_unread: bool, shared: &mut Shared<'_>) -> Self {
         let is_raw = shared.options.framing == SocketFraming::Raw;
         let has_bytes = |connection| matches!(Greeting::wait_for_byte(connection), Greeted::Begins(_));
@@ -331,7 +335,8 @@ impl CallerPhase {
         }
     }
 
-    /// Ends the Hit and tells the client that the listener is exiting. Connections that were passed to a slot are unaffected.
+    /// Ends the Hit and tells the client that the listener is exiting. Connections that were passed to a slot are
+    /// unaffected.
     pub(super) fn cut(self, now: Moment, shared: &mut Shared<'_>) -> Self {
         let exiting = Over::new(Exit::NoSlot, EXITING);
         match self {
@@ -419,7 +424,8 @@ impl Watched for CallerPhase {
 }
 
 impl Waiting {
-    /// Stays in the backlog or asks for a slot. Once a slot serves the Hit, passes the connection to it or starts proxying.
+    /// Stays in the backlog or asks for a slot. Once a slot serves the Hit, passes the connection to it or starts
+    /// proxying.
     fn turn(mut self: Box<Self>, now: Moment, shared: &mut Shared<'_>) -> CallerPhase {
         self.in_backlog_until.take_if(|until| *until <= now);
         if self.in_backlog_until.is_some() {
@@ -512,7 +518,8 @@ impl Waiting {
         false
     }
 
-    /// Sends the key with which a later caller can continue a lasting Hit, and counts the Hit for its guest. Returns false if the caller left.
+    /// Sends the key with which a later caller can continue a lasting Hit, and counts the Hit for its guest. Returns
+    /// false if the caller left.
     fn send_key(&mut self, now: Moment, shared: &mut Shared<'_>) -> bool {
         let session = &self.driver.session;
         // The listener has written at most a few bytes, so the socket has room.
@@ -541,13 +548,14 @@ impl Waiting {
     }
 }
 
-/// The total wait allowed for a client that needs another slot after it has already `waited`. Time spent at a slot does not count.
+/// The total wait allowed for a client that needs another slot after it has already `waited`. Time spent at a slot does
+/// not count.
 fn wait_after_move(wait: Option<Duration>, waited: Duration) -> Option<Duration> {
     wait.map(|wait| wait.max(waited + WAIT_MIN))
 }
 
-/// Tells a caller that uses tracing how long it waited, unless the wait was under a millisecond. Call this before the slot receives the
-/// connection.
+/// Tells a caller that uses tracing how long it waited, unless the wait was under a millisecond. Call this before the
+/// slot receives the connection.
 fn report_wait(connection: &OwnedFd, config: &Config, waited: Duration) {
     let milliseconds = waited.as_millis() as u64;
     if !config.trace.is_none() && milliseconds > 0 {

@@ -63,8 +63,8 @@ impl<'a> Clients<'a> {
         matches!(client, Some(CallerPhase::Passed(_)))
     }
 
-    /// Starts serving a client. Its first byte has often arrived already, in which case a slot can take the connection before it is added
-    /// to epoll.
+    /// Starts serving a client. Its first byte has often arrived already, in which case a slot can take the connection
+    /// before it is added to epoll.
     pub(super) fn add(&mut self, now: Moment, connection: OwnedFd, guest: Guest) {
         let caller = CallerPhase::New(Newcomer::new(now, connection, guest, self.shared.options));
         let id = self.table.new_id();
@@ -83,8 +83,8 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Stores a client. Every change goes through here, so that no count can miss one. `before` is the client's previous Hit, and `waited`
-    /// says which pool it was waiting for, and since when.
+    /// Stores a client. Every change goes through here, so that no count can miss one. `before` is the client's
+    /// previous Hit, and `waited` says which pool it was waiting for, and since when.
     fn store(&mut self, id: Id, (before, waited): (Option<Hit>, Option<(String, Moment)>), next: CallerPhase) {
         let backlogs = &mut self.shared.backlogs;
         if let Some((config, since, standing)) = next.standing() {

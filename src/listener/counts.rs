@@ -1,5 +1,5 @@
-//! The counts behind a listener's limits: active Hits, and reply bytes that callers of finished Hits have not read yet. This module also
-//! logs failed Hits.
+//! The counts behind a listener's limits: active Hits, and reply bytes that callers of finished Hits have not read yet.
+//! This module also logs failed Hits.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -62,7 +62,8 @@ impl Hits {
     }
 }
 
-/// Logs why a client was refused a slot or lost it. These lines are rate-limited, and the log reports how many were omitted.
+/// Logs why a client was refused a slot or lost it. These lines are rate-limited, and the log reports how many were
+/// omitted.
 pub(super) fn log_failure(now: Moment, hit: Option<HitKey>, label: &str, why: &str) {
     if !flood::may_log_client(now) {
         return;

@@ -1,4 +1,5 @@
-//! The event loop of a listener, which waits for clients, slots, brokers and workers. Each turn reads only from the sources that are ready.
+//! The event loop of a listener, which waits for clients, slots, brokers and workers. Each turn reads only from the
+//! sources that are ready.
 
 use std::collections::BTreeSet;
 use std::os::fd::AsFd;
@@ -33,12 +34,12 @@ use crate::term::exit::Failure;
 /// The maximum number of clients to accept in one turn.
 const ACCEPTS_PER_TURN_MAX: usize = 64;
 
-/// For this long after a client is passed to its slot, answers from slots do not wake the listener unless a client needs them. The next
-/// client usually wakes it sooner anyway.
+/// For this long after a client is passed to its slot, answers from slots do not wake the listener unless a client
+/// needs them. The next client usually wakes it sooner anyway.
 const ANSWERS_WAIT: Duration = Duration::from_millis(5);
 
-/// Messages from slots are deferred only while there are at most this many Hits, because the socket holds just ten messages by default
-/// (`net.unix.max_dgram_qlen`).
+/// Messages from slots are deferred only while there are at most this many Hits, because the socket holds just ten
+/// messages by default (`net.unix.max_dgram_qlen`).
 const ANSWERS_WAITING_MAX: usize = 4;
 
 /// Which sources were ready after the last wait.
@@ -113,7 +114,8 @@ impl<'a> Listener<'a> {
         })
     }
 
-    /// Tells the service manager that the listener is ready. After a replacement, the previous process does this instead.
+    /// Tells the service manager that the listener is ready. After a replacement, the previous process does this
+    /// instead.
     pub(super) fn report_ready(&mut self) {
         match &mut self.predecessor {
             Some(predecessor) => {
@@ -316,8 +318,8 @@ impl<'a> Listener<'a> {
         Ok(())
     }
 
-    /// Reads how many Hits the predecessor still has. The predecessor's first message also transfers ownership of the socket to this
-    /// process.
+    /// Reads how many Hits the predecessor still has. The predecessor's first message also transfers ownership of the
+    /// socket to this process.
     fn hear_predecessor(&mut self) {
         let Some(predecessor) = &mut self.predecessor else {
             return;
@@ -335,7 +337,8 @@ impl<'a> Listener<'a> {
         hits.has_ended |= hits.earlier < before;
     }
 
-    /// Stops accepting clients, except those already queued. Clients that are still silent at `first_byte_until` are disconnected.
+    /// Stops accepting clients, except those already queued. Clients that are still silent at `first_byte_until` are
+    /// disconnected.
     pub(super) fn close(&mut self, first_byte_until: Moment) {
         self.hear_predecessor();
         let goes_on = |predecessor: &mut Predecessor| predecessor.hits().is_none();
@@ -374,8 +377,8 @@ impl<'a> Listener<'a> {
             if !self.accept() {
                 return false;
             }
-            // Slots may make offers for the next client, and the socket holds only a few messages (net.unix.max_dgram_qlen), so read them
-            // now.
+            // Slots may make offers for the next client, and the socket holds only a few messages
+            // (net.unix.max_dgram_qlen), so read them now.
             self.receive_answers();
         }
         true

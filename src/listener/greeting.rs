@@ -29,8 +29,10 @@ pub(super) fn is_proxy_header(first: &[u8]) -> bool {
     PROXY_HEADERS.iter().any(|header| first.starts_with(*header))
 }
 
-/// Listeners up to 0.4.0 reject the `trace` option, so clients send it as a label with this prefix and override the label on the next line.
-/// Needed by: today's clients for Python and .NET, and each copy of them that users have made. They send every trace in this way.
+/// Listeners up to 0.4.0 reject the `trace` option, so clients send it as a label with this prefix and override the
+/// label on the next line.
+/// Needed by: today's clients for Python and .NET, and each copy of them that users have made. They send every trace in
+/// this way.
 const TRACE_AS_LABEL: &str = "label=\ttrace=";
 
 /// The only option of a connection that [announces a stop](stops). It begins no Hit.
@@ -103,8 +105,8 @@ pub(super) struct Greeting {
 }
 
 impl Greeting {
-    /// Waits for the first byte or the end of the request, without reading anything. This is for `--framing raw`, where clients send no
-    /// options.
+    /// Waits for the first byte or the end of the request, without reading anything. This is for `--framing raw`, where
+    /// clients send no options.
     pub(super) fn wait_for_byte(connection: &OwnedFd) -> Greeted {
         match receive(connection, &mut [0], RecvFlags::PEEK) {
             // If the client has only closed the connection for writing, its request is empty.
@@ -159,7 +161,8 @@ fn receive(connection: impl AsFd, bytes: &mut [u8], flags: RecvFlags) -> Result<
     }
 }
 
-/// Whether the client has left and no server needs its connection. With `raw`, a client may send its bytes and close immediately.
+/// Whether the client has left and no server needs its connection. With `raw`, a client may send its bytes and close
+/// immediately.
 pub(super) fn has_left(connection: &OwnedFd, framing: SocketFraming) -> bool {
     let is_unread = || framing == SocketFraming::Raw && Greeting::wait_for_byte(connection) != Greeted::Gone;
     has_hung_up(connection) && !is_unread()

@@ -46,7 +46,8 @@ impl Known {
 }
 
 impl Guest {
-    /// A TCP client. `name` comes from its certificate and may be empty. It is truncated so that the origin fits into messages.
+    /// A TCP client. `name` comes from its certificate and may be empty. It is truncated so that the origin fits into
+    /// messages.
     pub(super) fn new(name: &str, address: IpAddr, known: Option<Arc<Known>>) -> Self {
         let at = format!(" at {address}");
         let room = ORIGIN_BYTES_MAX - at.len();

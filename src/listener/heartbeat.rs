@@ -6,14 +6,14 @@ use zhit_core::protocol::limits::UNUSED_BROKER_LIFETIME;
 use zhit_core::protocol::message::{ListHosts, Listens};
 use zhit_core::protocol::{Message, Moment};
 
-/// How often to ask a broker from an older release, in case a newer broker has replaced it unnoticed. Each question counts as activity, so
-/// the pause must be long enough for an unused broker to exit.
+/// How often to ask a broker from an older release, in case a newer broker has replaced it unnoticed. Each question
+/// counts as activity, so the pause must be long enough for an unused broker to exit.
 const ASK_OLD_BROKER_AFTER: Duration = UNUSED_BROKER_LIFETIME.saturating_mul(2);
 
 /// What the listener knows about the broker of its host.
 enum Broker {
-    /// The broker may not understand LISTENS, so the listener sends PING first. Brokers up to 0.7.0 would log each one as an unknown
-    /// message, and those up to 0.10.0 would make `zhit reload` wait for the listener of a private pool.
+    /// The broker may not understand LISTENS, so the listener sends PING first. Brokers up to 0.7.0 would log each one
+    /// as an unknown message, and those up to 0.10.0 would make `zhit reload` wait for the listener of a private pool.
     /// Needed by: listeners beside a broker of an older release.
     Unknown,
     /// The broker understands LISTENS, and was last sent this one.

@@ -20,7 +20,8 @@ struct LastingHit {
     asked_at: Moment,
 }
 
-/// The sessions that guests have opened through this listener. Each is tracked until its broker reports that it has ended.
+/// The sessions that guests have opened through this listener. Each is tracked until its broker reports that it has
+/// ended.
 #[derive(Debug, Default)]
 pub(super) struct LastingHits(HashMap<HitKey, LastingHit>);
 
@@ -41,15 +42,16 @@ impl LastingHits {
         self.0.get(&hit).is_some_and(|lasting| lasting.guest.is_of(guest))
     }
 
-    /// Handles a broker's report that a Hit has ended, and returns whether the Hit was counted. Only reports from the session's own host
-    /// are trusted, because a client could present the key to another host, which does not know the session.
+    /// Handles a broker's report that a Hit has ended, and returns whether the Hit was counted. Only reports from the
+    /// session's own host are trusted, because a client could present the key to another host, which does not know the
+    /// session.
     pub(super) fn end(&mut self, hit: HitKey, host: Option<&str>) -> bool {
         let is_its_host = self.0.get(&hit).is_some_and(|lasting| lasting.host.as_deref() == host);
         is_its_host && self.0.remove(&hit).is_some()
     }
 
-    /// Asks the brokers which sessions have ended. Forgets the sessions of a host that has been unreachable for their ttl, and returns
-    /// whether there were any.
+    /// Asks the brokers which sessions have ended. Forgets the sessions of a host that has been unreachable for their
+    /// ttl, and returns whether there were any.
     pub(super) fn ask_about_all(&mut self, now: Moment, brokers: &mut SharedBrokers<'_>) -> bool {
         let before = self.0.len();
         self.0.retain(|hit, lasting| {

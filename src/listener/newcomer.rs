@@ -178,8 +178,8 @@ impl Newcomer {
         Admission::Refused(over)
     }
 
-    /// Begins a Hit as soon as the limits allow. An existing Hit can be continued only after its previous client has left. `until` is the
-    /// deadline for both of these waits, and for finding a slot.
+    /// Begins a Hit as soon as the limits allow. An existing Hit can be continued only after its previous client has
+    /// left. `until` is the deadline for both of these waits, and for finding a slot.
     fn admit(&mut self, now: Moment, mut requested: Options, until: Moment, shared: &mut Shared<'_>) -> Admission {
         let wanted = requested.hit.as_ref().map(|hit| hit.key);
         let is_counted = wanted.is_some_and(|key| shared.lasting_hits.is_of(key, &self.guest));

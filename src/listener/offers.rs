@@ -14,8 +14,8 @@ use zhit_core::session::Config;
 use super::workers::WatchedWorkers;
 use crate::sockets::handover::{Handover, SlotSender};
 
-/// The maximum number of stored offers. More slots than this rarely wait at the same time, and a slot whose offer is dropped soon stops
-/// waiting.
+/// The maximum number of stored offers. More slots than this rarely wait at the same time, and a slot whose offer is
+/// dropped soon stops waiting.
 const OFFERS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
@@ -72,8 +72,8 @@ impl Offers {
         self.routes.clear();
     }
 
-    /// Takes an offer for a client with these options, choosing the newest offer from the worker with the lowest `load`. Returns `None` if
-    /// that worker is busy and another may be idle, so that the broker chooses instead.
+    /// Takes an offer for a client with these options, choosing the newest offer from the worker with the lowest
+    /// `load`. Returns `None` if that worker is busy and another may be idle, so that the broker chooses instead.
     pub(super) fn take(&mut self, now: Moment, config: &Config, load: impl Fn(WorkerId) -> usize) -> Option<Opened> {
         // Slots with older offers have stopped waiting or are not running.
         self.waiting.retain(|(at, _)| now.since(*at) < OFFER_MAX);
@@ -89,14 +89,16 @@ impl Offers {
         if least > 0
             && let Some((&idle, _)) = self.workers.iter().find(is_idle)
         {
-            // Forget the idle worker, since it may have exited. If it does receive the client, it will offer a slot again.
+            // Forget the idle worker, since it may have exited. If it does receive the client, it will offer a slot
+            // again.
             self.workers.remove(&idle);
             return None;
         }
         Some(self.waiting.remove(at).1)
     }
 
-    /// Passes a connection to the slot that made this offer. Returns the slot's worker, if this process can detect its death.
+    /// Passes a connection to the slot that made this offer. Returns the slot's worker, if this process can detect its
+    /// death.
     ///
     /// # Errors
     /// Fails if the slot has taken another Hit or exited, or if no descriptor is free.

@@ -55,7 +55,8 @@ pub struct ListenOptions {
     pub grace: Duration,
     /// The maximum number of concurrent Hits.
     pub limit: Option<u32>,
-    /// The maximum number of clients to accept, which leaves file descriptors for a worker in this process. Others queue in the socket.
+    /// The maximum number of clients to accept, which leaves file descriptors for a worker in this process. Others
+    /// queue in the socket.
     pub clients_max: usize,
     /// Addresses of the brokers of other hosts, by host.
     pub others: Others,

@@ -48,8 +48,8 @@ pub(super) fn handover(opened: &Opened, config: &Config, waited: Duration, optio
 }
 
 impl Passed {
-    /// Tracks a connection that waited from `since` until `now` and was passed to the slot that sent `opened`. `worker` is the slot's
-    /// worker, if this process can detect its death.
+    /// Tracks a connection that waited from `since` until `now` and was passed to the slot that sent `opened`. `worker`
+    /// is the slot's worker, if this process can detect its death.
     pub(super) fn new(
         (since, now): (Moment, Moment),
         (opened, worker): (&Opened, Option<Member>),
@@ -86,7 +86,8 @@ impl Passed {
         );
         log_failure(now, Some(self.machine.key()), &self.config.label, &why);
         let connection = self.connection?;
-        // The worker also holds the connection and may resume at any moment, so discard the input before checking the mark.
+        // The worker also holds the connection and may resume at any moment, so discard the input before checking the
+        // mark.
         discard_input(&connection);
         if has_started || handover::has_begun(&connection) {
             // The worker may have written a part of a frame.

@@ -57,7 +57,8 @@ impl Proxied {
             Err(error) => brokers.give_up(driver, &error),
         }
         if !has_seen_outcome && driver.session.outcome().is_some() {
-            // The Hit ended after the caller's turn, so give the caller another turn now, since no further event may arrive.
+            // The Hit ended after the caller's turn, so give the caller another turn now, since no further event may
+            // arrive.
             caller.turn(now, &mut driver.session, &mut driver.outbox);
         }
     }

@@ -20,7 +20,8 @@ use crate::sockets::Listening;
 const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
 
 pub(super) struct Reachability {
-    /// The socket's file; `None` for TCP, or if this process could never see the file, as with some sockets from a service manager.
+    /// The socket's file; `None` for TCP, or if this process could never see the file, as with some sockets from a
+    /// service manager.
     file: Option<SocketFile>,
     named: Option<NamedPath>,
     state: SocketState,
@@ -141,7 +142,8 @@ impl SocketFile {
         Some(Self { path, handle })
     }
 
-    /// Whether the file was deleted, and no successor has its first or its last path. Callers may know a renamed file by its new name.
+    /// Whether the file was deleted, and no successor has its first or its last path. Callers may know a renamed file
+    /// by its new name.
     fn is_gone(&self) -> bool {
         let is_deleted = rustix::fs::fstat(&self.handle).is_ok_and(|file| file.st_nlink == 0);
         is_deleted && !may_be_socket(&self.path) && !self.path_when_deleted().as_deref().is_some_and(may_be_socket)

@@ -1,4 +1,5 @@
-//! `zhit reload` in a listener. The process keeps running, so it adopts only the hosts, guests and grace period of the new layout.
+//! `zhit reload` in a listener. The process keeps running, so it adopts only the hosts, guests and grace period of the
+//! new layout.
 
 use tracing::{error, info, warn};
 use zhit_core::protocol::Message;
@@ -50,8 +51,8 @@ impl Reloads {
     }
 }
 
-/// Returns `wanted` if the listener may adopt its hosts and guests. A missing layout is rejected, because the listener would then admit
-/// every certificate signed by the CA.
+/// Returns `wanted` if the listener may adopt its hosts and guests. A missing layout is rejected, because the listener
+/// would then admit every certificate signed by the CA.
 fn check_same_cluster(now: &ListenOptions, wanted: ListenOptions) -> Result<ListenOptions, String> {
     let here = &now.place.cluster;
     let there = &wanted.place.cluster;

@@ -1,10 +1,12 @@
 //! Replaces a listener's process without downtime, for example to upgrade zhit.
 //!
-//! The successor inherits the listening socket. Once it is ready, the predecessor stops accepting clients, and exits after its last Hit.
-//! Until then, the two talk over the successor's stdin. The successor sends its pid, followed by one byte when it is ready. The predecessor
-//! sends its number of remaining Hits, so that together they respect `--limit`. All numbers are four bytes in native byte order.
+//! The successor inherits the listening socket. Once it is ready, the predecessor stops accepting clients, and exits
+//! after its last Hit. Until then, the two talk over the successor's stdin. The successor sends its pid, followed by
+//! one byte when it is ready. The predecessor sends its number of remaining Hits, so that together they respect
+//! `--limit`. All numbers are four bytes in native byte order.
 //!
-//! The predecessor owns the socket until it has sent its first message. A successor that exits before then must not touch the socket.
+//! The predecessor owns the socket until it has sent its first message. A successor that exits before then must not
+//! touch the socket.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -71,8 +73,8 @@ impl Successor {
         })
     }
 
-    /// Once the successor is ready, leaves the socket to it and returns its pid. Returns `None` until then. `hits` is the number of Hits
-    /// remaining in the earlier processes.
+    /// Once the successor is ready, leaves the socket to it and returns its pid. Returns `None` until then. `hits` is
+    /// the number of Hits remaining in the earlier processes.
     ///
     /// # Errors
     /// The reason why the successor will never be ready.

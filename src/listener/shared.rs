@@ -59,7 +59,8 @@ impl<'a> Shared<'a> {
         })
     }
 
-    /// Passes a connection to a slot that has offered itself. Returns the offer, and the worker if this process can detect its death.
+    /// Passes a connection to a slot that has offered itself. Returns the offer, and the worker if this process can
+    /// detect its death.
     pub(super) fn pass_by_offer(
         &mut self,
         now: Moment,

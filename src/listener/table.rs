@@ -1,7 +1,8 @@
-//! The clients of one thread, with their deadlines and epoll entries. An operation on one client never has to scan the others.
+//! The clients of one thread, with their deadlines and epoll entries. An operation on one client never has to scan the
+//! others.
 //!
-//! The kernel keeps an epoll entry until *all* processes have closed the connection. For that reason, only this table changes entries, and
-//! it removes them while the client still holds the descriptor.
+//! The kernel keeps an epoll entry until *all* processes have closed the connection. For that reason, only this table
+//! changes entries, and it removes them while the client still holds the descriptor.
 
 use std::collections::{BTreeSet, HashMap};
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd, RawFd};
@@ -28,12 +29,14 @@ pub(super) struct Id(pub(super) u64);
 /// The id of events that merely interrupt a wait.
 const WAKER: Id = Id(0);
 
-/// A descriptor, and the events that should trigger a turn. Unless the events are `None`, epoll also reports hang-ups and errors.
+/// A descriptor, and the events that should trigger a turn. Unless the events are `None`, epoll also reports hang-ups
+/// and errors.
 pub(super) type Descriptor<'a> = Option<(BorrowedFd<'a>, Option<EventFlags>)>;
 
 /// What the table must know about a client.
 pub(super) trait Watched {
-    /// The client's connection and one other descriptor. The client may close either one on its own only if no other process has a copy.
+    /// The client's connection and one other descriptor. The client may close either one on its own only if no other
+    /// process has a copy.
     fn descriptors(&self) -> [Descriptor<'_>; 2];
     /// The time of the client's next turn, unless an event arrives first.
     fn next_deadline(&self) -> Option<Moment>;
@@ -90,7 +93,8 @@ impl<T: Watched> Table<T> {
         self.entries.get(&id)?.client.as_ref()
     }
 
-    /// Use this only for changes that affect neither the client's events nor its deadline, or that are followed by a turn.
+    /// Use this only for changes that affect neither the client's events nor its deadline, or that are followed by a
+    /// turn.
     pub(super) fn get_mut(&mut self, id: Id) -> Option<&mut T> {
         self.entries.get_mut(&id)?.client.as_mut()
     }
@@ -133,8 +137,8 @@ impl<T: Watched> Table<T> {
         }
     }
 
-    /// Records that the client hung up. If the client is kept so that its last bytes can be read, its connection triggers no further
-    /// events.
+    /// Records that the client hung up. If the client is kept so that its last bytes can be read, its connection
+    /// triggers no further events.
     pub(super) fn note_hangup(&mut self, id: Id) {
         self.entries.entry(id).and_modify(|entry| entry.has_hung_up = true);
     }

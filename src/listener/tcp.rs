@@ -1,8 +1,8 @@
 //! The TCP clients of a listener.
 //!
-//! A separate thread acts as a *bridge*: it moves bytes between each TCP connection, with or without TLS, and one end of a Unix socket
-//! pair. The listener receives the other end and treats it as a local client, so that end can be passed to a local slot and lent to the
-//! slot's server like any other connection.
+//! A separate thread acts as a *bridge*: it moves bytes between each TCP connection, with or without TLS, and one end
+//! of a Unix socket pair. The listener receives the other end and treats it as a local client, so that end can be
+//! passed to a local slot and lent to the slot's server like any other connection.
 
 mod client;
 mod tls;
@@ -39,8 +39,8 @@ const DESCRIPTORS_PER_CLIENT: usize = 3;
 /// Descriptors that clients must leave for brokers, slots and files.
 const DESCRIPTORS_RESERVED: usize = 64;
 
-/// TCP keepalive: the kernel probes a client that has been silent for `ASK_AFTER`, and considers it dead after `QUESTIONS_MAX` unanswered
-/// probes.
+/// TCP keepalive: the kernel probes a client that has been silent for `ASK_AFTER`, and considers it dead after
+/// `QUESTIONS_MAX` unanswered probes.
 const ASK_AFTER: Duration = Duration::from_secs(15);
 const QUESTIONS_MAX: u32 = 3;
 

@@ -105,8 +105,8 @@ fn serve(mut router: Router, woken: &Waker, requests: &Sender<()>) {
     }
 }
 
-/// Counts the turns that one client's request causes while `others` clients have idle Hits. Returns the median, because repeated answers to
-/// OPEN can arrive late and cause an extra turn.
+/// Counts the turns that one client's request causes while `others` clients have idle Hits. Returns the median, because
+/// repeated answers to OPEN can arrive late and cause an extra turn.
 fn turns_beside(others: usize) -> usize {
     const REQUESTS: usize = 20;
     let base = tempfile::tempdir().unwrap();

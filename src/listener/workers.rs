@@ -14,7 +14,8 @@ use crate::os::{Life, WatchedProcess};
 use crate::runtime::state::WorkerFile;
 use crate::runtime::{HostLock, Role, RuntimeDir, Workers, life_of_worker};
 
-/// A process that can read the connections passed to a worker: the worker itself or, after it exits, one of its servers.
+/// A process that can read the connections passed to a worker: the worker itself or, after it exits, one of its
+/// servers.
 struct Watched {
     worker: Member,
     /// The worker's state file, which stays readable after its removal.
@@ -28,7 +29,8 @@ pub(super) struct WatchedWorkers<'a> {
     epoll: OwnedFd,
     /// One process per worker.
     watched: Vec<Watched>,
-    /// Ids and pids of workers that cannot be watched, because they run in another container or belong to an older release.
+    /// Ids and pids of workers that cannot be watched, because they run in another container or belong to an older
+    /// release.
     /// Needed by: today's workers in other containers.
     unwatched: BTreeSet<(WorkerId, u32)>,
 }
@@ -48,11 +50,11 @@ impl<'a> WatchedWorkers<'a> {
         self.watched.iter().any(|one| one.worker == worker)
     }
 
-    /// Starts watching the worker that currently has this id, and returns it. Returns `None` if its death cannot be detected, as with
-    /// workers in other containers.
+    /// Starts watching the worker that currently has this id, and returns it. Returns `None` if its death cannot be
+    /// detected, as with workers in other containers.
     pub(super) fn watch(&mut self, id: WorkerId) -> Option<Member> {
-        // A dead worker's id can be reused before we notice its death. Compare the processes too, or we would also move the new worker's
-        // clients.
+        // A dead worker's id can be reused before we notice its death. Compare the processes too, or we would also move
+        // the new worker's clients.
         let lock = HostLock::find(self.dir).ok()??;
         let pid = lock.process_with(Role::worker(id)).ok()??;
         let is_it = |one: &&Watched| one.worker.worker == id && one.process.pid() == pid && one.file.is_current();
@@ -82,8 +84,8 @@ impl<'a> WatchedWorkers<'a> {
         Ok(process)
     }
 
-    /// Returns the workers that have exited since the last call, and whether their servers are known to be dead too. A worker is reported
-    /// only once none of its servers can be found.
+    /// Returns the workers that have exited since the last call, and whether their servers are known to be dead too. A
+    /// worker is reported only once none of its servers can be found.
     pub(super) fn take_ended(&mut self) -> Vec<(Member, bool)> {
         let dead: Vec<_> = self.watched.extract_if(.., |one| one.process.has_ended()).collect();
         let mut ended = Vec::new();

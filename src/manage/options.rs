@@ -32,7 +32,8 @@ impl Operation {
 /// The options of `zhit reload`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReloadOptions {
-    /// The hosts to reload, in order. `None` means all hosts, in which case each host's new servers must pass their trials.
+    /// The hosts to reload, in order. `None` means all hosts, in which case each host's new servers must pass their
+    /// trials.
     pub hosts: Option<Vec<String>>,
     /// The hosts that a reload of all hosts skips.
     pub except: Vec<String>,

@@ -1,4 +1,5 @@
-//! Sends an operator's orders to the broker of one host. The command connects to that broker directly, so that its key identifies it.
+//! Sends an operator's orders to the broker of one host. The command connects to that broker directly, so that its key
+//! identifies it.
 
 use std::time::Duration;
 

@@ -141,7 +141,8 @@ fn reload_host(host: &mut Host<'_, '_>, pong: &Pong, reload: &ReloadOptions) -> 
     }])
 }
 
-/// Names the sockets that have stayed in an earlier release. This asks again, because the reload made the listeners check.
+/// Names the sockets that have stayed in an earlier release. This asks again, because the reload made the listeners
+/// check.
 fn note_sockets(host: &mut Host<'_, '_>, before: &Pong, pool: Option<&str>) {
     if listeners(before).next().is_some()
         && let Ok(pong) = host.ping()
@@ -179,7 +180,8 @@ fn require_success(name: &str, processes: &[Reloaded], reload: &ReloadOptions) -
     Err(Ended::with(Exit::Incomplete, why))
 }
 
-/// Repeats the order until every process has reported an outcome and every new server accepts Hits, or until `--wait` expires.
+/// Repeats the order until every process has reported an outcome and every new server accepts Hits, or until `--wait`
+/// expires.
 fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Reloaded>, Failure> {
     let order = Manage {
         is_layout_only: reload.is_layout_only,

@@ -57,8 +57,8 @@ pub struct BrokerClient {
 }
 
 impl BrokerClient {
-    /// Connects to the broker of this host, `own_host`. `others` are the brokers of other hosts. A connection to another host counts as
-    /// broken after `silence_max` of silence.
+    /// Connects to the broker of this host, `own_host`. `others` are the brokers of other hosts. A connection to
+    /// another host counts as broken after `silence_max` of silence.
     ///
     /// # Errors
     /// [`NetError`] if no file descriptors are left, or the path of the runtime directory is too long.
@@ -127,12 +127,14 @@ impl BrokerClient {
         &self.runtime_dir
     }
 
-    /// Whether this host has no runtime directory yet. If so, call [`connect_to_host`](Self::connect_to_host) again soon.
+    /// Whether this host has no runtime directory yet. If so, call [`connect_to_host`](Self::connect_to_host) again
+    /// soon.
     pub const fn lacks_directory(&self) -> bool {
         self.other_host.is_none() && !self.is_connected
     }
 
-    /// Returns an explanation for each host to which large packets are being lost. Call this when a message goes unanswered.
+    /// Returns an explanation for each host to which large packets are being lost. Call this when a message goes
+    /// unanswered.
     pub fn losses(&self) -> Vec<String> {
         let stuck = loss::stuck_addresses();
         let others = self.others.iter();
@@ -140,7 +142,8 @@ impl BrokerClient {
         losing.map(|(host, _)| loss::explain(host)).collect()
     }
 
-    /// Opens a new connection to the connected host to diagnose its silence; `None` if the connected broker is the local one.
+    /// Opens a new connection to the connected host to diagnose its silence; `None` if the connected broker is the
+    /// local one.
     pub fn explain_silence(&self) -> Option<String> {
         let host = self.other_host.as_ref()?;
         let address = &self.others.get(host)?.address;
@@ -222,7 +225,8 @@ impl BrokerClient {
                 None if RuntimeDir::open_existing(&self.runtime_dir)?.is_none() => return Ok(()),
                 None => self.link.dealer.connect(&self.runtime_dir.broker_socket())?,
             },
-            // Dialling hundreds of dead hosts in a row would use up the file descriptors, because sockets close in the background.
+            // Dialling hundreds of dead hosts in a row would use up the file descriptors, because sockets close in the
+            // background.
             Some(host) if self.search.is_known_down(host) => return Ok(()),
             Some(host) => {
                 if !self.others.contains_key(host) {
@@ -266,7 +270,8 @@ impl BrokerClient {
         Ok(!self.others.is_empty())
     }
 
-    /// Whether the dialled host is down, and a search has found one that is up. Call this regularly while waiting for the connection.
+    /// Whether the dialled host is down, and a search has found one that is up. Call this regularly while waiting for
+    /// the connection.
     pub fn is_down(&mut self) -> bool {
         let Some(host) = &self.other_host else { return false };
         !self.link.dealer.has_route()
@@ -348,7 +353,8 @@ impl BrokerClient {
     }
 
     /// Asks the connected broker for the hosts in its layout, unless they are already known. Call this before other
-    /// questions: a broker answers in order, so [`recv_from_any_host`](Self::recv_from_any_host) receives the hosts first.
+    /// questions: a broker answers in order, so [`recv_from_any_host`](Self::recv_from_any_host) receives the hosts
+    /// first.
     pub fn ask_for_hosts(&mut self) -> Result<Sent, NetError> {
         if self.hosts_of_broker.is_some() {
             return Ok(Sent::Done);
@@ -361,7 +367,8 @@ impl BrokerClient {
         self.hosts_of_broker = None;
     }
 
-    /// The answer to [`ask_for_hosts`](Self::ask_for_hosts): the host of the broker that answered, and the other hosts that it listed.
+    /// The answer to [`ask_for_hosts`](Self::ask_for_hosts): the host of the broker that answered, and the other hosts
+    /// that it listed.
     pub fn hosts_of_broker(&self) -> Option<(&str, &[String])> {
         let (broker, hosts) = self.hosts_of_broker.as_ref()?;
         Some((broker, hosts))
@@ -398,7 +405,8 @@ impl BrokerClient {
         Ok(message)
     }
 
-    /// Returns the next message from any broker, if there is one. The connected broker forwards messages from the others.
+    /// Returns the next message from any broker, if there is one. The connected broker forwards messages from the
+    /// others.
     pub fn recv_from_any_host(&mut self) -> Result<Option<HostMessage>, NetError> {
         self.note_refusal();
         while let Some(message) = self.recv_from_broker()? {
@@ -465,8 +473,8 @@ impl BrokerClient {
         self.link.has_route()
     }
 
-    /// Connects to a slot on the same host as the connected broker. It never connects to any other host, because the client will send its
-    /// Hit's key over this connection. Returns `None` if the endpoint is invalid.
+    /// Connects to a slot on the same host as the connected broker. It never connects to any other host, because the
+    /// client will send its Hit's key over this connection. Returns `None` if the endpoint is invalid.
     pub fn dial_slot(&self, endpoint: &str) -> Result<Option<Link>, NetError> {
         let mut dealer = Dealer::new(self.link.dealer.context())?;
         match &self.other_host {

@@ -1,7 +1,7 @@
 //! Finds out whether the brokers that a command reaches belong to the cluster in its layout.
 //!
-//! Messages for other hosts carry the cluster's name. A broker of another cluster sends GREET with its own cluster's name
-//! before it answers.
+//! Messages for other hosts carry the cluster's name. A broker of another cluster sends GREET with its own cluster's
+//! name before it answers.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -28,8 +28,8 @@ impl ClusterCheck {
         }
     }
 
-    /// Returns a copy of the message that carries the cluster's name, or `None` if it needs none. `is_remote` says whether
-    /// the message goes to another host's broker.
+    /// Returns a copy of the message that carries the cluster's name, or `None` if it needs none. `is_remote` says
+    /// whether the message goes to another host's broker.
     pub(super) fn with_name(&self, message: &Message, is_remote: bool) -> Option<Message> {
         let needs_name = match message {
             Message::Relay(_) => true,

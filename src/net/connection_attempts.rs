@@ -1,6 +1,7 @@
 //! Finds out which of many hosts have a running broker, without waiting for any of them.
 //!
-//! A broker greets every new connection. The kernel accepts connections even for a frozen broker, so only the greeting counts.
+//! A broker greets every new connection. The kernel accepts connections even for a frozen broker, so only the greeting
+//! counts.
 
 use std::os::fd::OwnedFd;
 

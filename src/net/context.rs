@@ -10,17 +10,19 @@ use super::NetError;
 use super::gate::Keyring;
 use crate::net::keys::KeyPair;
 
-/// The maximum number of sockets in a broker or worker. A worker has at most 1,024 slots with two sockets each; the rest is headroom.
+/// The maximum number of sockets in a broker or worker. A worker has at most 1,024 slots with two sockets each; the
+/// rest is headroom.
 const SERVER_SOCKETS_MAX: u16 = 4096;
 
 /// The maximum number of sockets in a client, including those that libzmq creates itself.
 const CLIENT_SOCKETS_MAX: u16 = 64;
 
-/// The initial reconnect delay of a broker or worker, in milliseconds. Each process picks a random value from this range,
-/// so that a thousand slots do not connect to a new broker at the same moment.
+/// The initial reconnect delay of a broker or worker, in milliseconds. Each process picks a random value from this
+/// range, so that a thousand slots do not connect to a new broker at the same moment.
 const SERVER_RECONNECT_MS: RangeInclusive<u32> = 10..=30;
 
-/// The initial reconnect delay of a client. A killed broker is replaced within a few milliseconds, and a user is waiting.
+/// The initial reconnect delay of a client. A killed broker is replaced within a few milliseconds, and a user is
+/// waiting.
 const CLIENT_RECONNECT_MS: RangeInclusive<u32> = 3..=5;
 
 /// A libzmq context with one I/O thread. Clones share it.
@@ -74,7 +76,8 @@ impl Context {
         self
     }
 
-    /// A context with the same key and its own I/O thread, for outgoing connections whose work must not delay other sockets.
+    /// A context with the same key and its own I/O thread, for outgoing connections whose work must not delay other
+    /// sockets.
     ///
     /// # Errors
     /// [`NetError::Zmq`] if no file descriptors or memory are left.
@@ -89,7 +92,8 @@ impl Context {
         self.keyring.as_ref().map(|keyring| keyring.pair.public())
     }
 
-    /// Restricts connections to these keys, and drops any further messages from other keys. Has no effect on a context without a key.
+    /// Restricts connections to these keys, and drops any further messages from other keys. Has no effect on a context
+    /// without a key.
     pub fn admit_only(&self, keys: BTreeSet<PublicKey>) {
         if let Some(keyring) = &self.keyring {
             keyring.admit_only(keys);

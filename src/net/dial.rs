@@ -1,5 +1,5 @@
-//! Connects to hosts that have several addresses, as browsers do (RFC 8305): the next address is tried after a short delay,
-//! or immediately if the previous one failed. The first connection wins.
+//! Connects to hosts that have several addresses, as browsers do (RFC 8305): the next address is tried after a short
+//! delay, or immediately if the previous one failed. The first connection wins.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -17,8 +17,8 @@ use zhit_core::protocol::limits::CONNECT_TIMEOUT;
 use super::{Address, Interest, Poll, Unresolved};
 use crate::os::clock;
 
-/// How long to wait for earlier addresses to answer before trying the next one. This is longer than most round trips, but short enough to
-/// try two addresses within [`CONNECT_TIMEOUT`].
+/// How long to wait for earlier addresses to answer before trying the next one. This is longer than most round trips,
+/// but short enough to try two addresses within [`CONNECT_TIMEOUT`].
 const NEXT_AFTER: Duration = Duration::from_millis(200);
 
 /// The maximum number of addresses to try for one name.
@@ -54,10 +54,12 @@ pub(super) fn without_number(error: &io::Error) -> String {
     text.split(" (os error ").next().unwrap_or_default().to_owned()
 }
 
-/// Connects to a server by name or address. This is for servers other than zhit; a [`Dealer`](super::Dealer) makes its own connections.
+/// Connects to a server by name or address. This is for servers other than zhit; a [`Dealer`](super::Dealer) makes its
+/// own connections.
 ///
-/// With a single address, this returns immediately, and the first read or write reports any error. With several, it waits
-/// up to `wait_max` for one to accept the connection. On timeout it returns the oldest attempt, which may still succeed.
+/// With a single address, this returns immediately, and the first read or write reports any error. With several, it
+/// waits up to `wait_max` for one to accept the connection. On timeout it returns the oldest attempt, which may still
+/// succeed.
 ///
 /// The socket is non-blocking.
 ///
@@ -136,7 +138,8 @@ impl Race {
         }
     }
 
-    /// Starts the attempts that are due and waits for the next connection. Returns `None` if all have failed or time runs out.
+    /// Starts the attempts that are due and waits for the next connection. Returns `None` if all have failed or time
+    /// runs out.
     fn next_connected(&mut self, until: Moment) -> Option<(SocketAddr, OwnedFd)> {
         loop {
             let now = clock::now();

@@ -1,4 +1,5 @@
-//! Decides which keys may connect from other hosts. libzmq sends a request for each connection (ZAP, RFC 27), and a thread answers it.
+//! Decides which keys may connect from other hosts. libzmq sends a request for each connection (ZAP, RFC 27), and a
+//! thread answers it.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError, RwLock};

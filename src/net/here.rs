@@ -27,7 +27,8 @@ pub struct Places {
 /// Whether this machine has that address.
 ///
 /// Binding a socket proves nothing, because `ip_nonlocal_bind` allows any address, so this asks the kernel for a route
-/// instead. IPv4 has no route from another machine's address, and IPv6 picks the address itself as the source if it can.
+/// instead. IPv4 has no route from another machine's address, and IPv6 picks the address itself as the source if it
+/// can.
 ///
 /// # Errors
 /// If no file descriptor is free for the check.

@@ -1,8 +1,8 @@
 //! Keys, which identify hosts, programs and people to other hosts.
 //!
-//! The layout contains public keys, such as `zhit1…`, and each secret key is stored in a file. Both are encoded as Bech32m,
-//! whose checksum catches typos. The parser can therefore tolerate uppercase letters, quotes, whitespace, invisible
-//! characters and a trailing comment.
+//! The layout contains public keys, such as `zhit1…`, and each secret key is stored in a file. Both are encoded as
+//! Bech32m, whose checksum catches typos. The parser can therefore tolerate uppercase letters, quotes, whitespace,
+//! invisible characters and a trailing comment.
 
 pub mod file;
 

@@ -52,8 +52,8 @@ impl Link {
         Ok(sent)
     }
 
-    /// Returns the next message. Returns `None` if there is none, or after dropping [`DROPPED_PER_CALL_MAX`] invalid messages in one call.
-    /// The next poll reports any messages that remain.
+    /// Returns the next message. Returns `None` if there is none, or after dropping [`DROPPED_PER_CALL_MAX`] invalid
+    /// messages in one call. The next poll reports any messages that remain.
     pub fn recv(&mut self) -> Result<Option<Message>, NetError> {
         for _ in 0..DROPPED_PER_CALL_MAX {
             let Some(received) = self.dealer.recv()? else { break };
@@ -64,13 +64,14 @@ impl Link {
         Ok(None)
     }
 
-    /// Returns a descriptor that becomes readable when the socket's state changes. Any use of the connection can clear it,
-    /// so call [`watch`](Self::watch) before waiting on it.
+    /// Returns a descriptor that becomes readable when the socket's state changes. Any use of the connection can clear
+    /// it, so call [`watch`](Self::watch) before waiting on it.
     pub fn signal(&self) -> Result<BorrowedFd<'_>, NetError> {
         Ok(self.dealer.zmq.signal()?)
     }
 
-    /// Adds the link to a poll, which returns when there is something to read. If `wanted` is set, it also returns when the link connects.
+    /// Adds the link to a poll, which returns when there is something to read. If `wanted` is set, it also returns when
+    /// the link connects.
     pub fn watch<'a>(&'a self, poll: &mut Poll<'a>, wanted: bool) -> Key {
         let interest = Interest::READ | Interest::WRITE.when(wanted && !self.has_route);
         poll.socket(&self.dealer, interest)

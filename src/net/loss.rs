@@ -1,7 +1,7 @@
 //! Detects hosts that receive small packets but not large ones.
 //!
-//! This happens when a link on the path has a smaller MTU than this machine, and a firewall drops the ICMP messages that
-//! report it. Hosts can then connect and greet each other, but a large request never arrives. The kernel keeps
+//! This happens when a link on the path has a smaller MTU than this machine, and a firewall drops the ICMP messages
+//! that report it. Hosts can then connect and greet each other, but a large request never arrives. The kernel keeps
 //! retransmitting it, which shows up in its table of connections.
 
 use std::collections::BTreeSet;
@@ -16,7 +16,8 @@ const CONNECTIONS: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
 /// Packets count as lost after this many consecutive retransmissions, which take more than a second.
 const REPETITIONS_MIN: u32 = 3;
 
-/// Any network link can carry a packet of this size, so a smaller amount of unacknowledged data does not indicate an MTU problem.
+/// Any network link can carry a packet of this size, so a smaller amount of unacknowledged data does not indicate an
+/// MTU problem.
 const BYTES_MIN: u32 = 1220;
 
 /// The value of the timer column while a retransmission is pending.

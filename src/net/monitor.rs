@@ -11,8 +11,8 @@ use zmq::{DONTWAIT, Socket, SocketEvent};
 use super::{Context, NetError};
 use crate::os::tcp;
 
-/// The maximum number of monitors that a context starts in advance, before anyone needs their results. Each monitor takes two sockets, and
-/// a broker may connect to thousands of hosts at the same time.
+/// The maximum number of monitors that a context starts in advance, before anyone needs their results. Each monitor
+/// takes two sockets, and a broker may connect to thousands of hosts at the same time.
 const EARLY_MONITORS_MAX: usize = 16;
 
 /// A counter that gives each of this process's monitors a unique endpoint.
@@ -23,7 +23,8 @@ static MONITORS: AtomicU64 = AtomicU64::new(0);
 pub enum Refusal {
     /// The host does not know the key of this process.
     UnknownKey,
-    /// The handshake was aborted. The host has no key or a different one, or a tunnel accepted the connection and found nothing behind it.
+    /// The handshake was aborted. The host has no key or a different one, or a tunnel accepted the connection and found
+    /// nothing behind it.
     OtherKey,
     /// The host requires a key, but the layout has none for it.
     WantsKey,
@@ -80,8 +81,8 @@ impl Monitor {
         let endpoint = format!("inproc://monitor-{}", MONITORS.fetch_add(1, Ordering::Relaxed));
         let events = context.socket(zmq::PAIR)?;
         events.set_linger(0)?;
-        // Make the queue unbounded, because libzmq would stall all connections if it filled up. Each connection attempt produces at most
-        // three events.
+        // Make the queue unbounded, because libzmq would stall all connections if it filled up. Each connection attempt
+        // produces at most three events.
         events.set_rcvhwm(0)?;
         let wanted = [
             SocketEvent::CONNECTED,
@@ -123,8 +124,8 @@ impl Monitor {
         self.refusal
     }
 
-    /// Whether the host has answered a step of the handshake within [`CONNECT_TIMEOUT`]. An open connection alone proves
-    /// little, because the kernel accepts connections even for a stopped broker.
+    /// Whether the host has answered a step of the handshake within [`CONNECT_TIMEOUT`]. An open connection alone
+    /// proves little, because the kernel accepts connections even for a stopped broker.
     pub(super) fn sees_progress(&mut self) -> bool {
         self.read_events();
         let mut silences = self.attempt.open.iter().copied().filter_map(tcp::silence_of);

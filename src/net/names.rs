@@ -45,7 +45,8 @@ pub enum Unresolved {
 
 /// What is known about a name.
 struct Known<T> {
-    /// The last successful result. It is kept when a later lookup fails, because the name server may be down temporarily.
+    /// The last successful result. It is kept when a later lookup fails, because the name server may be down
+    /// temporarily.
     found: Option<T>,
     /// Why the last lookup failed.
     error: Option<String>,

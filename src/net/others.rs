@@ -21,14 +21,15 @@ use super::{Remote, Unresolved};
 use crate::os::clock;
 use crate::runtime::{RuntimeDir, RuntimePath, broker_of, expects_broker};
 
-/// The file in which the broker stores the hosts from each name's SRV records. Members of the services' group cannot open
-/// the runtime directory, so a copy is kept next to their socket.
+/// The file in which the broker stores the hosts from each name's SRV records. Members of the services' group cannot
+/// open the runtime directory, so a copy is kept next to their socket.
 const FILE: &str = "hosts";
 
 /// Minimum interval between checks of that file or of the name server's results.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
-/// The shorter check interval that applies while some hosts are still unknown, because a caller may be waiting for them.
+/// The shorter check interval that applies while some hosts are still unknown, because a caller may be waiting for
+/// them.
 const UNKNOWN_LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 /// A layout entry that represents all hosts in a set of SRV records.
@@ -71,7 +72,8 @@ fn known_by_broker(home: &RuntimePath) -> Option<BTreeMap<String, Listed>> {
     serde_json::from_slice(&bytes).ok()
 }
 
-/// The file through which the broker shares the list of hosts with the other local processes. Only the broker may write it.
+/// The file through which the broker shares the list of hosts with the other local processes. Only the broker may write
+/// it.
 #[derive(Debug, Default)]
 pub struct HostsFile {
     written: BTreeMap<String, Listed>,
@@ -127,7 +129,8 @@ pub struct Others {
 }
 
 impl Others {
-    /// `fixed` contains the hosts that the layout names explicitly, and `listed` those already found through `listings`.
+    /// `fixed` contains the hosts that the layout names explicitly, and `listed` those already found through
+    /// `listings`.
     pub fn new(
         own_host: &str,
         fixed: BTreeMap<String, Remote>,
@@ -173,7 +176,8 @@ impl Others {
         if is_complete {
             self.all = all;
         } else {
-            // The list is incomplete, so a host that is missing from it may still exist. Keep the hosts that we already know.
+            // The list is incomplete, so a host that is missing from it may still exist. Keep the hosts that we already
+            // know.
             self.all.extend(all);
             self.look_at = now + UNKNOWN_LOOK_PAUSE;
         }

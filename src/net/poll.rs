@@ -145,8 +145,8 @@ impl<'a> Poll<'a> {
     /// Waits once, and returns whether something is ready. After a signal, `found` is empty.
     ///
     /// A libzmq socket's descriptor only signals that the state has changed since the socket was last queried. This
-    /// therefore queries recently used sockets before the wait, and signalled sockets after it. `zmq_poll` queries every
-    /// socket twice.
+    /// therefore queries recently used sockets before the wait, and signalled sockets after it. `zmq_poll` queries
+    /// every socket twice.
     fn check(&mut self, timeout: Option<Duration>) -> Result<bool, NetError> {
         self.found.clear();
         for item in &self.items {
@@ -242,8 +242,8 @@ impl Ready {
     }
 }
 
-/// Caches a socket's events. Querying libzmq costs a system call, and most sockets are idle in most iterations of a loop.
-/// The events change only when the socket is used or its [signal](Self::signal) becomes readable.
+/// Caches a socket's events. Querying libzmq costs a system call, and most sockets are idle in most iterations of a
+/// loop. The events change only when the socket is used or its [signal](Self::signal) becomes readable.
 pub(super) struct Polled {
     socket: Socket,
     /// `None` if the events may have changed.

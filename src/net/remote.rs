@@ -28,7 +28,8 @@ pub enum Address {
 pub struct Remote {
     /// Where its broker listens.
     pub address: Address,
-    /// The public keys that the host may use. There are two during a key rotation. If there are none, the connection is not encrypted.
+    /// The public keys that the host may use. There are two during a key rotation. If there are none, the connection is
+    /// not encrypted.
     pub keys: Vec<PublicKey>,
 }
 
@@ -52,8 +53,8 @@ impl Address {
         }
     }
 
-    /// The address to connect to: if a name has several, the first one that answers. Never waits, and returns `None` until
-    /// the address is known.
+    /// The address to connect to: if a name has several, the first one that answers. Never waits, and returns `None`
+    /// until the address is known.
     pub(super) fn nearest(&self) -> Option<SocketAddr> {
         match self {
             Self::Ip(address) => Some(*address),

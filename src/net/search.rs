@@ -10,7 +10,8 @@ use crate::os::clock;
 pub(super) struct Search {
     pub(super) choice: RelayChoice,
     attempts: ConnectionAttempts,
-    /// Set while the command would accept any host. Otherwise it needs the one that it dialled, and trying others is pointless.
+    /// Set while the command would accept any host. Otherwise it needs the one that it dialled, and trying others is
+    /// pointless.
     is_active: bool,
     dialled_at: Moment,
     first_to_accept: Option<String>,
@@ -49,12 +50,14 @@ impl Search {
         self.is_active && self.choice.should_skip(clock::now(), host)
     }
 
-    /// Advances the connection attempts, and returns whether to skip the dialled host. Call this while that host has not answered.
+    /// Advances the connection attempts, and returns whether to skip the dialled host. Call this while that host has
+    /// not answered.
     pub(super) fn should_skip(&mut self, host: &str, is_accepted: bool, others: &Others) -> bool {
         if !self.is_active {
             return false;
         }
-        // The first host to accept a connection is usually alive, however far away it is. If it was not, later ones may be frozen too.
+        // The first host to accept a connection is usually alive, however far away it is. If it was not, later ones may
+        // be frozen too.
         if is_accepted && self.first_to_accept.get_or_insert_with(|| host.to_owned()) == host {
             return false;
         }

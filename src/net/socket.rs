@@ -31,8 +31,8 @@ use crate::runtime::PlacedFile;
 /// The maximum reconnect delay in milliseconds, which bounds how late a new broker is noticed.
 const RECONNECT_MS_MAX: i32 = 500;
 
-/// The handshake timeout in milliseconds. It is long enough for a thousand processes that start together, and keeps an idle
-/// connection from holding a file descriptor any longer.
+/// The handshake timeout in milliseconds. It is long enough for a thousand processes that start together, and keeps an
+/// idle connection from holding a file descriptor any longer.
 const HANDSHAKE_MS_MAX: i32 = 5000;
 
 /// The maximum ZMTP heartbeat timeout in milliseconds. ZMTP encodes it in 16 bits, as tenths of a second.
@@ -44,7 +44,8 @@ const CURVE_BYTES: usize = 64;
 /// How many connections may wait for the ROUTER to accept them. The kernel refuses any more, and libzmq retries later.
 const BACKLOG: i32 = 1024;
 
-/// Once a socket has been unconnected for this long, a request for a monitor is always granted, no matter how many monitors already exist.
+/// Once a socket has been unconnected for this long, a request for a monitor is always granted, no matter how many
+/// monitors already exist.
 pub(super) const MONITOR_AFTER: Duration = Duration::from_millis(50);
 
 /// The maximum number of unusable messages that one call drops, so that the loop returns to other work even if a peer
@@ -153,13 +154,14 @@ impl Dealer {
         })
     }
 
-    /// Limits the send queue to this many messages, and drops any beyond that. Call this before [`connect`](Self::connect).
+    /// Limits the send queue to this many messages, and drops any beyond that. Call this before
+    /// [`connect`](Self::connect).
     pub fn drop_unread(&mut self, messages: i32) -> Result<(), NetError> {
         Ok(self.zmq.set_sndhwm(messages)?)
     }
 
-    /// Waits between half a second and a second before each new attempt to connect, instead of starting with short pauses. Call it
-    /// before [`connect_to`](Self::connect_to).
+    /// Waits between half a second and a second before each new attempt to connect, instead of starting with short
+    /// pauses. Call it before [`connect_to`](Self::connect_to).
     pub fn reconnect_slowly(&mut self) -> Result<(), NetError> {
         self.zmq.set_reconnect_ivl(RECONNECT_MS_MAX)?;
         // Without a maximum, libzmq adds jitter instead of doubling the pause.
@@ -188,7 +190,8 @@ impl Dealer {
         self.set_target(remote, silence_max, true)
     }
 
-    /// Like [`connect_to`](Self::connect_to), for a slot. Its host has already accepted the key, so the handshake needs no monitor.
+    /// Like [`connect_to`](Self::connect_to), for a slot. Its host has already accepted the key, so the handshake needs
+    /// no monitor.
     pub(super) fn connect_to_slot(&mut self, remote: &Remote, silence_max: Duration) -> Result<(), NetError> {
         self.set_target(remote, silence_max, false)
     }
@@ -208,8 +211,8 @@ impl Dealer {
         self.dial()
     }
 
-    /// Reconnects to the other host's current address if the address has changed or the last attempt was long ago. This is needed because
-    /// libzmq does not retry after the host has refused the key.
+    /// Reconnects to the other host's current address if the address has changed or the last attempt was long ago. This
+    /// is needed because libzmq does not retry after the host has refused the key.
     pub(super) fn dial(&mut self) -> Result<(), NetError> {
         let Some(target) = &mut self.target else { return Ok(()) };
         let now = clock::now();
@@ -261,8 +264,9 @@ impl Dealer {
         }
     }
 
-    /// Whether the other host is connected, or its first handshake is making progress. With keys, a handshake takes five
-    /// round trips of up to [`CONNECT_TIMEOUT`] each. Later attempts do not count, so a dead host causes a delay only once.
+    /// Whether the other host is connected, or its first handshake is making progress. With keys, a handshake takes
+    /// five round trips of up to [`CONNECT_TIMEOUT`] each. Later attempts do not count, so a dead host causes a delay
+    /// only once.
     pub(super) fn is_promising(&mut self) -> bool {
         if self.address().is_none() {
             // The name may be resolved by now. If this fails, the next message tries again.
@@ -284,7 +288,8 @@ impl Dealer {
     }
 
     /// Why the other host refuses the connection; `None` if it does not, or the reason is not known yet. This never
-    /// disturbs a connection, so a refusal that happened before the monitor started shows up only after the next attempt.
+    /// disturbs a connection, so a refusal that happened before the monitor started shows up only after the next
+    /// attempt.
     pub fn refusal(&mut self) -> Option<Refusal> {
         if self.has_route() {
             self.stop_monitor();
@@ -312,7 +317,8 @@ impl Dealer {
         if sent == Sent::NoRoute {
             self.dial()?;
         } else if let Some(target) = &mut self.target {
-            // The connection works. If the next message finds no route, either the queue is full or libzmq is reconnecting by itself.
+            // The connection works. If the next message finds no route, either the queue is full or libzmq is
+            // reconnecting by itself.
             target.used_at = clock::now();
             target.is_first_attempt = false;
             self.stop_monitor();
@@ -367,12 +373,14 @@ impl Router {
         })
     }
 
-    /// Limits each peer's send queue to this many messages, and drops any beyond that. Call this before the socket listens.
+    /// Limits each peer's send queue to this many messages, and drops any beyond that. Call this before the socket
+    /// listens.
     pub fn drop_unread(&mut self, messages: i32) -> Result<(), NetError> {
         Ok(self.zmq.set_sndhwm(messages)?)
     }
 
-    /// Listens at `path`, replacing any socket there, so the caller must hold the lock for this path. Other kinds of file are left alone.
+    /// Listens at `path`, replacing any socket there, so the caller must hold the lock for this path. Other kinds of
+    /// file are left alone.
     ///
     /// # Errors
     /// [`NetError::BadPath`], [`NetError::PathTooLong`], [`NetError::NotASocket`], [`NetError::Listen`] or
@@ -386,7 +394,8 @@ impl Router {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(cannot(error)),
         }
-        // Try the path first, because the zmq crate would panic where this returns an error. libzmq then replaces the socket.
+        // Try the path first, because the zmq crate would panic where this returns an error. libzmq then replaces the
+        // socket.
         drop(UnixListener::bind(path).map_err(cannot)?);
         self.zmq.bind(&endpoint)?;
         let made = path.symlink_metadata().map_err(cannot)?;
@@ -403,9 +412,9 @@ impl Router {
         fs::set_permissions(path, fs::Permissions::from_mode(0o660)).map_err(cannot)
     }
 
-    /// Listens for other hosts at `address`. An unspecified IPv6 address also covers all IPv4 addresses. `keys` are this
-    /// host's keys in the layout; if there are any, only [admitted clients](Context::admit_only) can connect. A connection
-    /// counts as broken after `silence_max` of silence.
+    /// Listens for other hosts at `address`. An unspecified IPv6 address also covers all IPv4 addresses. `keys` are
+    /// this host's keys in the layout; if there are any, only [admitted clients](Context::admit_only) can connect. A
+    /// connection counts as broken after `silence_max` of silence.
     ///
     /// # Errors
     /// [`NetError::KeyNotHere`], [`NetError::Listen`] or [`NetError::Zmq`].
@@ -452,8 +461,8 @@ impl Router {
         }
     }
 
-    /// Removes the ROUTER's own socket files, so that no new clients can connect. Unlike [`unbind`](Self::unbind), this does not drop
-    /// connections whose handshake has just begun.
+    /// Removes the ROUTER's own socket files, so that no new clients can connect. Unlike [`unbind`](Self::unbind), this
+    /// does not drop connections whose handshake has just begun.
     pub fn hide(&self) {
         self.bound.iter().for_each(PlacedFile::remove);
     }
@@ -485,8 +494,8 @@ impl Router {
         Ok(found.map(|found| (found.peer, found.received)))
     }
 
-    /// Like [`recv`](Self::recv), with the sender's identity. Messages with keys that are no longer allowed are dropped.
-    /// After [`DROPPED_PER_CALL_MAX`] of them this returns `None`, and the next poll reports further messages.
+    /// Like [`recv`](Self::recv), with the sender's identity. Messages with keys that are no longer allowed are
+    /// dropped. After [`DROPPED_PER_CALL_MAX`] of them this returns `None`, and the next poll reports further messages.
     pub fn recv_with_identity(&mut self) -> Result<Option<Incoming>, NetError> {
         for _ in 0..DROPPED_PER_CALL_MAX {
             let Some(mut id) = recv_frame(&self.zmq)? else {
@@ -549,8 +558,9 @@ pub fn endpoint_at(address: SocketAddr) -> String {
     format!("{TCP_SCHEME}{address}")
 }
 
-/// Returns two different endpoints for the same address. A DEALER connects only once to each endpoint, but we may need two connections with
-/// different keys. The second endpoint adds a wildcard source address, which changes its spelling but not its meaning.
+/// Returns two different endpoints for the same address. A DEALER connects only once to each endpoint, but we may need
+/// two connections with different keys. The second endpoint adds a wildcard source address, which changes its spelling
+/// but not its meaning.
 fn endpoints_at(address: SocketAddr) -> [String; 2] {
     let any = if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
     [endpoint_at(address), format!("{TCP_SCHEME}{any};{address}")]
@@ -598,8 +608,8 @@ fn prepare_tcp(zmq: &Socket, address: SocketAddr, silence_max: Duration) -> Resu
     Ok(zmq.set_heartbeat_ttl(silence_max)?)
 }
 
-/// Sends a message of one or two frames. If the first frame can be routed, so can the second. If the connection breaks between the two,
-/// libzmq drops both.
+/// Sends a message of one or two frames. If the first frame can be routed, so can the second. If the connection breaks
+/// between the two, libzmq drops both.
 fn send_frames(zmq: &Socket, frames: Encoded) -> Result<Sent, NetError> {
     let Encoded { header, body } = frames;
     match body {

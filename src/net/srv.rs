@@ -1,4 +1,5 @@
-//! Reads SRV records (RFC 2782), in which a name server lists hosts and their ports. The standard library can only look up addresses.
+//! Reads SRV records (RFC 2782), in which a name server lists hosts and their ports. The standard library can only look
+//! up addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -33,18 +34,19 @@ const ROUNDS: usize = 2;
 /// How long to wait for an answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
-/// The maximum number of messages to read while waiting for an answer. Those that do not match belong to earlier queries.
+/// The maximum number of messages to read while waiting for an answer. Those that do not match belong to earlier
+/// queries.
 const MESSAGES_MAX: usize = 8;
 
-/// The maximum size of an answer over UDP, because routers may drop larger packets. If the answer is longer, the server tells us to use
-/// TCP.
+/// The maximum size of an answer over UDP, because routers may drop larger packets. If the answer is longer, the server
+/// tells us to use TCP.
 const UDP_BYTES_MAX: u16 = 1232;
 
 /// The maximum size of an answer over UDP from a server that does not support larger ones (RFC 1035).
 const CLASSIC_UDP_BYTES_MAX: u16 = 512;
 
-/// How long to wait for the TCP query when the UDP answer already looks complete. The timeout is short, because some firewalls drop DNS
-/// over TCP.
+/// How long to wait for the TCP query when the UDP answer already looks complete. The timeout is short, because some
+/// firewalls drop DNS over TCP.
 const CONFIRM_WITHIN: Duration = Duration::from_millis(250);
 
 /// Ensures that a duplicate host name is logged only once, because the name server is queried every few seconds.
@@ -174,8 +176,8 @@ fn ask(server: SocketAddr, name: &str) -> io::Result<Listed> {
     Err(io::Error::other("its answers do not match the query"))
 }
 
-/// Completes the list from a UDP answer. Consul omits records without setting the TC flag, so this repeats the query over
-/// TCP. If that fails, the UDP answer is accepted only if it had room for more hosts.
+/// Completes the list from a UDP answer. Consul omits records without setting the TC flag, so this repeats the query
+/// over TCP. If that fails, the UDP answer is accepted only if it had room for more hosts.
 fn complete(server: SocketAddr, question: &[u8], answer: &[u8]) -> io::Result<Listed> {
     let listed = read(answer)?;
     if listed.is_empty() {
@@ -233,8 +235,8 @@ fn question(id: u16, name: &str) -> simple_dns::Result<Vec<u8>> {
     packet.build_bytes_vec()
 }
 
-/// Parses the hosts in an answer, skipping records without a valid name and port. If several hosts have the same name, this keeps the one
-/// whose address sorts first, because name servers shuffle their records.
+/// Parses the hosts in an answer, skipping records without a valid name and port. If several hosts have the same name,
+/// this keeps the one whose address sorts first, because name servers shuffle their records.
 fn read(answer: &[u8]) -> io::Result<Listed> {
     let packet = Packet::parse(answer).map_err(io::Error::other)?;
     match packet.rcode() {
@@ -304,7 +306,8 @@ mod tests {
         (UdpSocket::bind(address).unwrap(), by_tcp)
     }
 
-    /// Counts the hosts from a server that lists `over_udp` hosts over UDP without the TC flag, and `over_tcp` over TCP, if it serves TCP.
+    /// Counts the hosts from a server that lists `over_udp` hosts over UDP without the TC flag, and `over_tcp` over
+    /// TCP, if it serves TCP.
     fn count_hosts(over_udp: usize, over_tcp: Option<usize>) -> io::Result<usize> {
         let list = |question: &[u8], count: usize| {
             let hosts: Vec<String> = (0..count).map(|number| format!("zhit-{number:03}.shop.svc")).collect();

@@ -473,7 +473,8 @@ fn a_host_is_found_by_its_name() {
     assert_eq!(recv_by_router(&mut router).1, Received::Encoded(frame("hello")));
 }
 
-/// The kernel accepts connections for a stopped broker. A second connection would cut off whatever the first one carries.
+/// The kernel accepts connections for a stopped broker. A second connection would cut off whatever the first one
+/// carries.
 #[test]
 fn a_stopped_host_is_given_up_without_a_second_connection() {
     let stopped = TcpListener::bind("127.0.0.1:0").unwrap();

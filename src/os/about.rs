@@ -25,8 +25,8 @@ pub fn user_of(pid: u32) -> Option<u32> {
     fs::metadata(format!("/proc/{pid}")).ok().map(|found| found.uid())
 }
 
-/// The name of a local user, or an empty string if it is unknown. This reads only /etc/passwd, because a directory server
-/// could take seconds to answer.
+/// The name of a local user, or an empty string if it is unknown. This reads only /etc/passwd, because a directory
+/// server could take seconds to answer.
 pub fn user_name(uid: u32) -> String {
     let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
     name_in(&users, uid).unwrap_or_default().to_owned()
@@ -41,8 +41,8 @@ fn name_in(users: &str, uid: u32) -> Option<&str> {
     names.next().filter(|name| name.len() <= NAME_BYTES_MAX)
 }
 
-/// To keep measurements fast, each one covers at most this many processes. A similar limit applies to the number of threads per process
-/// whose children are followed.
+/// To keep measurements fast, each one covers at most this many processes. A similar limit applies to the number of
+/// threads per process whose children are followed.
 const PROCESSES_MAX: usize = 256;
 const THREADS_MAX: usize = 64;
 
@@ -56,7 +56,8 @@ pub fn resident_bytes(roots: Vec<u32>) -> u64 {
     all.filter_map(pages).sum::<u64>() * rustix::param::page_size() as u64
 }
 
-/// Lists `roots` and their descendants as `(pid, parent pid)`, parents first. The parent of a root is 0, and the last root comes first.
+/// Lists `roots` and their descendants as `(pid, parent pid)`, parents first. The parent of a root is 0, and the last
+/// root comes first.
 pub(super) fn with_descendants(roots: Vec<u32>, processes_max: usize, threads_max: usize) -> Vec<(u32, u32)> {
     let mut pending: Vec<_> = roots.into_iter().map(|pid| (pid, 0)).collect();
     let mut found = Vec::new();

@@ -1,5 +1,5 @@
-//! A directory of files for users to read later: crash reports and recorded Hits. The oldest files are removed when there
-//! are too many, or they are too large or too old.
+//! A directory of files for users to read later: crash reports and recorded Hits. The oldest files are removed when
+//! there are too many, or they are too large or too old.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -28,7 +28,8 @@ pub struct ArchiveLimits {
 #[derive(Clone, Debug)]
 pub struct Archive {
     dir: PathBuf,
-    /// The suffix of the file names, which begin with a worker's number. Other files in the directory are never removed.
+    /// The suffix of the file names, which begin with a worker's number. Other files in the directory are never
+    /// removed.
     suffix: &'static str,
     limits: ArchiveLimits,
 }

@@ -1,6 +1,6 @@
-//! Uses control groups (`cgroups(7)`) to count out-of-memory kills and to kill other users' processes. The kernel allows
-//! the latter if a service manager has delegated this process's control group to its user, for example with `Delegate=yes`
-//! in a systemd unit.
+//! Uses control groups (`cgroups(7)`) to count out-of-memory kills and to kill other users' processes. The kernel
+//! allows the latter if a service manager has delegated this process's control group to its user, for example with
+//! `Delegate=yes` in a systemd unit.
 
 use std::fs;
 use std::io;
@@ -14,7 +14,8 @@ use super::process::has_number;
 /// Where cgroup v2 is mounted, either alone or alongside v1.
 const MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
 
-/// A control group that contains killed processes. Dropping this removes the group, provided that the processes have exited.
+/// A control group that contains killed processes. Dropping this removes the group, provided that the processes have
+/// exited.
 pub(crate) struct KilledGroup(PathBuf);
 
 impl Drop for KilledGroup {

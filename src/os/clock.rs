@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 use rustix::time::{ClockId, clock_gettime};
 use zhit_core::protocol::Moment;
 
-/// The time since boot, including time spent suspended (`CLOCK_BOOTTIME`). This lets a process notice a suspension (rule
-/// O5), and no user can set this clock.
+/// The time since boot, including time spent suspended (`CLOCK_BOOTTIME`). This lets a process notice a suspension
+/// (rule O5), and no user can set this clock.
 pub fn now() -> Moment {
     let time = clock_gettime(ClockId::Boottime);
     Moment::from_micros(unsigned(time.tv_sec) * 1_000_000 + unsigned(time.tv_nsec) / 1000)
@@ -23,7 +23,8 @@ pub fn system_time() -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::new(unsigned(time.tv_sec), unsigned(time.tv_nsec) as u32)
 }
 
-/// Converts part of a clock reading. Readings are never negative, unless the realtime clock is set to a time before 1970.
+/// Converts part of a clock reading. Readings are never negative, unless the realtime clock is set to a time
+/// before 1970.
 fn unsigned(part: i64) -> u64 {
     u64::try_from(part).unwrap_or(0)
 }

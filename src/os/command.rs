@@ -26,13 +26,14 @@ pub(crate) struct Command {
     child: Child,
     /// Becomes readable when the command ends.
     end: OwnedFd,
-    /// The strongest signal sent so far: 1 for SIGINT, which the command may survive; 2 for a terminating signal; 3 for SIGKILL.
+    /// The strongest signal sent so far: 1 for SIGINT, which the command may survive; 2 for a terminating signal; 3 for
+    /// SIGKILL.
     last_stage: u8,
 }
 
 impl Command {
-    /// Starts the command in the foreground of this terminal, with additional `variables`. Until it exits, keyboard signals
-    /// such as Ctrl-C are left to the command.
+    /// Starts the command in the foreground of this terminal, with additional `variables`. Until it exits, keyboard
+    /// signals such as Ctrl-C are left to the command.
     ///
     /// # Errors
     /// An [`Ended`] with the exit code that a shell uses in this case.
@@ -92,8 +93,9 @@ impl Command {
             (_, _) => self.signal_once(3, Signal::KILL),
         }
         let exit = self.child.try_wait().ok().flatten().map(exit_of);
-        // A command in another process group, such as timeout(1), does not receive keyboard signals itself. We use nix here because, in a
-        // container, the group may have no id in this namespace, and rustix does not handle that case.
+        // A command in another process group, such as timeout(1), does not receive keyboard signals itself. We use nix
+        // here because, in a container, the group may have no id in this namespace, and rustix does not handle that
+        // case.
         let pid = unistd::Pid::from_raw(self.child.id().cast_signed());
         let gets_typed_signals = getpgid(Some(pid)) == Ok(getpgrp());
         stop.share_terminal(exit.is_none() && gets_typed_signals);

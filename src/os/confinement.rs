@@ -1,5 +1,5 @@
-//! The kernel's part of a sandbox: a Landlock ruleset (landlock(7)) and a system call filter. The parent builds both, and
-//! the child applies them as its last step before exec.
+//! The kernel's part of a sandbox: a Landlock ruleset (landlock(7)) and a system call filter. The parent builds both,
+//! and the child applies them as its last step before exec.
 
 #![allow(
     unsafe_code,
@@ -153,13 +153,14 @@ impl Confinement {
     }
 }
 
-/// Whether a process runs in a sandbox. Such a process has the [mark](has_mark) and a system call filter, and can remove neither.
+/// Whether a process runs in a sandbox. Such a process has the [mark](has_mark) and a system call filter, and can
+/// remove neither.
 pub(super) fn is_confined(pid: u32) -> bool {
     if !has_mark(pid) {
         return false;
     }
-    // A user may have set the same limit outside any sandbox. If this process has it, every handler inherits both the limit and our
-    // filters, so only additional filters indicate a sandbox.
+    // A user may have set the same limit outside any sandbox. If this process has it, every handler inherits both the
+    // limit and our filters, so only additional filters indicate a sandbox.
     let own = std::process::id();
     let inherited = has_mark(own).then(|| count_filters(own)).flatten().unwrap_or(0);
     count_filters(pid).is_none_or(|filters| filters > inherited)
@@ -174,7 +175,8 @@ fn count_filters(pid: u32) -> Option<u32> {
     count.map_or(Some(0), |count| count.trim().parse().ok())
 }
 
-/// The mark of a sandbox is a hard limit of 0 file locks: Linux ignores this limit, children inherit it, and no process can raise it again.
+/// The mark of a sandbox is a hard limit of 0 file locks: Linux ignores this limit, children inherit it, and no process
+/// can raise it again.
 fn has_mark(pid: u32) -> bool {
     let mut limit = libc::rlimit {
         rlim_cur: 1,

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use super::confinement::is_confined;
 
-/// A stopped thread counts as held by a debugger if it has not run for this long. Tools such as strace stop threads only for microseconds.
+/// A stopped thread counts as held by a debugger if it has not run for this long. Tools such as strace stop threads
+/// only for microseconds.
 const HELD_MIN: Duration = Duration::from_millis(10);
 
 /// The effect of a debugger on a server.

@@ -1,12 +1,12 @@
-//! The limit on open files. zhit raises its own soft limit to the hard limit, but restores the original for the programs
-//! that it starts, because `select(2)` fails for descriptors of 1,024 and above.
+//! The limit on open files. zhit raises its own soft limit to the hard limit, but restores the original for the
+//! programs that it starts, because `select(2)` fails for descriptors of 1,024 and above.
 
 use std::sync::OnceLock;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// The number of descriptors to allow per slot. Each server thread needs its own connection to the worker and one lent connection; the rest
-/// are left for its library.
+/// The number of descriptors to allow per slot. Each server thread needs its own connection to the worker and one lent
+/// connection; the rest are left for its library.
 const FILES_OF_SLOT: u64 = 8;
 
 /// The limit before this process raised it.

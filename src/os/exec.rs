@@ -87,7 +87,8 @@ impl Image {
         })
     }
 
-    /// The bytes that [`run`](Self::run) needs on the stack for a copy of the arguments, if the program is a script without `#!`.
+    /// The bytes that [`run`](Self::run) needs on the stack for a copy of the arguments, if the program is a script
+    /// without `#!`.
     pub(super) fn argument_bytes(&self) -> usize {
         size_of_val(self.arguments.as_slice())
     }
@@ -96,10 +97,11 @@ impl Image {
     pub(super) fn run(&mut self) -> io::Error {
         write_number(getpid().as_raw_pid().unsigned_abs(), &mut self.listen_pid[NAME.len()..]);
         let (arguments, variables) = (self.arguments.as_ptr(), self.variables.as_ptr());
-        // execvpe(3) passes every file that the kernel rejects to /bin/sh, even a binary for another system, so try the files first.
+        // execvpe(3) passes every file that the kernel rejects to /bin/sh, even a binary for another system, so try the
+        // files first.
         for file in &self.candidates {
-            // SAFETY: both arrays end with a null pointer, and all other pointers refer to NUL-terminated strings. If the call succeeds,
-            // it never returns.
+            // SAFETY: both arrays end with a null pointer, and all other pointers refer to NUL-terminated strings. If
+            // the call succeeds, it never returns.
             unsafe { libc::execve(file.as_ptr(), arguments, variables) };
             match io::Error::last_os_error().raw_os_error() {
                 Some(libc::ENOEXEC) if is_binary(file) => return io::Error::from_raw_os_error(libc::ENOEXEC),
@@ -129,8 +131,8 @@ fn candidates(program: &OsStr) -> io::Result<Vec<CString>> {
     Ok(names.collect::<Result<_, _>>()?)
 }
 
-/// Whether the file is an ELF binary or has a zero byte in its first line, as those of macOS and Windows do. Later lines
-/// do not count, because a script may carry an archive. Allocates nothing.
+/// Whether the file is an ELF binary or has a zero byte in its first line, as those of macOS and Windows do. Later
+/// lines do not count, because a script may carry an archive. Allocates nothing.
 fn is_binary(file: &CStr) -> bool {
     let mut sample = [0; SAMPLE_BYTES];
     let file = rustix::fs::open(file, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());

@@ -3,8 +3,8 @@
 //!
 //! While the handler runs, its descendants are found through their parents. When a process exits, its children are
 //! reparented to the worker, which [adopts](adopt_orphans) them, and an environment variable shows which handler they
-//! belong to. If `sudo` or the process itself removed that variable, the process is attributed to the handler whose pipes
-//! it holds, or to the only handler that could have started it.
+//! belong to. If `sudo` or the process itself removed that variable, the process is attributed to the handler whose
+//! pipes it holds, or to the only handler that could have started it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -36,8 +36,8 @@ const OWNER: &str = "ZHIT_OWNER";
 /// How long to wait for killed processes. Slots do this in their loop (rule A1).
 const END_WAIT: Duration = Duration::from_millis(50);
 
-/// How long to wait for a starting program's environment to become readable. This normally takes a millisecond, but longer on a busy
-/// machine.
+/// How long to wait for a starting program's environment to become readable. This normally takes a millisecond, but
+/// longer on a busy machine.
 const START_WAIT: Duration = Duration::from_millis(200);
 
 /// A process with this variable set is allowed to outlive its handler, and so is everything that it starts.
@@ -122,8 +122,8 @@ fn listed_in(path: impl AsRef<Path>) -> Option<BTreeSet<u32>> {
 }
 
 /// Reads a list of children until it is complete. If a child is reaped while the kernel writes the list, the kernel may
-/// skip another one (proc(5)). The reaped child is then missing from the next read, so a list is complete if the next one
-/// contains all its processes.
+/// skip another one (proc(5)). The reaped child is then missing from the next read, so a list is complete if the next
+/// one contains all its processes.
 fn complete(read: impl Fn() -> Option<BTreeSet<u32>>) -> Option<BTreeSet<u32>> {
     let mut last = read()?;
     let mut all = last.clone();
@@ -165,7 +165,8 @@ fn orphans() -> BTreeSet<u32> {
     orphans
 }
 
-/// The process group of a process, even if `/proc` hides it; `None`: it has ended, or its group is outside this container.
+/// The process group of a process, even if `/proc` hides it; `None`: it has ended, or its group is outside this
+/// container.
 fn group_of(pid: u32) -> Option<u32> {
     // The rustix equivalent panics in the second case.
     let group = getpgid(Some(nix::unistd::Pid::from_raw(i32::try_from(pid).ok()?))).ok()?;
@@ -179,8 +180,8 @@ pub fn all_processes() -> impl Iterator<Item = (u32, Stat)> {
     pids.filter_map(|pid| Some((pid, Stat::of(pid)?)))
 }
 
-/// Returns the running descendants of `leader` that must be killed with it. The flag is set if some other process in its group is allowed
-/// to outlive it.
+/// Returns the running descendants of `leader` that must be killed with it. The flag is set if some other process in
+/// its group is allowed to outlive it.
 fn descendants(leader: u32) -> (Vec<(u32, Stat)>, bool) {
     static LISTS_CHILDREN: LazyLock<bool> = LazyLock::new(|| adopted().is_some());
     if *LISTS_CHILDREN {
@@ -247,8 +248,8 @@ struct Marks {
 }
 
 impl Marks {
-    /// Returns `None` if the process has exited, or if its environment is unreadable because it belongs to another user or
-    /// protects its memory (`PR_SET_DUMPABLE`). Programs that overwrite their environment have no marks.
+    /// Returns `None` if the process has exited, or if its environment is unreadable because it belongs to another user
+    /// or protects its memory (`PR_SET_DUMPABLE`). Programs that overwrite their environment have no marks.
     fn of(pid: u32) -> Option<Self> {
         Some(Self::parse(pid, &read_variables(pid)?))
     }
@@ -298,7 +299,8 @@ pub fn has_orphans_in(group: u32) -> bool {
         .any(|pid| pid != group && group_of(pid) == Some(group))
 }
 
-/// Finds a running process in the group of a handler that has exited, ignoring processes that are allowed to outlive the handler.
+/// Finds a running process in the group of a handler that has exited, ignoring processes that are allowed to outlive
+/// the handler.
 pub fn member_of(group: u32) -> Option<u32> {
     let is_member = |pid| Stat::of(pid).is_some_and(|stat| stat.group == group && !stat.has_ended());
     let mut all = orphans().into_iter();
@@ -310,7 +312,8 @@ pub fn outlives_handler(pid: u32) -> bool {
     Marks::of_started(pid).is_some_and(|marks| marks.keep)
 }
 
-/// Whether a process was started by one of a worker's handlers and does not outlive it. The worker is identified by its pid and start time.
+/// Whether a process was started by one of a worker's handlers and does not outlive it. The worker is identified by its
+/// pid and start time.
 pub fn belongs_to_worker(pid: u32, (worker, started): (u32, u64)) -> bool {
     let owner = format!("{worker}-{started}-");
     Marks::of(pid).is_some_and(|marks| marks.owner.starts_with(&owner) && !marks.keep)
@@ -322,8 +325,8 @@ pub fn leaders() -> MutexGuard<'static, BTreeSet<u32>> {
     LEADERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whether `leader` is the only possible ancestor of this orphan. That is the case if the orphan is older than all other handlers, and
-/// older than all processes that outlive their handlers.
+/// Whether `leader` is the only possible ancestor of this orphan. That is the case if the orphan is older than all
+/// other handlers, and older than all processes that outlive their handlers.
 fn is_only_of(leader: u32, orphan: u32, orphans: &BTreeSet<u32>) -> bool {
     let Some(started) = start_ticks(orphan) else {
         return false;
@@ -358,9 +361,11 @@ fn holds_one_of(pid: u32, pipes: &[BorrowedFd<'_>]) -> bool {
 pub struct Family {
     /// The value of [`OWNER`].
     mark: String,
-    /// The mark of the template, if the leader is a copy. `/proc` shows this mark until a process starts another program.
+    /// The mark of the template, if the leader is a copy. `/proc` shows this mark until a process starts another
+    /// program.
     inherited: Option<String>,
-    /// Processes that may still be running, by pid and start time, each with the reason if the kernel refused to kill it.
+    /// Processes that may still be running, by pid and start time, each with the reason if the kernel refused to kill
+    /// it.
     found: BTreeMap<(u32, u64), Option<String>>,
 }
 
@@ -374,7 +379,8 @@ impl Family {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let (worker, started) = *WORKER;
         let mark = format!("{worker}-{started}-{}", COUNT.fetch_add(1, Ordering::Relaxed));
-        // This worker may itself be marked to outlive the handler that started it. Its own handlers must not inherit that mark.
+        // This worker may itself be marked to outlive the handler that started it. Its own handlers must not inherit
+        // that mark.
         command.env(OWNER, &mark).env_remove(KEEP);
         Self {
             mark,
@@ -393,9 +399,9 @@ impl Family {
         }
     }
 
-    /// Signals the processes that `leader` has started, except those that outlive it. Returns `true` if the signal may be
-    /// sent to the whole process group of `leader`. In that case the group's members are skipped here, because a group
-    /// signal also reaches processes that are just being started.
+    /// Signals the processes that `leader` has started, except those that outlive it. Returns `true` if the signal may
+    /// be sent to the whole process group of `leader`. In that case the group's members are skipped here, because a
+    /// group signal also reaches processes that are just being started.
     #[must_use]
     pub fn signal(&mut self, leader: u32, signal: Signal) -> bool {
         let (found, keeps_some) = descendants(leader);
@@ -436,8 +442,8 @@ impl Family {
         running.map(|(pid, _)| (*pid, program_name(*pid))).collect()
     }
 
-    /// Kills the processes that remain after the leader has exited, and waits briefly for them to exit. `pipes` are this
-    /// process's ends of the handler's pipes.
+    /// Kills the processes that remain after the leader has exited, and waits briefly for them to exit. `pipes` are
+    /// this process's ends of the handler's pipes.
     pub fn end(&mut self, leader: u32, pipes: &[BorrowedFd<'_>]) {
         self.end_all(Some(leader), pipes);
     }
@@ -493,8 +499,8 @@ impl Family {
                 Some(marks) if !marks.owner.is_empty() && Some(&marks.owner) != self.inherited.as_ref() => {
                     (marks.owner == self.mark && !is_of_copy(*pid)) || is_in_group()
                 }
-                // A process with a hidden environment might be meant to outlive the handler. However, programs that switch
-                // users, such as `sudo`, do not pass on the variable that requests this.
+                // A process with a hidden environment might be meant to outlive the handler. However, programs that
+                // switch users, such as `sudo`, do not pass on the variable that requests this.
                 marks => {
                     let is_known = || marks.is_some() || is_protected(*pid);
                     let is_only_ours = |leader| is_known() && is_only_of(leader, *pid, &orphans);
@@ -507,11 +513,11 @@ impl Family {
         }
     }
 
-    /// Kills all processes found so far, and returns those that will exit. If the kernel refuses a signal, this falls back
-    /// to a control group and returns that too.
+    /// Kills all processes found so far, and returns those that will exit. If the kernel refuses a signal, this falls
+    /// back to a control group and returns that too.
     fn kill(&mut self) -> (Vec<Signalled>, Option<KilledGroup>) {
-        // Check the marks again: a shell forks first and sets the command's variables only afterwards, so a process may have been marked
-        // since it was found.
+        // Check the marks again: a shell forks first and sets the command's variables only afterwards, so a process may
+        // have been marked since it was found.
         self.found
             .retain(|(pid, _), _| Marks::of_started(*pid).is_none_or(|marks| !marks.keep));
         let found: Vec<_> = self.found.keys().copied().collect();

@@ -54,8 +54,8 @@ pub fn at(point: Point) {
         } else {
             Signal::SIGSTOP
         };
-        // Signal this thread directly. A signal sent to the process might be left for another thread to handle while this one keeps
-        // running. The call cannot fail.
+        // Signal this thread directly. A signal sent to the process might be left for another thread to handle while
+        // this one keeps running. The call cannot fail.
         let _ = raise(signal);
     }
 }

@@ -8,8 +8,8 @@ use zhit_core::protocol::Moment;
 
 /// The maximum number of such lines per second.
 const LINES_MAX: u64 = 5;
-/// The separate limit for log lines about clients that were refused a slot or lost one. It is higher because every slot of a dying worker
-/// can lose a client.
+/// The separate limit for log lines about clients that were refused a slot or lost one. It is higher because every slot
+/// of a dying worker can lose a client.
 const CLIENT_LINES_MAX: u64 = 1024;
 const SECOND_MICROS: u64 = 1_000_000;
 
@@ -40,7 +40,8 @@ impl Limit {
         self.lines <= self.lines_max
     }
 
-    /// Starts a new one-second window if the current one is over. Returns the number of lines omitted in the window that ended.
+    /// Starts a new one-second window if the current one is over. Returns the number of lines omitted in the window
+    /// that ended.
     fn pass(&mut self, now: Moment) -> u64 {
         let second = now.as_micros() / SECOND_MICROS;
         if second == self.second {
@@ -70,7 +71,8 @@ pub fn may_log_client(now: Moment) -> bool {
     CLIENT_LIMIT.lock().unwrap_or_else(PoisonError::into_inner).admit()
 }
 
-/// Logs how many lines were omitted. Loops call this on every iteration, so that the count appears even if no further line follows.
+/// Logs how many lines were omitted. Loops call this on every iteration, so that the count appears even if no further
+/// line follows.
 pub fn log_omitted(now: Moment) {
     let pass = |limit: &Mutex<Limit>| limit.lock().unwrap_or_else(PoisonError::into_inner).pass(now);
     let omitted = pass(&LIMIT) + pass(&CLIENT_LIMIT);

@@ -1,4 +1,5 @@
-//! Inspects another process through `/proc`, to find the descriptors, memory mappings and threads that would affect its forks.
+//! Inspects another process through `/proc`, to find the descriptors, memory mappings and threads that would affect its
+//! forks.
 
 use std::fs;
 use std::io;

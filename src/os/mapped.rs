@@ -176,23 +176,24 @@ impl Map {
         // SAFETY: `start` points to a mapping of `count` numbers. It is aligned to a page, lives as long as `self`, and
         // every bit pattern is a valid number. Other processes write to the file only through atomics of this size,
         // which `AtomicU64` allows. If the file became shorter, reading it would cause a SIGBUS. Only processes of this
-        // user can shorten it, because its directory has the mode 0700 (`runtime/dir.rs`), and zhit never does. A file in
-        // memory is sealed.
+        // user can shorten it, because its directory has the mode 0700 (`runtime/dir.rs`), and zhit never does. A file
+        // in memory is sealed.
         unsafe { std::slice::from_raw_parts(self.start.as_ptr(), self.count) }
     }
 }
 
 impl Drop for Map {
     fn drop(&mut self) {
-        // SAFETY: `new` created the mapping with this length, and no reference into it outlives `self`. An error would mean
-        // that nothing is mapped, so it can be ignored.
+        // SAFETY: `new` created the mapping with this length, and no reference into it outlives `self`. An error would
+        // mean that nothing is mapped, so it can be ignored.
         let _ = unsafe { munmap(self.start.as_ptr().cast(), self.count * WORD_BYTES) };
     }
 }
 
 #[cfg(test)]
 thread_local! {
-    /// Simulates a writer that dies: the number of further stores that succeed on this thread. Any later stores are lost.
+    /// Simulates a writer that dies: the number of further stores that succeed on this thread. Any later stores are
+    /// lost.
     pub(crate) static STORES_LEFT: std::cell::Cell<usize> = const { std::cell::Cell::new(usize::MAX) };
 }
 

@@ -1,9 +1,11 @@
-//! Measures the total memory that a set of processes has allocated. Mapped files do not count, and shared pages count once.
+//! Measures the total memory that a set of processes has allocated. Mapped files do not count, and shared pages count
+//! once.
 //!
-//! The kernel's counters are cheap to read, but count a shared page once per fork. Reading the exact size takes about 10 ms
-//! per GiB, so a [`Meter`] does that only when the counters show that the limit may be exceeded.
+//! The kernel's counters are cheap to read, but count a shared page once per fork. Reading the exact size takes about
+//! 10 ms per GiB, so a [`Meter`] does that only when the counters show that the limit may be exceeded.
 //!
-//! This module also tracks the [`peak`] of all these processes. It uses the kernel's high-water marks, because sampling misses short peaks.
+//! This module also tracks the [`peak`] of all these processes. It uses the kernel's high-water marks, because sampling
+//! misses short peaks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,8 +17,8 @@ use super::about::{is_dumping_core, with_descendants};
 use super::family::outlives_handler;
 use super::process::Stat;
 
-/// A measurement covers at most this many processes. A similar limit applies to the number of threads per process whose children are
-/// followed.
+/// A measurement covers at most this many processes. A similar limit applies to the number of threads per process whose
+/// children are followed.
 const PROCESSES_MAX: usize = 4096;
 const THREADS_MAX: usize = 1024;
 
@@ -41,14 +43,16 @@ pub fn note_peak(bytes: u64) {
     PEAK_BYTES.fetch_max(bytes, Ordering::Relaxed);
 }
 
-/// Records the peak of an exited child and of the largest descendant that it waited for. Call this before reaping the child.
+/// Records the peak of an exited child and of the largest descendant that it waited for. Call this before reaping the
+/// child.
 #[expect(unsafe_code, reason = "no crate passes the fifth argument of waitid(2)")]
 pub fn note_end(pid: u32) {
     if !KEEPS_PEAK.load(Ordering::Relaxed) {
         return;
     }
     let options = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
-    // SAFETY: zeros are a valid `rusage`, and the call writes only into it. Linux allows a null pointer instead of a `siginfo_t`.
+    // SAFETY: zeros are a valid `rusage`, and the call writes only into it. Linux allows a null pointer instead of a
+    // `siginfo_t`.
     let usage = unsafe {
         let mut usage: libc::rusage = std::mem::zeroed();
         libc::syscall(libc::SYS_waitid, libc::P_PID, pid, 0_usize, options, &raw mut usage);
@@ -82,8 +86,9 @@ impl Counters {
         })
     }
 
-    /// Whether these counters and the parent's appear to describe one address space, as they do between `vfork` and `exec`. In that state
-    /// even the exact sizes count each page twice. A real fork differs from its parent because it starts without file-backed pages.
+    /// Whether these counters and the parent's appear to describe one address space, as they do between `vfork` and
+    /// `exec`. In that state even the exact sizes count each page twice. A real fork differs from its parent because it
+    /// starts without file-backed pages.
     const fn is_same_memory(self, parent: Self) -> bool {
         self.file_bytes == parent.file_bytes && self.bytes.abs_diff(parent.bytes) <= parent.bytes / 16
     }
@@ -103,7 +108,8 @@ fn has_memory_of(pid: u32, parent: u32) -> Option<bool> {
 pub enum Usage {
     /// The processes use at most this many bytes, which is within the limit.
     Within(u64),
-    /// These processes use this many bytes, which exceeds the limit. They are listed by pid and start time, parents first.
+    /// These processes use this many bytes, which exceeds the limit. They are listed by pid and start time, parents
+    /// first.
     Exceeded(u64, Vec<(u32, u64)>),
 }
 
@@ -116,8 +122,8 @@ pub struct Meter {
     /// The last exact measurement, and the counters that were read just before it.
     last: Option<(u64, Marks)>,
     tree: Tree,
-    /// Whether the family belongs to a template. If so, its other processes are new copies, which share the template's memory and soon
-    /// leave the family.
+    /// Whether the family belongs to a template. If so, its other processes are new copies, which share the template's
+    /// memory and soon leave the family.
     pub is_template: bool,
 }
 
@@ -152,7 +158,8 @@ impl Meter {
     /// Measures these processes and their descendants. Leaves out processes that outlive their handler.
     pub fn measure(&mut self, roots: &[u32], limit: u64) -> Usage {
         let mut usage = self.measure_once(roots, limit);
-        // If a fork exits during a measurement, its share of the pages may be counted a second time for the remaining processes.
+        // If a fork exits during a measurement, its share of the pages may be counted a second time for the remaining
+        // processes.
         if matches!(&usage, Usage::Exceeded(_, processes) if processes.len() > 1) {
             self.tree.uses_left = 0;
             usage = self.measure_once(roots, limit);
@@ -164,8 +171,8 @@ impl Meter {
         let tree = self.tree.current(roots).to_vec();
         let mut all = BTreeMap::new();
         for (pid, parent) in &tree {
-            // Check for a shared address space before reading the counters. Otherwise an exec between the two steps would cause the
-            // parent's memory to be counted twice.
+            // Check for a shared address space before reading the counters. Otherwise an exec between the two steps
+            // would cause the parent's memory to be counted twice.
             let is_same = all.contains_key(parent).then(|| has_memory_of(*pid, *parent)).flatten();
             let seems_same = |own: &Counters| all.get(parent).is_some_and(|parent| own.is_same_memory(*parent));
             let is_own = |own: &Counters| !is_same.unwrap_or_else(|| seems_same(own));
@@ -207,7 +214,8 @@ impl Meter {
         Usage::Exceeded(bytes, processes)
     }
 
-    /// An upper bound on the size, based on the last exact one. A write to a shared page changes no counter, but causes a page fault.
+    /// An upper bound on the size, based on the last exact one. A write to a shared page changes no counter, but causes
+    /// a page fault.
     fn most_since_last(&self, now: &Marks) -> Option<u64> {
         let (exact, before) = self.last.as_ref()?;
         let growth = now.iter().map(|(pid, (bytes, faults))| {
@@ -218,7 +226,8 @@ impl Meter {
     }
 }
 
-/// Some processes hide their exact size (`PR_SET_DUMPABLE`). They may share all their pages, so only the largest one counts.
+/// Some processes hide their exact size (`PR_SET_DUMPABLE`). They may share all their pages, so only the largest one
+/// counts.
 fn exact_sum(pids: impl Iterator<Item = u32>) -> u64 {
     let (mut sum, mut hidden) = (0, 0);
     for pid in pids {
@@ -259,7 +268,8 @@ fn without_files(smaps: &str) -> u64 {
     sum
 }
 
-/// Reads one of a process's `/proc` files; empty if the process has exited or hides the file. Names in it can contain arbitrary bytes.
+/// Reads one of a process's `/proc` files; empty if the process has exited or hides the file. Names in it can contain
+/// arbitrary bytes.
 fn read(pid: u32, file: &str) -> String {
     let of = |id: u32| {
         String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/task/{id}/{file}")).unwrap_or_default()).into_owned()
@@ -286,7 +296,8 @@ pub fn can_measure() -> bool {
     Counters::of(pid).is_some() && fs::metadata(format!("/proc/{pid}/task/{pid}/children")).is_ok()
 }
 
-/// Whether this kernel reports each process's share of its pages, as Linux does from 5.3 on. Otherwise only the largest process counts.
+/// Whether this kernel reports each process's share of its pages, as Linux does from 5.3 on. Otherwise only the largest
+/// process counts.
 pub fn can_add_up() -> bool {
     bytes_of(&read(std::process::id(), "smaps_rollup"), "Pss_Anon:").is_some()
 }

@@ -1,5 +1,5 @@
-//! Tells systemd when this process is ready, and when it begins to exit (`Type=notify`). The protocol is `sd_notify(3)`:
-//! one datagram to the socket in `$NOTIFY_SOCKET`.
+//! Tells systemd when this process is ready, and when it begins to exit (`Type=notify`). The protocol is
+//! `sd_notify(3)`: one datagram to the socket in `$NOTIFY_SOCKET`.
 
 pub mod watchdog;
 
@@ -26,8 +26,8 @@ pub fn ready() {
     }
 }
 
-/// Reports that another process has taken over the service. After that this process reports nothing, because the service
-/// manager accepts messages only from the service's main process.
+/// Reports that another process has taken over the service. After that this process reports nothing, because the
+/// service manager accepts messages only from the service's main process.
 pub fn continued_by(pid: u32) {
     watchdog::hand_over();
     if READY.swap(false, Ordering::AcqRel) {

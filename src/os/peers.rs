@@ -9,7 +9,8 @@ use std::path::Path;
 
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
-/// A phrase such as "connected to 10.0.0.1:443". `target` is the descriptor's link in `/proc`. `None`: it is not a socket, or has no address.
+/// A phrase such as "connected to 10.0.0.1:443". `target` is the descriptor's link in `/proc`. `None`: it is not a
+/// socket, or has no address.
 pub fn describe(pid: u32, number: RawFd, target: &Path) -> Option<String> {
     let inode = target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?;
     let in_table = |name| {

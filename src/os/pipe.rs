@@ -1,6 +1,7 @@
 //! Enlarges pipes that carry a lot of data, so that their two ends wake each other less often.
 //!
-//! Linux limits the pipe memory of each user (`pipe-user-pages-soft`), so a pipe grows only once it has proved too small.
+//! Linux limits the pipe memory of each user (`pipe-user-pages-soft`), so a pipe grows only once it has proved too
+//! small.
 
 use std::os::fd::AsFd;
 
@@ -9,7 +10,8 @@ use rustix::pipe::{fcntl_getpipe_size, fcntl_setpipe_size};
 /// The most that Linux grants an unprivileged user by default.
 const WIDE_PIPE_BYTES: usize = 1024 * 1024;
 
-/// A read or write of this size marks a bulk transfer. It is half of a new pipe, which is rarely filled to the last byte.
+/// A read or write of this size marks a bulk transfer. It is half of a new pipe, which is rarely filled to the last
+/// byte.
 const BULK_BYTES_MIN: usize = 32 * 1024;
 
 /// Widens one pipe after its first bulk transfer.

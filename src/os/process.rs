@@ -1,7 +1,7 @@
 //! Inspects processes, and tells them apart from later ones that reuse their pid.
 //!
-//! Some processes cannot be seen: they run in another container, or `/proc` hides them (`hidepid`, `ProtectProc=`). That
-//! does not mean that they have ended.
+//! Some processes cannot be seen: they run in another container, or `/proc` hides them (`hidepid`, `ProtectProc=`).
+//! That does not mean that they have ended.
 
 use std::ffi::{CStr, CString};
 use std::io::Write as _;
@@ -61,7 +61,8 @@ pub struct Stat {
     /// Whether the process is exiting and will run no more code.
     #[serde(skip)]
     pub is_exiting: bool,
-    /// Whether the program really started with an empty environment. During an exec, the environment only appears to be empty.
+    /// Whether the program really started with an empty environment. During an exec, the environment only appears to be
+    /// empty.
     #[serde(skip)]
     pub has_no_variables: bool,
 }
@@ -80,7 +81,8 @@ impl Stat {
 
     /// The state of the calling process. This allocates no memory, so a child may call it between fork and exec.
     pub fn own() -> Option<Self> {
-        // Given the full path, QEMU's emulation fakes this file, with a start time that differs from what other processes read.
+        // Given the full path, QEMU's emulation fakes this file, with a start time that differs from what other
+        // processes read.
         let directory = open(c"/proc/self", OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
         Self::read(directory.as_fd(), c"stat")
     }
@@ -126,8 +128,8 @@ pub fn moment_of(ticks: u64) -> Moment {
     Moment::from_micros(ticks.saturating_mul(1_000_000) / per_second)
 }
 
-/// The start time of a process in clock ticks since boot; `None` if it does not exist. A pid can be reused, but the new process never has
-/// the same start time.
+/// The start time of a process in clock ticks since boot; `None` if it does not exist. A pid can be reused, but the new
+/// process never has the same start time.
 pub fn start_ticks(pid: u32) -> Option<u64> {
     Some(Stat::of(pid)?.start_ticks)
 }
@@ -191,9 +193,9 @@ fn pid_namespace() -> Option<u32> {
     })
 }
 
-/// Identifies a container by its pid namespace (`pid_namespaces(7)`). The upper half is the namespace's number. The kernel
-/// may reuse that for a later container, so the lower half is the start time of the container's first process, or 0 if
-/// `/proc` hides it.
+/// Identifies a container by its pid namespace (`pid_namespaces(7)`). The upper half is the namespace's number. The
+/// kernel may reuse that for a later container, so the lower half is the start time of the container's first process,
+/// or 0 if `/proc` hides it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Container(pub u64);
 
@@ -316,8 +318,8 @@ impl WatchedProcess {
         self.ends_within(Duration::ZERO)
     }
 
-    /// Returns `None` while the child is running. Once it has exited, returns whether its exit code was 0. Do not call this again after it
-    /// returns `Some`, because the pid has then been released.
+    /// Returns `None` while the child is running. Once it has exited, returns whether its exit code was 0. Do not call
+    /// this again after it returns `Some`, because the pid has then been released.
     pub fn exited(&self) -> Option<bool> {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
         let status = waitid(WaitId::Pid(number(self.pid)?), options).transpose()?;
@@ -402,8 +404,8 @@ const HIDDEN: &str = "/proc does not show it";
 /// Why a process in another container cannot be opened.
 pub(crate) const ELSEWHERE: &str = "it runs in another container";
 
-/// Returns a descriptor that becomes readable when this child of the calling process exits. The child must not be reaped
-/// yet.
+/// Returns a descriptor that becomes readable when this child of the calling process exits. The child must not be
+/// reaped yet.
 ///
 /// # Errors
 /// If no descriptor is free.

@@ -11,8 +11,8 @@ use super::signals::{self, Stop};
 use crate::term::exit::Failure;
 
 thread_local! {
-    /// Unblocks the command that is waiting for this thread's role to become ready. The command is also unblocked when the thread exits and
-    /// drops the sender.
+    /// Unblocks the command that is waiting for this thread's role to become ready. The command is also unblocked when
+    /// the thread exits and drops the sender.
     static READY: Cell<Option<mpsc::Sender<()>>> = const { Cell::new(None) };
 }
 

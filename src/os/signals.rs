@@ -1,8 +1,8 @@
 //! Handles signals: the main thread receives them, and a [`Stop`] passes them to the threads of a role.
 //!
-//! All other threads block signals, so their system calls are never interrupted. The first SIGINT, SIGTERM or SIGHUP asks
-//! the role to finish, and the second stops it immediately. For servers without a terminal, SIGHUP means "reload the
-//! layout". SIGPIPE only makes the write fail. All other signals keep their default action.
+//! All other threads block signals, so their system calls are never interrupted. The first SIGINT, SIGTERM or SIGHUP
+//! asks the role to finish, and the second stops it immediately. For servers without a terminal, SIGHUP means "reload
+//! the layout". SIGPIPE only makes the write fail. All other signals keep their default action.
 //!
 //! The main thread starts no processes. If this process is PID 1 of a container, all of the main thread's children are
 //! therefore orphans, and it reaps them.
@@ -43,15 +43,15 @@ const OWN_CHILDREN: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
 /// The signals with handlers. A thread that does not block them can be interrupted.
 const HANDLED: [Signal; 4] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGCHLD];
 
-/// Held from the start of a role until the signal handlers are installed. Until then, a signal would kill the process if
-/// any thread unblocked it.
+/// Held from the start of a role until the signal handlers are installed. Until then, a signal would kill the process
+/// if any thread unblocked it.
 static WITHOUT_HANDLERS: Mutex<()> = Mutex::new(());
 
 /// Set if this process handles SIGHUP although it was started with that signal ignored.
 static OVERRIDES_NOHUP: AtomicBool = AtomicBool::new(false);
 
-/// Whether a new process must be made to ignore SIGHUP, which it would have inherited if zhit did not handle the signal.
-/// This only reads an atomic, so a child may call it before its exec.
+/// Whether a new process must be made to ignore SIGHUP, which it would have inherited if zhit did not handle the
+/// signal. This only reads an atomic, so a child may call it before its exec.
 pub(super) fn overrides_nohup() -> bool {
     OVERRIDES_NOHUP.load(Ordering::Acquire)
 }
@@ -91,8 +91,8 @@ pub enum Unfinished {
     /// The role could not be started.
     #[error("cannot start: {0}")]
     Start(#[from] io::Error),
-    /// The role did not exit in time after the second signal. Contains the number of the first signal. The role's thread is
-    /// still running, so exit with 128 + n.
+    /// The role did not exit in time after the second signal. Contains the number of the first signal. The role's
+    /// thread is still running, so exit with 128 + n.
     #[error("stopped by signal {0}")]
     Signalled(i32),
 }
@@ -134,8 +134,8 @@ impl Stop {
         self.requests().signal
     }
 
-    /// Sets whether a command shares this process's terminal. The command also receives Ctrl-C and may survive it, so this
-    /// process ignores it.
+    /// Sets whether a command shares this process's terminal. The command also receives Ctrl-C and may survive it, so
+    /// this process ignores it.
     pub fn share_terminal(&self, shares: bool) {
         self.requests().shares_terminal = shares;
     }
@@ -167,8 +167,8 @@ impl Stop {
         requests.wake();
     }
 
-    /// Asks the role to finish, as the first SIGTERM does. A real SIGTERM that arrives before or after this call does not count as a second
-    /// request.
+    /// Asks the role to finish, as the first SIGTERM does. A real SIGTERM that arrives before or after this call does
+    /// not count as a second request.
     pub fn finish(&self) {
         let mut requests = self.requests();
         if requests.stage == 0 {
@@ -192,8 +192,8 @@ impl Stop {
     }
 }
 
-/// Terminates this process with a signal, from any thread, so that the parent sees the real reason: after Ctrl-C, a shell
-/// leaves its loop only if the child was killed by the signal.
+/// Terminates this process with a signal, from any thread, so that the parent sees the real reason: after Ctrl-C, a
+/// shell leaves its loop only if the child was killed by the signal.
 ///
 /// Returns if the signal cannot end the process. This happens to PID 1 of a container.
 pub fn end_by_signal(signal: u8) {
@@ -219,8 +219,8 @@ where
 {
     // A worker starts a broker as /proc/self/exe, and the kernel would name that process "exe".
     let _ = rustix::thread::set_name(c"zhit");
-    // Install a handler for SIGPIPE instead of ignoring it. Programs that we start would inherit an ignored signal, whereas a handler is
-    // reset to the default action. Nothing reads the flag.
+    // Install a handler for SIGPIPE instead of ignoring it. Programs that we start would inherit an ignored signal,
+    // whereas a handler is reset to the default action. Nothing reads the flag.
     signal_hook::flag::register(SIGPIPE, Arc::new(AtomicBool::new(false)))?;
     // Signals that arrive now wait until they are unblocked below.
     let before = block_handled()?;
@@ -310,9 +310,9 @@ pub fn keep_exit_statuses() -> io::Result<()> {
     signal_hook::flag::register(SIGCHLD, Arc::new(AtomicBool::new(false))).map(drop)
 }
 
-/// The signals that this process handles. Signals that were ignored at startup stay ignored, because `nohup` and the shell's `&` rely on
-/// that. SIGTERM is always handled, so `kill -9` is never necessary. So is a SIGHUP that reloads: without a terminal,
-/// only an operator sends it.
+/// The signals that this process handles. Signals that were ignored at startup stay ignored, because `nohup` and the
+/// shell's `&` rely on that. SIGTERM is always handled, so `kill -9` is never necessary. So is a SIGHUP that reloads:
+/// without a terminal, only an operator sends it.
 fn handled_signals(hangup: Hangup) -> Vec<i32> {
     let ignored = ignored_at_start().unwrap_or(0);
     let is_ignored = |signal: i32| ignored >> (signal - 1) & 1 == 1;

@@ -1,5 +1,5 @@
-//! Code that runs in a new process between fork and exec. It ties a handler's lifetime to its slot's thread (rule O9), and
-//! closes the worker's files in the child.
+//! Code that runs in a new process between fork and exec. It ties a handler's lifetime to its slot's thread (rule O9),
+//! and closes the worker's files in the child.
 
 #![allow(unsafe_code, reason = "no safe function runs code between fork and exec")]
 
@@ -49,8 +49,8 @@ pub const TEMPLATE_VARIABLE: &str = "ZHIT_TEMPLATE";
 /// A path that starts the program of this process, even if its file has been replaced since.
 pub fn own_program() -> PathBuf {
     const LINK: &str = "/proc/self/exe";
-    // Under QEMU the link points to the emulator, which hides that from open(2) and readlink(2) but not from stat(2). If
-    // this program was started by a relative path, QEMU 7 cannot execute the link from another directory.
+    // Under QEMU the link points to the emulator, which hides that from open(2) and readlink(2) but not from stat(2).
+    // If this program was started by a relative path, QEMU 7 cannot execute the link from another directory.
     let opened = File::open(LINK).and_then(|file| file.metadata());
     match (opened, fs::metadata(LINK), fs::read_link(LINK)) {
         (Ok(program), Ok(emulator), Ok(path)) if program.len() != emulator.len() => path,
@@ -61,21 +61,22 @@ pub fn own_program() -> PathBuf {
 /// The descriptors and settings of a new handler or server.
 #[derive(Debug)]
 pub struct Outfit {
-    /// Its descriptors 0 to 3. It inherits no others, except the descriptors that [`LENDING_VARIABLE`], [`KEEPER_VARIABLE`] and
-    /// [`TEMPLATE_VARIABLE`] name.
+    /// Its descriptors 0 to 3. It inherits no others, except the descriptors that [`LENDING_VARIABLE`],
+    /// [`KEEPER_VARIABLE`] and [`TEMPLATE_VARIABLE`] name.
     pub files: [OwnedFd; 4],
-    /// The descriptor number at which the child opens its working directory. This process must reserve the number with a
-    /// file that the child does not need.
+    /// The descriptor number at which the child opens its working directory. This process must reserve the number with
+    /// a file that the child does not need.
     pub directory_fd: Option<RawFd>,
-    /// Two words into which the child writes its group and start time before exec, so that its processes can be found even
-    /// if this process dies immediately (rule L21).
+    /// Two words into which the child writes its group and start time before exec, so that its processes can be found
+    /// even if this process dies immediately (rule L21).
     pub group_record: Option<Words>,
-    /// Whether debuggers started by this process may inspect the child, which Ubuntu forbids by default (`ptrace_scope`).
-    /// The permission extends to every other process that this one starts.
+    /// Whether debuggers started by this process may inspect the child, which Ubuntu forbids by default
+    /// (`ptrace_scope`). The permission extends to every other process that this one starts.
     pub allows_debuggers: bool,
     /// The child's size limit for core files.
     pub core_files: Option<Rlimit>,
-    /// Whether to restore SIGINT's default action even if this process ignores it, as it does after `zhit worker &` in a script.
+    /// Whether to restore SIGINT's default action even if this process ignores it, as it does after `zhit worker &` in
+    /// a script.
     pub resets_sigint: bool,
 }
 
@@ -95,8 +96,8 @@ impl Outfit {
 
 /// Starts the leader of a new process group. The kernel kills this leader (SIGKILL) when the calling *thread* ends.
 ///
-/// Only the program, arguments, environment and directory of `command` are used. If it sets `LISTEN_FDS`, `LISTEN_PID` is
-/// added. If it sets `ZHIT_SLOTS`, the limit on open files is raised to suit that many slots.
+/// Only the program, arguments, environment and directory of `command` are used. If it sets `LISTEN_FDS`, `LISTEN_PID`
+/// is added. If it sets `ZHIT_SLOTS`, the limit on open files is raised to suit that many slots.
 ///
 /// # Errors
 /// Why the program did not start; `ESRCH` if the parent process exited in the meantime.
@@ -153,8 +154,8 @@ pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Con
         }
         confinement.map_or(Ok(()), Confinement::enter)
     };
-    // SAFETY: the closure makes bare system calls (rustix's linux_raw backend, `syscall`) and builds errors from numbers. Nothing
-    // allocates, locks or panics.
+    // SAFETY: the closure makes bare system calls (rustix's linux_raw backend, `syscall`) and builds errors from
+    // numbers. Nothing allocates, locks or panics.
     unsafe { vfork::start(image, &prepare) }
 }
 
@@ -163,8 +164,8 @@ pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Con
 pub fn end_with_this_thread(command: &mut Command) {
     let parent = getpid();
     let file_limit = original_limit();
-    // SAFETY: the closure runs in the forked child, where only async-signal-safe calls are sound. It makes bare system calls, and
-    // builds errors from numbers.
+    // SAFETY: the closure runs in the forked child, where only async-signal-safe calls are sound. It makes bare system
+    // calls, and builds errors from numbers.
     unsafe {
         command.pre_exec(move || {
             restore_file_limit(file_limit);
@@ -188,8 +189,8 @@ pub fn in_own_session(command: &mut Command) {
     }
 }
 
-/// Makes the process of `command` take over from this one. It inherits the standard streams, and receives `listener` as if
-/// from a service manager. It first writes its pid to stdin, which must be a socket, as four bytes in native order.
+/// Makes the process of `command` take over from this one. It inherits the standard streams, and receives `listener` as
+/// if from a service manager. It first writes its pid to stdin, which must be a socket, as four bytes in native order.
 ///
 /// The process becomes a child of the service manager or of PID 1, which is notified when it exits. The child that
 /// `command` returns exits immediately. Call this after all other changes to `command`.
@@ -199,8 +200,8 @@ pub fn in_own_session(command: &mut Command) {
 pub fn succeed_this_process(command: &mut Command, listener: OwnedFd) -> io::Result<()> {
     reserve_control_number();
     let file_limit = original_limit();
-    // SAFETY: as in `end_with_this_thread`: only bare system calls, and errors from numbers. With these arguments, clone(2)
-    // is fork(2): the new process continues here with a copy of the memory. `_exit` runs no handlers.
+    // SAFETY: as in `end_with_this_thread`: only bare system calls, and errors from numbers. With these arguments,
+    // clone(2) is fork(2): the new process continues here with a copy of the memory. `_exit` runs no handlers.
     unsafe {
         command.pre_exec(move || {
             match libc::syscall(
@@ -229,7 +230,8 @@ pub fn succeed_this_process(command: &mut Command, listener: OwnedFd) -> io::Res
 fn write_group(group_record: &Words) {
     let Some(stat) = Stat::own() else { return };
     group_record.store(1, stat.start_ticks);
-    // The process leads its group, so the group id is its pid. Do not read it from /proc, which may belong to another container.
+    // The process leads its group, so the group id is its pid. Do not read it from /proc, which may belong to another
+    // container.
     group_record.store(0, getpid().as_raw_pid().unsigned_abs().into());
 }
 
@@ -261,7 +263,8 @@ fn restore_nohup() {
 fn open_working_directory(number: RawFd) -> io::Result<()> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let directory = rustix::fs::open(c".", flags, Mode::empty())?;
-    // SAFETY: dup2(2) takes numbers and touches no memory. Nothing else in the child uses `number`; see `Outfit::directory_fd`.
+    // SAFETY: dup2(2) takes numbers and touches no memory. Nothing else in the child uses `number`; see
+    // `Outfit::directory_fd`.
     if unsafe { libc::dup2(directory.as_raw_fd(), number) } < 0 {
         return Err(io::Error::last_os_error());
     }
@@ -327,8 +330,8 @@ pub fn inherited_sockets() -> Vec<InheritedSocket> {
     sockets
 }
 
-/// Keeps descriptor 3 permanently in use. Otherwise the pipe that reports a failed exec could be given this number, and the
-/// child would overwrite it with the control pipe.
+/// Keeps descriptor 3 permanently in use. Otherwise the pipe that reports a failed exec could be given this number, and
+/// the child would overwrite it with the control pipe.
 fn reserve_control_number() {
     static RESERVED: Once = Once::new();
     RESERVED.call_once(|| {
@@ -342,8 +345,9 @@ fn reserve_control_number() {
     });
 }
 
-/// Marks all descriptors from `first` upwards as close-on-exec. zhit already opens its own files that way, so this is for
-/// those left open by a parent process or a library. Otherwise a daemon started by a handler could hold a lock forever.
+/// Marks all descriptors from `first` upwards as close-on-exec. zhit already opens its own files that way, so this is
+/// for those left open by a parent process or a library. Otherwise a daemon started by a handler could hold a lock
+/// forever.
 fn keep_no_files_from(first: RawFd) {
     // SAFETY: close_range(2) takes three numbers and touches no memory. With CLOEXEC it does not close anything yet, so
     // the pipe for a failed exec stays open. Kernels before 5.11 refuse this flag, and then nothing

@@ -10,11 +10,12 @@ use std::path::Path;
 use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, openat, renameat, unlinkat};
 use rustix::io::Errno;
 
-/// The recursion limit. Each level needs a descriptor and some stack space, so directories below this depth are moved to the top level
-/// first.
+/// The recursion limit. Each level needs a descriptor and some stack space, so directories below this depth are moved
+/// to the top level first.
 const DEPTH_MAX: usize = 32;
 
-/// Removes a directory and its contents, if it exists. Never follows symlinks: if `path` is one, only the link is removed.
+/// Removes a directory and its contents, if it exists. Never follows symlinks: if `path` is one, only the link is
+/// removed.
 ///
 /// # Errors
 /// The first system error.

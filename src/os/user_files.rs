@@ -1,5 +1,5 @@
-//! Files that the user names: resolves paths from the environment, and reads with a size limit, because a wrong name can
-//! lead to a huge file or an endless device.
+//! Files that the user names: resolves paths from the environment, and reads with a size limit, because a wrong name
+//! can lead to a huge file or an endless device.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata};
@@ -13,8 +13,8 @@ use zhit_core::text;
 /// Where the C library looks for programs if PATH is not set.
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
-/// Places for a configuration file of this name: the user's directory (`$XDG_CONFIG_HOME` or `~/.config`), then the machine's
-/// (`$ZHIT_ETC` or `/etc`).
+/// Places for a configuration file of this name: the user's directory (`$XDG_CONFIG_HOME` or `~/.config`), then the
+/// machine's (`$ZHIT_ETC` or `/etc`).
 pub fn config_places(name: &str) -> Vec<PathBuf> {
     let config = std::env::var_os("XDG_CONFIG_HOME").filter(|dir| Path::new(dir).is_absolute());
     let config = config.map(PathBuf::from).or_else(|| {
@@ -27,8 +27,8 @@ pub fn config_places(name: &str) -> Vec<PathBuf> {
     own.into_iter().chain([etc.join(name)]).collect()
 }
 
-/// The path that the user meant. Environment files for services and containers are not read by a shell, so a path from one
-/// may still contain quotes, a carriage return, or `~` for the home directory.
+/// The path that the user meant. Environment files for services and containers are not read by a shell, so a path from
+/// one may still contain quotes, a carriage return, or `~` for the home directory.
 pub fn typed_path(typed: OsString) -> PathBuf {
     let path = PathBuf::from(typed);
     let Some(typed) = path.to_str() else {
@@ -95,8 +95,8 @@ impl StartDir {
 }
 
 /// The working directory as the user named it, or else `.`. If that path contains a symlink to the latest release, each
-/// server starts in whichever release the link points to at the time. Call this early, because it compares the name with
-/// the directory only once.
+/// server starts in whichever release the link points to at the time. Call this early, because it compares the name
+/// with the directory only once.
 pub fn start_dir() -> &'static Path {
     StartDir::get().named.as_deref().unwrap_or(Path::new("."))
 }

@@ -1,6 +1,8 @@
-//! Starts a program without copying this process's memory, like `posix_spawn(3)`, but with custom steps before the exec.
+//! Starts a program without copying this process's memory, like `posix_spawn(3)`, but with custom steps before the
+//! exec.
 //!
-//! After fork(2), every thread of the worker would fault on each page that it writes, which costs more than a small program's whole run.
+//! After fork(2), every thread of the worker would fault on each page that it writes, which costs more than a small
+//! program's whole run.
 
 #![allow(unsafe_code, reason = "no safe function runs code between vfork and exec")]
 
@@ -29,7 +31,8 @@ struct Child<'a> {
     failure: PipeWriter,
 }
 
-/// Starts a child, which calls `prepare` and then runs `image`. The program blocks no signal, and SIGPIPE has its default effect.
+/// Starts a child, which calls `prepare` and then runs `image`. The program blocks no signal, and SIGPIPE has its
+/// default effect.
 ///
 /// # Safety
 /// `prepare` shares this process's memory while the other threads keep running. It must not allocate, lock or panic.
@@ -44,11 +47,12 @@ pub(super) unsafe fn start(image: Image, prepare: &dyn Fn() -> io::Result<()>) -
         failure,
     };
     let pid = signals::unblocked(|| {
-        // Block all signals, because this process's signal handlers must not run in the child. `unblocked` restores the mask.
+        // Block all signals, because this process's signal handlers must not run in the child. `unblocked` restores the
+        // mask.
         SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
         let flags = libc::CLONE_VM | libc::CLONE_VFORK | libc::SIGCHLD;
-        // SAFETY: this thread waits until the child has run its program or has exited. So `stack` and `child` live long enough, and
-        // only the child uses them.
+        // SAFETY: this thread waits until the child has run its program or has exited. So `stack` and `child` live long
+        // enough, and only the child uses them.
         let pid = unsafe { libc::clone(run, top, flags, (&raw mut child).cast()) };
         Pid::from_raw(pid.max(0)).ok_or_else(io::Error::last_os_error)
     })?;

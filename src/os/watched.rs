@@ -1,5 +1,5 @@
-//! Detects changes to files and directories. It compares their metadata on every call, so it sees a change as soon as it is
-//! made, on any kind of file system.
+//! Detects changes to files and directories. It compares their metadata on every call, so it sees a change as soon as
+//! it is made, on any kind of file system.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Metadata};
@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 
 use tracing::warn;
 
-/// The maximum number of files and directories to watch. Every caller waits for a scan of them all, at a few microseconds each.
+/// The maximum number of files and directories to watch. Every caller waits for a scan of them all, at a few
+/// microseconds each.
 pub const WATCHED_FILES_MAX: usize = 10_000;
 
 /// Directories in which tools store generated or downloaded files.
@@ -50,7 +51,8 @@ pub struct WatchedFiles {
 }
 
 impl WatchedFiles {
-    /// Performs the first scan. `outputs` are ignored within directories, because logging a change would otherwise cause the next one.
+    /// Performs the first scan. `outputs` are ignored within directories, because logging a change would otherwise
+    /// cause the next one.
     ///
     /// # Errors
     /// A message for the user if there are more than [`WATCHED_FILES_MAX`] files.

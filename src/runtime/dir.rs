@@ -129,7 +129,8 @@ fn name_of(level: Option<&Path>) -> &str {
 pub struct RuntimeDir {
     place: RuntimePath,
     dir: Arc<File>,
-    /// The directories above and below the runtime directory. They are kept open to hold their locks; see [`open`](Self::open).
+    /// The directories above and below the runtime directory. They are kept open to hold their locks; see
+    /// [`open`](Self::open).
     locked: Vec<Arc<File>>,
 }
 
@@ -215,8 +216,8 @@ impl RuntimeDir {
         self.place.base()
     }
 
-    /// A path that always refers to the directory that we opened. If that directory was removed, [`path`](Self::path) may refer to a new
-    /// one that contains other processes' files.
+    /// A path that always refers to the directory that we opened. If that directory was removed, [`path`](Self::path)
+    /// may refer to a new one that contains other processes' files.
     pub(super) fn open_path(&self) -> PathBuf {
         PathBuf::from(format!("/proc/self/fd/{}", self.dir.as_raw_fd()))
     }
@@ -231,8 +232,8 @@ impl RuntimeDir {
         self.path().join(format!("members/{}.{}", slot.worker, slot.number))
     }
 
-    /// Part of the machine's boot id. Some containers have their own ids. If `/proc` hides the id (`ProcSubset=pid`), this
-    /// is 0, and the directory must be on an in-memory file system.
+    /// Part of the machine's boot id. Some containers have their own ids. If `/proc` hides the id (`ProcSubset=pid`),
+    /// this is 0, and the directory must be on an in-memory file system.
     pub fn boot(&self) -> Result<u64, RuntimeError> {
         let unknown = || RuntimeError::NoBootId(self.path().to_owned());
         let zero = || self.is_in_memory().then_some(0);
@@ -253,7 +254,8 @@ impl AsFd for RuntimeDir {
 }
 
 /// Opens one level of the directory. It must be a real directory (not a symlink) that belongs to this user and is not
-/// writable by others. Returns `None` if it does not exist and `create` is false. `path` is the full path, for messages.
+/// writable by others. Returns `None` if it does not exist and `create` is false. `path` is the full path, for
+/// messages.
 pub(super) fn open_level(
     parent: BorrowedFd<'_>,
     name: &OsStr,

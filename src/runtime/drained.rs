@@ -28,8 +28,8 @@ pub fn read_drain(dir: &RuntimeDir) -> Result<Option<Drain>, RuntimeError> {
     let Some((boot, by)) = text.split_once('\n') else {
         return Ok(None);
     };
-    // A reboot empties an in-memory file system, so the boot id need not be compared there. The comparison could even fail wrongly, if only
-    // one of two brokers was able to read the id.
+    // A reboot empties an in-memory file system, so the boot id need not be compared there. The comparison could even
+    // fail wrongly, if only one of two brokers was able to read the id.
     let is_current = dir.is_in_memory() || boot == format!("{:x}", dir.boot()?);
     Ok(is_current.then(|| stored_drain(by)))
 }

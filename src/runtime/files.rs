@@ -28,7 +28,8 @@ pub(super) fn open(dir: impl AsFd, name: &str, flags: OFlags) -> io::Result<Opti
     is_file.then_some(Some(file)).ok_or_else(not_a_file)
 }
 
-/// Creates a file atomically: `fill` writes it before it is linked under its name. If the name already exists, that file is kept.
+/// Creates a file atomically: `fill` writes it before it is linked under its name. If the name already exists, that
+/// file is kept.
 pub(super) fn create<T>(dir: impl AsFd, name: &str, fill: impl FnOnce(&File) -> io::Result<T>) -> io::Result<T> {
     let hidden = format!(".{:016x}", getrandom::u64()?);
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
@@ -79,8 +80,8 @@ impl PlacedFile {
         }
     }
 
-    /// Removes the file, unless the path now refers to a different one. If the removal fails, the next process that needs the path replaces
-    /// the file.
+    /// Removes the file, unless the path now refers to a different one. If the removal fails, the next process that
+    /// needs the path replaces the file.
     pub fn remove(&self) {
         if self.is_in_place() {
             let _ = fs::remove_file(&self.path);
@@ -92,7 +93,8 @@ fn id(found: &Metadata) -> (u64, u64) {
     (found.dev(), found.ino())
 }
 
-/// A directory owned by this process, whose lock shows others that it is in use. Dropping it removes the directory and its files.
+/// A directory owned by this process, whose lock shows others that it is in use. Dropping it removes the directory and
+/// its files.
 #[derive(Debug)]
 pub(super) struct LockedDir {
     path: PathBuf,

@@ -1,8 +1,8 @@
 //! Remembers which host this machine is, so that all of its processes agree.
 //!
-//! A runtime directory is named after its host. However, a machine can be renamed while zhit runs, and its address in the
-//! layout can be assigned late or disappear for a while. Brokers and workers therefore record the names of the host and of
-//! their directory. All of the cluster's processes use both for as long as a broker or worker runs there.
+//! A runtime directory is named after its host. However, a machine can be renamed while zhit runs, and its address in
+//! the layout can be assigned late or disappear for a while. Brokers and workers therefore record the names of the host
+//! and of their directory. All of the cluster's processes use both for as long as a broker or worker runs there.
 
 use std::fs;
 use std::io;
@@ -15,8 +15,8 @@ use super::dir::RuntimePath;
 use super::lock::expects_broker;
 
 /// The prefix of a symlink next to the cluster directories, whose target is CLUSTER/DIR/HOST. No process follows it: a
-/// symlink is simply a string that can be read and replaced atomically. Its name also includes the cluster and the network
-/// namespace, because containers with their own address count as separate machines even if they share a volume.
+/// symlink is simply a string that can be read and replaced atomically. Its name also includes the cluster and the
+/// network namespace, because containers with their own address count as separate machines even if they share a volume.
 const RECORD: &str = ".this-host-";
 
 /// Which host this machine is.
@@ -37,8 +37,8 @@ impl Identity {
         }
     }
 
-    /// The identity that this cluster's processes have recorded. `place` is any directory of the cluster. Returns `None` if
-    /// there is no record, or no broker or worker runs in its directory.
+    /// The identity that this cluster's processes have recorded. `place` is any directory of the cluster. Returns
+    /// `None` if there is no record, or no broker or worker runs in its directory.
     pub fn recorded(place: &RuntimePath) -> Option<Self> {
         Self::read(&record(place))
     }
@@ -48,7 +48,8 @@ impl Identity {
         let (cluster, rest) = text.to_str()?.split_once('/')?;
         let (dir, host) = rest.split_once('/')?;
         let place = RuntimePath::new(record.parent(), cluster, dir).ok()?;
-        // If the check fails, a worker may be running. The caller will see the error when it opens the directory itself.
+        // If the check fails, a worker may be running. The caller will see the error when it opens the directory
+        // itself.
         let is_used = || expects_broker(&place).unwrap_or(true);
         (is_name(host) && is_used()).then(|| Self {
             host: host.to_owned(),

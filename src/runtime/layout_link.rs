@@ -1,4 +1,5 @@
-//! A symlink to the layout file that a host's broker uses. Commands that were run without this layout mention the file in their advice.
+//! A symlink to the layout file that a host's broker uses. Commands that were run without this layout mention the file
+//! in their advice.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,8 +1,9 @@
-//! A host's lock file. It shows which process is the broker, which one is starting a broker, and which workers are running.
+//! A host's lock file. It shows which process is the broker, which one is starting a broker, and which workers are
+//! running.
 //!
-//! Each role corresponds to a byte of the file, which its process locks. The kernel reports that process's pid to others,
-//! and releases its locks when it exits. However, it also releases them when the process closes *any* descriptor for the
-//! file (rule L1), so each process opens the file once, through this module, and never closes it.
+//! Each role corresponds to a byte of the file, which its process locks. The kernel reports that process's pid to
+//! others, and releases its locks when it exits. However, it also releases them when the process closes *any*
+//! descriptor for the file (rule L1), so each process opens the file once, through this module, and never closes it.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -25,8 +26,8 @@ const LOCK: &str = "host.lock";
 /// Highest number of a worker. The longest socket path has room for five digits (`dir.rs`).
 pub(super) const WORKERS_MAX: u32 = 65_535;
 
-/// The maximum number of processes that may start a broker at the same time. There is more than one only if the others were
-/// stopped (rule L4).
+/// The maximum number of processes that may start a broker at the same time. There is more than one only if the others
+/// were stopped (rule L4).
 const STARTERS_MAX: u32 = 15;
 
 /// Byte 16 would be worker 0. Workers are numbered from 1.
@@ -132,9 +133,9 @@ impl HostLock {
         }
     }
 
-    /// Locks a starter byte, which allows this process to start a broker (rule L3). If there has been no broker for a few
-    /// seconds, the process that holds the first byte may have been stopped, so one more byte becomes available every
-    /// second (rule L4).
+    /// Locks a starter byte, which allows this process to start a broker (rule L3). If there has been no broker for a
+    /// few seconds, the process that holds the first byte may have been stopped, so one more byte becomes available
+    /// every second (rule L4).
     pub fn try_starter_byte(self, seconds_without: u64) -> Result<Option<RoleLock>, RuntimeError> {
         let available = u32::try_from(seconds_without).unwrap_or(u32::MAX).saturating_add(1);
         for byte in 1..=available.min(STARTERS_MAX) {
@@ -220,7 +221,8 @@ pub(super) fn range(kind: i32, first: u32, last: u32) -> libc::flock {
     }
 }
 
-/// Whether this host has a broker, or a process that may start one. If not, there is no point in waiting for its broker.
+/// Whether this host has a broker, or a process that may start one. If not, there is no point in waiting for its
+/// broker.
 pub fn expects_broker(place: &RuntimePath) -> Result<bool, RuntimeError> {
     if place.socket_for_member().is_some() {
         // This process cannot see the locks, so assume that there may be a broker.
@@ -250,8 +252,8 @@ fn is_served(socket: &Path) -> bool {
     !matches!(tried, Err(rustix::io::Errno::CONNREFUSED | rustix::io::Errno::NOENT))
 }
 
-/// The pid of this host's broker, or `None` if there is none. The pid is 0 if the broker runs in another container or is
-/// hidden from this process.
+/// The pid of this host's broker, or `None` if there is none. The pid is 0 if the broker runs in another container or
+/// is hidden from this process.
 pub fn broker_of(place: &RuntimePath) -> Result<Option<u32>, RuntimeError> {
     if let Some(socket) = place.socket_for_member() {
         return Ok(is_served(&socket).then_some(0));

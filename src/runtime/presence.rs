@@ -88,7 +88,8 @@ impl Presence {
         })
     }
 
-    /// Whether other processes can see this worker. If not, its files were removed and it must register again (rule L22).
+    /// Whether other processes can see this worker. If not, its files were removed and it must register again (rule
+    /// L22).
     pub fn is_in_place(&self) -> bool {
         self.lock.is_in_place() && self.file.is_in_place()
     }
@@ -213,8 +214,8 @@ pub fn clean_up_after(dir: &RuntimeDir, dead: &[Member]) -> Result<(), RuntimeEr
             let is_dead = |owner| dead.contains(&owner) && life_of_worker(dir, owner) == Life::Ended;
             let is_theirs = |owner| room == "scratch" && is_dead(owner);
             let id = socket_of(&name).filter(|id| dead.iter().any(|member| member.worker == *id));
-            // Another worker may have taken the number by now, in which case the sockets are in use. Otherwise, hold the
-            // number until the socket is removed, so that no worker takes it in the meantime.
+            // Another worker may have taken the number by now, in which case the sockets are in use. Otherwise, hold
+            // the number until the socket is removed, so that no worker takes it in the meantime.
             let number = lock.zip(id).map(|(lock, id)| lock.try_take(Role::worker(id)));
             let held_number = number.transpose()?.flatten();
             if held_number.is_some() || worker_of(&name).is_some_and(is_theirs) {
@@ -238,7 +239,8 @@ fn remove(path: &Path, shown: &Path) {
     }
 }
 
-/// The worker that owns the socket with this name. Slot sockets are named like `w3.2` or `w3.2.01ab`, and server sockets like `w3.s1`.
+/// The worker that owns the socket with this name. Slot sockets are named like `w3.2` or `w3.2.01ab`, and server
+/// sockets like `w3.s1`.
 fn socket_of(name: &str) -> Option<WorkerId> {
     let (id, slot) = name.strip_prefix('w')?.split_once('.')?;
     let slot = slot.split_once('.').map_or(slot, |(slot, _)| slot);

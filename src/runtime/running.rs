@@ -1,6 +1,6 @@
 //! Uses the kernel's list of Unix sockets to find the hosts whose processes run on this machine. The list includes the
-//! sockets of all users, wherever their runtime directories are, but not those in other network namespaces, such as most
-//! containers.
+//! sockets of all users, wherever their runtime directories are, but not those in other network namespaces, such as
+//! most containers.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
@@ -105,8 +105,9 @@ impl Running {
         })
     }
 
-    /// Builds the start of a command that lets user `us` reach this host instead of `place`. `owner` is the user who runs the host's
-    /// processes, if known. The command includes the broker's `layout`, because it could not reach other hosts without it.
+    /// Builds the start of a command that lets user `us` reach this host instead of `place`. `owner` is the user who
+    /// runs the host's processes, if known. The command includes the broker's `layout`, because it could not reach
+    /// other hosts without it.
     fn command(&self, place: &RuntimePath, layout: Option<&Path>, owner: Option<(u32, String)>, us: u32) -> String {
         let mut words = Vec::new();
         if let Some((uid, name)) = owner
@@ -210,7 +211,8 @@ pub fn running_clusters(place: &RuntimePath) -> Vec<String> {
     here.map(|running| running.cluster).collect()
 }
 
-/// Returns a warning if processes with a different runtime directory also serve this host. Use this only for hosts that have an address.
+/// Returns a warning if processes with a different runtime directory also serve this host. Use this only for hosts that
+/// have an address.
 pub fn rivals(place: &RuntimePath) -> Option<String> {
     let mut all = Running::all().ok()?.into_keys();
     let is_rival =

@@ -1,8 +1,8 @@
 //! The runtime directory of this machine's services, `/run/zhit`.
 //!
 //! Only the services' user can open the directories below it. If the directory is open to its group and to nobody else,
-//! brokers create a second socket there for the group's members, `/run/zhit/CLUSTER@HOST.sock`, so that their commands find
-//! the services without configuration. The broker limits what they may do (`broker/run.rs`).
+//! brokers create a second socket there for the group's members, `/run/zhit/CLUSTER@HOST.sock`, so that their commands
+//! find the services without configuration. The broker limits what they may do (`broker/run.rs`).
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, IsTerminal as _};
@@ -29,8 +29,8 @@ const BASE: &str = "/run/zhit";
 /// The user ids that systemd gives to services with `DynamicUser=yes`.
 const DYNAMIC_USERS: RangeInclusive<u32> = 61_184..=65_519;
 
-/// A file in the user's base directory. Workers and brokers hold a lock on it while they start, until their role is visible to other
-/// processes.
+/// A file in the user's base directory. Workers and brokers hold a lock on it while they start, until their role is
+/// visible to other processes.
 const STARTING: &str = ".starting";
 
 /// How long a client waits for workers of its user that are starting.
@@ -64,8 +64,8 @@ fn may_enter(base: &Path) -> bool {
     accessat(CWD, base, Access::EXEC_OK, AtFlags::EACCESS).is_ok()
 }
 
-/// Announces that this process is about to become a worker or a broker, so that its user's clients wait for it instead of
-/// sending their requests to this machine's services.
+/// Announces that this process is about to become a worker or a broker, so that its user's clients wait for it instead
+/// of sending their requests to this machine's services.
 pub fn announce_start() {
     if dir::chosen_base().is_some() || found(Path::new(BASE)).is_none() {
         return;
@@ -112,8 +112,9 @@ fn wait_for_starts(own: &RuntimePath) -> bool {
 }
 
 impl RuntimePath {
-    /// The path for a process that only sends requests. Without `$ZHIT_RUNTIME_DIR`, the process prefers its own user's workers, whether
-    /// they are running or still starting. If there are none, it uses this machine's services, provided that it has permission.
+    /// The path for a process that only sends requests. Without `$ZHIT_RUNTIME_DIR`, the process prefers its own user's
+    /// workers, whether they are running or still starting. If there are none, it uses this machine's services,
+    /// provided that it has permission.
     pub fn for_client(cluster: &str, host: &str) -> Result<Self, RuntimeError> {
         let own = Self::from_env(cluster, host)?;
         let base = Path::new(BASE);
@@ -132,7 +133,8 @@ impl RuntimePath {
         Some((self.base().join(name), found.gid()))
     }
 
-    /// The broker's group socket, if the directory belongs to the services and this process is only a member of their group.
+    /// The broker's group socket, if the directory belongs to the services and this process is only a member of their
+    /// group.
     pub fn socket_for_member(&self) -> Option<PathBuf> {
         let is_member = found(self.base()).is_some_and(|found| !is_ours(&found)) && may_enter(self.base());
         let (path, _) = self.group_socket()?;
@@ -150,8 +152,8 @@ impl RuntimeDir {
     }
 }
 
-/// The command that would add this process's user to the group of the services in this directory. `None` if joining the group would not
-/// help.
+/// The command that would add this process's user to the group of the services in this directory. `None` if joining the
+/// group would not help.
 pub(super) fn how_to_join(base: &Path) -> Option<String> {
     let found = found(base).filter(|found| serves_group(found) && !is_ours(found) && !may_enter(base))?;
     let group = Group::from_gid(Gid::from_raw(found.gid())).ok().flatten()?;

@@ -94,8 +94,8 @@ impl StateFile {
         made.map_err(RuntimeError::io("create", path))
     }
 
-    /// Opens a file; `None` if it does not exist, is of another kind, or is from an earlier boot. If the boot id differs,
-    /// `is_current` decides, because the writer may run in a container with its own id.
+    /// Opens a file; `None` if it does not exist, is of another kind, or is from an earlier boot. If the boot id
+    /// differs, `is_current` decides, because the writer may run in a container with its own id.
     fn open(
         dir: &RuntimeDir,
         name: &str,

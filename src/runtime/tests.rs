@@ -282,7 +282,8 @@ fn a_worker_notices_that_its_files_were_removed() {
     assert!(third.is_in_place() && third.scratch().exists());
 }
 
-/// The worker's byte is then locked only in the removed file. A broker that mistook the worker for dead would kill its handlers.
+/// The worker's byte is then locked only in the removed file. A broker that mistook the worker for dead would kill its
+/// handlers.
 #[test]
 fn a_worker_lives_on_if_its_lock_file_was_replaced() {
     let (_base, dir) = opened();

@@ -70,8 +70,8 @@ pub(super) fn of(sandbox: &Sandbox, handler: &Handler, place: &Place, runtime: &
     doubts
 }
 
-/// Whether the command mentions this path, or the path contains the command's program or one of its files. The program finds such a path
-/// without looking in `HOME`.
+/// Whether the command mentions this path, or the path contains the command's program or one of its files. The program
+/// finds such a path without looking in `HOME`.
 fn is_own(path: &Path, words: &[OsString]) -> bool {
     let Ok(real) = path.canonicalize() else {
         return false;

@@ -4,9 +4,9 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-/// Programs, libraries, and the files that they read. The list does not cover all of /usr, /opt or /etc, because applications keep secrets
-/// there. Omitting a file can silently change a program's behaviour: for example, `convert` runs without its security policy if it cannot
-/// read its configuration directory.
+/// Programs, libraries, and the files that they read. The list does not cover all of /usr, /opt or /etc, because
+/// applications keep secrets there. Omitting a file can silently change a program's behaviour: for example, `convert`
+/// runs without its security policy if it cannot read its configuration directory.
 const SYSTEM: &str = "
     /bin /sbin /lib* /usr/bin /usr/sbin /usr/lib* /usr/share /usr/local/bin /usr/local/sbin /usr/local/lib* /usr/local/share
     /etc/ld.so.cache /etc/localtime /etc/timezone /etc/locale.alias /etc/passwd /etc/group /etc/nsswitch.conf /etc/os-release
@@ -17,8 +17,8 @@ const SYSTEM: &str = "
     /proc /sys/devices/system/cpu /sys/devices/system/node /sys/fs/cgroup /sys/kernel/mm/transparent_hugepage
     /dev/zero /dev/random /dev/urandom";
 
-/// Resolver configuration and CA certificates. systemd-resolved replaces the target of /etc/resolv.conf, and a rule for a
-/// file does not cover its replacement, so the whole directory is listed.
+/// Resolver configuration and CA certificates. systemd-resolved replaces the target of /etc/resolv.conf, and a rule for
+/// a file does not cover its replacement, so the whole directory is listed.
 const OF_NETWORK: &str = "
     /etc/resolv.conf /etc/hosts /etc/host.conf /etc/gai.conf /etc/services /etc/protocols /run/systemd/resolve
     /etc/ssl/certs /etc/ca-certificates /etc/pki/tls/certs /etc/pki/ca-trust";
@@ -43,8 +43,8 @@ fn expand(pattern: &str) -> Vec<PathBuf> {
     entries.filter(fits).map(|entry| entry.path()).collect()
 }
 
-/// Resolves the symlinks in an absolute `path`. Returns `None` if it leads through one of the `writable` directories, which
-/// must already be resolved: a sandbox could plant a link there and so choose what the next sandbox may use.
+/// Resolves the symlinks in an absolute `path`. Returns `None` if it leads through one of the `writable` directories,
+/// which must already be resolved: a sandbox could plant a link there and so choose what the next sandbox may use.
 pub(super) fn resolve(path: &Path, writable: &[PathBuf]) -> Option<PathBuf> {
     let parts = |path: &Path| -> Vec<PathBuf> { path.iter().rev().map(PathBuf::from).collect() };
     let mut done = PathBuf::new();
@@ -70,7 +70,8 @@ pub(super) fn resolve(path: &Path, writable: &[PathBuf]) -> Option<PathBuf> {
     Some(done)
 }
 
-/// A symlink to create in the private directory: its name, and the directory that contains its target under the same name.
+/// A symlink to create in the private directory: its name, and the directory that contains its target under the same
+/// name.
 pub(super) type Link<'a> = (PathBuf, &'a Path);
 
 /// Keeps only the links that are not below another one, so zhit never writes through its own links.

@@ -1,7 +1,7 @@
 //! A snapshot of the targets that the allowed paths resolve to.
 //!
-//! A copy can only narrow the rules of its template. If it followed a link that has moved since, it could read neither target, so a template
-//! and its copies share one result.
+//! A copy can only narrow the rules of its template. If it followed a link that has moved since, it could read neither
+//! target, so a template and its copies share one result.
 
 use std::path::{Path, PathBuf};
 
@@ -39,9 +39,9 @@ impl Resolved {
         self.targets.iter().map(|(_, target, grant)| (target.clone(), *grant))
     }
 
-    /// The target that this allowed path had when the snapshot was taken. Returns `None` if the path is not an allowed path, or if another
-    /// rule, such as a directory of releases or a readable `system` path, covers its old or current target. In the latter case the link
-    /// moves within the template's rules, so copies can follow it.
+    /// The target that this allowed path had when the snapshot was taken. Returns `None` if the path is not an allowed
+    /// path, or if another rule, such as a directory of releases or a readable `system` path, covers its old or current
+    /// target. In the latter case the link moves within the template's rules, so copies can follow it.
     pub(super) fn target_of(&self, path: &Path, system: &[PathBuf]) -> Option<&PathBuf> {
         let (_, target, grant) = self.targets.iter().find(|(allowed, ..)| allowed == path)?;
         let system = if matches!(grant, Grant::Write) { &[] } else { system };

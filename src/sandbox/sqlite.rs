@@ -1,9 +1,10 @@
 //! Lets `SQLite` find the private directory of each copy of a template.
 //!
-//! Many versions of `SQLite` read `SQLITE_TMPDIR` and `TMPDIR` only once, so a copy would put its temporary files in the template's
-//! directory, where it may not write. The template therefore gets a descriptor for its private directory, and `SQLITE_TMPDIR` names that
-//! descriptor in /proc. The worker replaces the descriptor in each copy. Unlike `.`, this path stays valid when a process changes its
-//! working directory, and `SQLite` falls back to `TMPDIR` in a process that has closed the descriptor.
+//! Many versions of `SQLite` read `SQLITE_TMPDIR` and `TMPDIR` only once, so a copy would put its temporary files in
+//! the template's directory, where it may not write. The template therefore gets a descriptor for its private
+//! directory, and `SQLITE_TMPDIR` names that descriptor in /proc. The worker replaces the descriptor in each copy.
+//! Unlike `.`, this path stays valid when a process changes its working directory, and `SQLite` falls back to `TMPDIR`
+//! in a process that has closed the descriptor.
 
 use std::fs::File;
 use std::io;
@@ -20,8 +21,8 @@ const NUMBER_MIN: RawFd = 30;
 
 /// Whether zhit can set [`VARIABLE`] without overriding a choice of the user or the program.
 ///
-/// A program that may write elsewhere might direct SQLite there by setting `TMPDIR`, which the worker cannot see. Python pools handle that
-/// case themselves, in `_serve/template.py`.
+/// A program that may write elsewhere might direct SQLite there by setting `TMPDIR`, which the worker cannot see.
+/// Python pools handle that case themselves, in `_serve/template.py`.
 /// Needed by: preloaded servers of 0.9.0 and earlier that set their own `TMPDIR`.
 pub(super) fn may_redirect(allowed: &Allowed) -> bool {
     let is_passed_on = allowed.env.iter().any(|name| name == VARIABLE) && std::env::var_os(VARIABLE).is_some();

@@ -114,7 +114,8 @@ fn listener_of(path: &Path) -> Listener {
         Err(Errno::NOENT | Errno::CONNREFUSED) => return Listener::Nobody,
         Err(_) => return Listener::Unknown,
     };
-    // The kernel reports the socket's creator. Unlike a service manager, zhit binds its sockets through /proc (`sockets/listen.rs`).
+    // The kernel reports the socket's creator. Unlike a service manager, zhit binds its sockets through /proc
+    // (`sockets/listen.rs`).
     let address = connection.peer_addr();
     let is_from_zhit = address.is_ok_and(|address| address.as_pathname().is_some_and(|path| path.starts_with("/proc")));
     match getsockopt(&connection, PeerCredentials) {

@@ -14,8 +14,8 @@ use crate::os::Life;
 use crate::runtime::state::WorkerFile;
 use crate::runtime::{RuntimeDir, Workers, life_of_worker};
 
-/// The maximum number of characters taken from the socket's name. Pool names are limited to 64 bytes, and the rest is needed for the hash
-/// and a number.
+/// The maximum number of characters taken from the socket's name. Pool names are limited to 64 bytes, and the rest is
+/// needed for the hash and a number.
 const SOCKET_CHARS_MAX: usize = 48;
 
 /// The hash has six hexadecimal digits.
@@ -53,8 +53,9 @@ pub fn private_pool(address: &ServerAddress) -> String {
     format!("{name}-{:06x}", hash & HASH_MASK)
 }
 
-/// Returns `pool`, with a number appended if a worker on this host already uses that name. That worker may be an earlier `zhit serve` that
-/// is finishing its Hits, one whose socket was deleted, or one with the same path in another container.
+/// Returns `pool`, with a number appended if a worker on this host already uses that name. That worker may be an
+/// earlier `zhit serve` that is finishing its Hits, one whose socket was deleted, or one with the same path in another
+/// container.
 pub(super) fn unused(pool: &str, dir: &RuntimeDir) -> String {
     let used: BTreeSet<String> = living_workers(dir).map(|(_, state)| state.pool).collect();
     let mut name = pool.to_owned();

@@ -78,7 +78,8 @@ struct Stops {
     has_ended_hit: bool,
 }
 
-/// A request that is still being uploaded. The slot enforces its deadline until the reply; after a failure, [`Caller`] does.
+/// A request that is still being uploaded. The slot enforces its deadline until the reply; after a failure, [`Caller`]
+/// does.
 /// Needed by: the clients for Java and .NET, which send the rest after a successful reply, however long that takes.
 #[derive(Clone, Copy, Debug)]
 struct Upload {
@@ -87,7 +88,8 @@ struct Upload {
     has_failed: bool,
 }
 
-/// Explains to the client why its session ended, or returns `None` if it finished normally. `broker` is the local broker's path.
+/// Explains to the client why its session ended, or returns `None` if it finished normally. `broker` is the local
+/// broker's path.
 pub fn ending(session: &Session, broker: &Path) -> Option<Over> {
     let (exit, text) = describe::ending(session, broker, START_WORKER, "zhit")?;
     Some(Over {
@@ -169,7 +171,8 @@ impl Caller {
         if let Some(upload) = &mut self.upload
             && session.is_answered_early()
         {
-            // If the slot's own deadline expired, leave it to the slot, which ends the Hit with a message that names the method.
+            // If the slot's own deadline expired, leave it to the slot, which ends the Hit with a message that names
+            // the method.
             upload.has_failed = status != Status::Deadline && (has_raised || status != Status::Ok);
         }
     }
@@ -179,8 +182,8 @@ impl Caller {
         Some(self.upload.filter(|upload| upload.has_failed)?.began_at + self.timeout?)
     }
 
-    /// Resumes a connection that this process or a server has already read from. `unread` holds bytes that were read but not used, and
-    /// `reads` says whether this caller may read more.
+    /// Resumes a connection that this process or a server has already read from. `unread` holds bytes that were read
+    /// but not used, and `reads` says whether this caller may read more.
     #[must_use]
     pub fn after_loan(self, unread: Bytes, reads: bool) -> Self {
         Self {
@@ -190,8 +193,8 @@ impl Caller {
         }
     }
 
-    /// Limits how long the client may stay silent before its first request is complete. This has no effect with `raw`, where the first
-    /// request lasts for the whole Hit.
+    /// Limits how long the client may stay silent before its first request is complete. This has no effect with `raw`,
+    /// where the first request lasts for the whole Hit.
     pub fn expect_request_within(&mut self, limit: Duration) {
         if self.framing == SocketFraming::Zhit {
             self.first_idle_max = Some(self.idle_max.map_or(limit, |idle_max| idle_max.min(limit)));
@@ -203,8 +206,8 @@ impl Caller {
         self.active_at = at;
     }
 
-    /// Consumes bytes that were only [peeked at](super::copy_first_bytes) and are therefore still in the socket, then resumes reading.
-    /// Returns false if another process has read them.
+    /// Consumes bytes that were only [peeked at](super::copy_first_bytes) and are therefore still in the socket, then
+    /// resumes reading. Returns false if another process has read them.
     pub fn remove_copied(&mut self, count: usize) -> bool {
         self.under_way_max = CALLER_BYTES_MAX;
         self.stream.remove(count)
@@ -217,7 +220,8 @@ impl Caller {
         Self { under_way_max, ..self }
     }
 
-    /// Moves bytes between the connection and the session, checks the deadlines of both, and tells the client when the Hit is over.
+    /// Moves bytes between the connection and the session, checks the deadlines of both, and tells the client when the
+    /// Hit is over.
     pub fn turn(&mut self, now: Moment, session: &mut Session, out: &mut Outbox) {
         if self.stops.watch.is_stopped(&self.stream) {
             self.stop(session, out);
@@ -262,8 +266,8 @@ impl Caller {
         }
     }
 
-    /// Ends the Hit because a poll showed that the client closed the connection. With `raw`, the handler first receives the client's last
-    /// bytes and the end of the request, and has [`GRACE`] to close its side.
+    /// Ends the Hit because a poll showed that the client closed the connection. With `raw`, the handler first receives
+    /// the client's last bytes and the end of the request, and has [`GRACE`] to close its side.
     pub fn on_hangup(&mut self, now: Moment, session: &mut Session, out: &mut Outbox) {
         if self.framing == SocketFraming::Raw {
             self.left_at.get_or_insert(now);
@@ -385,13 +389,14 @@ impl Caller {
         session.room().map_or(0, |room| room.min(free))
     }
 
-    /// Handles a client that has shut down its write side. If that happens between two requests, no more requests will follow.
+    /// Handles a client that has shut down its write side. If that happens between two requests, no more requests will
+    /// follow.
     fn notice_end(&mut self, now: Moment, session: &mut Session, out: &mut Outbox) {
         if !self.stream.has_ended() || session.is_complete() || session.outcome().is_some() {
             return;
         }
-        // A reset means that the client closed the connection without reading everything, which poll no longer reports. Before its first
-        // request we send it only the key, so it must have missed the key.
+        // A reset means that the client closed the connection without reading everything, which poll no longer reports.
+        // Before its first request we send it only the key, so it must have missed the key.
         if self.stream.error() == Some(Errno::CONNRESET) && session.ledger().maybe == 0 {
             session.on_key_missed();
         }
@@ -416,8 +421,8 @@ impl Caller {
             if self.stream.unwritten() >= CALLER_BYTES_MAX {
                 self.stream.flush();
             }
-            // Leaving bytes in the session applies backpressure, because the handler gets no new credit for them. Once the reply is
-            // complete, take all of it, so that the Hit can end before a slow client has read it.
+            // Leaving bytes in the session applies backpressure, because the handler gets no new credit for them. Once
+            // the reply is complete, take all of it, so that the Hit can end before a slow client has read it.
             let is_last = session.outcome().is_some() || self.has_whole_reply(session);
             if self.stream.unwritten() >= CALLER_BYTES_MAX && !is_last {
                 break;
@@ -477,7 +482,8 @@ impl Caller {
         text
     }
 
-    /// Echoes an `S` frame to the client once the slot has accepted the stop. Listeners and slots of older releases ignore this frame.
+    /// Echoes an `S` frame to the client once the slot has accepted the stop. Listeners and slots of older releases
+    /// ignore this frame.
     fn confirm_stop(&mut self, session: &Session) {
         if let Some(work) = session.work().filter(|work| work.state == WorkState::Killing)
             && self.framing == SocketFraming::Zhit

@@ -32,13 +32,15 @@ const FIXED_BYTES: usize = 16 + 1 + 4;
 const HANDOVER_BYTES_MAX: usize =
     FIXED_BYTES + size_of::<u32>() + size_of::<TraceId>() + size_of::<u16>() + ORIGIN_BYTES_MAX + LABEL_BYTES_MAX;
 
-/// How long a slot waits for room in a listener's socket. The slot's loop must run several times within the silence limit (rule A1).
+/// How long a slot waits for room in a listener's socket. The slot's loop must run several times within the silence
+/// limit (rule A1).
 const ROOM_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Flag: the framing is `raw`.
 const RAW: u8 = 1;
 
-/// Flag: the origin, prefixed with its length, precedes the label. Slots of older releases mistake any flag for [`RAW`].
+/// Flag: the origin, prefixed with its length, precedes the label. Slots of older releases mistake any flag for
+/// [`RAW`].
 /// Needed by: listeners beside a worker that has not been upgraded. They set a flag only if its OPENED allows it.
 const HAS_ORIGIN: u8 = 2;
 
@@ -61,10 +63,11 @@ pub struct Handover {
     pub label: String,
     /// The caller's trace. Leave it empty unless the slot's offer has `takes_trace`.
     pub trace: TraceId,
-    /// Identifies a client that connected over TCP, for example `web1 at 10.0.0.5`. Leave it empty unless the slot's OPENED has
-    /// `takes_origin`.
+    /// Identifies a client that connected over TCP, for example `web1 at 10.0.0.5`. Leave it empty unless the slot's
+    /// OPENED has `takes_origin`.
     pub origin: String,
-    /// How many milliseconds the client has waited in the listener. Leave it 0 unless the slot's offer has `takes_wait`.
+    /// How many milliseconds the client has waited in the listener. Leave it 0 unless the slot's offer has
+    /// `takes_wait`.
     pub waited_ms: u32,
 }
 
@@ -169,8 +172,9 @@ pub fn is_closed(error: &io::Error) -> bool {
     matches!(error.kind(), NotFound | ConnectionRefused | BrokenPipe)
 }
 
-/// Marks a connection when its first request begins, as `zhit.h` also does. The mark belongs to the connection itself, so the listener can
-/// see it through its own copy even if every process that served the client has died. Do not consume any bytes before setting the mark.
+/// Marks a connection when its first request begins, as `zhit.h` also does. The mark belongs to the connection itself,
+/// so the listener can see it through its own copy even if every process that served the client has died. Do not
+/// consume any bytes before setting the mark.
 ///
 /// The mark is `SO_KEEPALIVE`, which has no other effect on Unix sockets.
 pub fn set_begun(connection: impl AsFd, has_begun: bool) {
@@ -183,12 +187,12 @@ pub fn has_begun(connection: impl AsFd) -> bool {
     sockopt::socket_keepalive(connection).unwrap_or(true)
 }
 
-/// Hands a connection back to the listener with this pid, because no server has received any part of its Hit. `read` holds the bytes that
-/// were already read from the connection.
+/// Hands a connection back to the listener with this pid, because no server has received any part of its Hit. `read`
+/// holds the bytes that were already read from the connection.
 ///
 /// # Errors
-/// Fails on a system error, for example if the listener has exited, or if `read` exceeds [`HANDED_BACK_BYTES_MAX`]. The listener then did
-/// not receive the connection.
+/// Fails on a system error, for example if the listener has exited, or if `read` exceeds [`HANDED_BACK_BYTES_MAX`]. The
+/// listener then did not receive the connection.
 pub fn hand_back(members: &Path, pid: u32, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> io::Result<()> {
     if read.len() > HANDED_BACK_BYTES_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
@@ -196,7 +200,8 @@ pub fn hand_back(members: &Path, pid: u32, connection: BorrowedFd<'_>, hit: HitK
     let path = members.join(format!("{ANSWERS}{pid}{HANDED_BACK}"));
     let socket = UnixDatagram::unbound()?;
     socket.connect(path)?;
-    // If a server dies, many slots send at once, and the listener's socket takes only ten messages (`net.unix.max_dgram_qlen`).
+    // If a server dies, many slots send at once, and the listener's socket takes only ten messages
+    // (`net.unix.max_dgram_qlen`).
     let message = [hit.as_bytes(), read].concat();
     let until = clock::now() + ROOM_WAIT_MAX;
     loop {
@@ -290,8 +295,8 @@ impl Inbox {
         self.path().try_exists().is_ok_and(|exists| !exists)
     }
 
-    /// Whether a connection is waiting for a free descriptor. If so, retry soon instead of polling, because a poll would return
-    /// immediately.
+    /// Whether a connection is waiting for a free descriptor. If so, retry soon instead of polling, because a poll
+    /// would return immediately.
     pub const fn is_stuck(&self) -> bool {
         self.is_stuck
     }
@@ -302,7 +307,8 @@ impl Inbox {
         let _ = rustix::net::shutdown(&self.socket, Shutdown::Read);
     }
 
-    /// Takes the next connection, dropping invalid messages. Returns `None` if there is none, or if it is [stuck](Self::is_stuck).
+    /// Takes the next connection, dropping invalid messages. Returns `None` if there is none, or if it is
+    /// [stuck](Self::is_stuck).
     pub fn take(&mut self) -> Option<(OwnedFd, Handover)> {
         self.receive(&mut [0; HANDOVER_BYTES_MAX], Handover::from_bytes)
     }
@@ -313,8 +319,8 @@ impl Inbox {
         for _ in 0..DROPPED_PER_CALL_MAX {
             let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
             let mut rights = RecvAncillaryBuffer::new(&mut space);
-            // If no descriptor is free, the kernel closes the connection instead of delivering it. Peek first, so that the connection stays
-            // in the socket's queue in that case.
+            // If no descriptor is free, the kernel closes the connection instead of delivering it. Peek first, so that
+            // the connection stays in the socket's queue in that case.
             let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC | RecvFlags::PEEK;
             let buffer = &mut [IoSliceMut::new(bytes)];
             let received = retry_on_intr(|| rustix::net::recvmsg(&self.socket, buffer, &mut rights, flags)).ok()?;
@@ -349,8 +355,8 @@ impl Drop for Inbox {
     }
 }
 
-/// The socket at which a listener receives answers directly from slots, which cuts a caller's time to obtain a slot by a third. The broker
-/// delivers the same answers later.
+/// The socket at which a listener receives answers directly from slots, which cuts a caller's time to obtain a slot by
+/// a third. The broker delivers the same answers later.
 #[derive(Debug)]
 pub struct ListenerInbox {
     inbox: Inbox,
@@ -364,11 +370,13 @@ const ANSWERS: &str = "c.";
 /// The suffix of the socket to which slots hand connections back.
 const HANDED_BACK: &str = ".back";
 
-/// The maximum number of request bytes that can be handed back with a connection. The kernel's own limit for a message is higher.
+/// The maximum number of request bytes that can be handed back with a connection. The kernel's own limit for a message
+/// is higher.
 pub const HANDED_BACK_BYTES_MAX: usize = 192 * 1024;
 
 impl ListenerInbox {
-    /// Creates the socket of this process in the `members` directory of its host, and removes the sockets of dead processes.
+    /// Creates the socket of this process in the `members` directory of its host, and removes the sockets of dead
+    /// processes.
     ///
     /// # Errors
     /// Fails on a system error, or if a listener in another container has the same process id.
@@ -447,8 +455,8 @@ pub struct ListenerSender {
 }
 
 impl ListenerSender {
-    /// Sends a message to the listener with this pid, if it is listening and has room. Returns false if its socket is full, in which case a
-    /// retry may succeed.
+    /// Sends a message to the listener with this pid, if it is listening and has room. Returns false if its socket is
+    /// full, in which case a retry may succeed.
     pub fn tell(&mut self, members: &Path, pid: u32, header: &[u8]) -> bool {
         if self.socket.is_none() {
             self.socket = UnixDatagram::unbound().ok();
@@ -462,7 +470,8 @@ impl ListenerSender {
             self.pid = connected.ok().map(|()| pid);
             result = self.pid.map(|_| send());
         }
-        // After any other error, the listener still receives the message through the broker, provided that the broker knows the Hit.
+        // After any other error, the listener still receives the message through the broker, provided that the broker
+        // knows the Hit.
         result != Some(Err(Errno::AGAIN))
     }
 

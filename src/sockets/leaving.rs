@@ -15,14 +15,15 @@ use super::stream::Stream;
 /// How long the client may take to close the connection after it has read everything.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// If too many clients are still reading their last replies, any client that has read nothing for this long is disconnected.
+/// If too many clients are still reading their last replies, any client that has read nothing for this long is
+/// disconnected.
 const STALLED_AFTER: Duration = Duration::from_secs(30);
 
 /// The maximum number of reads per turn.
 const READS_MAX: usize = 4;
 
-/// A connection whose client may still be reading its last reply. Anything that the client sends is read and discarded, because closing a
-/// connection with unread input would make the client lose the reply.
+/// A connection whose client may still be reading its last reply. Anything that the client sends is read and discarded,
+/// because closing a connection with unread input would make the client lose the reply.
 #[derive(Debug)]
 pub struct Leaving {
     stream: Stream,
@@ -31,7 +32,8 @@ pub struct Leaving {
 }
 
 impl Leaving {
-    /// Closes the connection of a client that has no slot. `over` is the reason to send, or `None` if the Hit finished normally.
+    /// Closes the connection of a client that has no slot. `over` is the reason to send, or `None` if the Hit finished
+    /// normally.
     pub fn refused(now: Moment, connection: OwnedFd, framing: SocketFraming, over: Option<&Over>) -> Self {
         let mut stream = Stream::new(connection);
         if let Some(over) = over {
@@ -64,7 +66,8 @@ impl Leaving {
         self.stream.is_broken() || (is_told && self.stream.has_ended()) || is_late
     }
 
-    /// When to close the connection if the client has not closed it by then. This never cuts off a reply that is being read slowly.
+    /// When to close the connection if the client has not closed it by then. This never cuts off a reply that is being
+    /// read slowly.
     pub fn next_deadline(&self) -> Option<Moment> {
         (self.stream.unwritten() == 0).then_some(self.moved_at + LINGER)
     }
@@ -79,8 +82,8 @@ impl Leaving {
         self.stream.unwritten()
     }
 
-    /// Whether the client has stalled and may be disconnected to make room for others, losing the rest of its reply. A `raw` client cannot
-    /// detect this loss.
+    /// Whether the client has stalled and may be disconnected to make room for others, losing the rest of its reply. A
+    /// `raw` client cannot detect this loss.
     pub fn is_stalled(&self, now: Moment) -> bool {
         self.is_unread() && now.since(self.moved_at) >= STALLED_AFTER
     }

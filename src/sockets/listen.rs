@@ -1,4 +1,5 @@
-//! A listening TCP port or Unix socket. A Unix socket is never reachable, even briefly, by users whom its mode and group exclude.
+//! A listening TCP port or Unix socket. A Unix socket is never reachable, even briefly, by users whom its mode and
+//! group exclude.
 
 use std::ffi::OsString;
 use std::fs::{File, TryLockError};
@@ -30,7 +31,8 @@ const BACKLOG: i32 = 4096;
 /// The time limit for resolving a name.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
 
-/// When a process passes on a socket that it created itself, the socket's name is this prefix followed by the id of its file.
+/// When a process passes on a socket that it created itself, the socket's name is this prefix followed by the id of its
+/// file.
 const CREATED: &str = "zhit-created-";
 
 /// The name that a process uses when it passes on a socket that came from the service manager.
@@ -62,7 +64,8 @@ pub enum ListenError {
     Io(#[from] RuntimeError),
 }
 
-/// Resolves `address` to the first address that belongs to this machine. IPv4 is preferred, since most clients try every address.
+/// Resolves `address` to the first address that belongs to this machine. IPv4 is preferred, since most clients try
+/// every address.
 ///
 /// # Errors
 /// A message for the user if the name is unknown or belongs to another machine.
@@ -89,8 +92,8 @@ pub struct Listening {
 }
 
 impl Listening {
-    /// Listens on `path`. Uses an inherited socket for this path if there is one. Otherwise creates a socket with the given mode and group,
-    /// replacing any socket left by a dead process.
+    /// Listens on `path`. Uses an inherited socket for this path if there is one. Otherwise creates a socket with the
+    /// given mode and group, replacing any socket left by a dead process.
     pub fn new(
         path: &Path,
         mode: u32,
@@ -133,8 +136,8 @@ impl Listening {
         }
     }
 
-    /// Whether the listening address has changed, so that the predecessor's socket is not at `path` or, if there is no path, not on `port`.
-    /// Port 0 matches any port.
+    /// Whether the listening address has changed, so that the predecessor's socket is not at `path` or, if there is no
+    /// path, not on `port`. Port 0 matches any port.
     pub fn has_moved(inherited: &[InheritedSocket], path: Option<&Path>, port: u16) -> bool {
         inherited.iter().any(|InheritedSocket { name, socket }| {
             let address = getsockname(socket);
@@ -176,8 +179,9 @@ impl Listening {
         let group = group
             .map(|name| Ok::<_, ListenError>((name, group_id(name)?)))
             .transpose()?;
-        // Create the socket under a temporary name, and rename it once its mode and group are set. That name may be longer, and socket
-        // addresses are limited in length, so refer to the directory by its descriptor instead of its path.
+        // Create the socket under a temporary name, and rename it once its mode and group are set. That name may be
+        // longer, and socket addresses are limited in length, so refer to the directory by its descriptor instead of
+        // its path.
         SocketAddrUnix::new(path).map_err(RuntimeError::io("listen on", path))?;
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         let directory = File::open(directory.unwrap_or(Path::new(".")));
@@ -221,8 +225,8 @@ impl Listening {
         ) != Ok(0)
     }
 
-    /// Refuses new connections. Those already queued can still be accepted. A socket from the service manager stays open, because the
-    /// service's next process will use it.
+    /// Refuses new connections. Those already queued can still be accepted. A socket from the service manager stays
+    /// open, because the service's next process will use it.
     pub fn refuse_new(&mut self) {
         if let Some(file) = self.file.take_if(|_| !self.is_passed_on) {
             file.remove();
@@ -281,8 +285,8 @@ fn created_file(path: &Path, name: &str) -> Option<PlacedFile> {
     Some(PlacedFile::with_id(path.to_owned(), id))
 }
 
-/// Renames the socket `new` to `path`, unless another process listens there or is about to. A short-lived lock file makes
-/// the check and the renaming one step. The directory cannot be the lock: workers hold shared locks on theirs.
+/// Renames the socket `new` to `path`, unless another process listens there or is about to. A short-lived lock file
+/// makes the check and the renaming one step. The directory cannot be the lock: workers hold shared locks on theirs.
 fn claim(path: &Path, new: &Path) -> Result<PlacedFile, ListenError> {
     let mut name = OsString::from(".zhit-lock-");
     name.push(path.file_name().unwrap_or_default());
@@ -295,7 +299,8 @@ fn claim(path: &Path, new: &Path) -> Result<PlacedFile, ListenError> {
         .metadata()
         .map_err(RuntimeError::io("read the metadata of", &lock_path))?;
     let lock_file = PlacedFile::new(lock_path, &found);
-    // If the file is gone, another process has just finished its claim. On a file system without locks, the check alone must suffice.
+    // If the file is gone, another process has just finished its claim. On a file system without locks, the check alone
+    // must suffice.
     if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) || !lock_file.is_in_place() {
         return Err(ListenError::Taken(path.to_owned()));
     }
@@ -322,13 +327,14 @@ fn check_free(path: &Path) -> Result<(), ListenError> {
     }
 }
 
-/// Creates a listening socket under the temporary name `new`. Errors mention `path`, its final name. `group` is the name and id of its
-/// group.
+/// Creates a listening socket under the temporary name `new`. Errors mention `path`, its final name. `group` is the
+/// name and id of its group.
 fn make(path: &Path, new: &Path, mode: u32, group: Option<(&str, u32)>) -> Result<OwnedFd, ListenError> {
     let cannot_make = |error: io::Error| ListenError::from(RuntimeError::io("create the socket", path)(error));
     let bind = || {
         let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-        // The file inherits the socket's mode, so clearing the mode first keeps other processes from connecting too early.
+        // The file inherits the socket's mode, so clearing the mode first keeps other processes from connecting too
+        // early.
         fchmod(&socket, Mode::empty())?;
         rustix::net::bind(&socket, &SocketAddrUnix::new(new)?)?;
         io::Result::Ok(socket)

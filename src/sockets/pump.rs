@@ -1,7 +1,7 @@
 //! Forwards the bytes of busy connections between clients and servers, on one thread for the whole process.
 //!
-//! A thread for each connection wakes up for each message. If many clients send short messages, this costs more than all
-//! other work. One thread that serves many connections wakes up once for several messages.
+//! A thread for each connection wakes up for each message. If many clients send short messages, this costs more than
+//! all other work. One thread that serves many connections wakes up once for several messages.
 
 use std::collections::HashMap;
 use std::os::fd::OwnedFd;
@@ -33,7 +33,8 @@ struct Pair {
     owner: Waker,
 }
 
-/// What the pump forwarded. Both arrays are indexed by source, in the order in which the streams were given to [`start`].
+/// What the pump forwarded. Both arrays are indexed by source, in the order in which the streams were given to
+/// [`start`].
 #[derive(Debug, Default)]
 pub struct Moved {
     /// The number of bytes read from each stream.
@@ -72,8 +73,8 @@ pub struct Pumping {
     id: u64,
 }
 
-/// Forwards all bytes between these streams until [`Pumping::end`]. If either stream ends or becomes full, the pump stops forwarding for
-/// both and wakes the owner. Returns `None` if the owner must forward the bytes itself.
+/// Forwards all bytes between these streams until [`Pumping::end`]. If either stream ends or becomes full, the pump
+/// stops forwarding for both and wakes the owner. Returns `None` if the owner must forward the bytes itself.
 pub fn start(streams: [&Stream; 2], owner: &Waker) -> Option<Pumping> {
     let pump = PUMP.as_ref()?;
     let ends = streams.map(Stream::share);
@@ -91,7 +92,8 @@ pub fn start(streams: [&Stream; 2], owner: &Waker) -> Option<Pumping> {
     for (end, data) in ends.iter().zip([id * 2, id * 2 + 1]) {
         let events = EventFlags::IN | EventFlags::RDHUP;
         if epoll::add(&pump.epoll, end, EventData::new_u64(data), events).is_err() {
-            // Wake the owner so that it takes the streams back, along with anything that the pump has read in the meantime.
+            // Wake the owner so that it takes the streams back, along with anything that the pump has read in the
+            // meantime.
             owner.wake();
         }
     }

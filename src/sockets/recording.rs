@@ -1,4 +1,5 @@
-//! Encodes and parses the files of `zhit worker --record`, which contain a Hit's frames in order. See src/worker/README.md. Does no I/O.
+//! Encodes and parses the files of `zhit worker --record`, which contain a Hit's frames in order. See
+//! src/worker/README.md. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use super::caller::keep_tail;
 /// The maximum number of bytes to record from a reply. A slot keeps them in memory until the reply is complete.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 
-/// If a reply exceeds the limit, this many bytes from its end are kept as well, because a call's handles come after its pieces.
+/// If a reply exceeds the limit, this many bytes from its end are kept as well, because a call's handles come after its
+/// pieces.
 const TAIL_BYTES: usize = 64 * 1024;
 
 /// The size limit for reading a file, which fits a Hit recorded with the highest `--record-max`.

@@ -1,9 +1,12 @@
-//! Stops jobs whose connections cannot carry an `S` frame, because a Python pool shuts down their write side after the request.
+//! Stops jobs whose connections cannot carry an `S` frame, because a Python pool shuts down their write side after the
+//! request.
 //!
-//! Such a client binds its connected socket to an abstract name with `NAME`, and sends the option `stop` over a second connection. Then
-//! each [`Caller`](super::Caller) of this process reads the name of its peer. Only the owner of a socket can name it.
+//! Such a client binds its connected socket to an abstract name with `NAME`, and sends the option `stop` over a second
+//! connection. Then each [`Caller`](super::Caller) of this process reads the name of its peer. Only the owner of a
+//! socket can name it.
 //!
-//! This works only in `zhit serve --kept`, whose listener and slots share a process. `python/zhit/_launch/watched.py` is the client.
+//! This works only in `zhit serve --kept`, whose listener and slots share a process. `python/zhit/_launch/watched.py`
+//! is the client.
 
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -57,7 +60,8 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Whether the client has requested a stop. This queries the kernel only if a new stop was announced since the last check.
+    /// Whether the client has requested a stop. This queries the kernel only if a new stop was announced since the last
+    /// check.
     pub(super) fn is_stopped(&mut self, connection: impl AsFd) -> bool {
         let count = COUNT.load(Ordering::Acquire);
         if std::mem::replace(&mut self.seen, count) != count && !self.is_stopped {

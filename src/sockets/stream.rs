@@ -1,7 +1,7 @@
 //! Non-blocking reads and writes on a connected socket.
 //!
-//! `O_NONBLOCK` belongs to the open file, which several processes can share after a connection was passed on. So this sets a
-//! flag for each call instead.
+//! `O_NONBLOCK` belongs to the open file, which several processes can share after a connection was passed on. So this
+//! sets a flag for each call instead.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
@@ -62,8 +62,9 @@ impl Stream {
         }
     }
 
-    /// Reads at most `room` bytes, and at most one chunk. `room` must not be 0. Returns `None` if no bytes are available or the stream [has
-    /// ended](Self::has_ended). Poll before relying on `None`, because bytes may have just arrived.
+    /// Reads at most `room` bytes, and at most one chunk. `room` must not be 0. Returns `None` if no bytes are
+    /// available or the stream [has ended](Self::has_ended). Poll before relying on `None`, because bytes may have just
+    /// arrived.
     pub fn read(&mut self, room: usize) -> Option<Bytes> {
         if self.has_ended || self.is_drained {
             self.is_drained &= self.is_polled;
@@ -90,14 +91,15 @@ impl Stream {
         }
     }
 
-    /// Records whether a poll found possible input, or `None` if the socket was not polled. Once a polled socket is empty, reads are
-    /// skipped until the next call.
+    /// Records whether a poll found possible input, or `None` if the socket was not polled. Once a polled socket is
+    /// empty, reads are skipped until the next call.
     pub fn on_polled(&mut self, has_input: Option<bool>) {
         self.is_polled = has_input.is_some();
         self.is_drained = has_input == Some(false);
     }
 
-    /// Consumes `count` bytes that [`copy_first_bytes`] returned earlier. Returns false if another process has read them.
+    /// Consumes `count` bytes that [`copy_first_bytes`] returned earlier. Returns false if another process has read
+    /// them.
     pub fn remove(&mut self, count: usize) -> bool {
         if count == 0 {
             return true;
@@ -214,8 +216,8 @@ pub fn take_first_bytes(socket: impl AsFd) -> Bytes {
     read_first_bytes(socket, RecvFlags::empty()).into()
 }
 
-/// Discards everything the peer has sent and prevents it from sending more. Another process that reads the same socket can then see only a
-/// prefix of the bytes, never a later part.
+/// Discards everything the peer has sent and prevents it from sending more. Another process that reads the same socket
+/// can then see only a prefix of the bytes, never a later part.
 pub fn discard_input(socket: impl AsFd) {
     // This fails if the other end has closed the connection.
     let _ = rustix::net::shutdown(&socket, Shutdown::Read);
@@ -245,8 +247,8 @@ impl Source for Socket<'_> {
     }
 }
 
-/// A read buffer that grows with the traffic. Large chunks are returned together with their allocation and small ones are copied, so bytes
-/// awaiting acknowledgement never occupy much more memory than their size.
+/// A read buffer that grows with the traffic. Large chunks are returned together with their allocation and small ones
+/// are copied, so bytes awaiting acknowledgement never occupy much more memory than their size.
 #[derive(Debug)]
 pub struct ReadBuffer {
     bytes: Vec<u8>,

@@ -28,7 +28,8 @@ impl Ended {
         Self { exit, why }.into()
     }
 
-    /// The error for a failed write to stdout. If the reader has exited (`| head`), the process exits silently, as if by SIGPIPE.
+    /// The error for a failed write to stdout. If the reader has exited (`| head`), the process exits silently, as if
+    /// by SIGPIPE.
     pub fn unwritten(error: &io::Error) -> Failure {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Self::with(Exit::Signal(SIGPIPE), ""),

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Combines only names that differ in a final number without leading zeros, and sorts the result: `n1/w[1-8],n2/w[1-8]`. Scripts may read
-/// these lists in the output of `zhit ping` and `zhit reload`. Use a [`Folder`] if people may pass the result to `--to`.
+/// Combines only names that differ in a final number without leading zeros, and sorts the result:
+/// `n1/w[1-8],n2/w[1-8]`. Scripts may read these lists in the output of `zhit ping` and `zhit reload`. Use a [`Folder`]
+/// if people may pass the result to `--to`.
 pub fn fold(names: &[String]) -> String {
     let mut patterns = Vec::new();
     let mut groups: BTreeMap<&str, Vec<Number<'_>>> = BTreeMap::new();
@@ -30,8 +31,8 @@ pub fn fold(names: &[String]) -> String {
 /// Folds the names of one cluster, so that each list selects exactly its workers.
 #[derive(Clone, Debug, Default)]
 pub struct Folder {
-    /// Hosts that a range cannot select on their own, because ranges ignore leading zeros. For example, a range that matches `web1` also
-    /// matches `web01`.
+    /// Hosts that a range cannot select on their own, because ranges ignore leading zeros. For example, a range that
+    /// matches `web1` also matches `web01`.
     lookalikes: BTreeSet<String>,
 }
 
@@ -127,7 +128,8 @@ fn lookalikes<'a>(names: &BTreeSet<&'a str>) -> BTreeSet<&'a str> {
         .collect()
 }
 
-/// Combines names that differ in one number, except those to `keep_single`. It tries the last number of each name first.
+/// Combines names that differ in one number, except those to `keep_single`. It tries the last number of each name
+/// first.
 fn fold_numbers(names: &BTreeSet<&str>, keep_single: &BTreeSet<String>) -> Vec<String> {
     let ambiguous = lookalikes(names);
     let mut singles = names.clone();

@@ -1,5 +1,5 @@
-//! Writes the log of brokers and workers, and their servers' output, to stderr. Their loops must never wait for its reader,
-//! so a line that cannot be written immediately is queued, and a thread writes it.
+//! Writes the log of brokers and workers, and their servers' output, to stderr. Their loops must never wait for its
+//! reader, so a line that cannot be written immediately is queued, and a thread writes it.
 
 mod queue;
 

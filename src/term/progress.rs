@@ -1,6 +1,6 @@
 //! The progress bar of clients and broadcasts on stderr. It appears after a second, if stderr is a terminal and the
-//! process is in its foreground, and disappears at the end. If stdout is a pipe, its reader may be using the terminal, so only
-//! `--progress always` draws a bar.
+//! process is in its foreground, and disappears at the end. If stdout is a pipe, its reader may be using the terminal,
+//! so only `--progress always` draws a bar.
 //!
 //! Only [`Bar::tick`] draws. All other output to the same terminal must go through [`Bar::with_hidden`].
 
@@ -44,7 +44,8 @@ const TRANSFERRING_COLUMNS: usize = "client  [==========] ".len();
 /// When to show a progress bar on stderr.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Progress {
-    /// Show the bar after a second on a terminal. Otherwise print a single line if the process has to wait for a long time.
+    /// Show the bar after a second on a terminal. Otherwise print a single line if the process has to wait for a long
+    /// time.
     #[default]
     Auto,
     /// On a terminal, immediately. Elsewhere, one line per second.
@@ -344,7 +345,8 @@ fn feeds_pipeline() -> bool {
         .is_ok_and(|stat| matches!(FileType::from_raw_mode(stat.st_mode), FileType::Fifo | FileType::Socket))
 }
 
-/// Whether this process is in the foreground. A background process must not draw, because another process is using the terminal.
+/// Whether this process is in the foreground. A background process must not draw, because another process is using the
+/// terminal.
 fn is_in_foreground() -> bool {
     rustix::termios::tcgetpgrp(io::stderr()).is_ok_and(|group| group == rustix::process::getpgrp())
 }

@@ -12,7 +12,8 @@ const PLACE_FLAGS: [&str; 4] = ["--cluster", "--host", "--key", "--layout"];
 /// The value of [`zhit`].
 static START: OnceLock<String> = OnceLock::new();
 
-/// Quotes a word for the shell, if it needs quotes. A word with control characters or invalid UTF-8 gets the form `$'…'`.
+/// Quotes a word for the shell, if it needs quotes. A word with control characters or invalid UTF-8 gets the form
+/// `$'…'`.
 pub fn quote(word: impl AsRef<OsStr>) -> String {
     let word = word.as_ref();
     let is_plain = |c: char| c.is_alphanumeric() || "%+,-./:=@_".contains(c);
@@ -34,8 +35,8 @@ pub fn remember_place(words: &[OsString]) {
     START.get_or_init(|| start_of(words));
 }
 
-/// The start of a suggested command: `zhit`, and the flags with which the user has chosen the cluster and the host. Without
-/// them, the command could act on another cluster.
+/// The start of a suggested command: `zhit`, and the flags with which the user has chosen the cluster and the host.
+/// Without them, the command could act on another cluster.
 pub fn zhit() -> &'static str {
     START.get().map_or("zhit", String::as_str)
 }

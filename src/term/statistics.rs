@@ -13,8 +13,8 @@ pub struct Statistics {
     sum: Duration,
     min: Duration,
     max: Duration,
-    /// A histogram of round-trip times. The keys are microseconds, rounded to three significant digits, so there are at most a few thousand
-    /// entries.
+    /// A histogram of round-trip times. The keys are microseconds, rounded to three significant digits, so there are at
+    /// most a few thousand entries.
     counts: BTreeMap<u64, u64>,
 }
 

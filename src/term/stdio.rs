@@ -1,6 +1,6 @@
-//! Unbuffered standard streams. Node and some CI runners leave them non-blocking for their child processes, so a read or
-//! write can fail merely because the other side is slow. The standard library returns that error; this module waits and
-//! retries.
+//! Unbuffered standard streams. Node and some CI runners leave them non-blocking for their child processes, so a read
+//! or write can fail merely because the other side is slow. The standard library returns that error; this module waits
+//! and retries.
 
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};

@@ -70,7 +70,8 @@ fn width(line: &[Piece]) -> usize {
     line.iter().map(|(text, _)| measure_text_width(text)).sum()
 }
 
-/// Divides `room` among the parts. Each receives what it wants, up to an equal share plus whatever the others leave unused.
+/// Divides `room` among the parts. Each receives what it wants, up to an equal share plus whatever the others leave
+/// unused.
 pub fn share(wanted: &[usize], mut room: usize) -> Vec<usize> {
     let mut order: Vec<usize> = (0..wanted.len()).collect();
     order.sort_by_key(|at| wanted[*at]);
@@ -82,8 +83,8 @@ pub fn share(wanted: &[usize], mut room: usize) -> Vec<usize> {
     shares
 }
 
-/// Truncates a text that is wider than `columns`. A trailing part in parentheses is kept, because it shows the user and process after a
-/// client's label.
+/// Truncates a text that is wider than `columns`. A trailing part in parentheses is kept, because it shows the user and
+/// process after a client's label.
 fn cut(text: &str, columns: usize) -> Cow<'_, str> {
     if measure_text_width(text) <= columns {
         return text.into();
@@ -208,8 +209,9 @@ impl Table {
         lines.collect()
     }
 
-    /// Like [`render`](Self::render), for a table whose last column contains reasons. A reason that is long, or does not fit the terminal,
-    /// is printed below the table. Its cell keeps the part before the first colon or semicolon, if that fits.
+    /// Like [`render`](Self::render), for a table whose last column contains reasons. A reason that is long, or does
+    /// not fit the terminal, is printed below the table. Its cell keeps the part before the first colon or semicolon,
+    /// if that fits.
     pub fn render_with_reasons(mut self, screen: Screen) -> String {
         let widths = self.widths();
         let last = self.alignments.len() - 1;

@@ -29,8 +29,8 @@ const STDERR_SHOWN_BYTES: usize = 1000;
 
 const SIGKILL: u8 = 9;
 
-/// Answers broadcasts by running the `--on-broadcast` program or asking the worker's servers. If neither is configured, the builtin `stats`
-/// answers.
+/// Answers broadcasts by running the `--on-broadcast` program or asking the worker's servers. If neither is configured,
+/// the builtin `stats` answers.
 pub(super) struct BroadcastRunner {
     worker: Arc<Worker>,
     started_at: Moment,
@@ -135,8 +135,8 @@ impl BroadcastRunner {
         self.turn(now, room)
     }
 
-    /// Advances the broadcast, and returns its answer once it has finished. `room` is how much output an unlimited stream can accept now.
-    /// If it is `None`, the size limit for replies applies instead.
+    /// Advances the broadcast, and returns its answer once it has finished. `room` is how much output an unlimited
+    /// stream can accept now. If it is `None`, the size limit for replies applies instead.
     pub(super) fn turn(&mut self, now: Moment, room: Option<usize>) -> Option<Answer> {
         let ended = self
             .running
@@ -166,7 +166,8 @@ impl BroadcastRunner {
         drop(running.handler);
         self.worker.presence.file().end_broadcast();
         fault::at(Point::BroadcastOver);
-        // Keep the note about a signal only if it may concern the memory limit. Other such notes merely repeat the status.
+        // Keep the note about a signal only if it may concern the memory limit. Other such notes merely repeat the
+        // status.
         let has_limit = self.worker.reloadable().kill_memory.is_some();
         let kill = (has_limit && ended.0 == Status::Signal(SIGKILL)).then(|| ended.1.clone());
         let (status, note, body) = conclude(ended, (running.reply, running.reply_max), stderr.trim(), advice);
@@ -267,7 +268,8 @@ impl Running {
     }
 }
 
-/// Builds the answer's status, note and body after the handler has finished. An oversized reply is refused even if the handler succeeded.
+/// Builds the answer's status, note and body after the handler has finished. An oversized reply is refused even if the
+/// handler succeeded.
 fn conclude(
     (status, note): Reply,
     (reply, reply_max): (Vec<u8>, usize),

@@ -1,5 +1,5 @@
-//! A worker's control thread. It registers the worker with its broker every interval, runs broadcasts, starts servers, watches the broker,
-//! and shuts the slots down when the worker exits.
+//! A worker's control thread. It registers the worker with its broker every interval, runs broadcasts, starts servers,
+//! watches the broker, and shuts the slots down when the worker exits.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -39,7 +39,8 @@ struct Heartbeats {
     liveness: u32,
     /// The term of the broker that registered this worker, and the time of its last answer.
     broker: Option<(Term, Moment)>,
-    /// The last term in which a broker registered this worker. Needed because a broker can answer several initial REGISTERs.
+    /// The last term in which a broker registered this worker. Needed because a broker can answer several initial
+    /// REGISTERs.
     logged_term: Option<Term>,
     /// When to send the next REGISTER, which is also the heartbeat.
     register_at: Moment,
@@ -161,14 +162,15 @@ impl Control {
         })
     }
 
-    /// Runs one turn of the loop: receives messages, sends what is due, and waits for the next event. The wait lasts at most `longest` or a
-    /// quarter of an interval, whichever is shorter (rule A1).
+    /// Runs one turn of the loop: receives messages, sends what is due, and waits for the next event. The wait lasts at
+    /// most `longest` or a quarter of an interval, whichever is shorter (rule A1).
     pub(super) fn turn(&mut self, longest: Duration) -> Result<(), NetError> {
         let had_broadcasts = !self.broadcasts.is_idle();
         self.receive()?;
         self.turn_broadcasts()?;
         if had_broadcasts && self.broadcasts.is_idle() && self.worker.has_order(ShutdownOrder::Drain) {
-            // An exiting worker is waiting for the broadcasts to finish, and would not notice until the wait below ends.
+            // An exiting worker is waiting for the broadcasts to finish, and would not notice until the wait below
+            // ends.
             self.waker.wake();
         }
         self.servers.turn();
@@ -408,7 +410,8 @@ impl Control {
         Ok(has_route)
     }
 
-    /// Stops watching the broker, because the worker's newer entry takes over. Returns the brokers that this worker started.
+    /// Stops watching the broker, because the worker's newer entry takes over. Returns the brokers that this worker
+    /// started.
     pub(super) fn stop_watching_broker(&mut self) -> Vec<WatchedProcess> {
         self.watch.take().map_or_else(Vec::new, BrokerWatcher::into_started)
     }
@@ -427,8 +430,8 @@ impl Control {
         self.slots.iter().for_each(|(waker, _)| waker.wake());
     }
 
-    /// Waits up to one interval for a connection to the broker. A slot may have connected and registered this worker before this thread
-    /// did.
+    /// Waits up to one interval for a connection to the broker. A slot may have connected and registered this worker
+    /// before this thread did.
     pub(super) fn wait_for_broker(&mut self) -> Result<(), NetError> {
         if !self.link.check_connected() {
             let mut poll = Poll::new();

@@ -1,4 +1,5 @@
-//! Crash and hang reports for the authors of a server's libraries: the stacks of all threads, and the Hits that were being served.
+//! Crash and hang reports for the authors of a server's libraries: the stacks of all threads, and the Hits that were
+//! being served.
 //!
 //! | module | task |
 //! |---|---|
@@ -7,7 +8,8 @@
 //! | `head` | describes how the server ended, and lists its Hits |
 //! | `stacks` | reads the stacks of a process or a core file with gdb or eu-stack |
 //!
-//! Each report is written on its own thread, so no loop waits for a debugger or a disk, and a new server can start meanwhile.
+//! Each report is written on its own thread, so no loop waits for a debugger or a disk, and a new server can start
+//! meanwhile.
 
 mod core_file;
 mod culprit;
@@ -54,13 +56,15 @@ const LIMITS: ArchiveLimits = ArchiveLimits {
 /// The maximum size of a report. A server with a thousand threads needs about 1 MiB.
 const REPORT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// The maximum time that a hung server is kept alive while its report is written. The limit is needed because the disk may hang too.
+/// The maximum time that a hung server is kept alive while its report is written. The limit is needed because the disk
+/// may hang too.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// The minimum time between two reports about a hung server, so that it is not paused repeatedly for the same stacks.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 
-/// A crash report also lists the Hits that ended this recently, because the function that frees their state may have crashed.
+/// A crash report also lists the Hits that ended this recently, because the function that frees their state may have
+/// crashed.
 const JUST_ENDED: Duration = Duration::from_secs(1);
 
 /// How much of a server's final output a report includes. `AddressSanitizer` writes about 5 KB.
@@ -94,7 +98,8 @@ impl Program {
         outfit.core_files = core_file::limit(&self.dir);
     }
 
-    /// A copy inherits its template's core file limit, but a user's file may since have appeared at the path of the core file.
+    /// A copy inherits its template's core file limit, but a user's file may since have appeared at the path of the
+    /// core file.
     pub(crate) fn protect_from_core_file(&self, copy: Pid) {
         if let Some(limit) = core_file::own_if_forbidden(&self.dir) {
             // This fails if the copy has already exited.
@@ -151,9 +156,11 @@ pub struct CrashReports {
     records: Option<Arc<Recorder>>,
     /// Wakes the thread that ends servers.
     waker: Waker,
-    /// Cloned while a core file is being read, so that a server that crashes on every start cannot occupy every CPU with debuggers.
+    /// Cloned while a core file is being read, so that a server that crashes on every start cannot occupy every CPU
+    /// with debuggers.
     core_file: Arc<()>,
-    /// The number of reports whose opening lines have not been written yet, and a condition variable that signals each change.
+    /// The number of reports whose opening lines have not been written yet, and a condition variable that signals each
+    /// change.
     headless: (Mutex<usize>, Condvar),
 }
 
@@ -182,8 +189,8 @@ impl CrashReports {
         })
     }
 
-    /// Waits up to `longest` for every report's head, but not its stacks, and returns whether all were written. An exiting worker calls
-    /// this because clients have already been given the paths.
+    /// Waits up to `longest` for every report's head, but not its stacks, and returns whether all were written. An
+    /// exiting worker calls this because clients have already been given the paths.
     pub(in crate::worker) fn wait_for_heads(&self, longest: Duration) -> bool {
         let (count, changed) = &self.headless;
         let count = count.lock().unwrap_or_else(PoisonError::into_inner);
@@ -198,8 +205,8 @@ impl CrashReports {
         changed.notify_all();
     }
 
-    /// Handles a server's exit. If it crashed, or abandoned Hits without being asked to exit, begins a report and returns its path. `cause`
-    /// is the likely reason why it was killed.
+    /// Handles a server's exit. If it crashed, or abandoned Hits without being asked to exit, begins a report and
+    /// returns its path. `cause` is the likely reason why it was killed.
     pub(crate) fn on_end(
         self: &Arc<Self>,
         process: &Arc<ProcessInfo>,
@@ -339,7 +346,8 @@ impl CrashReports {
         }
     }
 
-    /// Writes a report on a new thread, and returns its path. If no stacks are available, `add_stacks` returns the reason as an error.
+    /// Writes a report on a new thread, and returns its path. If no stacks are available, `add_stacks` returns the
+    /// reason as an error.
     fn write(
         self: &Arc<Self>,
         process: &Arc<ProcessInfo>,
@@ -403,8 +411,8 @@ fn is_listed(hits: &[(u32, ServedHit)], id: HitId) -> bool {
     hits.iter().any(|(_, hit)| hit.hit == id)
 }
 
-/// Adds the details of a slot's Hit that only the server process knows: the thread, the method, and the current request if the connection
-/// is lent.
+/// Adds the details of a slot's Hit that only the server process knows: the thread, the method, and the current request
+/// if the connection is lent.
 fn with_thread(process: &ProcessInfo, slot: u32, mut hit: ServedHit) -> ServedHit {
     let Some(memory) = &process.memory else { return hit };
     hit.thread = memory.thread_of(slot);
@@ -417,7 +425,8 @@ fn with_thread(process: &ProcessInfo, slot: u32, mut hit: ServedHit) -> ServedHi
     hit
 }
 
-/// Rewrites the report that begins at `start` if its stacks show which Hit crashed. The head was written without waiting for the debugger.
+/// Rewrites the report that begins at `start` if its stacks show which Hit crashed. The head was written without
+/// waiting for the debugger.
 fn mark_culprit(mut report: &File, path: &Path, start: u64, head: &str) -> io::Result<()> {
     // Someone may have moved the file.
     let all = fs::read(path).unwrap_or_default();

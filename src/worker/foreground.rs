@@ -12,9 +12,9 @@ use crate::os::watched::WatchedFiles;
 use crate::os::{clock, notify};
 use crate::term::log::FOREGROUND;
 
-/// A foreground worker is ready only once all its processes work, and it fails if one of them cannot start before then. With a keeper, a
-/// failed start is fatal only until the first process works. Running Hits then have no grace period either, because the keeper enforces its
-/// own time limit.
+/// A foreground worker is ready only once all its processes work, and it fails if one of them cannot start before then.
+/// With a keeper, a failed start is fatal only until the first process works. Running Hits then have no grace period
+/// either, because the keeper enforces its own time limit.
 #[derive(Debug)]
 pub struct Foreground {
     /// The address that callers connect to, for display.
@@ -82,7 +82,8 @@ impl Foreground {
     }
 }
 
-/// Describes the handlers, for example as "4 processes". Programs start on demand, so their number is only an upper limit.
+/// Describes the handlers, for example as "4 processes". Programs start on demand, so their number is only an upper
+/// limit.
 fn handlers(options: &FixedOptions, handler: &Handler) -> String {
     let Handler::Server(server) = handler else {
         return match options.slots {

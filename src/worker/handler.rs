@@ -1,5 +1,5 @@
-//! Handlers: the processes, servers and builtins that serve requests. They never block for longer than one turn of a slot's loop may take
-//! (rule A1).
+//! Handlers: the processes, servers and builtins that serve requests. They never block for longer than one turn of a
+//! slot's loop may take (rule A1).
 //!
 //! `running` defines the trait that all of them implement.
 

@@ -16,8 +16,8 @@ use crate::os::{descriptors_max, memory};
 /// Open files that a worker needs in addition to those of its slots.
 const WORKER_FILES: usize = 40;
 
-/// The maximum number of `--reuse` programs that a slot lets exit in the background. Any others exit as part of their Hit, and so occupy
-/// the slot.
+/// The maximum number of `--reuse` programs that a slot lets exit in the background. Any others exit as part of their
+/// Hit, and so occupy the slot.
 pub(super) const EXITING_PROGRAMS_MAX: usize = 3;
 
 fn files_of_slot(handler: &Handler) -> usize {
@@ -71,12 +71,13 @@ pub struct FixedOptions {
     pub settings: FixedSettings,
     /// How many of the requested slots [fit](slots_max) within the open file limit.
     pub slots: u32,
-    /// How long its clients wait for a sleeping server, as far as the worker knows; `None` means long enough. Only a warning uses it.
+    /// How long its clients wait for a sleeping server, as far as the worker knows; `None` means long enough. Only a
+    /// warning uses it.
     pub client_wait: Option<Duration>,
     /// Whether it starts a broker if the host has none, and votes on a broker that hangs.
     pub elects: bool,
-    /// This host's address, and the ports on which slots listen for clients on other hosts. With `None`, those clients reach the slots only
-    /// through the broker.
+    /// This host's address, and the ports on which slots listen for clients on other hosts. With `None`, those clients
+    /// reach the slots only through the broker.
     pub direct: Option<(Remote, RangeInclusive<u16>)>,
 }
 
@@ -87,14 +88,15 @@ pub struct ReloadableOptions {
     pub handler: Handler,
     /// Set if neither a flag nor the layout names a handler, so the default builtin is used.
     pub lacks_handler: bool,
-    /// How long running Hits may continue after the worker is asked to exit, and how long a handler may run after SIGTERM.
+    /// How long running Hits may continue after the worker is asked to exit, and how long a handler may run after
+    /// SIGTERM.
     pub grace: Duration,
     /// The maximum duration of a request, even if its client allows more or sets no deadline.
     pub timeout_max: Option<Duration>,
     /// The deadline of a request whose client sets none: the `--timeout` of a `zhit serve` with a private pool.
     pub timeout_default: Option<Duration>,
-    /// A server or handler that allocates more than this many bytes is killed. A server's [`Upkeep`](crate::layout::Upkeep) contains the
-    /// same value.
+    /// A server or handler that allocates more than this many bytes is killed. A server's
+    /// [`Upkeep`](crate::layout::Upkeep) contains the same value.
     pub kill_memory: Option<u64>,
     /// Whether a newline is added to a request that lacks one (`--add-newline`).
     pub adds_newline: bool,
@@ -147,8 +149,8 @@ impl FixedOptions {
 }
 
 impl ReloadableOptions {
-    /// Logs a message if the builtin `hello` is the handler. In a named pool this is probably a mistake, and other workers may be serving
-    /// that pool properly.
+    /// Logs a message if the builtin `hello` is the handler. In a named pool this is probably a mistake, and other
+    /// workers may be serving that pool properly.
     pub(super) fn log_default_handler(&self, pool: &str) {
         if self.lacks_handler && pool != DEFAULT_POOL {
             warn!(
@@ -167,7 +169,8 @@ impl ReloadableOptions {
         }
     }
 
-    /// Warns if another limit would be reached before `--kill-memory`, or if `--kill-memory` would be reached before `--max-memory`.
+    /// Warns if another limit would be reached before `--kill-memory`, or if `--kill-memory` would be reached before
+    /// `--max-memory`.
     pub(super) fn warn_of_memory_limit(&self) {
         let Some(limit) = self.kill_memory else { return };
         let name = format!("--kill-memory ({})", size(limit));

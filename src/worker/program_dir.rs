@@ -54,7 +54,8 @@ impl ProgramDir {
         })
     }
 
-    /// A path that is valid in this process, and in a child until it executes its program. `None` for the worker's own directory.
+    /// A path that is valid in this process, and in a child until it executes its program. `None` for the worker's own
+    /// directory.
     pub(super) fn path(&self) -> Option<PathBuf> {
         let number = self.opened.as_ref()?.as_raw_fd();
         Some(format!("/proc/self/fd/{number}").into())

@@ -14,7 +14,8 @@ pub(super) fn is_python_pool() -> bool {
     REPLAY.get().is_some()
 }
 
-/// Chooses the wording for part of a message. Users of `zhit.Pool` pass arguments instead of flags, and some flags have no equivalent.
+/// Chooses the wording for part of a message. Users of `zhit.Pool` pass arguments instead of flags, and some flags have
+/// no equivalent.
 pub(super) fn wording(for_shell: &'static str, for_pool: &'static str) -> &'static str {
     if is_python_pool() { for_pool } else { for_shell }
 }
@@ -24,8 +25,8 @@ pub(super) fn replay_command() -> Option<&'static str> {
     REPLAY.get()?.as_deref()
 }
 
-/// Overwrites the key that authorises pickle, or as much of it as this first part of a request contains. Both forms of request come from
-/// `python/zhit/_caller/callers.py`.
+/// Overwrites the key that authorises pickle, or as much of it as this first part of a request contains. Both forms of
+/// request come from `python/zhit/_caller/callers.py`.
 pub(super) fn hide_key(request: &mut [u8]) {
     let of_caller = request.strip_prefix(br#"{"do":"open","key":""#);
     let of_job = || after_string(request.strip_prefix(br#"{"method":""#)?)?.strip_prefix(br#","last":true,"key":""#);

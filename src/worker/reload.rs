@@ -29,8 +29,8 @@ pub(super) struct Reloads {
     waiting: Option<(Update, String)>,
     /// Why the last reload kept the programs' old directory.
     dir_note: Option<String>,
-    /// Whether the latest servers or programs are the first to use their settings. If so, even `--layout-only` waits for their trial or
-    /// test; otherwise, repeating that command would spread refused settings to the next host.
+    /// Whether the latest servers or programs are the first to use their settings. If so, even `--layout-only` waits
+    /// for their trial or test; otherwise, repeating that command would spread refused settings to the next host.
     has_new_settings: bool,
     for_next_entry: FixedOptions,
 }
@@ -106,7 +106,8 @@ impl Reloads {
         self.worker.health.recheck_space();
     }
 
-    /// Whether a waiting update may still take effect, which it must not after the link to its directory was switched back.
+    /// Whether a waiting update may still take effect, which it must not after the link to its directory was switched
+    /// back.
     fn is_still_wanted(&self, update: &Update) -> bool {
         update.dir.is_named().unwrap_or(false) || update.dir.path() == self.worker.reloadable().dir.path()
     }

@@ -1,5 +1,5 @@
-//! The scratch directory of a Hit or broadcast (`ZHIT_DIR`). It is created for the first handler process, and removed with its contents
-//! once the Hit and its handlers have finished.
+//! The scratch directory of a Hit or broadcast (`ZHIT_DIR`). It is created for the first handler process, and removed
+//! with its contents once the Hit and its handlers have finished.
 
 use std::fs::DirBuilder;
 use std::io;
@@ -21,8 +21,8 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    /// Chooses a directory name under `parent`, the worker's own directory, without creating anything. The name consists of the slot
-    /// number, the purpose and eight digits of the id.
+    /// Chooses a directory name under `parent`, the worker's own directory, without creating anything. The name
+    /// consists of the slot number, the purpose and eight digits of the id.
     pub fn new(parent: &Path, slot: SlotId, purpose: &str, id: &impl ToString) -> Self {
         let name = format!("{}-{purpose}{:.8}", slot.number, id.to_string());
         Self {

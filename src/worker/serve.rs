@@ -41,13 +41,14 @@ const REPORT_HEADS_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Runs until `stop` asks the worker to exit.
 ///
-/// `open` opens the runtime directory. If another program removes the worker's files there, the worker calls `open` again and creates a new
-/// entry while running Hits finish (rule L22). It does the same if a newly assigned address shows that the machine is a different host in
-/// the layout. After SIGHUP, `reload` returns the options from the current layout.
+/// `open` opens the runtime directory. If another program removes the worker's files there, the worker calls `open`
+/// again and creates a new entry while running Hits finish (rule L22). It does the same if a newly assigned address
+/// shows that the machine is a different host in the layout. After SIGHUP, `reload` returns the options from the
+/// current layout.
 ///
 /// # Errors
-/// Fails if the worker cannot start, or if a slot or the control thread fails. In the `foreground`, it also fails if the server's initial
-/// start fails.
+/// Fails if the worker cannot start, or if a slot or the control thread fails. In the `foreground`, it also fails if
+/// the server's initial start fails.
 pub fn serve(
     options: &WorkerOptions,
     foreground: Option<&Arc<Foreground>>,
@@ -120,8 +121,8 @@ pub fn serve(
     })
 }
 
-/// Limits the total number of slots across this worker's entries to the configured number. Each slot holds a ticket until it has
-/// deregistered.
+/// Limits the total number of slots across this worker's entries to the configured number. Each slot holds a ticket
+/// until it has deregistered.
 #[derive(Default)]
 struct SlotTickets(Arc<()>);
 
@@ -258,7 +259,8 @@ impl Entry {
         })
     }
 
-    /// Serves until the worker must exit (`false`) or needs a new entry (`true`) because its files are missing or the host's name changed.
+    /// Serves until the worker must exit (`false`) or needs a new entry (`true`) because its files are missing or the
+    /// host's name changed.
     fn serve(
         &mut self,
         tickets: &SlotTickets,
@@ -313,8 +315,8 @@ impl Entry {
         Ok(false)
     }
 
-    /// Starts the slots' threads. Slots of an earlier entry keep their tickets while they serve a Hit, so the worker never exceeds its
-    /// configured number of slots.
+    /// Starts the slots' threads. Slots of an earlier entry keep their tickets while they serve a Hit, so the worker
+    /// never exceeds its configured number of slots.
     fn start_slots(&mut self, tickets: &SlotTickets) -> Result<(), Failure> {
         let control = &mut self.control;
         let all = control.worker.fixed.slots;
@@ -343,8 +345,8 @@ impl Entry {
         Ok(())
     }
 
-    /// Stops accepting Hits, waits for the running ones, and deregisters. Hits may finish within the grace period. If the worker has a
-    /// newer entry, they have unlimited time until `stop` is triggered.
+    /// Stops accepting Hits, waits for the running ones, and deregisters. Hits may finish within the grace period. If
+    /// the worker has a newer entry, they have unlimited time until `stop` is triggered.
     fn leave(&mut self, stop: &Stop, has_successor: bool) -> Result<(), Failure> {
         let control = &mut self.control;
         let worker = Arc::clone(&control.worker);

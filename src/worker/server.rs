@@ -7,10 +7,11 @@
 //! | `hit` | the slots' | claims a server, connects to it, and serves a Hit over that connection or lends it the caller's |
 //! | `shared` | both | owns the state that these threads share, and the only lock around it |
 //!
-//! [`zhit_core::diagnosis`] decides what to do about a server that fails, and [`zhit_core::fleet`] when servers start and end.
+//! [`zhit_core::diagnosis`] decides what to do about a server that fails, and [`zhit_core::fleet`] when servers start
+//! and end.
 //!
-//! When a server crashes, the supervisor notices the exit and has `worker::crashes` write the report. It stores a description in
-//! the process's `ProcessInfo`, where the claim of each affected Hit finds it.
+//! When a server crashes, the supervisor notices the exit and has `worker::crashes` write the report. It stores a
+//! description in the process's `ProcessInfo`, where the claim of each affected Hit finds it.
 
 mod broadcast;
 mod hit;

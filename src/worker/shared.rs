@@ -49,14 +49,16 @@ pub(super) struct Worker {
     pub(super) journals: Arc<Journals>,
     /// The highest [`ShutdownOrder`] so far, or 0 for none. Each slot reads it in every turn of its loop.
     pub(super) order: AtomicU8,
-    /// How many times the control thread has been registered as new by a broker. Each time, the slots must register again too.
+    /// How many times the control thread has been registered as new by a broker. Each time, the slots must register
+    /// again too.
     pub(super) registrations: AtomicU64,
     /// The number of slots that exited with an error.
     pub(super) failed_slots: AtomicU32,
     pub(super) host_drain: HostDrain,
 }
 
-/// The slots' view of a host drain. The broker stops leasing slots, but only the slots know about their own offers (rule Q5).
+/// The slots' view of a host drain. The broker stops leasing slots, but only the slots know about their own offers
+/// (rule Q5).
 pub(super) struct HostDrain {
     is_drained: AtomicBool,
     /// For each slot: whether it knows of the drain, and has neither a Hit nor an offer.

@@ -23,8 +23,8 @@ impl Stall {
         }
     }
 
-    /// Returns the handler's state, which becomes `Stalled` if it stops reporting progress. Time during which the handler `is_waiting` for
-    /// input or room does not count.
+    /// Returns the handler's state, which becomes `Stalled` if it stops reporting progress. Time during which the
+    /// handler `is_waiting` for input or room does not count.
     pub(super) fn update(
         &mut self,
         now: Moment,

@@ -1,4 +1,5 @@
-//! Programs that run once for each request: their output, errors and deadlines, large bodies, and programs that misbehave.
+//! Programs that run once for each request: their output, errors and deadlines, large bodies, and programs that
+//! misbehave.
 
 use std::io::Write as _;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Writes the man pages for readers without `man`: as Markdown in `docs/reference/`, and as the text of `zhit help layout`.
+//! Writes the man pages for readers without `man`: as Markdown in `docs/reference/`, and as the text of
+//! `zhit help layout`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,8 +1,9 @@
 //! Counts the messages that broadcasts need in large clusters, by running zhit's real state machines on a network with
 //! a simple cost model. README.md explains the model and shows the results.
 //!
-//! `ZHIT_SCALE=full ZHIT_TEST_SECONDS=86400 cargo test --release --test simulation scale -- --nocapture` simulates up to a million workers,
-//! prints the table and writes scale.json. `benches/scale_chart.py` draws the charts from this file.
+//! `ZHIT_SCALE=full ZHIT_TEST_SECONDS=86400 cargo test --release --test simulation scale -- --nocapture` simulates up
+//! to a million workers, prints the table and writes scale.json. `benches/scale_chart.py` draws the charts from this
+//! file.
 
 mod cost;
 mod host;

@@ -1,4 +1,5 @@
-//! Builds the previous release for the upgrade tests, with the `Cargo.lock`, features and libzmq that it was released with.
+//! Builds the previous release for the upgrade tests, with the `Cargo.lock`, features and libzmq that it was released
+//! with.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -99,8 +100,8 @@ fn rename_program(manifest: &str, commit: &str) -> String {
 
 /// Returns our own target directory if the release can safely share it.
 ///
-/// Cargo reuses a crate from the registry only if its version, features and dependencies are the same. But it identifies the crates in
-/// `libzmq/` by their relative path, so it would mistake a different libzmq for ours.
+/// Cargo reuses a crate from the registry only if its version, features and dependencies are the same. But it
+/// identifies the crates in `libzmq/` by their relative path, so it would mistake a different libzmq for ours.
 fn target_directory(sources: &Path) -> PathBuf {
     if !sources.join("libzmq").is_symlink() {
         return sources.join("target");

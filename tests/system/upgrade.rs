@@ -1,4 +1,5 @@
-//! Rolling upgrades: processes of this release and of the previous one (`tests/commit-of-previous-release`) work together.
+//! Rolling upgrades: processes of this release and of the previous one (`tests/commit-of-previous-release`) work
+//! together.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -19,8 +19,8 @@ use crate::protocol::{Moment, Status};
 /// The answer to broadcasts that the worker will not start because it is exiting.
 const NOT_RUN: &str = "the worker is exiting, and did not run this broadcast";
 
-/// How a private pool answers other hosts. Only brokers of release 0.2.0 forward their broadcasts to it. Needed by: workers below a broker
-/// of 0.2.0.
+/// How a private pool answers other hosts. Only brokers of release 0.2.0 forward their broadcasts to it. Needed by:
+/// workers below a broker of 0.2.0.
 const PRIVATE: &str = "this pool serves only its own host";
 
 /// The note for a broadcast that timed out before it could start.
@@ -43,7 +43,8 @@ pub enum Action {
 pub struct Broadcasts {
     me: Member,
     interval: Duration,
-    /// Set if this worker answers in the same turn in which a request arrives, so that it never needs to report progress first.
+    /// Set if this worker answers in the same turn in which a request arrives, so that it never needs to report
+    /// progress first.
     is_prompt: bool,
     /// The broadcasts in order of arrival, which is also the order in which they run.
     entries: VecDeque<Entry>,
@@ -54,7 +55,8 @@ pub struct Broadcasts {
 }
 
 impl Broadcasts {
-    /// Creates the state machine for this worker. Unless `is_prompt` is set, it reports unfinished broadcasts every interval.
+    /// Creates the state machine for this worker. Unless `is_prompt` is set, it reports unfinished broadcasts every
+    /// interval.
     pub const fn new(me: Member, interval: Duration, is_prompt: bool) -> Self {
         Self {
             me,
@@ -75,8 +77,8 @@ impl Broadcasts {
         self
     }
 
-    /// Sets whether broadcasts are answered by the worker's servers. Because servers also handle Hits, zhit does not stop one to cancel a
-    /// broadcast.
+    /// Sets whether broadcasts are answered by the worker's servers. Because servers also handle Hits, zhit does not
+    /// stop one to cancel a broadcast.
     #[must_use]
     pub const fn asking_servers(mut self, asks_servers: bool) -> Self {
         self.asks_servers = asks_servers;
@@ -125,7 +127,8 @@ impl Broadcasts {
         !self.is_private || Peer::from_path(path).is_some_and(|issuer| issuer.side() == Side::Local)
     }
 
-    /// Handles a new or repeated request. If the answer is not ready, the next tick reports that the broadcast is in progress.
+    /// Handles a new or repeated request. If the answer is not ready, the next tick reports that the broadcast is in
+    /// progress.
     fn on_ask(&mut self, now: Moment, ask: Ask, out: &mut Vec<Action>) {
         if !ask.members.contains(&self.me) {
             // The message is for an earlier or later worker with the same number.
@@ -161,7 +164,8 @@ impl Broadcasts {
         self.run_next(now, out);
     }
 
-    /// Cancels a broadcast, even an unknown one (rule B7), and reports the outcome. The sender asks again until the command has ended.
+    /// Cancels a broadcast, even an unknown one (rule B7), and reports the outcome. The sender asks again until the
+    /// command has ended.
     fn on_cancel(&mut self, now: Moment, cancel: Cancel, out: &mut Vec<Action>) {
         let id = cancel.id;
         let member = self.me;

@@ -1,8 +1,9 @@
-//! The coordinator of a broadcast: asks the workers, tracks their answers, and decides when the broadcast is over. Pure.
+//! The coordinator of a broadcast: asks the workers, tracks their answers, and decides when the broadcast is over.
+//! Pure.
 //!
-//! It fixes the list of workers on all hosts before it asks the first one (rule B1). If a broker dies, it asks the same workers through the
-//! next broker, and none of them runs the request twice (rule B2). If a host cannot list its workers, the host itself goes on the list. The
-//! counts always add up (rule B4).
+//! It fixes the list of workers on all hosts before it asks the first one (rule B1). If a broker dies, it asks the same
+//! workers through the next broker, and none of them runs the request twice (rule B2). If a host cannot list its
+//! workers, the host itself goes on the list. The counts always add up (rule B4).
 
 mod roster;
 mod streams;
@@ -231,7 +232,8 @@ impl Coordinator {
 
     fn on_answer(&mut self, now: Moment, host: usize, answer: Answer, out: &mut Vec<Action>) {
         let place = self.outstanding((host, answer.member));
-        // An issuer that cancels its own broadcast keeps waiting for the command's normal answer, unless the command cannot be stopped.
+        // An issuer that cancels its own broadcast keeps waiting for the command's normal answer, unless the command
+        // cannot be stopped.
         if answer.is_about_cancel && self.config.mode != Mode::Cancel && answer.status.is_none_or(Status::is_ok) {
             return;
         }
@@ -332,8 +334,8 @@ impl Coordinator {
         }
     }
 
-    /// Restarts all clocks if this process was stopped (rule A3). For the next [`CHECK_EVERY`], messages may still date from the pause, so
-    /// no decision is based on them.
+    /// Restarts all clocks if this process was stopped (rule A3). For the next [`CHECK_EVERY`], messages may still date
+    /// from the pause, so no decision is based on them.
     fn check_own_pause(&mut self, now: Moment) {
         if now.since(self.tick_at) > self.config.interval + CHECK_EVERY && !is_off(Rule::A3) {
             self.woke_at = now;

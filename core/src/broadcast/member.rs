@@ -11,7 +11,8 @@ use crate::protocol::message::{FailedServer, ListedWorker, WorkState};
 use crate::protocol::{Moment, Status, ids};
 use crate::text::human::span;
 
-/// The minimum number of checks, however short the patience is, before a worker that never confirms the request is treated as refusing it.
+/// The minimum number of checks, however short the patience is, before a worker that never confirms the request is
+/// treated as refusing it.
 const MISSED_CONFIRMATIONS_MIN: u32 = 4;
 
 /// The result of a broadcast on one worker.
@@ -103,8 +104,9 @@ impl Member {
         self.stopped_since = stopped.then(|| self.stopped_since.unwrap_or(now));
     }
 
-    /// Records that the worker is being asked again through another broker. It may have missed the first request, so this resets the count
-    /// of missed confirmations. The handler's state is kept, because the worker reports that itself.
+    /// Records that the worker is being asked again through another broker. It may have missed the first request, so
+    /// this resets the count of missed confirmations. The handler's state is kept, because the worker reports that
+    /// itself.
     pub const fn on_asked_again(&mut self, now: Moment) {
         self.last_asked_at = now;
         self.missed_confirmations = 0;
@@ -121,8 +123,8 @@ impl Member {
         self.last_message_at.is_some_and(|at| now.since(at) < 2 * interval)
     }
 
-    /// Decides whether a live worker is hung (rule A2) or does not support broadcasts. `silent` is the time since its last heartbeat, and
-    /// `stopped` is how long its loop has been stalled, or zero if unknown.
+    /// Decides whether a live worker is hung (rule A2) or does not support broadcasts. `silent` is the time since its
+    /// last heartbeat, and `stopped` is how long its loop has been stalled, or zero if unknown.
     pub fn judge(
         &mut self,
         now: Moment,

@@ -1,5 +1,5 @@
-//! Both ends of a worker's streamed output (rules B8 and B9). The worker buffers the output and the issuer pulls one part at a time, so a
-//! slow reader never makes output pile up in a broker. Pure.
+//! Both ends of a worker's streamed output (rules B8 and B9). The worker buffers the output and the issuer pulls one
+//! part at a time, so a slow reader never makes output pile up in a broker. Pure.
 
 mod buffer;
 mod receiver;
@@ -12,7 +12,8 @@ pub(super) use sender::Sender;
 /// The bytes per channel that may be in flight across all workers. Brokers forward this much within milliseconds.
 const WINDOW_BYTES: usize = 512 * 1024;
 
-/// The bounds on one worker's share of the window. Smaller parts would be mostly header, and larger ones would delay other messages.
+/// The bounds on one worker's share of the window. Smaller parts would be mostly header, and larger ones would delay
+/// other messages.
 const SHARE_BYTES_MIN: usize = 512;
 const SHARE_BYTES_MAX: usize = 64 * 1024;
 

@@ -30,7 +30,8 @@ pub struct Tagged {
 }
 
 impl Targets {
-    /// Whether `--except` excludes this name. A host's name is excluded if every worker that the host could have is excluded.
+    /// Whether `--except` excludes this name. A host's name is excluded if every worker that the host could have is
+    /// excluded.
     pub fn excludes(&self, name: &str) -> bool {
         let host = name.split('/').next().unwrap_or(name);
         let covers = |glob: &Glob| match glob.worker[..] {
@@ -60,8 +61,8 @@ impl Targets {
     }
 }
 
-/// A pattern for worker names, such as `alpha/w1`. `*` matches any text, `?` one character, and `[1-8,12]` a number, as `--fold` prints it,
-/// with any number of leading zeros. A pattern without a slash matches all workers of a host.
+/// A pattern for worker names, such as `alpha/w1`. `*` matches any text, `?` one character, and `[1-8,12]` a number, as
+/// `--fold` prints it, with any number of leading zeros. A pattern without a slash matches all workers of a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Glob {
     text: String,
@@ -146,13 +147,15 @@ impl Glob {
             .ok_or_else(|| format!("invalid pattern {text:?}; use a pattern such as alpha/*, */w1 or alpha/w[1-8,12]"))
     }
 
-    /// Whether the pattern matches this name. The running time is proportional to the product of the two lengths, never exponential.
+    /// Whether the pattern matches this name. The running time is proportional to the product of the two lengths, never
+    /// exponential.
     pub fn matches(&self, name: &str) -> bool {
         let (host, worker) = name.split_once('/').unwrap_or((name, ""));
         self.matches_host(host) && matches(&self.worker, worker, Widths::Any)
     }
 
-    /// Whether the pattern matches this host or worker only because padding is ignored, as `web[001-002]` matches `web1`.
+    /// Whether the pattern matches this host or worker only because padding is ignored, as `web[001-002]` matches
+    /// `web1`.
     pub fn matches_other_width(&self, name: &str) -> bool {
         let matches_with = |widths| match name.split_once('/') {
             Some((host, worker)) => matches(&self.host, host, widths) && matches(&self.worker, worker, widths),
@@ -166,8 +169,8 @@ impl Glob {
         &self.text
     }
 
-    /// Splits the pattern into one pattern per number: `a[01-02]/*` becomes `a01/*` and `a02/*`, which together match the same names.
-    /// Returns the pattern unsplit if there would be more than `max`.
+    /// Splits the pattern into one pattern per number: `a[01-02]/*` becomes `a01/*` and `a02/*`, which together match
+    /// the same names. Returns the pattern unsplit if there would be more than `max`.
     pub fn split(&self, max: usize) -> Vec<Self> {
         let (Some(hosts), Some(workers)) = (expand(&self.host, max), expand(&self.worker, max)) else {
             return vec![self.clone()];

@@ -25,8 +25,8 @@ impl Backlogs {
         }
     }
 
-    /// Stores a report from a listener on another machine, keeping only its queue lengths. Such listeners may use at most half of the
-    /// entries.
+    /// Stores a report from a listener on another machine, keeping only its queue lengths. Such listeners may use at
+    /// most half of the entries.
     pub(super) fn set_remote(&mut self, now: Moment, report: BacklogReport) {
         if self.reports.len() < BACKLOGS_MAX / 2 || self.reports.contains_key(&report.listener) {
             let mut numbers = BacklogReport {

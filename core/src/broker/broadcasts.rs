@@ -1,5 +1,5 @@
-//! The broadcasts that are running or waiting on this host, for `zhit ping`. The broker learns about them from the answers that it
-//! forwards. Workers repeat those every interval, so nothing needs to be stored for the next broker.
+//! The broadcasts that are running or waiting on this host, for `zhit ping`. The broker learns about them from the
+//! answers that it forwards. Workers repeat those every interval, so nothing needs to be stored for the next broker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

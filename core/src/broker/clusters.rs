@@ -1,4 +1,5 @@
-//! Notices messages from processes whose layout names another cluster, as after copying a layout without changing its ports.
+//! Notices messages from processes whose layout names another cluster, as after copying a layout without changing its
+//! ports.
 //!
 //! The broker still serves them, because a guest's layout may use any name.
 

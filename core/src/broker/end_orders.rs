@@ -1,4 +1,5 @@
-//! The answers to recent ENDHITs (rule N5). Without them, a command that missed its answer would ask again and find no Hit.
+//! The answers to recent ENDHITs (rule N5). Without them, a command that missed its answer would ask again and find no
+//! Hit.
 
 use std::collections::VecDeque;
 
@@ -12,7 +13,8 @@ use crate::protocol::mutation::{Rule, is_off};
 pub(super) struct EndOrders(VecDeque<(u64, HitId, EndResult)>);
 
 impl EndOrders {
-    /// Returns the first final answer given to this command. If there is none yet, calls `follow` to carry out the order.
+    /// Returns the first final answer given to this command. If there is none yet, calls `follow` to carry out the
+    /// order.
     pub(super) fn answer(&mut self, order: &EndHit, follow: impl FnOnce() -> EndResult) -> EndResult {
         if let Some((.., result)) = self.0.iter().find(|(id, hit, _)| (*id, *hit) == (order.id, order.hit)) {
             return *result;

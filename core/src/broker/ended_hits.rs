@@ -1,4 +1,5 @@
-//! Hits that may no longer be given a slot. The broker remembers each one for as long as a repeated OPEN may arrive (rule O4).
+//! Hits that may no longer be given a slot. The broker remembers each one for as long as a repeated OPEN may arrive
+//! (rule O4).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -7,7 +8,8 @@ use crate::protocol::limits::{ENDED_KEYS_MAX, SEQ_UNKNOWN};
 use crate::protocol::message::{Closed, ClosedReason, LastHit, Message, Open};
 use crate::protocol::{Attach, Attempt, HitKey, Moment};
 
-/// The maximum number of Hits for which the broker remembers why a handler or operator ended them. Each note can take 4 KiB.
+/// The maximum number of Hits for which the broker remembers why a handler or operator ended them. Each note can take 4
+/// KiB.
 const CAUSES_MAX: usize = 1024;
 
 /// Why a Hit may no longer be given a slot.
@@ -23,8 +25,8 @@ pub(super) enum Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct End {
     reason: ClosedReason,
-    /// The reason that the slot gave, which is reported only to the client that had the lease. Later clients only learn that there is no
-    /// such Hit.
+    /// The reason that the slot gave, which is reported only to the client that had the lease. Later clients only learn
+    /// that there is no such Hit.
     own_reason: Option<ClosedReason>,
     /// The numbers of the last request started and the last request answered, or `SEQ_UNKNOWN`.
     started: u64,
@@ -52,8 +54,8 @@ impl End {
         self.started == 0
     }
 
-    /// Whether this OPEN may be given a slot although the Hit has ended. That is the case if its client knows that nothing ran and starts
-    /// over with a higher attach number (rule O3).
+    /// Whether this OPEN may be given a slot although the Hit has ended. That is the case if its client knows that
+    /// nothing ran and starts over with a higher attach number (rule O3).
     pub(super) fn admits(self, open: &Open) -> bool {
         !open.resume && self.attach > Attach(0) && open.attach > self.attach
     }
@@ -91,7 +93,8 @@ impl End {
         }
     }
 
-    /// A copy of this record for answering ATTACH, where a match with the last client's attach number would be a coincidence.
+    /// A copy of this record for answering ATTACH, where a match with the last client's attach number would be a
+    /// coincidence.
     pub(super) const fn for_any_client(self) -> Self {
         Self {
             own_reason: None,
@@ -99,13 +102,14 @@ impl End {
         }
     }
 
-    /// Whether this report supersedes an earlier one, because it concerns a later client of the Hit or is more precise. A late report from
-    /// the first slot must not hide what the next slot ran (rule O3).
+    /// Whether this report supersedes an earlier one, because it concerns a later client of the Hit or is more precise.
+    /// A late report from the first slot must not hide what the next slot ran (rule O3).
     fn replaces(self, known: Self) -> bool {
         self.attach > known.attach || (self.attach == known.attach && known.started == SEQ_UNKNOWN)
     }
 
-    /// Builds CLOSED for a client. If the request numbers belong to another client, they are reported as unknown (rules O3 and O8).
+    /// Builds CLOSED for a client. If the request numbers belong to another client, they are reported as unknown (rules
+    /// O3 and O8).
     pub(super) fn closed(self, hit: HitKey, attach: Attach, note: &str) -> Message {
         // With `Done`, a note can only come from a slot, and says who ended the Hit.
         self.closed_with(hit, attach, if self.reason == ClosedReason::Done { "" } else { note })
@@ -167,8 +171,8 @@ impl EndedHits {
         }
     }
 
-    /// Remembers a slot's CLOSED if it says why the handler ended the Hit or who closed it. The client may miss the message, or attach
-    /// later.
+    /// Remembers a slot's CLOSED if it says why the handler ended the Hit or who closed it. The client may miss the
+    /// message, or attach later.
     pub(super) fn insert_cause(&mut self, closed: Closed) {
         let has_cause = matches!(closed.reason, ClosedReason::HandlerEnded | ClosedReason::Done);
         if !has_cause || closed.note.is_empty() || closed.attach == Attach(0) {
@@ -217,7 +221,8 @@ impl EndedHits {
         }
     }
 
-    /// Forgets expired Hits. Entries are in insertion order, so a Hit behind one with a longer ttl is forgotten a little late.
+    /// Forgets expired Hits. Entries are in insertion order, so a Hit behind one with a longer ttl is forgotten a
+    /// little late.
     pub(super) fn expire(&mut self, now: Moment) {
         while self.order.front().is_some_and(|(.., until)| *until <= now) {
             self.forget_oldest();

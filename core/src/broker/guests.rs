@@ -10,7 +10,8 @@ use crate::protocol::head::{Command, Head};
 use crate::protocol::message::{Disconnect, Message, Open, Placement, PortableBacklog, RefusalReason};
 use crate::protocol::{Attach, HitKey, Peer};
 
-/// The owners of the layout's keys. A sender's `key` is `None` if the cluster uses no keys, in which case everything is allowed.
+/// The owners of the layout's keys. A sender's `key` is `None` if the cluster uses no keys, in which case everything is
+/// allowed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Guests {
     access: Access,
@@ -63,8 +64,9 @@ impl Guests {
         key.is_none_or(|key| self.access.get(&key).is_some_and(may_send))
     }
 
-    /// Checks a message from the socket for other hosts, and corrects the fields that its sender may not choose. Returns the name of the
-    /// key's owner, which is empty without a key, or `None` if the message was refused or dropped.
+    /// Checks a message from the socket for other hosts, and corrects the fields that its sender may not choose.
+    /// Returns the name of the key's owner, which is empty without a key, or `None` if the message was refused or
+    /// dropped.
     pub(super) fn authorise(
         &self,
         shared: &mut Shared,
@@ -112,7 +114,8 @@ impl Guests {
             open.waited_ms = 0;
         }
         if guest.hits_max.is_some() && !open.resume && !leasing.knows_all_hits(shared.now) {
-            // The guest's Hits cannot be counted against its limit until all slots have reported theirs. The guest will repeat OPEN.
+            // The guest's Hits cannot be counted against its limit until all slots have reported theirs. The guest will
+            // repeat OPEN.
             return false;
         }
         if let Some(reason) = refusal(guest, open, leasing, &shared.registry) {
@@ -143,8 +146,8 @@ pub(super) fn authorise_member(shared: &mut Shared, leasing: &Leasing, from: Pee
     }
 }
 
-/// Handles `--on` from a client that may not use a drained host. Returns whether its OPEN was refused. A repeated OPEN may already have
-/// a slot (rule O6), so it is unpinned instead of refused.
+/// Handles `--on` from a client that may not use a drained host. Returns whether its OPEN was refused. A repeated OPEN
+/// may already have a slot (rule O6), so it is unpinned instead of refused.
 fn refuses_pin(shared: &mut Shared, leasing: &Leasing, from: Peer, open: &mut Open) -> bool {
     let is_first = !open.resume && open.age_ms == 0 && leasing.owner_of(open.hit).is_none();
     let is_refused = std::mem::take(&mut open.is_pinned) && is_first && shared.is_drained(&open.pool);
@@ -171,22 +174,23 @@ fn may_send(access: &Access, guest: &Principal, message: &Message) -> bool {
     may(message.command())
         && match message {
             Message::Greet(greeting) => may_be(access, guest, &greeting.host),
-            // Clients may relay only short messages. Otherwise queries to a slow host could pile up and exhaust the broker's memory.
+            // Clients may relay only short messages. Otherwise queries to a slow host could pile up and exhaust the
+            // broker's memory.
             Message::Relay(relay) if guest.role == AccessRole::Client && !relay.is_short() => false,
             Message::Relay(relay) => relay.command().is_some_and(|command| command.is_ok_and(may)),
             _ => true,
         }
 }
 
-/// Whether the owner of a key may claim this name. A host's key is valid only for that host, and a shared key for every host without a key
-/// of its own.
+/// Whether the owner of a key may claim this name. A host's key is valid only for that host, and a shared key for every
+/// host without a key of its own.
 fn may_be(access: &Access, guest: &Principal, name: &str) -> bool {
     let has_name = |other: &Principal| other.name == name;
     has_name(guest) || (guest.is_shared && !name.is_empty() && !access.values().any(has_name))
 }
 
-/// Stamps ENDHIT and MANAGE with the guest that sent them, even if the ENDHIT is relayed to another host. Only operators may end other
-/// people's Hits.
+/// Stamps ENDHIT and MANAGE with the guest that sent them, even if the ENDHIT is relayed to another host. Only
+/// operators may end other people's Hits.
 fn sign(guest: &Principal, message: &mut Message) {
     match message {
         Message::Manage(manage) if guest.role == AccessRole::Host => {
@@ -223,7 +227,8 @@ fn refusal(guest: &Principal, open: &Open, leasing: &Leasing, registry: &Registr
     (others >= hits_max).then_some(RefusalReason::Limit)
 }
 
-/// Whether a guest has lost its access to the pool. A renamed guest has not, and its waiting clients simply queue again.
+/// Whether a guest has lost its access to the pool. A renamed guest has not, and its waiting clients simply queue
+/// again.
 fn is_revoked(previous: &Access, access: &Access, owner: &str, pool: &str) -> bool {
     let has_access = access.iter().any(|(key, guest)| {
         let was_owner = previous.get(key).is_some_and(|old| old.name == owner);
@@ -232,8 +237,8 @@ fn is_revoked(previous: &Access, access: &Access, owner: &str, pool: &str) -> bo
     !owner.is_empty() && !has_access
 }
 
-/// Tells a client in the queue that it has lost its access. This is the last chance, because the socket drops all further messages from
-/// a revoked key. Unlike other refusals, it names no other hosts.
+/// Tells a client in the queue that it has lost its access. This is the last chance, because the socket drops all
+/// further messages from a revoked key. Unlike other refusals, it names no other hosts.
 fn refuse_waiting(shared: &mut Shared, pending: &PendingOpen) {
     let host = &shared.config.host;
     let pool = &pending.open.pool;

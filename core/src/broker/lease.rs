@@ -48,8 +48,8 @@ pub(super) struct Lease {
     ttl: Duration,
     /// The owner of the key that opened the Hit; empty without a key.
     owner: String,
-    /// Set while the Hit is still unused: the last message to the client was the first OPENED, the OPEN carried no request, and this
-    /// connection is the only evidence that the client is alive.
+    /// Set while the Hit is still unused: the last message to the client was the first OPENED, the OPEN carried no
+    /// request, and this connection is the only evidence that the client is alive.
     is_new: bool,
     /// The listener to which the slot will offer itself after this Hit, or 0 for none.
     listener: u64,
@@ -118,8 +118,8 @@ impl Lease {
         self.slot
     }
 
-    /// Whether the slot may have started a request. Until the slot answers, only its worker's state file shows whether it received the
-    /// OPEN.
+    /// Whether the slot may have started a request. Until the slot answers, only its worker's state file shows whether
+    /// it received the OPEN.
     pub(super) fn may_run(&self) -> bool {
         match &self.state {
             State::Asked(pending) => pending.may_run,
@@ -139,8 +139,8 @@ impl Lease {
         }
     }
 
-    /// Returns the OPEN that the slot has not accepted, or the OPEN that is waiting for this lease to end. Returns `None` if the slot
-    /// served the Hit.
+    /// Returns the OPEN that the slot has not accepted, or the OPEN that is waiting for this lease to end. Returns
+    /// `None` if the slot served the Hit.
     pub(super) fn into_unanswered(self) -> Option<PendingOpen> {
         match self.state {
             State::Asked(pending) => Some(*self.tenure.successor.unwrap_or(pending)),
@@ -153,8 +153,8 @@ impl Lease {
         open.attach < self.attach() || (self.tenure.is_taken_over && !open.resume)
     }
 
-    /// If this OPEN shows that its client has given up the lease, returns the attach number under which the client held the lease (rule
-    /// N2).
+    /// If this OPEN shows that its client has given up the lease, returns the attach number under which the client held
+    /// the lease (rule N2).
     pub(super) fn given_up_by(&self, open: &Open) -> Option<Attach> {
         let attach = self.tenure.attach;
         (!open.resume && attach != Attach(0) && attach < open.attach && !is_off(Rule::N2)).then_some(attach)
@@ -183,7 +183,8 @@ impl Lease {
         (Attach(1)..self.tenure.attach).contains(&attach) && !is_off(Rule::N2)
     }
 
-    /// Whether the slot should not serve this attach number, because its client or the broker has given it up (rules N2 and N7).
+    /// Whether the slot should not serve this attach number, because its client or the broker has given it up (rules N2
+    /// and N7).
     pub(super) fn is_given_up(&self, attach: Attach) -> bool {
         (self.is_earlier(attach) && !self.was_served()) || self.tenure.abandoned == Some(attach)
     }
@@ -238,7 +239,8 @@ impl Lease {
         self.attempt = pending.open.attempt;
         self.client = Some((pending.open.attach, pending.client));
         self.open_sent_at = now;
-        // The broker must remember the key for two of the client's ttls (rule O4), but a slot may have reported a shorter ttl.
+        // The broker must remember the key for two of the client's ttls (rule O4), but a slot may have reported a
+        // shorter ttl.
         self.ttl = self.ttl.max(Duration::from_millis(pending.open.ttl_ms.into()));
         if let State::Asked(before) = &mut self.state {
             pending.may_run |= before.may_run;
@@ -246,7 +248,8 @@ impl Lease {
         }
     }
 
-    /// Records that a client wants to withdraw its OPEN. The withdrawal only takes effect if the slot declines the OPEN.
+    /// Records that a client wants to withdraw its OPEN. The withdrawal only takes effect if the slot declines the
+    /// OPEN.
     pub(super) fn withdraw(&mut self, client: Peer, attempt: Attempt) {
         if attempt < self.attempt {
             // This message is stale, and its connection may have closed.
@@ -262,14 +265,14 @@ impl Lease {
         }
     }
 
-    /// Whether to ask the slot again. An unanswered OPEN is repeated after `span`. A slot that is serving the Hit is asked once per ttl,
-    /// because CLOSED may have been lost.
+    /// Whether to ask the slot again. An unanswered OPEN is repeated after `span`. A slot that is serving the Hit is
+    /// asked once per ttl, because CLOSED may have been lost.
     pub(super) fn needs_recheck(&self, now: Moment, span: Duration) -> bool {
         now.since(self.open_sent_at) >= if self.is_answered() { self.ttl } else { span }
     }
 
-    /// Returns the OPEN to send now: a repeat if the original is unanswered, or else one that asks whether the slot is still serving the
-    /// Hit.
+    /// Returns the OPEN to send now: a repeat if the original is unanswered, or else one that asks whether the slot is
+    /// still serving the Hit.
     pub(super) fn recheck(&mut self, now: Moment) -> Open {
         self.open_sent_at = now;
         if let State::Asked(pending) = &mut self.state {
@@ -286,8 +289,8 @@ impl Lease {
         }
     }
 
-    /// Handles a client's message for the slot, and returns whether to forward it. KEEPALIVE from an earlier client is not forwarded; the
-    /// slot itself drops such a client's other messages (rule O8).
+    /// Handles a client's message for the slot, and returns whether to forward it. KEEPALIVE from an earlier client is
+    /// not forwarded; the slot itself drops such a client's other messages (rule O8).
     pub(super) fn route_to_slot(&mut self, from: Peer, head: Head) -> bool {
         if head.command == Command::Close {
             // The slot may never have received the caller's connection, in which case it makes no offer.
@@ -334,8 +337,8 @@ impl Lease {
         to.map(|(_, peer)| peer)
     }
 
-    /// Handles a first OPENED that could not be delivered because this connection has closed. If the Hit has no other client, gives up the
-    /// lease and returns the attach number that must be used to end the Hit.
+    /// Handles a first OPENED that could not be delivered because this connection has closed. If the Hit has no other
+    /// client, gives up the lease and returns the attach number that must be used to end the Hit.
     pub(super) fn abandon_if_unused(&mut self, client: Peer) -> Option<Attach> {
         let (attach, _) = self.client.filter(|(_, known)| *known == client && self.is_new)?;
         self.is_new = false;

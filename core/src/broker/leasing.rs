@@ -9,8 +9,9 @@
 //! | [`ended_hits`](super::ended_hits) | gets no slot any more: it has `Ended`, or the client has `Withdrawn` its OPEN |
 //! | [`recovery`](super::recovery) | may belong to a slot that has not registered yet |
 //!
-//! `opening.rs` leases slots, `waiting.rs` decides who is next, `routing.rs` forwards the messages of open Hits, and `slots.rs` learns from
-//! slots and workers. `waking.rs` wakes sleeping servers, and `holds.rs` ends the wait for a healthy worker.
+//! `opening.rs` leases slots, `waiting.rs` decides who is next, `routing.rs` forwards the messages of open Hits, and
+//! `slots.rs` learns from slots and workers. `waking.rs` wakes sleeping servers, and `holds.rs` ends the wait for a
+//! healthy worker.
 
 mod holds;
 mod opening;
@@ -91,8 +92,8 @@ impl Leasing {
         (self.leases.len(), self.queue.len(), self.ended_hits.len())
     }
 
-    /// Describes a pool that has waiting clients but no worker. Returns `None` if every pool with waiting clients has, or may have, a
-    /// worker.
+    /// Describes a pool that has waiting clients but no worker. Returns `None` if every pool with waiting clients has,
+    /// or may have, a worker.
     pub(super) fn trouble(&self, shared: &Shared) -> Option<String> {
         if self.may_miss_workers(shared.now) {
             return None;
@@ -209,7 +210,8 @@ impl Leasing {
         }
     }
 
-    /// Marks a slot as idle and looks for its next client. If there is none, the slot offers itself to `listener`, unless that is 0.
+    /// Marks a slot as idle and looks for its next client. If there is none, the slot offers itself to `listener`,
+    /// unless that is 0.
     fn release(&mut self, shared: &mut Shared, slot: SlotKey, listener: u64) {
         if let Some(pool) = shared.registry.release(slot) {
             self.on_room(shared, &pool, listener);
@@ -244,7 +246,8 @@ impl Leasing {
         self.queue.take_gone(now, pool)
     }
 
-    /// Removes a Hit from the queue. If the Hit already has a slot, returns that slot, which the caller must then tell to end the Hit.
+    /// Removes a Hit from the queue. If the Hit already has a slot, returns that slot, which the caller must then tell
+    /// to end the Hit.
     pub(super) fn cancel(&mut self, hit: HitKey) -> Option<SlotKey> {
         self.queue.remove(hit);
         self.leases.get(hit).map(Lease::slot)

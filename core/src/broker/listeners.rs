@@ -1,7 +1,7 @@
 //! This host's listeners, as their heartbeats describe them.
 //!
-//! A listener that has exited is as silent as one that hangs. Only a failure to send it a message tells them apart, so the broker sends PING
-//! to each listener whose heartbeat is overdue.
+//! A listener that has exited is as silent as one that hangs. Only a failure to send it a message tells them apart, so
+//! the broker sends PING to each listener whose heartbeat is overdue.
 
 use std::collections::BTreeMap;
 
@@ -102,7 +102,8 @@ impl Listeners {
         public.map(|(peer, listener)| (*peer, listener))
     }
 
-    /// Describes one listener for each address that the asker may see. If a successor serves an address, its predecessor does not matter.
+    /// Describes one listener for each address that the asker may see. If a successor serves an address, its
+    /// predecessor does not matter.
     pub(super) fn describe(&self, asker: Peer) -> Vec<PongListener> {
         let mut by_address: BTreeMap<String, PongListener> = BTreeMap::new();
         for listener in self.0.values() {

@@ -135,7 +135,8 @@ impl Members {
         let (id, number) = (register.member(), register.slot.number);
         if register.leaves {
             if number == 0 && leasing.awaits(id) {
-                // A slot's answer is in flight or was lost. The state file will show what happened once the process exits.
+                // A slot's answer is in flight or was lost. The state file will show what happened once the process
+                // exits.
                 shared.registry.drain(id);
             } else if number == 0 {
                 self.on_ended(shared, leasing, (id, true), None);
@@ -161,15 +162,16 @@ impl Members {
         } else if known.is_some_and(|known| known != (id, number)) {
             Some(Disconnect::Unexpected)
         } else {
-            // The worker has already left, so this message is stale. If the worker were registered again, it might never be removed,
-            // because its process can keep running as another worker.
+            // The worker has already left, so this message is stale. If the worker were registered again, it might
+            // never be removed, because its process can keep running as another worker.
             let has_left = self.ended.get(&id).is_some_and(|ended| ended.fate == Fate::Left);
             has_left.then_some(Disconnect::Leaving)
         };
         if let Some(refusal) = refusal {
             return shared.send(from, Message::Disconnect(refusal));
         }
-        // If the control thread has a new connection, the slots may need new ones too. Sending term 0 makes them register again.
+        // If the control thread has a new connection, the slots may need new ones too. Sending term 0 makes them
+        // register again.
         let is_new = number == 0 && !is_heartbeat;
         let registered = Registered {
             heard: if is_new { Term(0) } else { register.term },
@@ -183,8 +185,8 @@ impl Members {
         };
         shared.send(from, Message::Registered(registered));
         if number > 0 && register.term != shared.config.term && !is_off(Rule::L18) {
-            // Rule L18: the slot may still accept a lease from another broker. The answer tells it this broker's term, and it then
-            // registers again. If the slot knows a higher term, this broker must exit (rule L10).
+            // Rule L18: the slot may still accept a lease from another broker. The answer tells it this broker's term,
+            // and it then registers again. If the slot knows a higher term, this broker must exit (rule L10).
             self.highest_term = self.highest_term.max(register.term);
             return;
         }
@@ -295,8 +297,8 @@ impl Members {
         (registry.workers().count() + self.expected.len(), all)
     }
 
-    /// Answers ROLL with the list of workers. During the first interval, expected workers may still be registering. In that case no answer
-    /// is sent, and the issuer repeats ROLL (rule B1).
+    /// Answers ROLL with the list of workers. During the first interval, expected workers may still be registering. In
+    /// that case no answer is sent, and the issuer repeats ROLL (rule B1).
     pub(super) fn on_roll(&self, shared: &mut Shared, from: Peer, roll: &Roll) {
         if !self.expected.is_empty() && shared.now.since(self.listening_since) < shared.config.interval {
             return;

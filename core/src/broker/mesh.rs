@@ -1,9 +1,9 @@
 //! The brokers of other hosts: whether they are reachable, which slots they have, and messages to forward to them.
 //!
-//! Each broker connects to every other one, and sends GREET and queries on its outgoing connections. The other broker answers on the same
-//! connection, and sends NEWS: soon after a change, and otherwise at a rate that falls with the number of hosts. If NEWS is overdue, the
-//! broker sends GREET. If that also goes unanswered, the host counts as unreachable, and the broker tells it so over the host's own
-//! connection, if there is one.
+//! Each broker connects to every other one, and sends GREET and queries on its outgoing connections. The other broker
+//! answers on the same connection, and sends NEWS: soon after a change, and otherwise at a rate that falls with the
+//! number of hosts. If NEWS is overdue, the broker sends GREET. If that also goes unanswered, the host counts as
+//! unreachable, and the broker tells it so over the host's own connection, if there is one.
 
 mod backoff;
 mod callers;
@@ -71,7 +71,8 @@ impl Notice {
     }
 }
 
-/// The number of intervals between two messages to each of `others` hosts, chosen to keep the total per interval constant.
+/// The number of intervals between two messages to each of `others` hosts, chosen to keep the total per interval
+/// constant.
 pub fn period_factor(others: usize) -> u32 {
     let others = u32::try_from(others).unwrap_or(u32::MAX);
     others.div_ceil(MESH_NEWS_PER_INTERVAL).max(1)
@@ -166,8 +167,8 @@ impl Link {
         !self.is_up && now.since(self.last_message_at) >= config.silence_max().max(config.patience)
     }
 
-    /// Checks whether the other host is unable to connect to this one, and returns true if that is a new finding. If this host was only
-    /// suspended for a while, the other one will reconnect soon.
+    /// Checks whether the other host is unable to connect to this one, and returns true if that is a new finding. If
+    /// this host was only suspended for a while, the other one will reconnect soon.
     fn check_connection(&mut self, now: Moment, silence_max: Duration) -> bool {
         let since = if self.is_up { self.cannot_connect_since } else { None };
         // A host that has been silent for half this time counts as down, and its report is then ignored.
@@ -285,7 +286,8 @@ impl Mesh {
     ) {
         let now = shared.now;
         let config = &shared.config;
-        // Other hosts read only these fields of a GREET. Send a new GREET immediately if they changed, but not every time a host joins.
+        // Other hosts read only these fields of a GREET. Send a new GREET immediately if they changed, but not every
+        // time a host joins.
         let has_news = |own: &Greeting| (&own.host, own.layout) != (&config.host, layout);
         let has_news = self.own_greeting.as_ref().is_none_or(has_news);
         let mut others: BTreeSet<String> = others.into_iter().collect();
@@ -369,8 +371,8 @@ impl Mesh {
         }
     }
 
-    /// Handles a broken connection to a host. In a large cluster, the host's NEWS may not be due for many minutes, and the socket would
-    /// keep reconnecting until then, so send GREET now to find out whether the host is down.
+    /// Handles a broken connection to a host. In a large cluster, the host's NEWS may not be due for many minutes, and
+    /// the socket would keep reconnecting until then, so send GREET now to find out whether the host is down.
     pub(super) fn on_connection_broken(&mut self, now: Moment, host: &str) {
         if self.host_count() > DIALLED_HOSTS_MAX
             && let Some(link) = self.links.get_mut(host)
@@ -383,8 +385,8 @@ impl Mesh {
         cluster.clone_into(&mut self.clusters.own);
     }
 
-    /// Logs a message from another cluster. If the sender is a command, also tells it which cluster it has reached; a broker learns that
-    /// from the answer to its GREET.
+    /// Logs a message from another cluster. If the sender is a command, also tells it which cluster it has reached; a
+    /// broker learns that from the answer to its GREET.
     pub(super) fn compare_cluster(&mut self, shared: &mut Shared, from: Peer, message: &Message) {
         let cluster = match message {
             Message::Greet(greeting) => return self.compare_cluster_of_host(shared, greeting),
@@ -419,8 +421,8 @@ impl Mesh {
         shared.send(from, Message::News(news_for_listeners(shared)));
     }
 
-    /// Tells brokers and listeners immediately that a pool has appeared or disappeared here, because the host may be gone in a moment
-    /// (rule Q3).
+    /// Tells brokers and listeners immediately that a pool has appeared or disappeared here, because the host may be
+    /// gone in a moment (rule Q3).
     pub(super) fn announce(&mut self, shared: &mut Shared) {
         self.news_at = self.news_at.map(|_| shared.now);
         let mut news = None;
@@ -430,13 +432,14 @@ impl Mesh {
         }
     }
 
-    /// Returns the address of a process that sent a message through another broker, or `None` if the return path is invalid.
+    /// Returns the address of a process that sent a message through another broker, or `None` if the return path is
+    /// invalid.
     pub(super) fn sender_behind(&mut self, now: Moment, caller: Peer, path: &ReturnPath) -> Option<Peer> {
         Peer::behind(self.callers.record_message(now, caller).number, path)
     }
 
-    /// Returns the connection to use and the message to send, wrapped in RELAY if the recipient is behind another broker. Returns `None` if
-    /// that broker is no longer connected.
+    /// Returns the connection to use and the message to send, wrapped in RELAY if the recipient is behind another
+    /// broker. Returns `None` if that broker is no longer connected.
     pub(super) fn wrap_for_relay(&self, config: &Config, to: Peer, message: Message) -> Option<(Peer, Message)> {
         let Side::Behind(number) = to.side() else {
             return Some((to, message));
@@ -465,7 +468,8 @@ impl Mesh {
                 && link.unanswered_since.is_none()
                 && now.since(link.last_message_at) > config.interval * 3 / 2
             {
-                // The host's NEWS is overdue and this message needs an answer, so find out now whether the host is reachable.
+                // The host's NEWS is overdue and this message needs an answer, so find out now whether the host is
+                // reachable.
                 link.greet_at = now;
             }
             let path = from.to_path();
@@ -501,8 +505,8 @@ impl Mesh {
         };
         let mut served = Vec::new();
         match message {
-            // A GREET with a lower term is a stale message from the host's previous broker. However, a host that was unreachable may have
-            // rebooted with its clock set back, and terms are initialised from the time.
+            // A GREET with a lower term is a stale message from the host's previous broker. However, a host that was
+            // unreachable may have rebooted with its clock set back, and terms are initialised from the time.
             Message::Greet(greeting) if greeting.host == host && (greeting.term >= link.term() || !link.is_up) => {
                 let (term, incarnation) = (greeting.term, greeting.incarnation);
                 let before = link.greeting.replace(greeting.clone());
@@ -585,8 +589,8 @@ impl Mesh {
         self.send_news(shared);
     }
 
-    /// Sends NEWS if it is due or something has changed. This runs on every turn of the loop, so it must return quickly when there is
-    /// nothing to send, however many slots there are.
+    /// Sends NEWS if it is due or something has changed. This runs on every turn of the loop, so it must return quickly
+    /// when there is nothing to send, however many slots there are.
     fn send_news(&mut self, shared: &mut Shared) {
         let now = shared.now;
         let changes = shared.registry.changes() + shared.backlogs.changes();

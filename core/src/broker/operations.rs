@@ -1,7 +1,7 @@
 //! Operators' orders: reload, drain and resume (rule Q5).
 //!
-//! The broker stores nothing about a reload. The command repeats MANAGE, and each time the broker forwards it to the processes that have
-//! not reported its id. A reload therefore survives a change of broker.
+//! The broker stores nothing about a reload. The command repeats MANAGE, and each time the broker forwards it to the
+//! processes that have not reported its id. A reload therefore survives a change of broker.
 
 use super::listeners::Listeners;
 use super::members::Members;

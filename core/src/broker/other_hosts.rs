@@ -1,5 +1,5 @@
-//! The slots on other hosts: what each host's last NEWS said, and which hosts this broker has asked to report idle slots immediately
-//! (rule Q1).
+//! The slots on other hosts: what each host's last NEWS said, and which hosts this broker has asked to report idle
+//! slots immediately (rule Q1).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,8 +20,8 @@ pub(super) struct OtherHosts {
     wanted: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// Builds WANT for this host. `waiting` holds the first client's waiting time and [`Want::wakes_enough`], or is `None` if no client is
-/// waiting.
+/// Builds WANT for this host. `waiting` holds the first client's waiting time and [`Want::wakes_enough`], or is `None`
+/// if no client is waiting.
 fn want_message(host: &str, pool: &str, waiting: Option<(Duration, bool)>) -> Action {
     let want = Want {
         pool: pool.to_owned(),
@@ -100,7 +100,8 @@ impl OtherHosts {
         self.wanted.get(pool).is_some_and(|hosts| hosts.contains(host))
     }
 
-    /// Sends WANT to the hosts that serve this pool, unless they already received it in this interval. See [`want_message`] for `waiting`.
+    /// Sends WANT to the hosts that serve this pool, unless they already received it in this interval. See
+    /// [`want_message`] for `waiting`.
     pub(super) fn want(&mut self, now: Moment, pool: &str, waiting: (Duration, bool), out: &mut Vec<Action>) {
         let places = WANTED_HOSTS_MAX - self.wanted.get(pool).map_or(0, BTreeSet::len);
         if places == 0 {
@@ -110,7 +111,8 @@ impl OtherHosts {
             .serving(pool)
             .filter(|(host, news, _)| news.knows_want && !self.is_wanted(host, pool));
         let new: Vec<&String> = new.map(|(host, ..)| host).collect();
-        // The time serves as a random number, so that the choice of hosts differs between brokers and between intervals.
+        // The time serves as a random number, so that the choice of hosts differs between brokers and between
+        // intervals.
         let Some(first) = (now.as_micros() as usize).checked_rem(new.len()) else {
             return;
         };

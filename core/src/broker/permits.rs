@@ -1,5 +1,5 @@
-//! Tracks which listener may keep a backlog for each pool (rule O7). The broker does not know the callers in a backlog, so it recalls them
-//! before it gives a slot to anyone else.
+//! Tracks which listener may keep a backlog for each pool (rule O7). The broker does not know the callers in a backlog,
+//! so it recalls them before it gives a slot to anyone else.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,8 @@ struct Permit {
 pub(super) struct Permits(BTreeMap<String, Permit>);
 
 impl Permits {
-    /// Grants or renews a listener's permit. Returns false if the callers recalled under an earlier permit are still on their way.
+    /// Grants or renews a listener's permit. Returns false if the callers recalled under an earlier permit are still on
+    /// their way.
     pub(super) fn grant(&mut self, now: Moment, pool: &str, listener: (u64, Peer)) -> bool {
         let is_granted = !self.is_recalled(pool);
         if is_granted {
@@ -48,7 +49,8 @@ impl Permits {
         }
     }
 
-    /// Whether this pool's backlogged callers are on their way to the broker. They may have waited longest, so no slot is leased meanwhile.
+    /// Whether this pool's backlogged callers are on their way to the broker. They may have waited longest, so no slot
+    /// is leased meanwhile.
     pub(super) fn is_recalled(&self, pool: &str) -> bool {
         self.0.get(pool).is_some_and(|permit| permit.is_recalled)
     }

@@ -1,7 +1,7 @@
 //! The queue: OPENs that wait for a slot.
 //!
-//! The clients of each host and each guest form a line, and a pool's lines take turns, so a thousand requests from one host do not hold up
-//! a caller on another. Within a line, the client that has waited longest goes first.
+//! The clients of each host and each guest form a line, and a pool's lines take turns, so a thousand requests from one
+//! host do not hold up a caller on another. Within a line, the client that has waited longest goes first.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,8 +15,8 @@ use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{HitKey, Moment, Peer};
 
-/// A client with more than this many lines ahead of it receives only an estimate of its position. Every client asks once per interval, so
-/// computing exact positions would take too long.
+/// A client with more than this many lines ahead of it receives only an estimate of its position. Every client asks
+/// once per interval, so computing exact positions would take too long.
 const LINES_COUNTED_MAX: usize = 100;
 
 #[cfg(test)]
@@ -42,7 +42,8 @@ pub(super) struct PendingOpen {
     ticket: Ticket,
 }
 
-/// The sort key within a line: when the client started waiting, including at earlier brokers, and a number to break ties.
+/// The sort key within a line: when the client started waiting, including at earlier brokers, and a number to break
+/// ties.
 type Ticket = (Moment, i64);
 
 impl PendingOpen {
@@ -172,7 +173,8 @@ struct Lines {
 impl Lines {
     /// Modifies a line and updates its position. Adds the line if it is new, and removes it if it becomes empty.
     fn change<T>(&mut self, origin: &str, change: impl FnOnce(&mut Line) -> T) -> T {
-        // A new line starts in the current round. Otherwise its clients would take every slot until the line caught up with the others.
+        // A new line starts in the current round. Otherwise its clients would take every slot until the line caught up
+        // with the others.
         let round = self.order.first().map_or(0, |(round, ..)| *round);
         let mut line = self.all.remove(origin).unwrap_or_else(|| Line {
             round,
@@ -237,8 +239,8 @@ impl Queue {
         lines.is_some_and(|lines| lines.listeners.keys().eq([&listener]))
     }
 
-    /// Adds an OPEN behind the clients in its line that have waited longer. Set `had_turn` if the OPEN was sent to a slot that did not
-    /// accept it, so that the line does not lose its turn.
+    /// Adds an OPEN behind the clients in its line that have waited longer. Set `had_turn` if the OPEN was sent to a
+    /// slot that did not accept it, so that the line does not lose its turn.
     pub(super) fn enqueue(&mut self, mut pending: PendingOpen, had_turn: bool) {
         let lines = self.pools.entry(pending.open.pool.clone()).or_default();
         if pending.ticket.1 == 0 {
@@ -372,8 +374,8 @@ impl Queue {
         self.remove(key)
     }
 
-    /// The number of clients that will get a slot before this one. Behind more than [`LINES_COUNTED_MAX`] lines, this is an estimate that
-    /// tends to be too high.
+    /// The number of clients that will get a slot before this one. Behind more than [`LINES_COUNTED_MAX`] lines, this
+    /// is an estimate that tends to be too high.
     pub(super) fn ahead(&self, pending: &PendingOpen) -> u32 {
         let Some(lines) = self.pools.get(&pending.open.pool) else {
             return 0;

@@ -42,8 +42,8 @@ pub(super) struct Recovery {
 #[derive(Clone, Copy, Debug)]
 struct Unconfirmed {
     slot: SlotKey,
-    /// True if the worker's state file says that the slot is serving the Hit. False if an earlier broker leased the slot, but the OPEN may
-    /// not have arrived.
+    /// True if the worker's state file says that the slot is serving the Hit. False if an earlier broker leased the
+    /// slot, but the OPEN may not have arrived.
     was_served: bool,
 }
 
@@ -134,12 +134,14 @@ impl Recovery {
         !self.is_starting(now) || (self.is_complete && !serves())
     }
 
-    /// Whether an unknown Hit may have run before this broker started. `first_open_at` is when its client first sent OPEN.
+    /// Whether an unknown Hit may have run before this broker started. `first_open_at` is when its client first sent
+    /// OPEN.
     pub(super) fn may_have_missed_open(&self, first_open_at: Moment) -> bool {
         first_open_at < self.started_at && !self.is_complete
     }
 
-    /// Stores an OPEN until its Hit's slot has registered. The client keeps the place that it would have had in the queue.
+    /// Stores an OPEN until its Hit's slot has registered. The client keeps the place that it would have had in the
+    /// queue.
     pub(super) fn postpone(&mut self, pending: PendingOpen) {
         if let Some(before) = self.postponed.get_mut(&pending.open.hit) {
             *before = pending.with_ticket_of(before);

@@ -1,5 +1,5 @@
-//! The registered workers and their slots. A new Hit goes to the least busy worker of its pool. Every operation that an OPEN needs takes
-//! logarithmic time, because one broker serves thousands of slots.
+//! The registered workers and their slots. A new Hit goes to the least busy worker of its pool. Every operation that an
+//! OPEN needs takes logarithmic time, because one broker serves thousands of slots.
 
 mod demand;
 mod failing;
@@ -30,9 +30,9 @@ pub(super) const fn slots_of(worker: Member) -> RangeInclusive<SlotKey> {
     (worker, 0)..=(worker, u32::MAX)
 }
 
-/// The sort key that decides which worker gets the next Hit. Workers are compared first by whether they cannot start their program, then by
-/// their share of busy slots (in units of 1/65,536), and finally by when they last received a Hit, so that equally busy workers take turns.
-/// Workers whose servers could sleep come last, in a fixed order.
+/// The sort key that decides which worker gets the next Hit. Workers are compared first by whether they cannot start
+/// their program, then by their share of busy slots (in units of 1/65,536), and finally by when they last received a
+/// Hit, so that equally busy workers take turns. Workers whose servers could sleep come last, in a fixed order.
 type Load = (bool, u32, Moment);
 
 /// A pool on this host.
@@ -76,10 +76,11 @@ pub(super) struct Worker {
     /// Whether all of the worker's slots are idle and know that the host is drained.
     is_quiet: bool,
     pid: u32,
-    /// When each thread's event loop last ran, and whether its handler is hung. The control thread comes first. Empty if the worker's state
-    /// file cannot be read.
+    /// When each thread's event loop last ran, and whether its handler is hung. The control thread comes first. Empty
+    /// if the worker's state file cannot be read.
     loops: Vec<(Moment, bool)>,
-    /// Stalls are only measured from this moment, because this broker's own loop may have been stalled before it (rule A3).
+    /// Stalls are only measured from this moment, because this broker's own loop may have been stalled before it (rule
+    /// A3).
     watched_since: Moment,
     threads: BTreeMap<u32, Thread>,
     /// Number of slots that serve a Hit.
@@ -185,7 +186,8 @@ impl Worker {
         .map(u32::from)
     }
 
-    /// Whether the worker's slots accept leases. They do so even if the program cannot start, and then fail each request.
+    /// Whether the worker's slots accept leases. They do so even if the program cannot start, and then fail each
+    /// request.
     const fn takes_leases(&self) -> bool {
         matches!(self.server.0, ServerState::Working | ServerState::NoProgram)
     }
@@ -195,9 +197,9 @@ impl Worker {
         (self.server.0 == ServerState::Failed || self.lacks_program()) && self.busy == 0
     }
 
-    /// Whether the worker's last Hit on a drained host has ended. A worker from an older release does not report this. However, such a
-    /// worker started after the drain, so it has served no caller and makes no offers. Needed by: a drained host on which an older release
-    /// is installed again.
+    /// Whether the worker's last Hit on a drained host has ended. A worker from an older release does not report this.
+    /// However, such a worker started after the drain, so it has served no caller and makes no offers. Needed by: a
+    /// drained host on which an older release is installed again.
     pub(super) fn is_quiet(&self) -> bool {
         self.busy == 0 && self.control().is_some() && (self.is_quiet || self.layout.is_none())
     }
@@ -207,8 +209,8 @@ impl Worker {
         slot.hit.is_none() && !slot.is_draining && !self.is_draining
     }
 
-    /// Whether the slot would start a Hit immediately: the worker's server works, the worker is sending heartbeats, and neither the slot's
-    /// loop nor the control thread's is stalled.
+    /// Whether the slot would start a Hit immediately: the worker's server works, the worker is sending heartbeats, and
+    /// neither the slot's loop nor the control thread's is stalled.
     pub(super) fn is_responsive(&self, now: Moment, number: u32, silence_max: Duration) -> bool {
         self.takes_leases()
             && now.since(self.last_message_at) < silence_max
@@ -220,8 +222,8 @@ impl Worker {
         now.since(self.last_message_at) >= silence_max
     }
 
-    /// Whether a busy slot is hung (rule A2), meaning that an event loop has been stalled for the patience or that the handler is hung. A
-    /// long computation does not stall the slot's loop, because the handler is a separate process.
+    /// Whether a busy slot is hung (rule A2), meaning that an event loop has been stalled for the patience or that the
+    /// handler is hung. A long computation does not stall the slot's loop, because the handler is a separate process.
     fn is_hung(&self, now: Moment, number: u32, patience: Duration) -> bool {
         if is_off(Rule::A2) {
             return now.since(self.last_message_at) >= patience;
@@ -247,8 +249,8 @@ impl Worker {
         (self.lacks_program(), share as u32, self.leased_at)
     }
 
-    /// Takes the slot that has been idle longest, unless [another is readier](Self::put_readiest_first). Returns `None` if no slot would
-    /// start a Hit immediately. Slots with a stalled loop move to the end of the list.
+    /// Takes the slot that has been idle longest, unless [another is readier](Self::put_readiest_first). Returns `None`
+    /// if no slot would start a Hit immediately. Slots with a stalled loop move to the end of the list.
     fn take_idle(&mut self, now: Moment, silence_max: Duration) -> Option<u32> {
         if self.reuses_programs {
             self.put_readiest_first(now, silence_max);
@@ -289,9 +291,9 @@ impl Worker {
 
     /// Moves the best slot for a new Hit to the front of the idle list.
     ///
-    /// That is the ready slot that became idle last, so that a quiet pool lets its other programs expire. A slot without a program
-    /// comes before one whose program is still starting, because that start may be stuck. A slot that is resetting comes last. Visiting
-    /// every slot costs far less than a program's start.
+    /// That is the ready slot that became idle last, so that a quiet pool lets its other programs expire. A slot
+    /// without a program comes before one whose program is still starting, because that start may be stuck. A slot that
+    /// is resetting comes last. Visiting every slot costs far less than a program's start.
     fn put_readiest_first(&mut self, now: Moment, silence_max: Duration) {
         let has = |readiness: Readiness, number: u32| {
             let slot = self.threads.get(&number);
@@ -347,8 +349,8 @@ impl Registry {
         self.workers().filter(|(id, _)| !self.private.contains_key(id))
     }
 
-    /// Takes a pool that has appeared or disappeared, or has lost or regained its program or its last healthy worker. Each is returned
-    /// once.
+    /// Takes a pool that has appeared or disappeared, or has lost or regained its program or its last healthy worker.
+    /// Each is returned once.
     pub(super) fn take_turned(&mut self) -> Option<String> {
         self.turned.pop_first()
     }
@@ -468,8 +470,8 @@ impl Registry {
         }
     }
 
-    /// Records when each of a worker's event loops last ran, and whether the corresponding handler is hung. The control thread comes first,
-    /// followed by the slots.
+    /// Records when each of a worker's event loops last ran, and whether the corresponding handler is hung. The control
+    /// thread comes first, followed by the slots.
     pub(super) fn set_loops(&mut self, id: Member, loops: Vec<(Moment, bool)>) {
         self.change(id, |worker| worker.loops = loops);
     }
@@ -604,8 +606,8 @@ impl Registry {
         Some(self.worker(key.0)?.pool.clone())
     }
 
-    /// Takes an idle slot from the pool's least busy worker, skipping workers that would not start a Hit immediately. A worker that cannot
-    /// start its program is chosen only if the pool [has no other](Self::lacks_program).
+    /// Takes an idle slot from the pool's least busy worker, skipping workers that would not start a Hit immediately. A
+    /// worker that cannot start its program is chosen only if the pool [has no other](Self::lacks_program).
     pub(super) fn take_idle(
         &mut self,
         now: Moment,

@@ -96,8 +96,8 @@ impl Report<'_> {
         }
     }
 
-    /// The number of clients waiting here or in listeners, for up to `max` pools that the asker may see. Clients can invent names, so pools
-    /// with workers come first.
+    /// The number of clients waiting here or in listeners, for up to `max` pools that the asker may see. Clients can
+    /// invent names, so pools with workers come first.
     fn queues(&self, max: usize) -> Vec<PoolQueue> {
         let Shared { registry, backlogs, .. } = self.shared;
         let mut lengths = BTreeMap::<(bool, String), u32>::new();

@@ -66,9 +66,11 @@ pub enum Action {
     Unwatch(Member),
     /// Write this lease into the state file, before the next actions (rule L16).
     Record(LeaseRecord),
-    /// Store or clear the drain for the next broker, then call [`Machine::on_drain_stored`](super::Machine::on_drain_stored).
+    /// Store or clear the drain for the next broker, then call
+    /// [`Machine::on_drain_stored`](super::Machine::on_drain_stored).
     StoreDrain(Peer, Manage),
-    /// Reread the layout, then call [`Machine::set_layout_state`](super::Machine::set_layout_state). The order may be a repeat.
+    /// Reread the layout, then call [`Machine::set_layout_state`](super::Machine::set_layout_state). The order may be a
+    /// repeat.
     Reload(Manage),
 }
 
@@ -142,7 +144,8 @@ impl Shared {
         }
     }
 
-    /// Whether a client that may use any host should be sent to another one. The choice is random, weighted by idle slots.
+    /// Whether a client that may use any host should be sent to another one. The choice is random, weighted by idle
+    /// slots.
     pub(super) fn prefers_other_host(&self, open: &Open) -> bool {
         let (slots, busy) = self.count_for(open);
         let here = u64::from(slots - busy);
@@ -150,8 +153,8 @@ impl Shared {
         others > 0 && open.hit.choose(SPREAD_TURN, here + others) >= here
     }
 
-    /// Whether this host leaves a pool to other hosts because no worker will remain here (rule Q3), none can start its program (rule Q4),
-    /// or the host is drained (rule Q5).
+    /// Whether this host leaves a pool to other hosts because no worker will remain here (rule Q3), none can start its
+    /// program (rule Q4), or the host is drained (rule Q5).
     pub(super) fn leaves_to_others(&self, pool: &str) -> bool {
         if !self.registry.stays(pool) || self.is_drained(pool) {
             return self.other_hosts.serve(pool);
@@ -165,7 +168,8 @@ impl Shared {
         self.drain.is_some() && !self.registry.is_private(pool) && !is_off(Rule::Q5)
     }
 
-    /// Whether this broker started so recently that NEWS from other hosts and heartbeats from listeners may not have arrived yet.
+    /// Whether this broker started so recently that NEWS from other hosts and heartbeats from listeners may not have
+    /// arrived yet.
     pub(super) fn is_new(&self) -> bool {
         self.now.since(self.started_at) < self.config.interval
     }
@@ -214,7 +218,8 @@ impl Shared {
         self.registry.reserve(self.now, pool, self.config.silence_max())
     }
 
-    /// Builds REGISTERED for a worker or slot that knows this broker. Set `is_private` if its pool serves only this host.
+    /// Builds REGISTERED for a worker or slot that knows this broker. Set `is_private` if its pool serves only this
+    /// host.
     pub(super) fn registered(&self, is_private: bool) -> Registered {
         Registered {
             term: self.config.term,
@@ -285,8 +290,8 @@ impl Shared {
         });
     }
 
-    /// Sends each worker a `copy` of an issuer's message that lists only this worker. Missing workers are skipped: CHECK tells the issuer
-    /// what happened to them.
+    /// Sends each worker a `copy` of an issuer's message that lists only this worker. Missing workers are skipped:
+    /// CHECK tells the issuer what happened to them.
     fn forward_to_workers(
         &mut self,
         from: Peer,

@@ -1,9 +1,10 @@
 //! Keeps Hits away from failing workers while a healthy slot is free, or may be soon (rule Q6).
 //!
-//! NEWS is too old to prove that the other hosts are full, and it omits their sleeping servers. So the broker *holds* a client in the
-//! queue, where WANT and ROOM find it a healthy slot. If none turns up, the client gets the failing one.
+//! NEWS is too old to prove that the other hosts are full, and it omits their sleeping servers. So the broker *holds* a
+//! client in the queue, where WANT and ROOM find it a healthy slot. If none turns up, the client gets the failing one.
 //!
-//! A hold lasts an interval even if NEWS reports no idle slot, because with `--max-hits` a free slot is often between two servers.
+//! A hold lasts an interval even if NEWS reports no idle slot, because with `--max-hits` a free slot is often between
+//! two servers.
 
 use std::time::Duration;
 
@@ -100,8 +101,8 @@ impl Shared {
             .has_healthy_sleeper(self.now, pool, self.config.silence_max())
     }
 
-    /// Takes an idle slot that any client may use. A failing worker that is due its next test Hit comes first, followed by
-    /// healthy workers.
+    /// Takes an idle slot that any client may use. A failing worker that is due its next test Hit comes first, followed
+    /// by healthy workers.
     pub(super) fn take_unrestricted(&mut self, pool: &str) -> Option<SlotKey> {
         if !self.registry.has_failing(pool) {
             return self.take_idle(pool, Among::All);

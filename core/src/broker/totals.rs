@@ -1,4 +1,5 @@
-//! Per-pool counters for events that workers cannot observe: clients turned away, waits in the queue, and Hits lost when their worker died.
+//! Per-pool counters for events that workers cannot observe: clients turned away, waits in the queue, and Hits lost
+//! when their worker died.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,8 +11,8 @@ use crate::protocol::message::PoolTotals;
 #[derive(Clone, Default)]
 pub(super) struct Totals(BTreeMap<String, PoolTotals>);
 
-/// The exhaustive search in the tests tells a host's states apart by their debug output. No decision depends on the totals, so they are
-/// omitted.
+/// The exhaustive search in the tests tells a host's states apart by their debug output. No decision depends on the
+/// totals, so they are omitted.
 impl fmt::Debug for Totals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Totals").finish_non_exhaustive()
@@ -65,8 +66,8 @@ impl Totals {
         self.0.values()
     }
 
-    /// A pool's totals, or the combined entry for all pools beyond the limit. Clients can invent names, so pools without slots may use only
-    /// half of the entries.
+    /// A pool's totals, or the combined entry for all pools beyond the limit. Clients can invent names, so pools
+    /// without slots may use only half of the entries.
     fn of(&mut self, pool: &str, is_served: bool) -> &mut PoolTotals {
         let places = if is_served {
             POOLS_COUNTED_MAX - 1

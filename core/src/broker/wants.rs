@@ -1,10 +1,10 @@
-//! The brokers whose clients are waiting for a pool on this host. Each idle slot is immediately promised to one of them, with ROOM
-//! (rule Q1).
+//! The brokers whose clients are waiting for a pool on this host. Each idle slot is immediately promised to one of
+//! them, with ROOM (rule Q1).
 //!
 //! A promise reserves nothing. It only keeps the broker from naming the slot twice while a client is on its way.
 //!
-//! A full host has no idle slots. If the clients of another host *lag* far behind its own, it invites them into its queue instead, one at a
-//! time, where the hosts take turns (rule Q2).
+//! A full host has no idle slots. If the clients of another host *lag* far behind its own, it invites them into its
+//! queue instead, one at a time, where the hosts take turns (rule Q2).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -17,8 +17,8 @@ use crate::protocol::message::Message;
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Moment, Peer};
 
-/// The maximum number of sleeping servers' slots that are promised at a time. Workers report their own counts, and each promise takes
-/// memory.
+/// The maximum number of sleeping servers' slots that are promised at a time. Workers report their own counts, and each
+/// promise takes memory.
 const PROMISED_SLEEPERS_MAX: usize = 1024;
 
 /// The connection of a broker, and when the entry expires.
@@ -87,15 +87,16 @@ impl Wants {
         waking.retain(|one| is_known(one) && (*one != from || want.wakes_enough));
     }
 
-    /// Consumes a promise when a client asks for this pool. Either this is the expected client, or it takes the slot that was promised.
+    /// Consumes a promise when a client asks for this pool. Either this is the expected client, or it takes the slot
+    /// that was promised.
     pub(super) fn on_client(&mut self, pool: &str) {
         if let Some(wanted) = self.0.get_mut(pool) {
             wanted.promises.pop_front();
         }
     }
 
-    /// Divides a pool's unpromised idle slots among the brokers that want them. The slots of sleeping servers go to the first broker that
-    /// cannot wake enough of its own, and those of failing workers to the overdue broker.
+    /// Divides a pool's unpromised idle slots among the brokers that want them. The slots of sleeping servers go to the
+    /// first broker that cannot wake enough of its own, and those of failing workers to the overdue broker.
     pub(super) fn promise(&mut self, shared: &mut Shared, pool: &str) {
         if is_off(Rule::UntoldRoom) {
             return;

@@ -1,4 +1,5 @@
-//! Tracks whether a Hit can still move to another server. This is possible until a server has received any part of the Hit (rule O3). Pure.
+//! Tracks whether a Hit can still move to another server. This is possible until a server has received any part of the
+//! Hit (rule O3). Pure.
 
 use std::time::Duration;
 
@@ -7,18 +8,19 @@ use bytes::Bytes;
 use crate::frame;
 use crate::protocol::Moment;
 
-/// How long a Hit waits for another server if its own exits before receiving anything. Some servers need a minute to start.
+/// How long a Hit waits for another server if its own exits before receiving anything. Some servers need a minute to
+/// start.
 const SEARCH_MAX: Duration = Duration::from_secs(60);
 
 /// The pause between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// A socket buffers fewer bytes than this if the server reads nothing. So if the socket accepted more, the server has read part of the
-/// request.
+/// A socket buffers fewer bytes than this if the server reads nothing. So if the socket accepted more, the server has
+/// read part of the request.
 const UNREAD_BYTES_MAX: usize = 256 * 1024;
 
-/// The kernel delivers a frame of this size in one piece, and servers must not run an incomplete request (docs/sockets.md). So if a server
-/// dies with some of the frame unread, no part of the request ran.
+/// The kernel delivers a frame of this size in one piece, and servers must not run an incomplete request
+/// (docs/sockets.md). So if a server dies with some of the frame unread, no part of the request ran.
 const WHOLE_BYTES_MAX: usize = 16 * 1024;
 
 /// The time of the next attempt, and the deadline for giving up.
@@ -101,7 +103,8 @@ impl FirstRequest {
         self.sent_bytes() <= WHOLE_BYTES_MAX && frame::is_one_request(&self.sent().concat())
     }
 
-    /// Decides the next step after the server exited without receiving anything. `is_last` returns true if no other server will work.
+    /// Decides the next step after the server exited without receiving anything. `is_last` returns true if no other
+    /// server will work.
     pub fn search(&mut self, now: Moment, is_last: impl FnOnce() -> bool) -> Search {
         if let Self::Buffered(sent) = self {
             let sent = std::mem::take(sent);

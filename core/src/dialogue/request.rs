@@ -33,8 +33,8 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// Called after the server exited. Returns whether the client should still send the rest, since only a complete request can be
-    /// replayed.
+    /// Called after the server exited. Returns whether the client should still send the rest, since only a complete
+    /// request can be replayed.
     fn awaits_rest(&mut self, now: Moment) -> bool {
         if self.is_complete || self.cancel != Cancel::No || self.recording_room == 0 {
             return false;
@@ -97,8 +97,8 @@ impl Dialogue {
         }
     }
 
-    /// Sends a postponed cancellation once the request is complete. If the caller takes the whole grace period to send the rest, this cuts
-    /// the request short, and only then does the server's own time begin.
+    /// Sends a postponed cancellation once the request is complete. If the caller takes the whole grace period to send
+    /// the rest, this cuts the request short, and only then does the server's own time begin.
     fn cancel_if_due(&mut self, now: Moment, request: &mut Request, line: &mut impl Line) {
         let has_kept_up = self.late.is_none() && line.unwritten() == 0;
         let is_caller_late = has_kept_up && self.give_up_at.is_some_and(|at| at <= now);
@@ -110,7 +110,8 @@ impl Dialogue {
         }
     }
 
-    /// When to kill the server because of this request. This overrides the grace period, unless the worker is exiting immediately.
+    /// When to kill the server because of this request. This overrides the grace period, unless the worker is exiting
+    /// immediately.
     pub(super) fn kill_at(&self, request: &Request) -> Option<Moment> {
         if self.is_cut_off { None } else { request.kill_at }
     }
@@ -193,7 +194,8 @@ impl Dialogue {
         }
     }
 
-    /// Handles a line that the server closed. Returns the end of the request, unless the Hit is waiting for another server.
+    /// Handles a line that the server closed. Returns the end of the request, unless the Hit is waiting for another
+    /// server.
     fn on_closed(&self, now: Moment, request: &mut Request, line: &mut impl Line) -> Option<End> {
         if line.has_run_nothing() {
             if request.cancel != Cancel::Sent && line.find_other_server(now, request.is_complete) {

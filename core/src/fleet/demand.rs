@@ -1,4 +1,5 @@
-//! Lets positions sleep and wake (`--min-processes`). A sleeping position has no server that takes Hits, and starts none. Pure.
+//! Lets positions sleep and wake (`--min-processes`). A sleeping position has no server that takes Hits, and starts
+//! none. Pure.
 //!
 //! | a position | when |
 //! |---|---|
@@ -6,12 +7,12 @@
 //! | falls asleep | it has had no Hit for `--shrink-after`, and the minimum of other positions works |
 //! | stops trying to start | another position falls asleep; or it has failed for [`FAILING_MAX`], and the minimum of others works |
 //!
-//! Two situations suspend these rules. While a position is failing to start, no other wakes, because it would probably fail too. While old
-//! servers run beside a new version on trial, no position wakes; and if that version cannot start or has failed a Hit, none falls asleep
-//! either, because any later start would run the new program.
+//! Two situations suspend these rules. While a position is failing to start, no other wakes, because it would probably
+//! fail too. While old servers run beside a new version on trial, no position wakes; and if that version cannot start
+//! or has failed a Hit, none falls asleep either, because any later start would run the new program.
 //!
-//! If the old version has a template, its positions sleep and wake as usual. The server on trial then falls asleep last and wakes first, so
-//! that it gets its Hit even in a quiet pool.
+//! If the old version has a template, its positions sleep and wake as usual. The server on trial then falls asleep last
+//! and wakes first, so that it gets its Hit even in a quiet pool.
 
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ use crate::protocol::message::Demand;
 /// A newly woken server stays awake at least this long, so that the Hit it was woken for can reach it.
 pub(super) const FIRST_HIT_WITHIN: Duration = Duration::from_secs(1);
 
-/// A position that cannot start stops trying after this time, or after `--shrink-after` if that is longer. It wakes again on demand.
+/// A position that cannot start stops trying after this time, or after `--shrink-after` if that is longer. It wakes
+/// again on demand.
 pub(super) const FAILING_MAX: Duration = Duration::from_secs(60);
 
 /// The minimum time between checks for idle positions, unless a deadline requires one sooner.
@@ -81,8 +83,8 @@ impl Fleet {
         self.orders.look_at = shrinks.then_some(now);
     }
 
-    /// Called just before a server is marked as working. If it is the first server of a new version and the pool is asleep, it takes the
-    /// next Hit without resting first. Otherwise that Hit would wake the old version.
+    /// Called just before a server is marked as working. If it is the first server of a new version and the pool is
+    /// asleep, it takes the next Hit without resting first. Otherwise that Hit would wake the old version.
     pub(super) fn offer_to_sleeping_pool(&mut self, id: ServerId) {
         let is_first = self.has_fallback(id) && self.canary.is_starting(id) && !self.latest.has_worked;
         self.canary.is_waking |= is_first && self.positions.iter().all(Position::is_asleep);
@@ -111,9 +113,9 @@ impl Fleet {
         true
     }
 
-    /// Handles the total number of wakes that the broker has ordered since the worker started. `None` means that the broker never orders
-    /// any, so all positions must stay awake. A repeated order changes nothing. If an order cannot be followed, the broker finds out from
-    /// the next [`demand`](Self::demand).
+    /// Handles the total number of wakes that the broker has ordered since the worker started. `None` means that the
+    /// broker never orders any, so all positions must stay awake. A repeated order changes nothing. If an order cannot
+    /// be followed, the broker finds out from the next [`demand`](Self::demand).
     pub fn on_wakes(&mut self, now: Moment, wakes: Option<u32>, out: &mut Vec<Action>) {
         self.orders.is_broker_old = wakes.is_none();
         let new = wakes.map_or(0, |wakes| wakes.saturating_sub(self.orders.wakes));
@@ -125,8 +127,8 @@ impl Fleet {
         }
     }
 
-    /// Wakes a position for a Hit whose server disappeared before the Hit began. No broker would order this, because the Hit is waiting in
-    /// its slot rather than in a queue.
+    /// Wakes a position for a Hit whose server disappeared before the Hit began. No broker would order this, because
+    /// the Hit is waiting in its slot rather than in a queue.
     pub fn wake_if_all_sleep(&mut self, now: Moment, out: &mut Vec<Action>) {
         if self.positions.iter().all(|position| position.is_asleep) {
             self.wake(now, out);

@@ -1,4 +1,5 @@
-//! One position in a fleet: its current server, that server's successor, and old servers that are finishing their Hits. Pure.
+//! One position in a fleet: its current server, that server's successor, and old servers that are finishing their Hits.
+//! Pure.
 //!
 //! Each [`Event`] leads to some *steps*. This table says what a step does to a server. *Actions* are for the caller.
 //!
@@ -12,20 +13,25 @@
 //! | `Finishing` its last Hits | *stop* → `Stopping` | | | | | removed | | *stop* → `Stopping` |
 //! | `Stopping`, was asked to exit | *kill* | | | | | removed | | |
 //!
-//! `Overdue` *aborts* any running server, which moves to `Stopping`. `WornOut` is like `Replaced`, but without a time limit.
+//! `Overdue` *aborts* any running server, which moves to `Stopping`. `WornOut` is like `Replaced`, but without a time
+//! limit.
 //!
 //! Seven rules connect the servers:
 //!
 //! 1. SIGHUP, `--max-hits`, `--max-memory` and a hang each add a server, which replaces any that are not serving yet.
-//! 2. Once the new server is serving, it replaces all older ones. Until then, the old server receives new Hits unless it hangs.
-//! 3. After a hang, the new server must prove itself with one reply. Until then it receives one Hit per grace period, because only a reply
-//!    shows that a server is not hung, and some replies take hours. A new version must pass its [`Trial`].
+//! 2. Once the new server is serving, it replaces all older ones. Until then, the old server receives new Hits unless
+//!    it hangs.
+//! 3. After a hang, the new server must prove itself with one reply. Until then it receives one Hit per grace period,
+//!    because only a reply shows that a server is not hung, and some replies take hours. A new version must pass its
+//!    [`Trial`].
 //! 4. With `--stop-first`, a new server replaces all older ones immediately, and starts once they have exited.
 //! 5. A server has a place for each slot. If a Hit is over and the server has not ended it, the Hit keeps its place.
-//! 6. A process that [belongs to its Hit](Policy::belongs_to_hit) receives no Hits once it is worn out, and a request that crashes it
-//!    causes no pause. Its successor therefore starts early and rests as a *spare*, for at most the grace period. With `--stop-first`, the
-//!    positions' first processes are staggered instead: each receives a different share of the usual number of Hits.
-//! 7. A [restart](super::Fleet::restart) replaces all servers before the new one starts, so no Hit gets the old version.
+//! 6. A process that [belongs to its Hit](Policy::belongs_to_hit) receives no Hits once it is worn out, and a request
+//!    that crashes it causes no pause. Its successor therefore starts early and rests as a *spare*, for at most the
+//!    grace period. With `--stop-first`, the positions' first processes are staggered instead: each receives a
+//!    different share of the usual number of Hits.
+//! 7. A [restart](super::Fleet::restart) replaces all servers before the new one starts, so no Hit gets the old
+//!    version.
 
 mod sleep;
 mod version;
@@ -39,8 +45,9 @@ use super::{Action, Event, Policy, ServerId, Summary};
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
 
-/// A server that exits after serving for this long, or after replying to this many Hits, restarts immediately. A server that crashes on
-/// every other Hit does not meet these limits and has to wait. A new version must also survive this long before it receives its first Hit.
+/// A server that exits after serving for this long, or after replying to this many Hits, restarts immediately. A server
+/// that crashes on every other Hit does not meet these limits and has to wait. A new version must also survive this
+/// long before it receives its first Hit.
 const STEADY_AFTER: Duration = Duration::from_secs(1);
 pub(super) const STEADY_REPLIES: u32 = 10;
 
@@ -143,7 +150,8 @@ pub struct Position {
     newest: ServerId,
     /// The difference between the ids of a server and its successor.
     stride: u64,
-    /// The newest server that has taken over all new Hits or passed its trial. In a sleeping position, the newest server counts as such.
+    /// The newest server that has taken over all new Hits or passed its trial. In a sleeping position, the newest
+    /// server counts as such.
     served: Option<ServerId>,
     /// The trial, which applies to the given server and all newer ones.
     trial: Option<(ServerId, Trial)>,
@@ -163,7 +171,8 @@ pub struct Position {
     /// How long the last start took, and the interval between Hits.
     start_time: Duration,
     pace: Option<Duration>,
-    /// See `demand.rs`. A position is waking until its first server takes Hits, and does not fall asleep before `awake_until`.
+    /// See `demand.rs`. A position is waking until its first server takes Hits, and does not fall asleep before
+    /// `awake_until`.
     pub(super) is_asleep: bool,
     pub(super) is_waking: bool,
     pub(super) awake_until: Moment,
@@ -286,7 +295,8 @@ impl Position {
         })
     }
 
-    /// Adds a successor after the pause for this number of `failures`, unless one exists already. Returns whether it added one.
+    /// Adds a successor after the pause for this number of `failures`, unless one exists already. Returns whether it
+    /// added one.
     fn replace(&mut self, now: Moment, id: ServerId, failures: u32, out: &mut Vec<Action>) -> bool {
         let is_new = self.is_wanted && id == self.newest;
         if is_new {
@@ -396,7 +406,8 @@ impl Position {
         }
     }
 
-    /// Returns the state in which a failed server waits for its restart. `was_steady` means that it had worked for some time.
+    /// Returns the state in which a failed server waits for its restart. `was_steady` means that it had worked for some
+    /// time.
     fn waiting(&mut self, now: Moment, was_steady: bool) -> State {
         self.failures = if was_steady { 0 } else { self.failures + 1 };
         let start_at = now + self.pause();
@@ -436,7 +447,8 @@ impl Position {
         server.is_copy = self.policy.preload.is_some();
     }
 
-    /// Stops providing servers for new Hits. Running Hits finish, and Hits that are waiting for a starting server still get it.
+    /// Stops providing servers for new Hits. Running Hits finish, and Hits that are waiting for a starting server still
+    /// get it.
     pub(super) fn drain(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.is_wanted = false;
         for id in self.ids(|_, state| !matches!(state, State::Serving { .. })) {
@@ -570,8 +582,8 @@ impl Position {
         newest_first.find(|(_, server)| server.takes_hits()).map(|(id, _)| *id)
     }
 
-    /// The current server, if it has room for the Hit, together with a rank (lower is better). If the Hit is moving, `left` is the server
-    /// that it is moving away from. In the rank, `order` takes precedence over load.
+    /// The current server, if it has room for the Hit, together with a rank (lower is better). If the Hit is moving,
+    /// `left` is the server that it is moving away from. In the rank, `order` takes precedence over load.
     pub(super) fn vacant(&self, left: Option<ServerId>, order: usize) -> Option<(impl Ord + use<>, ServerId)> {
         let id = self.current()?;
         let server = self.servers.get(&id)?;
@@ -593,8 +605,8 @@ impl Position {
         })
     }
 
-    /// Whether the next process is dedicated to one Hit and runs a program that has already worked here and has neither failed nor changed
-    /// since.
+    /// Whether the next process is dedicated to one Hit and runs a program that has already worked here and has neither
+    /// failed nor changed since.
     pub const fn is_trusted(&self) -> bool {
         self.policy.belongs_to_hit && self.served.is_some() && self.is_sure() && self.failures == 0
     }

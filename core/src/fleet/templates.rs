@@ -1,6 +1,7 @@
 //! Decides when the templates of `--preload` load, fork and end. Pure.
 //!
-//! While a template *loads*, it is the process of the first server that needs it, so it fails and hangs like any other start. Afterwards:
+//! While a template *loads*, it is the process of the first server that needs it, so it fails and hangs like any other
+//! start. Afterwards:
 //!
 //! | state | it makes a copy | no server needs it | it breaks or hangs | it exits |
 //! |---|---|---|---|---|
@@ -9,8 +10,8 @@
 //! | `Ending` | | | after [`EXIT_MAX`]: *kill* → `Killed` | removed |
 //! | `Killed` | | | | removed |
 //!
-//! Only the latest version loads a template, because the files of older versions are gone. With `--stop-first`, all other templates end
-//! before that.
+//! Only the latest version loads a template, because the files of older versions are gone. With `--stop-first`, all
+//! other templates end before that.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +25,8 @@ const ORDERS_MAX: usize = 4;
 /// How long the exit handlers of a template may take.
 const EXIT_MAX: Duration = Duration::from_secs(2);
 
-/// The timeout for a copy is counted in this many steps, so that suspending the worker itself uses up only one step, however long it lasts.
+/// The timeout for a copy is counted in this many steps, so that suspending the worker itself uses up only one step,
+/// however long it lasts.
 const PATIENCE_STEPS: u32 = 8;
 
 /// Identifies a template that has loaded its code.
@@ -58,7 +60,8 @@ pub enum TemplateAction {
 pub struct Loss {
     /// Whether the next server will load a new template. If not, this version cannot start any more servers.
     pub is_replaceable: bool,
-    /// The servers whose start must be reported as failed, so that a program whose templates never fork does not restart without a pause.
+    /// The servers whose start must be reported as failed, so that a program whose templates never fork does not
+    /// restart without a pause.
     pub failed: Vec<ServerId>,
 }
 
@@ -181,7 +184,8 @@ impl Templates {
             return;
         }
         if stops_first && !self.loaded.is_empty() {
-            // Servers in other positions are waiting for this one, so end their template without waiting for them to exit.
+            // Servers in other positions are waiting for this one, so end their template without waiting for them to
+            // exit.
             for (id, template) in self.loaded.iter_mut().filter(|(_, template)| template.is_usable()) {
                 template.kill(*id, out);
             }
@@ -198,8 +202,8 @@ impl Fleet {
         self.templates.usable(self.position(id).copy_of(id)?)
     }
 
-    /// Turns this server's process into the returned template, now that it has loaded its code. If the process cannot be forked safely, it
-    /// is stopped, and the server's start must be reported as failed.
+    /// Turns this server's process into the returned template, now that it has loaded its code. If the process cannot
+    /// be forked safely, it is stopped, and the server's start must be reported as failed.
     pub fn on_loaded(&mut self, now: Moment, id: ServerId, is_fit: bool, out: &mut Vec<Action>) -> TemplateId {
         let templates = &mut self.templates;
         templates.newest.0 += 1;

@@ -9,8 +9,8 @@
 //! | a Hit ends while the server is waiting for its caller | the Hit does not count, and the next one follows at once unless an earlier one failed |
 //! | no older server is left | it receives all Hits. Failed and lost ones are still reported as trouble |
 //!
-//! After a refusal or a failed start, `--max-hits` retires no old server until a version has passed its trial, unless the old template can
-//! replace that server.
+//! After a refusal or a failed start, `--max-hits` retires no old server until a version has passed its trial, unless
+//! the old template can replace that server.
 
 use super::{Event, Policy};
 use crate::protocol::Moment;
@@ -19,8 +19,8 @@ use crate::text::human::count;
 /// A version is refused once it has lost this many Hits without serving any.
 pub(super) const LOST_MAX: u32 = 3;
 
-/// Once a version receives all Hits, the counts in its trouble message are capped at this value, because every change to the text is logged
-/// and sent to the broker.
+/// Once a version receives all Hits, the counts in its trouble message are capped at this value, because every change
+/// to the text is logged and sent to the broker.
 const COUNTED_MAX: u32 = 10;
 
 /// What is left of the old version.
@@ -93,12 +93,14 @@ impl Trial {
         self.old != Old::Gone && (self.follows_refusal || self.is_refused())
     }
 
-    /// Whether the old servers must be kept: they cannot be restarted, and the new version has failed or an earlier one was refused.
+    /// Whether the old servers must be kept: they cannot be restarted, and the new version has failed or an earlier one
+    /// was refused.
     pub(super) fn needs_old_servers(self) -> bool {
         self.old == Old::Servers && (self.follows_refusal || !self.is_spotless())
     }
 
-    /// Whether the old servers may exceed `--max-hits`. A limit of 1 always applies, because it promises a fresh process for each Hit.
+    /// Whether the old servers may exceed `--max-hits`. A limit of 1 always applies, because it promises a fresh
+    /// process for each Hit.
     pub(super) fn suspends_max_hits(self, policy: Policy) -> bool {
         self.old == Old::Servers && (self.has_refusal() || self.follows_failed_start) && policy.max_hits > Some(1)
     }
@@ -121,7 +123,8 @@ impl Trial {
             }
             Event::Released => {
                 self.open = self.open.saturating_sub(1);
-                // A request is known to have failed only if there are more replies than open Hits, because an open Hit can still succeed.
+                // A request is known to have failed only if there are more replies than open Hits, because an open Hit
+                // can still succeed.
                 if self.replied > self.open {
                     self.replied = self.open;
                     self.failed = self.failed.saturating_add(1);

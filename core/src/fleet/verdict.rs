@@ -45,7 +45,8 @@ impl Fleet {
         }
     }
 
-    /// The verdict as `zhit reload` sees it. That command waits while the outcome is pending, and fails if it remains pending.
+    /// The verdict as `zhit reload` sees it. That command waits while the outcome is pending, and fails if it remains
+    /// pending.
     pub fn renewal(&self) -> Outcome {
         match self.standing() {
             Standing::Starting | Standing::Losing => Outcome::Pending,
@@ -62,7 +63,8 @@ impl Fleet {
             && self.renewed_positions().all(|position| position.untried().is_none())
     }
 
-    /// Whether a refused version was the only one left, and no Hit has succeeded since. Other workers should then get the Hits.
+    /// Whether a refused version was the only one left, and no Hit has succeeded since. Other workers should then get
+    /// the Hits.
     pub const fn is_failing(&self) -> bool {
         self.is_failing
     }

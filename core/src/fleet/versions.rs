@@ -6,8 +6,9 @@
 //! | any other reload, or one with `--stop-first` | the first position | has only its running servers: a start would load the new files |
 //! | an edit ([`Fleet::restart`]) | all positions, without a trial | gets no more Hits |
 //!
-//! When a version passes its trial in the canary, the canary and the first position swap places. In both kinds of reload, the other
-//! positions then follow one by one. If the fallback loses its template, the trial continues as in the second row.
+//! When a version passes its trial in the canary, the canary and the first position swap places. In both kinds of
+//! reload, the other positions then follow one by one. If the fallback loses its template, the trial continues as in
+//! the second row.
 
 use super::trial::{Old, Trial};
 use super::{Action, Fleet, Policy, Position, ServerId};
@@ -63,8 +64,8 @@ impl Fleet {
         self.go_on_renewing(now, out);
     }
 
-    /// Replaces all servers without a trial. The old ones get no Hit from now on, and the new ones start at `start_at`. If one of
-    /// them fails before it has worked, the fleet [gives up](Self::has_given_up).
+    /// Replaces all servers without a trial. The old ones get no Hit from now on, and the new ones start at `start_at`.
+    /// If one of them fails before it has worked, the fleet [gives up](Self::has_given_up).
     pub fn restart(&mut self, now: Moment, policy: Policy, start_at: Moment, out: &mut Vec<Action>) {
         self.fallback = None;
         self.trial = None;
@@ -101,8 +102,8 @@ impl Fleet {
         (has_template && !policy.stops_first).then_some(version)
     }
 
-    /// If the latest version becomes the fallback, renews the positions that still await their turn. Otherwise they would run an even
-    /// older version until another one passes its trial.
+    /// If the latest version becomes the fallback, renews the positions that still await their turn. Otherwise they
+    /// would run an even older version until another one passes its trial.
     fn complete_fallback(&mut self, now: Moment, out: &mut Vec<Action>) {
         let Some(fallback) = self.fallback.filter(|fallback| fallback.number == self.latest.number) else {
             return;
@@ -174,8 +175,8 @@ impl Fleet {
         self.fallback.is_some() && self.canary.owns(id)
     }
 
-    /// Makes the fleet keep retrying if a server is accepting Hits, or was doing so before it fell asleep. Returns whether that was the
-    /// case.
+    /// Makes the fleet keep retrying if a server is accepting Hits, or was doing so before it fell asleep. Returns
+    /// whether that was the case.
     pub fn keep_trying(&mut self) -> bool {
         let is_serving = self.current().is_some() || (self.latest.policy.shrinking.is_some() && self.is_renewed());
         if is_serving {
@@ -190,7 +191,8 @@ impl Fleet {
         self.attempts == Attempts::One && self.renewed_as(id).is_some_and(is_unproven)
     }
 
-    /// Whether a server of the last [`restart`](Self::restart) failed without ever working. If so, none starts until the next restart.
+    /// Whether a server of the last [`restart`](Self::restart) failed without ever working. If so, none starts until
+    /// the next restart.
     pub fn has_given_up(&self) -> bool {
         self.attempts == Attempts::GivenUp
     }
@@ -218,7 +220,8 @@ impl Fleet {
         }
     }
 
-    /// Renews the next position once the previous one is serving. A position that is starting a process anyway switches immediately.
+    /// Renews the next position once the previous one is serving. A position that is starting a process anyway switches
+    /// immediately.
     fn renew_positions(&mut self, now: Moment, out: &mut Vec<Action>) {
         for (index, first) in self.renewed.iter_mut().enumerate().filter(|(_, first)| first.is_none()) {
             let is_starting = !self.positions[index].is_settled();

@@ -12,7 +12,8 @@
 use crate::protocol::message::Failures;
 use crate::protocol::{Moment, Status};
 
-/// This many failed requests in a row deserve a note, and this many crashed Hits make a worker step back. Fewer happen with bad input alone.
+/// This many failed requests in a row deserve a note, and this many crashed Hits make a worker step back. Fewer happen
+/// with bad input alone.
 pub const IN_A_ROW: u64 = 5;
 
 /// How a request ended. A request that its client cancelled has no result.

@@ -7,8 +7,8 @@ use super::Change;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shortages {
-    /// Why a start failed. Only a resource check clears this, which limits the state to two changes per interval when starts
-    /// fail intermittently.
+    /// Why a start failed. Only a resource check clears this, which limits the state to two changes per interval when
+    /// starts fail intermittently.
     of_start: Option<String>,
     /// The directory that had no free space after a failed Hit. Free space or a successful request clears this.
     pub(super) full_directory: Option<String>,

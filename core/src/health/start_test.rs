@@ -23,7 +23,8 @@ pub enum Availability {
     Clearing,
     /// It is idle, and its old programs have exited.
     Cleared,
-    /// It has never run a program. Other slots are preferred, because there the candidate replaces a program instead of adding one.
+    /// It has never run a program. Other slots are preferred, because there the candidate replaces a program instead of
+    /// adding one.
     Unused,
 }
 

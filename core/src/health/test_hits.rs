@@ -41,9 +41,9 @@ impl TestHits {
         self.pause = steps_back.then_some(self.pause.unwrap_or(first));
     }
 
-    /// Doubles the pause after a failed test Hit. The worker also gets Hits for which no healthy slot is free, and a burst
-    /// of those must not count as many test Hits. Half a pause suffices as the distance, because a test Hit may fail faster
-    /// than the Hit before it.
+    /// Doubles the pause after a failed test Hit. The worker also gets Hits for which no healthy slot is free, and a
+    /// burst of those must not count as many test Hits. Half a pause suffices as the distance, because a test Hit may
+    /// fail faster than the Hit before it.
     pub(super) fn on_failure(&mut self, now: Moment) {
         if let Some(pause) = &mut self.pause
             && now.since(pause.set_at) >= pause.length / 2

@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Moment, Timing, WorkerId};
 
-/// The number of bits in a vote that store when the broker's loop last turned, in microseconds. The value wraps after 50 days.
+/// The number of bits in a vote that store when the broker's loop last turned, in microseconds. The value wraps after
+/// 50 days.
 const TURNED_BITS: u32 = 42;
 
 /// The maximum number of names in each list of a [`Tally`].
@@ -35,8 +36,8 @@ impl LastTurn {
         (self.pid as u64) << TURNED_BITS | turned_at
     }
 
-    /// Whether a vote refers to the same loop iteration. Seen from another container, the same process has a different pid or none, so the
-    /// time alone decides, provided that the loop has run at all.
+    /// Whether a vote refers to the same loop iteration. Seen from another container, the same process has a different
+    /// pid or none, so the time alone decides, provided that the loop has run at all.
     const fn is_named_by(self, vote: u64) -> bool {
         const TURNED: u64 = (1 << TURNED_BITS) - 1;
         let word = self.to_word();
@@ -56,7 +57,8 @@ pub struct Voter {
     pub id: WorkerId,
     /// The vote from its state file, or 0 for none.
     pub vote: u64,
-    /// When the worker's own loop last ran. `None` if its file cannot be read, which counts as a vote to keep the broker.
+    /// When the worker's own loop last ran. `None` if its file cannot be read, which counts as a vote to keep the
+    /// broker.
     pub turned_at: Option<Moment>,
 }
 
@@ -99,7 +101,8 @@ pub enum Action {
     Ping,
     /// Write this vote against the broker into the worker's state file.
     Vote(LastTurn, Evidence),
-    /// Withdraw the vote against this process. The text gives the reason, and completes the sentence "the broker (pid N) …".
+    /// Withdraw the vote against this process. The text gives the reason, and completes the sentence "the broker (pid
+    /// N) …".
     Withdraw(u32, &'static str),
     /// A majority agrees: kill the broker, unless it has since been replaced or its loop has turned.
     Kill(LastTurn, Tally, Evidence),
@@ -153,7 +156,8 @@ impl Detector {
         }
     }
 
-    /// Handles the timers that are due. `last_turn` identifies the current broker and when its loop last turned (0 until it serves).
+    /// Handles the timers that are due. `last_turn` identifies the current broker and when its loop last turned (0
+    /// until it serves).
     pub fn on_tick(&mut self, now: Moment, last_turn: Option<LastTurn>, out: &mut Vec<Action>) {
         if now.since(self.tick_at) > self.timing.interval && !is_off(Rule::A3) {
             // Rule A3: this worker was itself stopped, so it knows nothing about the broker's silence.
@@ -279,8 +283,8 @@ impl Detector {
         self.timing.interval * self.timing.liveness.max(1)
     }
 
-    /// How long the broker's loop must be stalled before this worker sends a PING, and how long the answer may take. The two together fit
-    /// within even a short silence limit, so the PING never delays a vote.
+    /// How long the broker's loop must be stalled before this worker sends a PING, and how long the answer may take.
+    /// The two together fit within even a short silence limit, so the PING never delays a vote.
     fn ping_after(&self) -> Duration {
         self.timing.interval.min(self.silence_limit() / 2)
     }

@@ -19,8 +19,9 @@ pub enum BrokerPhase {
 /// An action for the worker's loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Try to lock a starter's byte, because there has been no broker for this many seconds. If the lock succeeds and there is still no
-    /// broker, ask [`Starter::pause`] whether to wait. If no wait is needed, start a broker and call [`Starter::on_started`].
+    /// Try to lock a starter's byte, because there has been no broker for this many seconds. If the lock succeeds and
+    /// there is still no broker, ask [`Starter::pause`] whether to wait. If no wait is needed, start a broker and call
+    /// [`Starter::on_started`].
     Start(u64),
     /// Kill the broker that this worker started, because it did not take its role in time.
     Kill,
@@ -35,8 +36,8 @@ enum Activity {
     Watching,
     /// The worker has started a broker, which must assume its role by `overdue_at`.
     Starting { overdue_at: Moment },
-    /// The last brokers exited soon after starting. The worker holds the starter's byte until this moment, so that no other worker starts a
-    /// broker.
+    /// The last brokers exited soon after starting. The worker holds the starter's byte until this moment, so that no
+    /// other worker starts a broker.
     Pausing { until: Moment },
 }
 
@@ -85,8 +86,8 @@ impl Starter {
         self.postpone_check(now);
         if broker != BrokerPhase::Absent {
             if broker == BrokerPhase::Serving {
-                // This worker is woken anyway if the broker exits. The periodic check only catches a broker that lost its role but is still
-                // running.
+                // This worker is woken anyway if the broker exits. The periodic check only catches a broker that lost
+                // its role but is still running.
                 self.check_at(now + self.interval);
             }
             self.absent_since = None;
@@ -123,8 +124,8 @@ impl Starter {
         self.start_at = now + self.next_pause(START_PAUSE_MAX);
     }
 
-    /// Call this after acquiring a starter's byte when there is no broker. Returns how long to hold the byte before starting a broker, or
-    /// `None` to start one now.
+    /// Call this after acquiring a starter's byte when there is no broker. Returns how long to hold the byte before
+    /// starting a broker, or `None` to start one now.
     pub fn pause(&mut self, now: Moment) -> Option<Duration> {
         let until = self.start_at;
         if until <= now {
@@ -144,7 +145,8 @@ impl Starter {
         }
     }
 
-    /// Handles a broker that this worker could not spawn, or that did not take its role. The worker waits before trying again.
+    /// Handles a broker that this worker could not spawn, or that did not take its role. The worker waits before trying
+    /// again.
     pub fn on_start_failed(&mut self, now: Moment) {
         if let Activity::Starting { .. } = self.activity {
             self.start_at = now + self.next_pause(START_FAILED_PAUSE_MAX).max(START_PAUSE);
@@ -153,8 +155,8 @@ impl Starter {
         }
     }
 
-    /// Returns the pause before the next start, at most `max`, and doubles the following one. The first pause is zero, so a single death
-    /// causes no delay.
+    /// Returns the pause before the next start, at most `max`, and doubles the following one. The first pause is zero,
+    /// so a single death causes no delay.
     fn next_pause(&mut self, max: Duration) -> Duration {
         let pause = self.pause.min(max);
         self.pause = (pause * 2).clamp(START_PAUSE, max);
@@ -166,8 +168,8 @@ impl Starter {
         self.check_at
     }
 
-    /// Schedules the next check. While there is no broker, checks are frequent at first, because a new one usually appears within
-    /// milliseconds.
+    /// Schedules the next check. While there is no broker, checks are frequent at first, because a new one usually
+    /// appears within milliseconds.
     fn postpone_check(&mut self, now: Moment) {
         self.check_at = now + self.check_pause;
         self.check_pause = (self.check_pause * 2).min(self.interval / 4).max(BROKER_CHECK_PAUSE);

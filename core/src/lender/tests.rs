@@ -1,4 +1,5 @@
-//! Explores all interleavings of a client, the server's thread and the slot. The server can be killed or stopped at any step.
+//! Explores all interleavings of a client, the server's thread and the slot. The server can be killed or stopped at any
+//! step.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -201,7 +202,8 @@ impl State {
         next
     }
 
-    /// The thread changes the word and continues with this step. If the slot was faster, the thread uses the line or leaves.
+    /// The thread changes the word and continues with this step. If the slot was faster, the thread uses the line or
+    /// leaves.
     fn step(&self, next: u64, phase: Phase, thread: Thread) -> Self {
         let wanted = Word {
             request: self.left.request + next,

@@ -192,7 +192,8 @@ fn an_offered_caller_moves_although_a_tick_comes_between_the_ends_of_its_worker_
     assert_eq!(passed.on_event(at(6), ended, Look::default), Some(Action::Move));
 }
 
-/// The listener reads no records for a caller that is younger than an interval, and may handle the event a moment later.
+/// The listener reads no records for a caller that is younger than an interval, and may handle the event a moment
+/// later.
 #[test]
 fn an_offered_caller_is_not_asked_about_without_a_look_at_its_slot() {
     let mut passed = passed(true, true, None);

@@ -215,8 +215,8 @@ pub struct Answer {
     /// The broadcast's progress, included in reports that have no status. Releases up to 0.8.0 send `None`.
     #[n(8)]
     pub standing: Option<Standing>,
-    /// Set if the body is streamed output. Such messages carry no status, so if an older broker drops this field, the receiver ignores the
-    /// body.
+    /// Set if the body is streamed output. Such messages carry no status, so if an older broker drops this field, the
+    /// receiver ignores the body.
     #[n(9)]
     pub part: Option<Part>,
     /// Whether this message reports the outcome of [`Cancel`] rather than the outcome of the request.
@@ -252,8 +252,8 @@ pub struct FailedServer {
     /// Its process id.
     #[n(0)]
     pub pid: u32,
-    /// [`Stalled`](WorkState::Stalled) if the server hangs, or [`Held`](WorkState::Held) if a debugger holds it. Any other state means that
-    /// it failed.
+    /// [`Stalled`](WorkState::Stalled) if the server hangs, or [`Held`](WorkState::Held) if a debugger holds it. Any
+    /// other state means that it failed.
     #[n(1)]
     pub state: WorkState,
     /// A human-readable description of what happened.

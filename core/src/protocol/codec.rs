@@ -3,9 +3,9 @@
 //! A message has a [`Head`], its fields as one CBOR value, and perhaps a body. A short body follows
 //! the fields in the same frame; a longer one is a second frame. Only short bodies are copied.
 //!
-//! The hosts of a cluster are upgraded one by one, so readers ignore unknown fields. Add a new field at the end of its struct, with the
-//! next number. Make it an `Option` or use `skip_if = "fields::is_default"`, because older releases do not send it. A message that omits
-//! the field then keeps its old length.
+//! The hosts of a cluster are upgraded one by one, so readers ignore unknown fields. Add a new field at the end of its
+//! struct, with the next number. Make it an `Option` or use `skip_if = "fields::is_default"`, because older releases do
+//! not send it. A message that omits the field then keeps its old length.
 
 use std::convert::Infallible;
 
@@ -19,8 +19,8 @@ use super::limits::{FRAME_BYTES_MAX, INLINE_BYTES_MAX};
 /// Enough for the fields of most messages.
 const USUAL_BYTES: usize = 160;
 
-/// The body is copied if the fields are longer than it by more than this many bytes. Otherwise a small body would keep the whole frame in
-/// memory.
+/// The body is copied if the fields are longer than it by more than this many bytes. Otherwise a small body would keep
+/// the whole frame in memory.
 const LONG_FIELDS_BYTES: usize = 512;
 
 /// The body of a message: bytes outside its CBOR fields.
@@ -100,9 +100,9 @@ pub(super) fn read<'a, T: Decode<'a, ()>>(command: Command, header: &'a [u8]) ->
     Ok((fields, decoder.position()))
 }
 
-/// Defines [`Command`] and [`Message`](super::Message). Each row gives the message's name, its struct and its number, then the fields
-/// stored in the head (in braces) and the body (after `+`). After `@overloaded`, each block gives a command, its number, the function
-/// that decodes it, and the messages that share it.
+/// Defines [`Command`] and [`Message`](super::Message). Each row gives the message's name, its struct and its number,
+/// then the fields stored in the head (in braces) and the body (after `+`). After `@overloaded`, each block gives a
+/// command, its number, the function that decodes it, and the messages that share it.
 macro_rules! messages {
     ($(
         $(#[$doc:meta])*
@@ -113,8 +113,8 @@ macro_rules! messages {
             $($(#[$meaning_doc:meta])* $meaning:ident $({ $($meaning_head:ident),+ })?;)+
         }
     )+) => {
-        /// The kind of a message. Numbers `0x10` to `0x3f` belong to Hits, `0x60` to `0x6f` to broadcasts, and `0x70` to
-        /// `0x7f` to the mesh of brokers.
+        /// The kind of a message. Numbers `0x10` to `0x3f` belong to Hits, `0x60` to `0x6f` to broadcasts, and `0x70`
+        /// to `0x7f` to the mesh of brokers.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Command {
             $($(#[$doc])* $name,)+

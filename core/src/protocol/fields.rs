@@ -77,7 +77,8 @@ pub(super) fn list<'b, const MAX: usize, C, T: Decode<'b, C>>(
     let count = d.array()?.and_then(|count| usize::try_from(count).ok());
     let count = count.unwrap_or(usize::MAX);
     check(count <= MAX, "the list is too long")?;
-    // Most entries take at least four bytes, which bounds the initial capacity. If they are shorter, the list grows as it is read.
+    // Most entries take at least four bytes, which bounds the initial capacity. If they are shorter, the list grows as
+    // it is read.
     let left = d.input().len() - d.position();
     let mut list = Vec::with_capacity(count.min(left / 4));
     for _ in 0..count {
@@ -141,8 +142,9 @@ impl<C> Decode<'_, C> for Status {
     }
 }
 
-/// A segment is encoded as a single number, because a packet can contain thousands of them. The lowest 3 bits hold the channel and the next
-/// 21 the length. The remaining bits are 0, or 1 + the status if the message ends with this segment.
+/// A segment is encoded as a single number, because a packet can contain thousands of them. The lowest 3 bits hold the
+/// channel and the next 21 the length. The remaining bits are 0, or 1 + the status if the message ends with this
+/// segment.
 impl<C> Encode<C> for Segment {
     fn encode<W: Write>(&self, e: &mut Encoder<W>, _: &mut C) -> Written<W> {
         let end = self.end.map_or(0, |status| u64::from(status.to_wire()) + 1);
@@ -173,8 +175,9 @@ fn check(good: bool, what: &'static str) -> Result<(), Error> {
 
 /// Defines enums that messages encode as a number.
 ///
-/// An unknown number invalidates the message, or decodes as the variant after `or`. That way, a Hit that ended for a reason known only to
-/// newer releases still counts as ended. `#[cbor(index_only)]` would read an unknown number in an `Option` as `None`.
+/// An unknown number invalidates the message, or decodes as the variant after `or`. That way, a Hit that ended for a
+/// reason known only to newer releases still counts as ended. `#[cbor(index_only)]` would read an unknown number in an
+/// `Option` as `None`.
 macro_rules! wire_enum {
     ($(
         $(#[$meta:meta])*

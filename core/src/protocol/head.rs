@@ -12,8 +12,8 @@
 //!     28    4 attempt    attempt of an OPEN and of its answers (rule O1), or zero
 //! ```
 //!
-//! Numbers are in network byte order. After the head, the header frame contains the other fields (`codec.rs`) and a short body. A longer
-//! body is sent as a second frame.
+//! Numbers are in network byte order. After the head, the header frame contains the other fields (`codec.rs`) and a
+//! short body. A longer body is sent as a second frame.
 
 use bytes::Bytes;
 

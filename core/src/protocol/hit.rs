@@ -31,8 +31,8 @@ pub struct Opened {
     /// The attempt that this message answers.
     #[cbor(skip)]
     pub attempt: Attempt,
-    /// The random number from the client's ATTACH, or 0 for the client that opened the Hit. If two clients ask for the same attach number,
-    /// this shows which of them got the Hit.
+    /// The random number from the client's ATTACH, or 0 for the client that opened the Hit. If two clients ask for the
+    /// same attach number, this shows which of them got the Hit.
     #[n(0)]
     pub client: u64,
     /// Term of the broker that leased the slot.
@@ -65,16 +65,18 @@ pub struct Opened {
     /// Whether the slot still accepts, in order, the bytes that are in flight on the other route.
     #[cbor(n(10), skip_if = "fields::is_default")]
     pub takes_late: bool,
-    /// Whether the slot starts the first request before its first byte arrives, as OPEN requested. Slots and brokers of older releases
-    /// ignore that flag.
+    /// Whether the slot starts the first request before its first byte arrives, as OPEN requested. Slots and brokers of
+    /// older releases ignore that flag.
     /// Needed by: clients with `--server-speaks-first`, to notice a slot or broker without it.
     #[cbor(n(11), skip_if = "fields::is_default")]
     pub server_speaks_first: bool,
     /// Set if nobody asked for this Hit, and the slot is offering it to a listener for its next client (rule O7).
     #[cbor(n(12), default)]
     pub offer: Option<Offer>,
-    /// A listener may pass a connection together with the origin of its client. Slots of older releases would misread that.
-    /// Needed by: listeners beside a worker that has not been upgraded, and all released listeners, which send no origin without it.
+    /// A listener may pass a connection together with the origin of its client. Slots of older releases would misread
+    /// that.
+    /// Needed by: listeners beside a worker that has not been upgraded, and all released listeners, which send no
+    /// origin without it.
     #[cbor(n(13), skip_if = "fields::is_default")]
     pub takes_origin: bool,
 }
@@ -88,11 +90,14 @@ pub struct Offer {
     /// The timeout for each request in milliseconds, measured from its start, or 0 for none.
     #[n(1)]
     pub timeout_ms: u32,
-    /// The Hit of the listener's previous client, which ended cleanly. Reporting it here saves a separate RELEASED message.
+    /// The Hit of the listener's previous client, which ended cleanly. Reporting it here saves a separate RELEASED
+    /// message.
     #[n(2)]
     pub ended: Option<HitKey>,
-    /// The listener may pass a connection together with the time that its client has waited. Slots of older releases would misread that.
-    /// Needed by: listeners beside a worker that has not been upgraded, and all released listeners, which send no wait without it.
+    /// The listener may pass a connection together with the time that its client has waited. Slots of older releases
+    /// would misread that.
+    /// Needed by: listeners beside a worker that has not been upgraded, and all released listeners, which send no wait
+    /// without it.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub takes_wait: bool,
     /// Like `takes_wait`, but for the client's trace.
@@ -106,8 +111,8 @@ pub struct Left {
     /// The last request that the slot started, or 0 if none.
     #[n(0)]
     pub started: u64,
-    /// The last request with a complete reply, even if no client has read it. If `started` is higher, that request keeps running without a
-    /// reader. Requests between `started` and the new client's first one never run.
+    /// The last request with a complete reply, even if no client has read it. If `started` is higher, that request
+    /// keeps running without a reader. Requests between `started` and the new client's first one never run.
     #[n(1)]
     pub answered: u64,
     /// Whether the last started request was incomplete. The slot then stops its handler.
@@ -124,8 +129,8 @@ pub struct AckPoint {
     /// The offset of that byte.
     #[n(1)]
     pub offset: u64,
-    /// The sender may send up to this position. Positions count from the client's first request, and each request or reply costs its length
-    /// plus [`MESSAGE_COST_BYTES`](super::limits::MESSAGE_COST_BYTES) (rule S2).
+    /// The sender may send up to this position. Positions count from the client's first request, and each request or
+    /// reply costs its length plus [`MESSAGE_COST_BYTES`](super::limits::MESSAGE_COST_BYTES) (rule S2).
     #[n(2)]
     pub limit: u64,
 }
@@ -270,8 +275,8 @@ wire_enum! {
         Body = 0,
         /// Standard error of the handler (replies only).
         Stderr = 1,
-        /// A human-readable UTF-8 explanation from the worker (replies only). Successful replies have no such text. If a reply's last
-        /// segment is on this channel, the program printed nothing for a request with no final newline.
+        /// A human-readable UTF-8 explanation from the worker (replies only). Successful replies have no such text. If
+        /// a reply's last segment is on this channel, the program printed nothing for a request with no final newline.
         Note = 2,
     }
 }
@@ -405,8 +410,8 @@ wire_enum! {
         Detached = 3,
         /// The client cancels the request whose reply is identified by `ack`. The Hit continues.
         CancelRequest = 4,
-        /// Like `CancelRequest`, but the slot also kills the server unless the request ends soon. The slot answers with WORKING. Releases
-        /// up to 0.7.0 drop this message.
+        /// Like `CancelRequest`, but the slot also kills the server unless the request ends soon. The slot answers with
+        /// WORKING. Releases up to 0.7.0 drop this message.
         StopRequest = 5,
     }
 }

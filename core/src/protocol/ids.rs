@@ -40,8 +40,8 @@ impl HitKey {
         self.0 == [0; 16]
     }
 
-    /// Picks a number below `count`, or 0 if `count` is zero. Keys are random, so all numbers are equally likely. Each `turn` makes a
-    /// different choice.
+    /// Picks a number below `count`, or 0 if `count` is zero. Keys are random, so all numbers are equally likely. Each
+    /// `turn` makes a different choice.
     pub fn choose(self, turn: usize, count: u64) -> u64 {
         // 2^64 divided by the golden ratio. Multiplying by it spreads all bits over the upper half of the product.
         let factor = 0x9E37_79B9_7F4A_7C15_u64.wrapping_mul(2 * turn as u64 + 1);
@@ -92,8 +92,8 @@ impl fmt::Display for TraceId {
     }
 }
 
-/// The public id of a Hit: the first 64 bits of its key. People can match an id to its key, while the other 64 bits stay secret. Zero means
-/// none.
+/// The public id of a Hit: the first 64 bits of its key. People can match an id to its key, while the other 64 bits
+/// stay secret. Zero means none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct HitId(#[n(0)] pub u64);
@@ -201,7 +201,8 @@ impl fmt::Display for Term {
     }
 }
 
-/// The random id of a runtime directory, which changes if the directory is deleted and recreated (rule O5). Zero means none.
+/// The random id of a runtime directory, which changes if the directory is deleted and recreated (rule O5). Zero means
+/// none.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct DirId(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
@@ -212,8 +213,8 @@ impl fmt::Debug for DirId {
     }
 }
 
-/// Numbers the successive clients of a Hit, starting at 1 (rule O8). A client that starts over with another slot gets a new number (rule
-/// O3).
+/// Numbers the successive clients of a Hit, starting at 1 (rule O8). A client that starts over with another slot gets a
+/// new number (rule O3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Attach(#[n(0)] pub u32);
@@ -258,8 +259,8 @@ impl Member {
     }
 }
 
-/// A return path, which lets a broker find the process that asked a question. Other processes only copy it into their answer. An empty path
-/// means the connection on which the message arrived.
+/// A return path, which lets a broker find the process that asked a question. Other processes only copy it into their
+/// answer. An empty path means the connection on which the message arrived.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct ReturnPath(
@@ -281,7 +282,8 @@ pub enum Side {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Caller(pub u16);
 
-/// The maximum length of a peer's address, excluding its side. The address is a routing id, or the return path of a peer with such an id.
+/// The maximum length of a peer's address, excluding its side. The address is a routing id, or the return path of a
+/// peer with such an id.
 const PEER_BYTES_MAX: usize = ROUTING_ID_BYTES_MAX + SIDE_BYTES;
 
 /// Bytes of a return path that encode the side.

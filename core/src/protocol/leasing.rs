@@ -8,15 +8,16 @@ use super::ids::{Attach, Attempt, DirId, HitKey, SlotId, Term, TraceId};
 use super::limits::{HINTS_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX, ORIGIN_BYTES_MAX, POOLS_COUNTED_MAX};
 use super::ping::{PoolTotals, Usage};
 
-/// OPEN: asks for a slot, and may carry the start of the first request. The broker forwards it, and any repeats, to the slot.
+/// OPEN: asks for a slot, and may carry the start of the first request. The broker forwards it, and any repeats, to the
+/// slot.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 #[expect(clippy::struct_excessive_bools, reason = "flags of the wire, each by itself")]
 pub struct Open {
     /// Key of the Hit, chosen by the client.
     #[cbor(skip)]
     pub hit: HitKey,
-    /// The client's attach number. The client that opens the Hit starts with 1, and increases it each time it starts over or leaves a host
-    /// (rules O3 and N1).
+    /// The client's attach number. The client that opens the Hit starts with 1, and increases it each time it starts
+    /// over or leaves a host (rules O3 and N1).
     #[cbor(skip)]
     pub attach: Attach,
     /// Counts how often this client has sent OPEN.
@@ -28,14 +29,14 @@ pub struct Open {
     /// The broker may take the client out of the queue when another host has idle slots.
     #[n(1)]
     pub moves: bool,
-    /// Only in earlier releases: the slot ends the Hit after the request in `packet`. Their clients also send CLOSE, so slots
-    /// ignore this.
+    /// Only in earlier releases: the slot ends the Hit after the request in `packet`. Their clients also send CLOSE, so
+    /// slots ignore this.
     /// Needed by: the clients of those releases, which still send this field.
     #[n(2)]
     pub close_after: bool,
-    /// Resume the Hit instead of starting it, because a slot has served it before. A slot that is not serving the Hit declines. If `age_ms`
-    /// is set but `dir` is not, no slot has answered yet, and the flag only forbids a broker that does not know the Hit to lease a slot
-    /// (rule N6).
+    /// Resume the Hit instead of starting it, because a slot has served it before. A slot that is not serving the Hit
+    /// declines. If `age_ms` is set but `dir` is not, no slot has answered yet, and the flag only forbids a broker that
+    /// does not know the Hit to lease a slot (rule N6).
     #[n(3)]
     pub resume: bool,
     /// A client sends the term from its last OPENED. The broker replaces it with its own term (rule L17).
@@ -60,7 +61,8 @@ pub struct Open {
     /// The client holds the Hit for other clients (`--hold`). The Hit ends when the holder's process ends.
     #[n(10)]
     pub hold: bool,
-    /// The client is a listener, which asks for a caller on its socket. The slot then also sends OPENED directly to `process`, which passes the caller's connection to the slot.
+    /// The client is a listener, which asks for a caller on its socket. The slot then also sends OPENED directly to
+    /// `process`, which passes the caller's connection to the slot.
     #[n(11)]
     pub is_socket_caller: bool,
     /// The Hit ends with this process, if it runs on the slot's host.
@@ -72,8 +74,8 @@ pub struct Open {
     /// Bytes of the first request; may be empty.
     #[n(14)]
     pub packet: Packet,
-    /// Set by the broker to the layout's name for the guest that opened the Hit from another host, or empty if there is none. The slot
-    /// reports it to the next broker.
+    /// Set by the broker to the layout's name for the guest that opened the Hit from another host, or empty if there is
+    /// none. The slot reports it to the next broker.
     #[cbor(n(15), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub owner: String,
     /// To a slot's own socket: the client still accepts, in order, the bytes that are in flight through the brokers.
@@ -82,12 +84,12 @@ pub struct Open {
     /// The first request starts before its first byte, because its server speaks first.
     #[cbor(n(17), skip_if = "fields::is_default")]
     pub server_speaks_first: bool,
-    /// The client does not know which hosts have idle slots. Instead of leasing a slot, the broker may refuse the OPEN and
-    /// name other hosts.
+    /// The client does not know which hosts have idle slots. Instead of leasing a slot, the broker may refuse the OPEN
+    /// and name other hosts.
     #[cbor(n(18), skip_if = "fields::is_default")]
     pub spreads: bool,
-    /// Name of the client's host, if the broker is on another one. Clients of different hosts take turns in the queue. If the
-    /// sender's key does not allow this name, the broker replaces it with the name of the key's owner.
+    /// Name of the client's host, if the broker is on another one. Clients of different hosts take turns in the queue.
+    /// If the sender's key does not allow this name, the broker replaces it with the name of the key's owner.
     #[cbor(
         n(19),
         skip_if = "fields::is_default",
@@ -101,25 +103,28 @@ pub struct Open {
         decode_with = "fields::text::<LABEL_BYTES_MAX, _>"
     )]
     pub label: String,
-    /// The name of the host that the client wants to reach, in case another host has taken over its address. Empty means any host.
+    /// The name of the host that the client wants to reach, in case another host has taken over its address. Empty
+    /// means any host.
     #[cbor(
         n(21),
         skip_if = "fields::is_default",
         decode_with = "fields::text::<NAME_BYTES_MAX, _>"
     )]
     pub wanted_host: String,
-    /// The client keeps the beginning of its requests. If no server takes them, it can start over in another slot (rule O3).
+    /// The client keeps the beginning of its requests. If no server takes them, it can start over in another slot (rule
+    /// O3).
     #[cbor(n(22), skip_if = "fields::is_default")]
     pub starts_over: bool,
-    /// From a listener: identifies its TCP client, such as `web1 at 10.0.0.5`. The client cannot choose this. Empty for other clients.
+    /// From a listener: identifies its TCP client, such as `web1 at 10.0.0.5`. The client cannot choose this. Empty for
+    /// other clients.
     #[cbor(
         n(23),
         skip_if = "fields::is_default",
         decode_with = "fields::text::<ORIGIN_BYTES_MAX, _>"
     )]
     pub origin: String,
-    /// The listener's random number if the caller can accept an offer, and 0 otherwise. The slot then offers itself to this listener, and
-    /// the broker may let the listener keep a backlog (rule O7).
+    /// The listener's random number if the caller can accept an offer, and 0 otherwise. The slot then offers itself to
+    /// this listener, and the broker may let the listener keep a backlog (rule O7).
     #[cbor(n(24), skip_if = "fields::is_default")]
     pub listener: u64,
     /// The client has been in the queue of a broker or a listener, so `waited_ms` counts as a wait.
@@ -128,11 +133,12 @@ pub struct Open {
     /// The caller's trace, for the access log and crash reports.
     #[cbor(n(26), skip_if = "fields::is_default")]
     pub trace: TraceId,
-    /// From the broker: the slot must decline this lease if it cannot start its program (rule Q4). Otherwise the request fails.
+    /// From the broker: the slot must decline this lease if it cannot start its program (rule Q4). Otherwise the
+    /// request fails.
     #[cbor(n(27), skip_if = "fields::is_default")]
     pub needs_program: bool,
-    /// The user chose this host with `--on`, so the host serves the Hit even while it is drained (rule Q5). The broker clears this flag if
-    /// the client is not an operator.
+    /// The user chose this host with `--on`, so the host serves the Hit even while it is drained (rule Q5). The broker
+    /// clears this flag if the client is not an operator.
     #[cbor(n(28), skip_if = "fields::is_default")]
     pub is_pinned: bool,
     /// The cluster in the client's layout, if the broker is on another host; empty up to release 0.9.0.
@@ -163,7 +169,8 @@ pub struct ProcessIdentity {
     pub start_ticks: u64,
 }
 
-/// PLACEMENT: answers OPEN. If neither `refusal` nor `ahead` is set, the OPEN was given a slot, which sends OPENED itself.
+/// PLACEMENT: answers OPEN. If neither `refusal` nor `ahead` is set, the OPEN was given a slot, which sends OPENED
+/// itself.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Placement {
     /// Key of the Hit.
@@ -190,15 +197,15 @@ pub struct Placement {
     /// A human-readable reason, if the host is drained or the servers of all the pool's workers have failed.
     #[cbor(n(5), with = "fields::note", skip_if = "fields::is_default")]
     pub trouble: String,
-    /// To a listener: only its callers are waiting for this pool, and no slot has room. It may keep a backlog until RECALL, for at most
-    /// [`PERMIT_LIFETIME`](super::limits::PERMIT_LIFETIME) (rule O7).
+    /// To a listener: only its callers are waiting for this pool, and no slot has room. It may keep a backlog until
+    /// RECALL, for at most [`PERMIT_LIFETIME`](super::limits::PERMIT_LIFETIME) (rule O7).
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub has_permit: bool,
     /// Set if none of the pool's servers is running on this host and a sleeping one is waking up.
     #[cbor(n(7), skip_if = "fields::is_default")]
     pub is_waking: bool,
-    /// The Hit's slot, if its worker has stopped sending heartbeats (rule N6). The broker also sends such a PLACEMENT in response to ATTACH
-    /// and to a holder's KEEPALIVE.
+    /// The Hit's slot, if its worker has stopped sending heartbeats (rule N6). The broker also sends such a PLACEMENT
+    /// in response to ATTACH and to a holder's KEEPALIVE.
     #[n(8)]
     pub silent_slot: Option<SlotId>,
 }
@@ -255,8 +262,8 @@ pub struct TurnedAway {
 }
 
 /// BACKLOG in the form of release 0.4.0.
-/// Needed by: all listeners that report to another host, also those of 0.6.0 and of this release, because brokers up to 0.6.0 refuse
-/// BACKLOG from there; and a listener or broker of 0.4.0 on this host.
+/// Needed by: all listeners that report to another host, also those of 0.6.0 and of this release, because brokers up to
+/// 0.6.0 refuse BACKLOG from there; and a listener or broker of 0.4.0 on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortableBacklog {
     /// A key that identifies the listener, and belongs to no Hit.

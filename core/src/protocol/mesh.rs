@@ -74,13 +74,15 @@ pub struct Want {
     /// The pool.
     #[cbor(n(0), decode_with = "fields::name")]
     pub pool: String,
-    /// Whether clients are waiting. A broker sends false in response to a ROOM that offered more slots than it had clients.
+    /// Whether clients are waiting. A broker sends false in response to a ROOM that offered more slots than it had
+    /// clients.
     #[n(1)]
     pub waits: bool,
     /// How long the first of these clients has waited, in milliseconds.
     #[n(2)]
     pub waited_ms: u32,
-    /// Whether the sender is waking enough of its own servers for all these clients. If not, the receiver may offer its sleeping servers.
+    /// Whether the sender is waking enough of its own servers for all these clients. If not, the receiver may offer its
+    /// sleeping servers.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub wakes_enough: bool,
 }

@@ -1,8 +1,9 @@
 //! All messages in one table: who sends them to whom, and what they mean. The structs with their fields are in the
 //! files of their groups, such as `hit.rs`.
 //!
-//! src/README.md lists the steps for adding a message. Numbers from 0x10 to 0x3f belong to Hits, so their head contains a key. From 0x30
-//! up, the Hit is open, and a broker forwards the message by its head alone, even if it does not know the command.
+//! src/README.md lists the steps for adding a message. Numbers from 0x10 to 0x3f belong to Hits, so their head contains
+//! a key. From 0x30 up, the Hit is open, and a broker forwards the message by its head alone, even if it does not know
+//! the command.
 
 use bytes::Bytes;
 
@@ -74,8 +75,8 @@ messages! {
     Listens(Listens) = 0x5b;
     /// Broker to issuer: answers ROLL with a list of workers.
     Roster(Roster) = 0x61;
-    /// Worker to issuer: the result of the request. Until there is one, it is sent every interval to report that the request arrived and is
-    /// unfinished.
+    /// Worker to issuer: the result of the request. Until there is one, it is sent every interval to report that the
+    /// request arrived and is unfinished.
     Answer(Answer) = 0x65 + body;
     /// Issuer to broker: asks about workers that have not answered.
     Check(Check) = 0x67;

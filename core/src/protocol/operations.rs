@@ -29,7 +29,8 @@ pub struct Manage {
     /// Reload only the workers and listeners of this pool.
     #[cbor(n(5), decode_with = "fields::optional_name")]
     pub pool: Option<String>,
-    /// Replace only the servers whose settings have changed. zhit 0.8.0 would replace all servers, so it is never sent such an order.
+    /// Replace only the servers whose settings have changed. zhit 0.8.0 would replace all servers, so it is never sent
+    /// such an order.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub is_layout_only: bool,
     /// The cluster in the command's layout, if the broker is on another host; empty up to release 0.9.0.
@@ -129,15 +130,16 @@ pub struct LayoutState {
     /// Whether the process knows [`Manage::is_layout_only`].
     #[cbor(n(5), skip_if = "fields::is_default")]
     pub knows_layout_only: bool,
-    /// Whether the layout is in effect. If so, `outcome` and `cause` are only about reloading the files of a program whose settings are
-    /// unchanged.
+    /// Whether the layout is in effect. If so, `outcome` and `cause` are only about reloading the files of a program
+    /// whose settings are unchanged.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub is_applied: bool,
-    /// Set while a server on trial waits to be offered its first Hit, so that a request would still reach the old one. Never set up to
-    /// release 0.10.0.
+    /// Set while a server on trial waits to be offered its first Hit, so that a request would still reach the old one.
+    /// Never set up to release 0.10.0.
     #[cbor(n(7), skip_if = "fields::is_default")]
     pub is_settling: bool,
-    /// What the operator should know even if the reload succeeded, such as a full disk. Always empty up to release 0.10.0.
+    /// What the operator should know even if the reload succeeded, such as a full disk. Always empty up to release
+    /// 0.10.0.
     #[cbor(n(8), with = "fields::note", skip_if = "fields::is_default")]
     pub note: String,
 }
@@ -254,7 +256,8 @@ pub struct Drain {
     /// The operator who ordered the drain.
     #[cbor(n(0), with = "fields::note")]
     pub by: String,
-    /// Why the broker could not store the drain, in which case the next broker will not know about it. Empty if it was stored.
+    /// Why the broker could not store the drain, in which case the next broker will not know about it. Empty if it was
+    /// stored.
     #[cbor(n(1), with = "fields::note", skip_if = "fields::is_default")]
     pub unstored: String,
 }

@@ -3,8 +3,8 @@
 //! Each of them was added as a special case of an existing command, so that older brokers would accept and relay it.
 //! Needed by: every release so far, including this one.
 //!
-//! If a peer combines the marks of several meanings, the first match in the `read_` function wins, and fields without a use in that
-//! meaning are dropped like unknown ones. Permissions belong to the command, so no combination gains any.
+//! If a peer combines the marks of several meanings, the first match in the `read_` function wins, and fields without a
+//! use in that meaning are dropped like unknown ones. Permissions belong to the command, so no combination gains any.
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
@@ -31,8 +31,8 @@ const LIST_BROADCASTS: Roll = Roll {
     pool: None,
 };
 
-/// The `reply_max` of an unlimited stream. Brokers of 0.9.0 would drop a new field, but pass this value on. Older workers reduce it to
-/// their own limit.
+/// The `reply_max` of an unlimited stream. Brokers of 0.9.0 would drop a new field, but pass this value on. Older
+/// workers reduce it to their own limit.
 const UNLIMITED: u32 = u32::MAX;
 
 /// A message that shares its command number with others.

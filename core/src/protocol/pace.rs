@@ -1,4 +1,5 @@
-//! Limits the data in flight to what the route carries in half a second (rule S5), using acknowledgements to measure the route's speed.
+//! Limits the data in flight to what the route carries in half a second (rule S5), using acknowledgements to measure
+//! the route's speed.
 //!
 //! Sockets accept more than a slow route can carry. Without this limit, a CLOSE or KEEPALIVE would wait behind up to 4
 //! MiB of data. This does not replace the congestion control of TCP.
@@ -28,7 +29,8 @@ struct Flight {
 pub(super) struct Pace {
     bytes_max: u64,
     flight: Option<Flight>,
-    /// How long the slowest bytes took to be acknowledged. The estimate decays slowly, because other streams may soon use the route again.
+    /// How long the slowest bytes took to be acknowledged. The estimate decays slowly, because other streams may soon
+    /// use the route again.
     round_trip_micros: u64,
 }
 
@@ -67,7 +69,8 @@ impl Pace {
         self.bytes_max
     }
 
-    /// The maximum packet size. It is half of the limit, so that the next packet is in flight while the receiver acknowledges this one.
+    /// The maximum packet size. It is half of the limit, so that the next packet is in flight while the receiver
+    /// acknowledges this one.
     pub(super) fn packet_bytes_max(&self) -> usize {
         (self.bytes_max / 2).min(CHUNK_BYTES_MAX as u64) as usize
     }
@@ -88,8 +91,8 @@ impl Pace {
         };
         let took_micros = now.as_micros().saturating_sub(flight.began_at.as_micros()).max(1);
         self.round_trip_micros = took_micros.max(self.round_trip_micros * 7 / 8);
-        // With few bytes in flight, the result reflects how often the program writes rather than the speed of the route. In that case the
-        // limit can only grow.
+        // With few bytes in flight, the result reflects how often the program writes rather than the speed of the
+        // route. In that case the limit can only grow.
         let is_filled = (flight.until - flight.from) * 2 >= self.bytes_max;
         if is_filled || self.bytes_max < WINDOW_BYTES {
             let carried = (acked - flight.from) * UNDER_WAY.as_micros() as u64 / took_micros;

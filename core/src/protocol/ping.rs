@@ -88,7 +88,8 @@ pub struct Pong {
     /// Drains and layouts; `None` up to release 0.7.0, whose brokers know neither MANAGE nor LISTENS.
     #[n(13)]
     pub state: Option<Box<HostState>>,
-    /// Whether it is worth asking for the unfinished broadcasts. They are not listed here, because every guest may ping.
+    /// Whether it is worth asking for the unfinished broadcasts. They are not listed here, because every guest may
+    /// ping.
     #[cbor(n(14), skip_if = "fields::is_default")]
     pub has_broadcasts: bool,
 }
@@ -211,8 +212,9 @@ pub struct Work {
     /// The total duration of the requests in `times`, in microseconds.
     #[n(5)]
     pub micros: u64,
-    /// A histogram of request durations. Each bucket counts those above the previous bound in [`REQUEST_MICROS`] and up to its own; the
-    /// last is for longer requests. Workers of release 0.2.0 miss the times of many requests over lent connections.
+    /// A histogram of request durations. Each bucket counts those above the previous bound in [`REQUEST_MICROS`] and up
+    /// to its own; the last is for longer requests. Workers of release 0.2.0 miss the times of many requests over lent
+    /// connections.
     #[cbor(n(6), decode_with = "fields::list::<REQUEST_TIMES, _, _>")]
     pub times: Vec<u64>,
     /// Number of Hits that were lost, because their server or handler ended or hung.
@@ -257,7 +259,8 @@ pub struct Failures {
 }
 
 impl Work {
-    /// Counts finished requests, but not their durations. `bytes` holds the size of the requests and the size of their replies.
+    /// Counts finished requests, but not their durations. `bytes` holds the size of the requests and the size of their
+    /// replies.
     pub const fn add(&mut self, requests: u64, failed: u64, bytes: [u64; 2]) {
         self.requests += requests;
         self.failed += failed;
@@ -354,7 +357,8 @@ pub struct State {
     /// The handler's thread that serves the slot, or 0 if unknown.
     #[cbor(n(15), skip_if = "fields::is_default")]
     pub thread: u32,
-    /// The client's user on the slot's host or, for a remote client, the guest or host that opened the Hit. Empty if unknown.
+    /// The client's user on the slot's host or, for a remote client, the guest or host that opened the Hit. Empty if
+    /// unknown.
     #[cbor(
         n(16),
         skip_if = "fields::is_default",
@@ -449,8 +453,8 @@ pub struct EndHit {
     /// Set by the broker: the Hit is ended only if this guest opened it. Empty if the sender may end any Hit.
     #[cbor(n(3), decode_with = "fields::text::<NAME_BYTES_MAX, _>")]
     pub owner: String,
-    /// A random number that identifies the command. If the command repeats the message, it receives the same final answer as before (rule
-    /// N5). With 0, it always receives the current state.
+    /// A random number that identifies the command. If the command repeats the message, it receives the same final
+    /// answer as before (rule N5). With 0, it always receives the current state.
     #[cbor(n(4), skip_if = "fields::is_default")]
     pub id: u64,
 }

@@ -9,8 +9,8 @@ use super::limits::{LISTED_PROCESSES_MAX, NAME_BYTES_MAX, WAITING_LISTED_MAX};
 use super::operations::LayoutState;
 use super::ping::{Waiting, Work};
 
-/// REGISTER: registers a slot or a worker's control thread. Both repeat it when the broker changes, and the control thread also sends it
-/// every interval.
+/// REGISTER: registers a slot or a worker's control thread. Both repeat it when the broker changes, and the control
+/// thread also sends it every interval.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 #[expect(clippy::struct_excessive_bools, reason = "flags of the wire, each by itself")]
 pub struct Register {
@@ -45,7 +45,8 @@ pub struct Register {
     /// The slot's newest Hit.
     #[n(9)]
     pub last: Option<LastHit>,
-    /// Whether this slot, or the worker with all its slots, is leaving permanently. The broker confirms this with DISCONNECT.
+    /// Whether this slot, or the worker with all its slots, is leaving permanently. The broker confirms this with
+    /// DISCONNECT.
     #[n(10)]
     pub leaves: bool,
     /// Whether the worker's server works. A value reported by a slot is used only until the control thread registers.
@@ -105,10 +106,12 @@ pub struct Processes {
     /// How many of `--processes` have not worked since the worker started.
     #[n(1)]
     pub unstarted: u32,
-    /// What has happened to the processes since the worker started, or `None` from older releases, which keep no totals.
+    /// What has happened to the processes since the worker started, or `None` from older releases, which keep no
+    /// totals.
     #[n(2)]
     pub history: Option<Box<ServerHistory>>,
-    /// How many slots receive no Hits because the server at an address is still running an abandoned one. They count as hung.
+    /// How many slots receive no Hits because the server at an address is still running an abandoned one. They count as
+    /// hung.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub stuck: u32,
     /// Whether `zhit serve` is exiting. Its worker still serves waiting callers, but is not ready for new ones.
@@ -120,8 +123,8 @@ pub struct Processes {
     /// `None` if the servers never sleep.
     #[n(6)]
     pub demand: Option<Box<Demand>>,
-    /// Set while the worker steps back (rule Q6): it gets one Hit per this many milliseconds, as long as a healthy worker can take the
-    /// other Hits.
+    /// Set while the worker steps back (rule Q6): it gets one Hit per this many milliseconds, as long as a healthy
+    /// worker can take the other Hits.
     #[n(7)]
     pub test_hit_pause_ms: Option<u32>,
     /// Set while the template of a refused version still runs.
@@ -240,7 +243,8 @@ pub struct ServerProcess {
     /// Its resident memory, together with the processes that it has started.
     #[n(5)]
     pub memory_bytes: u64,
-    /// Which release it runs. The worker's first is 1, and each reload or edit adds one. 0 if the worker or broker is too old to tell.
+    /// Which release it runs. The worker's first is 1, and each reload or edit adds one. 0 if the worker or broker is
+    /// too old to tell.
     #[cbor(n(6), skip_if = "fields::is_default")]
     pub release: u32,
 }
@@ -290,7 +294,8 @@ wire_enum! {
         Starting = 1,
         /// It does not start, or does not answer. The slots get no Hits until it does.
         Failed = 2,
-        /// The worker has no server, and cannot start its program. It gets Hits only if no other worker can serve them (rule Q4).
+        /// The worker has no server, and cannot start its program. It gets Hits only if no other worker can serve them
+        /// (rule Q4).
         NoProgram = 3,
     } or Working
 }
@@ -340,8 +345,8 @@ pub struct Registered {
     /// The broker's term.
     #[n(0)]
     pub term: Term,
-    /// The term that the broker received in REGISTER. If it differs from `term`, the slot must register again (rule L18). A control thread
-    /// on a new connection receives 0, which makes all of the worker's slots register again.
+    /// The term that the broker received in REGISTER. If it differs from `term`, the slot must register again (rule
+    /// L18). A control thread on a new connection receives 0, which makes all of the worker's slots register again.
     #[n(1)]
     pub heard: Term,
     /// Id of the runtime directory.
@@ -356,7 +361,8 @@ pub struct Registered {
     /// How many heartbeats may be missed.
     #[n(5)]
     pub liveness: u32,
-    /// Clients that gave up waiting for a slot in the worker's pool. Sent only to a control thread that logs such clients.
+    /// Clients that gave up waiting for a slot in the worker's pool. Sent only to a control thread that logs such
+    /// clients.
     #[cbor(
         n(6),
         skip_if = "fields::is_default",

@@ -1,7 +1,7 @@
 //! The two routes from a client to its slot: through the broker, or by a direct connection.
 //!
-//! Both carry the same stream. To switch routes, the client resumes the Hit on the other one, at the byte where it stopped. Only bytes on
-//! the most recently resumed route count (rule R1).
+//! Both carry the same stream. To switch routes, the client resumes the Hit on the other one, at the byte where it
+//! stopped. Only bytes on the most recently resumed route count (rule R1).
 
 use std::path::Path;
 

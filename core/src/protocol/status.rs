@@ -5,7 +5,8 @@ use std::fmt;
 use super::limits::{FAILURE_TEXT_BYTES_MAX, NOTE_BYTES_MAX};
 use crate::text::without_secrets;
 
-/// The result of a request. A request's own end marker always carries [`Status::Ok`]; the end of its reply carries the handler's result.
+/// The result of a request. A request's own end marker always carries [`Status::Ok`]; the end of its reply carries the
+/// handler's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum Status {
     /// The handler succeeded.
@@ -75,7 +76,8 @@ impl Status {
         }
     }
 
-    /// The status and note for a server's `F` frame. A status has only 31 bits for the code, so a larger code is prefixed to the note.
+    /// The status and note for a server's `F` frame. A status has only 31 bits for the code, so a larger code is
+    /// prefixed to the note.
     pub fn of_failure(code: u32, text: &str) -> (Self, String) {
         let text = &text[..text.floor_char_boundary(FAILURE_TEXT_BYTES_MAX)];
         let text = if text.is_empty() {
@@ -102,7 +104,8 @@ impl Status {
             .unwrap_or((self.code(), note))
     }
 
-    /// The code that plain sockets report for a failed request: the exit code that a shell would show, or the server's own code.
+    /// The code that plain sockets report for a failed request: the exit code that a shell would show, or the server's
+    /// own code.
     pub const fn code(self) -> u32 {
         match self {
             Self::Ok => 0,

@@ -3,8 +3,8 @@
 //! [`Sender`] keeps all bytes until they are acknowledged, and sends them again after a loss. [`Receiver`] delivers
 //! each byte once and in order. It gives credit as its reader takes the bytes.
 //!
-//! There is no retransmission timer. The sender only learns of a loss from the receiver's messages, so it sends nothing to a silent
-//! receiver. `core/src/slot/README.md` explains this and rules S1 to S5 under "The stream".
+//! There is no retransmission timer. The sender only learns of a loss from the receiver's messages, so it sends nothing
+//! to a silent receiver. `core/src/slot/README.md` explains this and rules S1 to S5 under "The stream".
 //!
 //! A *position* is a number of bytes from the start of the stream, plus [`MESSAGE_COST_BYTES`] for each request or
 //! reply (rule S2). In this file, a *message* is one request or reply.
@@ -39,7 +39,8 @@ pub enum Violation {
     Channel,
 }
 
-/// Small pieces of a message are merged up to this length, because each separate piece uses more memory than its credit accounts for.
+/// Small pieces of a message are merged up to this length, because each separate piece uses more memory than its credit
+/// accounts for.
 const SMALL_PIECE_BYTES: usize = 1024;
 
 /// Credit that a message costs beyond its bytes.
@@ -96,7 +97,8 @@ const fn after((seq, offset): Place, length: usize, ends: bool) -> Place {
     }
 }
 
-/// The next DATA for a client or slot, each of which sends one stream and receives the other. It carries bytes or a due acknowledgement.
+/// The next DATA for a client or slot, each of which sends one stream and receives the other. It carries bytes or a due
+/// acknowledgement.
 pub fn next_data(
     now: Moment,
     (hit, attach, direction): (HitKey, Attach, Direction),
@@ -123,7 +125,8 @@ pub fn next_data(
 pub struct Sender {
     /// Unacknowledged pieces, oldest first.
     kept: VecDeque<Piece>,
-    /// The part of `kept` that was sent since the last rewind: the number of whole pieces, and the bytes of the next one.
+    /// The part of `kept` that was sent since the last rewind: the number of whole pieces, and the bytes of the next
+    /// one.
     sent: (usize, usize),
     /// The position after the sent bytes.
     sent_position: u64,
@@ -146,8 +149,8 @@ pub struct Sender {
     gap_at: Option<(Place, Moment)>,
     /// Set during a route change, when the data in flight must arrive before more is sent.
     drains: bool,
-    /// After a rewind, the place that the sender had reached before the rewind. If the receiver acknowledges more than has been sent since
-    /// the rewind, nothing was lost, and the sender continues from this place.
+    /// After a rewind, the place that the sender had reached before the rewind. If the receiver acknowledges more than
+    /// has been sent since the rewind, nothing was lost, and the sender continues from this place.
     sent_before_rewind: Option<Place>,
     /// The acknowledged pieces, kept for a [restart](Self::restart). `None` if they are not wanted or grew too long.
     beginning: Option<Vec<Piece>>,
@@ -222,7 +225,8 @@ impl Sender {
         self.kept.push_back(piece);
     }
 
-    /// Sets whether to keep acknowledged bytes as long as they total at most [`REPEATABLE_BYTES_MAX`]. Enable this before the first packet.
+    /// Sets whether to keep acknowledged bytes as long as they total at most [`REPEATABLE_BYTES_MAX`]. Enable this
+    /// before the first packet.
     pub fn keep_beginning(&mut self, is_wanted: bool) {
         self.beginning = is_wanted.then(Vec::new);
     }
@@ -232,7 +236,8 @@ impl Sender {
         self.beginning.is_some()
     }
 
-    /// Returns the next packet to send, with `ack` for the other direction. Returns `None` if everything was sent or enough is in flight.
+    /// Returns the next packet to send, with `ack` for the other direction. Returns `None` if everything was sent or
+    /// enough is in flight.
     pub fn next_packet(&mut self, now: Moment, ack: AckPoint) -> Option<Packet> {
         let from = self.sent;
         let first = self.kept.get(from.0)?;
@@ -444,8 +449,8 @@ impl Sender {
         self.pace.restart();
     }
 
-    /// Starts over with a receiver that knows nothing of the stream. Returns `false` if the previous receiver acknowledged bytes that have
-    /// since been discarded.
+    /// Starts over with a receiver that knows nothing of the stream. Returns `false` if the previous receiver
+    /// acknowledged bytes that have since been discarded.
     pub fn restart(&mut self) -> bool {
         for piece in self.beginning.iter_mut().flat_map(|pieces| pieces.drain(..).rev()) {
             self.acked = (piece.seq, piece.offset);
@@ -462,8 +467,8 @@ impl Sender {
         is_whole
     }
 
-    /// Continues on a new route. `ack` is the receiver's answer on that route, and only the bytes after it are needed. If the old route
-    /// still works, the bytes in flight arrive there before more are sent on the new one.
+    /// Continues on a new route. `ack` is the receiver's answer on that route, and only the bytes after it are needed.
+    /// If the old route still works, the bytes in flight arrive there before more are sent on the new one.
     ///
     /// # Errors
     /// Like [`on_ack`](Self::on_ack).
@@ -557,8 +562,8 @@ impl Receiver {
         self.ack_within(now, Duration::ZERO);
     }
 
-    /// Whether this packet contains the next expected bytes. If a late packet on an old route does not, the caller should drop it, because
-    /// it is no evidence of a loss.
+    /// Whether this packet contains the next expected bytes. If a late packet on an old route does not, the caller
+    /// should drop it, because it is no evidence of a loss.
     pub fn continues_with(&self, packet: &Packet) -> bool {
         (packet.seq, packet.offset) <= self.next
     }
@@ -592,8 +597,8 @@ impl Receiver {
         Ok(())
     }
 
-    /// Processes a segment that starts at `at`, and returns the place after it. The new bytes of a repeated packet are copied, so that a
-    /// few bytes do not keep the whole packet in memory.
+    /// Processes a segment that starts at `at`, and returns the place after it. The new bytes of a repeated packet are
+    /// copied, so that a few bytes do not keep the whole packet in memory.
     fn on_segment(
         &mut self,
         at: Place,

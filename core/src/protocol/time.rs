@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use super::limits;
 
-/// A point in time, in microseconds. Outside tests it counts from boot, including any time that the machine was suspended (rule O5).
+/// A point in time, in microseconds. Outside tests it counts from boot, including any time that the machine was
+/// suspended (rule O5).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Moment(u64);
 

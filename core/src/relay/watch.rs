@@ -13,7 +13,8 @@ const CHECKS_PER_SILENCE: u32 = 6;
 /// What the command can see of its relay, apart from messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// The own host has a broker, or another host is connected or in the middle of its handshake. The broker may still be hung.
+    /// The own host has a broker, or another host is connected or in the middle of its handshake. The broker may still
+    /// be hung.
     Present,
     /// The own host has no broker.
     NoBroker,

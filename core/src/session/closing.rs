@@ -1,5 +1,5 @@
-//! How `zhit client --close` ends a Hit (rule H2). Other clients send CLOSE once and exit, because if the message is lost, their Hit
-//! expires after a short ttl anyway. A Hit created with `--open` would occupy its slot for minutes.
+//! How `zhit client --close` ends a Hit (rule H2). Other clients send CLOSE once and exit, because if the message is
+//! lost, their Hit expires after a short ttl anyway. A Hit created with `--open` would occupy its slot for minutes.
 
 use super::phase::Phase;
 use super::{Leave, Lost, Outbox, Outcome, Session};

@@ -15,8 +15,8 @@ use crate::text::one_line;
 const NONE_ANSWERED: &str = "no request was answered";
 
 /// The exit code and the error message of an ended Hit; `None` if it succeeded or has not ended. `socket` is the path
-/// of this host's broker, and `advice` says how to start it. Suggested commands begin with `zhit`. With [`Exit::Success`], the
-/// message is a warning.
+/// of this host's broker, and `advice` says how to start it. Suggested commands begin with `zhit`. With
+/// [`Exit::Success`], the message is a warning.
 pub fn ending(session: &Session, socket: &Path, advice: &dyn Display, zhit: &str) -> Option<(Exit, String)> {
     if let Some(silence) = silent_worker(session) {
         let text = |what: &str| format!("{what}: {silence}; {}", ledger(session));
@@ -96,7 +96,8 @@ pub fn loss(end: &Closed) -> String {
     format!("the Hit was lost: {why}; {}", results(&ledger, NONE_ANSWERED))
 }
 
-/// Whether the handler is certain to have read the requests that its slot gave it. This is unknown if the handler has ended.
+/// Whether the handler is certain to have read the requests that its slot gave it. This is unknown if the handler has
+/// ended.
 pub(super) fn has_read_requests(reason: ClosedReason) -> bool {
     reason != ClosedReason::HandlerEnded
 }

@@ -18,8 +18,8 @@ pub(super) enum Direct {
     Unused,
     /// The client is waiting before it connects, because the Hit may end soon or the last attempt failed.
     Paused { until: Moment },
-    /// The client is connecting, and will resume the Hit on the new connection. `resume_at` is when to send the next OPEN, or `None` while
-    /// there is no connection yet.
+    /// The client is connecting, and will resume the Hit on the new connection. `resume_at` is when to send the next
+    /// OPEN, or `None` while there is no connection yet.
     Connecting { until: Moment, resume_at: Option<Moment> },
     /// The slot has resumed the Hit on this connection.
     Up,
@@ -39,8 +39,8 @@ impl Session {
         endpoints.find(|one| one.starts_with(kind)).map(String::as_str)
     }
 
-    /// The socket to which a listener can pass its client's connection. Returns `None` if the slot has none or is on another host, or if
-    /// the Hit can have other clients before or after this one.
+    /// The socket to which a listener can pass its client's connection. Returns `None` if the slot has none or is on
+    /// another host, or if the Hit can have other clients before or after this one.
     pub fn handover(&self) -> Option<&Path> {
         let is_own = self.is_open() && self.is_opener() && self.config.leave != Leave::Keep;
         if !is_own || self.host().is_some() {
@@ -65,8 +65,8 @@ impl Session {
         self.config.routing == Routing::Direct
     }
 
-    /// Handles a new connection to [`direct_endpoint`](Self::direct_endpoint), on which the client can resume the Hit. Repeated calls have
-    /// no effect.
+    /// Handles a new connection to [`direct_endpoint`](Self::direct_endpoint), on which the client can resume the Hit.
+    /// Repeated calls have no effect.
     pub fn on_direct_route(&mut self, now: Moment) {
         if let Some(hit) = self.phase.open_hit_mut()
             && let Direct::Connecting { resume_at, .. } = &mut hit.direct
@@ -94,8 +94,9 @@ impl Session {
         }
     }
 
-    /// Falls back to the broker's route because the slot does not answer on the direct connection. If the slot may already have switched to
-    /// that connection, the client resumes the Hit through the broker, at the byte where the direct route stopped.
+    /// Falls back to the broker's route because the slot does not answer on the direct connection. If the slot may
+    /// already have switched to that connection, the client resumes the Hit through the broker, at the byte where the
+    /// direct route stopped.
     pub(super) fn fall_back(&mut self, now: Moment) {
         let silence_max = self.config.silence_max();
         let Some(hit) = self.phase.open_hit_mut() else { return };
@@ -110,7 +111,8 @@ impl Session {
         }
     }
 
-    /// Ends the Hit as the broker reported, once the wait for the slot's last bytes is over or the direct connection is lost.
+    /// Ends the Hit as the broker reported, once the wait for the slot's last bytes is over or the direct connection is
+    /// lost.
     pub(super) fn end_as_reported(&mut self, now: Moment) {
         let is_direct = self.is_direct();
         let Some(hit) = self.phase.open_hit_mut() else { return };
@@ -148,8 +150,8 @@ impl Session {
         }
     }
 
-    /// How long the slot may be silent on the direct route. An idle client sends KEEPALIVE less often. After the ttl, the slot would end
-    /// the Hit, so the client must return to the broker's route before then.
+    /// How long the slot may be silent on the direct route. An idle client sends KEEPALIVE less often. After the ttl,
+    /// the slot would end the Hit, so the client must return to the broker's route before then.
     pub(super) fn direct_silence_max(&self) -> Duration {
         let limits = if self.is_outstanding() { 1 } else { 2 };
         (self.config.silence_max() * limits).min(self.config.ttl * 2 / 3)

@@ -16,7 +16,8 @@ pub(super) struct Exchange {
     pub(super) left: Option<Left>,
     pub(super) requests: Sender,
     pub(super) replies: Receiver,
-    /// The request that a server began during a loan, or 0. It is running even though this client has sent none of its bytes.
+    /// The request that a server began during a loan, or 0. It is running even though this client has sent none of its
+    /// bytes.
     pub(super) resumed: u64,
     /// Set once there will be no more requests.
     pub(super) is_complete: bool,
@@ -44,12 +45,14 @@ impl Exchange {
 }
 
 impl Session {
-    /// Takes the state of earlier clients' requests, along with the number of this client's first request. Later calls return `None`.
+    /// Takes the state of earlier clients' requests, along with the number of this client's first request. Later calls
+    /// return `None`.
     pub fn take_earlier_requests(&mut self) -> Option<(Left, u64)> {
         self.exchange.left.take().map(|left| (left, self.exchange.first_seq))
     }
 
-    /// How many bytes of the current request can be written now. `None` means that nothing can be written and no new request can begin.
+    /// How many bytes of the current request can be written now. `None` means that nothing can be written and no new
+    /// request can begin.
     pub fn room(&self) -> Option<usize> {
         if self.exchange.is_complete || self.outcome().is_some() {
             None
@@ -68,8 +71,8 @@ impl Session {
         self.exchange.replies.raise_window(now, WINDOW_BYTES);
     }
 
-    /// Writes up to [`room`](Self::room) bytes of the current request. Set `end` if they complete the request. Call [`flush`](Self::flush)
-    /// afterwards to send them.
+    /// Writes up to [`room`](Self::room) bytes of the current request. Set `end` if they complete the request. Call
+    /// [`flush`](Self::flush) afterwards to send them.
     pub fn write(&mut self, now: Moment, bytes: Bytes, end: bool) {
         if !self.is_outstanding()
             && let Some(hit) = self.phase.open_hit_mut()
@@ -82,8 +85,8 @@ impl Session {
         self.exchange.requests.write(Channel::Body, bytes, end);
     }
 
-    /// Continues a request that the server began during a loan. Only the remainder is written here, unless the server already `has_all` of
-    /// it.
+    /// Continues a request that the server began during a loan. Only the remainder is written here, unless the server
+    /// already `has_all` of it.
     pub fn resume_request(&mut self, now: Moment, has_all: bool) {
         self.exchange.resumed = self.seq();
         if has_all {
@@ -91,8 +94,8 @@ impl Session {
         }
     }
 
-    /// Writes as much as possible and removes it from `bytes`. Set `last` if `bytes` completes the request. Returns whether everything was
-    /// written.
+    /// Writes as much as possible and removes it from `bytes`. Set `last` if `bytes` completes the request. Returns
+    /// whether everything was written.
     pub fn write_part(&mut self, now: Moment, bytes: &mut Bytes, last: bool) -> bool {
         let Some(room) = self.room() else { return false };
         let part = bytes.split_to(bytes.len().min(room));
@@ -131,7 +134,8 @@ impl Session {
         self.exchange.replies.take()
     }
 
-    /// Reports that the reader consumed this many bytes of a reply. Set `ended` if it also reached the end of the reply.
+    /// Reports that the reader consumed this many bytes of a reply. Set `ended` if it also reached the end of the
+    /// reply.
     pub fn consumed(&mut self, bytes: u64, ended: bool) {
         self.exchange.replies.consumed(bytes, ended);
     }
@@ -156,13 +160,14 @@ impl Session {
         self.is_complete() && !self.is_outstanding()
     }
 
-    /// Cancels this request as soon as it is fully written and is the oldest unanswered one. The slot still answers it, and the Hit
-    /// continues.
+    /// Cancels this request as soon as it is fully written and is the oldest unanswered one. The slot still answers it,
+    /// and the Hit continues.
     pub const fn cancel(&mut self, request: u64) {
         self.exchange.cancelled = (request, Moment::ZERO);
     }
 
-    /// Like [`cancel`](Self::cancel), but the slot kills the server unless the request ends soon. The request may be incomplete.
+    /// Like [`cancel`](Self::cancel), but the slot kills the server unless the request ends soon. The request may be
+    /// incomplete.
     pub const fn stop_request(&mut self, request: u64) {
         if self.exchange.stopped != request {
             self.cancel(request);

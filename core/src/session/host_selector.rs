@@ -45,7 +45,8 @@ pub(super) struct HostSelector {
     tried: BTreeMap<String, Option<RefusalReason>>,
     /// Hosts that serve the pool, according to the last refusal, and their idle slots.
     hints: BTreeMap<String, u32>,
-    /// The hosts that answer the client's listener and serve the pool. The client asks others last (rule Q3). Empty if unknown.
+    /// The hosts that answer the client's listener and serve the pool. The client asks others last (rule Q3). Empty if
+    /// unknown.
     serving: BTreeSet<String>,
     /// The hosts whose queue the client has left, because they no longer serve the pool.
     sent_away_by: BTreeSet<String>,
@@ -90,7 +91,8 @@ impl HostSelector {
         }
     }
 
-    /// Sets the hosts that are known to serve the pool. Returns whether the chosen one has dropped out, and another one is left.
+    /// Sets the hosts that are known to serve the pool. Returns whether the chosen one has dropped out, and another one
+    /// is left.
     pub(super) fn set_serving(&mut self, serving: BTreeSet<String>) -> bool {
         let was_preferred = self.is_preferred(&self.chosen);
         self.serving = serving;
@@ -106,12 +108,14 @@ impl HostSelector {
         self.other_host().is_some() && self.hosts.others.len() > 1
     }
 
-    /// Whether the client chose another host without knowing which hosts have idle slots. The chosen host's broker has that information.
+    /// Whether the client chose another host without knowing which hosts have idle slots. The chosen host's broker has
+    /// that information.
     pub(super) fn spreads(&self) -> bool {
         self.other_host().is_some() && self.has_others() && self.hints.is_empty() && !self.joins_queue
     }
 
-    /// Starts the search for another slot. The client asks its own host first, because that host knows where slots are currently idle.
+    /// Starts the search for another slot. The client asks its own host first, because that host knows where slots are
+    /// currently idle.
     pub(super) fn restart(&mut self) {
         *self = Self {
             forbidden_by: self.forbidden_by.take(),
@@ -137,8 +141,8 @@ impl HostSelector {
         self.choose_next(None, key)
     }
 
-    /// Handles a refusal by the chosen host, which leased nothing. Returns `None` if the client's key may not use the pool there and no
-    /// other host serves the pool.
+    /// Handles a refusal by the chosen host, which leased nothing. Returns `None` if the client's key may not use the
+    /// pool there and no other host serves the pool.
     pub(super) fn on_refused(&mut self, reason: RefusalReason, hints: &[Hint], key: HitKey) -> Option<Next> {
         if reason == RefusalReason::Forbidden {
             let chosen = &self.chosen;
@@ -209,8 +213,8 @@ impl HostSelector {
         Next::Pause
     }
 
-    /// Picks a host at random, in proportion to the weights. Otherwise all clients with the same news would choose the same host, as would
-    /// clients without a broker of their own.
+    /// Picks a host at random, in proportion to the weights. Otherwise all clients with the same news would choose the
+    /// same host, as would clients without a broker of their own.
     fn choose(&self, key: HitKey, weight: impl Fn(&String) -> u32) -> Option<String> {
         let hosts = || std::iter::once(self.hosts.first()).chain(&self.hosts.others);
         let weights = hosts().map(|host| u64::from(weight(host)));

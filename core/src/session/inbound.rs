@@ -61,15 +61,15 @@ impl Session {
         self.flush(now, out);
     }
 
-    /// Whether CLOSED with this attach number ends the Hit for this client. The client's earlier slots have lower numbers (rule O3), and so
-    /// does the answer to WITHDRAW.
+    /// Whether CLOSED with this attach number ends the Hit for this client. The client's earlier slots have lower
+    /// numbers (rule O3), and so does the answer to WITHDRAW.
     fn ends_by(&self, attach: Attach) -> bool {
         let may_be_lower = !self.is_opener() || self.phase.step() == Some(Step::Withdrawing);
         attach == self.attach || (attach < self.attach && may_be_lower)
     }
 
-    /// Whether a message of the Hit is for this client. While it waits for OPENED, another client may have the same attach
-    /// number.
+    /// Whether a message of the Hit is for this client. While it waits for OPENED, another client may have the same
+    /// attach number.
     fn is_mine(&self, attach: Attach) -> bool {
         attach == self.attach && !self.is_attaching()
     }
@@ -124,7 +124,8 @@ impl Session {
             hit.direct = Direct::Up;
             hit.direct_failures = 0;
         } else if hit.direct == Direct::Up || (hit.direct == Direct::Unused && may_connect) {
-            // A listener passes the client's connection to the slot immediately, and connects itself only if that fails.
+            // A listener passes the client's connection to the slot immediately, and connects itself only if that
+            // fails.
             let pause = if self.config.is_listener {
                 self.config.interval
             } else {
@@ -182,15 +183,17 @@ impl Session {
             let last = hit.work.as_ref().map(|work| work.state);
             let is_or_was_held = [Some(working.state), last].contains(&Some(WorkState::Held));
             if runs_earlier_request || is_or_was_held {
-                // The deadline starts when the earlier client's request ends, and restarts when a debugger resumes the handler.
+                // The deadline starts when the earlier client's request ends, and restarts when a debugger resumes the
+                // handler.
                 hit.oldest_request_at = now;
             }
             hit.work = Some(working);
         }
     }
 
-    /// Gives up a caller that has stalled after request `seq` missed its deadline (rule D1). The unread reply is invalid
-    /// and may be megabytes long, so the caller gets only the reason. An incomplete request still gets its failure.
+    /// Gives up a caller that has stalled after request `seq` missed its deadline (rule D1). The unread reply is
+    /// invalid and may be megabytes long, so the caller gets only the reason. An incomplete request still gets its
+    /// failure.
     pub(super) fn on_too_slow(&mut self, stall: Stall, seq: u64, out: &mut Outbox) {
         let is_cut = stall == Stall::Reply && self.exchange.replies.drop_from(seq);
         self.end_early(Outcome::Lost(Lost::TooSlow(stall)), out);
@@ -370,7 +373,8 @@ impl Session {
         }
     }
 
-    /// Starts again on a host whose broker does not have the Hit. The time that the client has already waited still counts.
+    /// Starts again on a host whose broker does not have the Hit. The time that the client has already waited still
+    /// counts.
     pub(super) fn start_again(&mut self, now: Moment, next: Next) {
         self.exchange.requests.rewind();
         let waited = self.phase.waited(now).unwrap_or_default();

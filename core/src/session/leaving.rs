@@ -8,19 +8,19 @@ use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::Route;
 use crate::protocol::{Attach, Moment};
 
-/// The maximum number of earlier attach numbers for which a returning client repeats CLOSE. A client gives up about one number per
-/// interval, and a slot that still serves an older one will soon reach the ttl.
+/// The maximum number of earlier attach numbers for which a returning client repeats CLOSE. A client gives up about one
+/// number per interval, and a slot that still serves an older one will soon reach the ttl.
 const CLOSES_REPEATED_MAX: u32 = 8;
 
 impl Session {
-    /// Takes the messages that withdraw the client's OPEN from a host it has left. If they do not arrive, a slot on that host may wait for
-    /// the client until the ttl expires.
+    /// Takes the messages that withdraw the client's OPEN from a host it has left. If they do not arrive, a slot on
+    /// that host may wait for the client until the ttl expires.
     pub const fn take_farewell(&mut self) -> Option<Farewell> {
         self.farewell.take()
     }
 
-    /// Moves on to another host because this one does not answer. The client stays if there is no other host, or if this one may be running
-    /// a request (rule O6).
+    /// Moves on to another host because this one does not answer. The client stays if there is no other host, or if
+    /// this one may be running a request (rule O6).
     pub(super) fn leave_host(&mut self, now: Moment) {
         if !self.selector.has_others() || !self.may_start_over() || self.ledger().maybe > 0 {
             return;
@@ -58,8 +58,8 @@ impl Session {
         }
     }
 
-    /// The Hit ended before it began, so the client asks for another slot (rule O3). A higher attach number distinguishes the new slot from
-    /// the old one.
+    /// The Hit ended before it began, so the client asks for another slot (rule O3). A higher attach number
+    /// distinguishes the new slot from the old one.
     pub(super) fn start_over(&mut self, now: Moment) {
         let next = match &mut self.phase {
             Phase::Asking(asking) if asking.step == Step::Withdrawing => return self.end_without_slot(),

@@ -79,8 +79,8 @@ impl Session {
         if let Phase::Asking(asking) = &mut self.phase
             && asking.sent.is_none()
         {
-            // The first OPEN carries the first request, unless the broker has just reached a limit. After starting over, the client may
-            // have written more than the next slot accepts at once.
+            // The first OPEN carries the first request, unless the broker has just reached a limit. After starting
+            // over, the client may have written more than the next slot accepts at once.
             let is_first = is_opener && self.attach == Attach(1);
             if is_first && !is_direct_only && !asking.why.is_limit_reached() {
                 packet = self.exchange.requests.next_packet(now, self.exchange.replies.ack());
@@ -199,8 +199,9 @@ impl Session {
         )
     }
 
-    /// Builds the message that makes a broker count this client as turned away, either because it got no slot or because it is giving up
-    /// after a broker had none for it. Only the client can know this, because it may ask several hosts.
+    /// Builds the message that makes a broker count this client as turned away, either because it got no slot or
+    /// because it is giving up after a broker had none for it. Only the client can know this, because it may ask
+    /// several hosts.
     pub fn turned_away(&self) -> Option<Message> {
         let why = match &self.phase {
             Phase::Asking(asking) if asking.why != NoSlot::Unknown => &asking.why,
@@ -234,8 +235,8 @@ impl Session {
         }
     }
 
-    /// Sends CLOSE for a cancelled request, and repeats it until the request is answered. A broker that dies can lose this
-    /// message, and the slot ignores it while it runs a request of an earlier client.
+    /// Sends CLOSE for a cancelled request, and repeats it until the request is answered. A broker that dies can lose
+    /// this message, and the slot ignores it while it runs a request of an earlier client.
     fn send_cancel(&mut self, now: Moment, out: &mut Outbox) {
         let (request, at) = self.exchange.cancelled;
         // Otherwise the server could run an incomplete request.
@@ -267,8 +268,8 @@ impl Session {
         out.push((self.route(), Message::KeepAlive(KeepAlive { hit, attach, ack })));
     }
 
-    /// Closes, leaves or starts holding the Hit once all replies have arrived. This lets the slot serve others while the user is still
-    /// reading.
+    /// Closes, leaves or starts holding the Hit once all replies have arrived. This lets the slot serve others while
+    /// the user is still reading.
     fn finish(&mut self, now: Moment, out: &mut Outbox) {
         if self.only_closes() && !is_off(Rule::H2) {
             return self.begin_closing(now, out);

@@ -8,8 +8,9 @@
 //! | `Closing` | none: the client repeats CLOSE (rule H2) | the slot or the broker confirms the end, or both stay silent: `Ended` |
 //! | `Ended` | how the Hit ended, and which requests ran | |
 //!
-//! All phases share the numbers of the Hit, its requests and replies, the choice of a host, the slot's last OPENED, how long the broker or
-//! the slot has owed an answer, and the time of the next message. These are in [`Session`](super::Session).
+//! All phases share the numbers of the Hit, its requests and replies, the choice of a host, the slot's last OPENED, how
+//! long the broker or the slot has owed an answer, and the time of the next message. These are in
+//! [`Session`](super::Session).
 
 use std::time::Duration;
 
@@ -39,8 +40,8 @@ pub(super) struct Asking {
     pub(super) step: Step,
     /// When the client began to wait for a slot. If it starts over, its earlier waits count, too.
     pub(super) began_at: Moment,
-    /// When a broker last reported that the pool has slots or, before any report, when the client began to ask. Without `--wait`, the
-    /// client gives up a fixed time after this.
+    /// When a broker last reported that the pool has slots or, before any report, when the client began to ask. Without
+    /// `--wait`, the client gives up a fixed time after this.
     pub(super) last_hope_at: Moment,
     /// The last reason why there is no slot.
     pub(super) why: NoSlot,
@@ -73,13 +74,13 @@ pub(super) enum Step {
 pub(super) struct Sent {
     /// The first attempt that a broker may know.
     pub(super) attempt: Attempt,
-    /// The earliest time at which a broker may have leased a slot: the first OPEN, or the broker's last confirmation that the client is
-    /// queued.
+    /// The earliest time at which a broker may have leased a slot: the first OPEN, or the broker's last confirmation
+    /// that the client is queued.
     pub(super) since: Moment,
     /// When the client sent the first OPEN, or the broker last reported a lease at a silent worker (rule N6).
     pub(super) confirmed_at: Moment,
-    /// Whether the first OPEN carried a request that a slot may have received. A broker drops the request when it puts the Hit into its
-    /// queue. While this is true, the client must not ask another host (rule O6).
+    /// Whether the first OPEN carried a request that a slot may have received. A broker drops the request when it puts
+    /// the Hit into its queue. While this is true, the client must not ask another host (rule O6).
     pub(super) may_have_run: bool,
     /// Whether the broker's last answer was that the Hit has a slot.
     pub(super) is_leased: bool,
@@ -99,7 +100,8 @@ pub(super) struct SilentLease {
 /// A Hit that a slot serves.
 #[derive(Debug, Default)]
 pub(super) struct OpenHit {
-    /// How long the client has waited for slots in total. `None` if it cannot ask for another slot, because another process opened the Hit.
+    /// How long the client has waited for slots in total. `None` if it cannot ask for another slot, because another
+    /// process opened the Hit.
     pub(super) waited: Option<Duration>,
     /// Set while the slot or the broker is not answering. The client repeats OPEN or ATTACH until the slot answers.
     pub(super) is_resuming: bool,
@@ -163,8 +165,8 @@ impl Asking {
         }
     }
 
-    /// Records a broker's or slot's reason why the client must wait. `has_hints` is set if the answer named other hosts that serve the
-    /// pool.
+    /// Records a broker's or slot's reason why the client must wait. `has_hints` is set if the answer named other hosts
+    /// that serve the pool.
     pub(super) fn note(&mut self, now: Moment, why: NoSlot, has_hints: bool) {
         let says_less = match (&self.why, &why) {
             // This only confirms that the client is no longer waiting.

@@ -1,4 +1,5 @@
-//! Tracks who holds a caller's connection, and what happens to it if the server dies. A caller is a client of a listener on this host.
+//! Tracks who holds a caller's connection, and what happens to it if the server dies. A caller is a client of a
+//! listener on this host.
 //!
 //! The listener has the connection until it passes it to the slot. From then on:
 //!
@@ -11,10 +12,10 @@
 //! | `Served`, later | the slot's thread, which passes requests and replies on | the Hit ends | `X` says which requests may have run |
 //! | `None` | the listener again, or the slot's clients that still read their last replies | nothing | |
 //!
-//! The slot always hands a connection back *before* it ends the Hit, because the listener forgets a Hit that has ended. If the listener has
-//! exited or does not read, the caller gets `X`, or waits here for a server, for up to a minute. It also waits here if it has sent more
-//! than one request, or more than 192 KiB. If the whole worker dies, the listener decides, using its own copy of the connection
-//! ([`passed_connection`](crate::passed_connection)).
+//! The slot always hands a connection back *before* it ends the Hit, because the listener forgets a Hit that has ended.
+//! If the listener has exited or does not read, the caller gets `X`, or waits here for a server, for up to a minute. It
+//! also waits here if it has sent more than one request, or more than 192 KiB. If the whole worker dies, the listener
+//! decides, using its own copy of the connection ([`passed_connection`](crate::passed_connection)).
 //!
 //! Connections are lent only to servers that use `zhit.h`, and never for `raw` or recorded Hits.
 //!
@@ -105,12 +106,13 @@ pub trait Io {
     /// Hands a connection back to its listener. If that fails, tells the caller that nothing ran.
     fn turn_away(&mut self, connection: Self::Connection);
 
-    /// Hands a connection back to its listener, if its first request has not begun. Returns whether the listener has it.
+    /// Hands a connection back to its listener, if its first request has not begun. Returns whether the listener has
+    /// it.
     fn hand_back(&mut self, served: &Self::Served) -> bool;
 
-    /// Abandons the search for another server if no server has received any of the Hit and none is currently working. If there is a
-    /// connection, it must first be returned to its listener, along with the bytes that the slot has read. Returns whether the handler will
-    /// now end the Hit as not begun.
+    /// Abandons the search for another server if no server has received any of the Hit and none is currently working.
+    /// If there is a connection, it must first be returned to its listener, along with the bytes that the slot has
+    /// read. Returns whether the handler will now end the Hit as not begun.
     fn give_up_search(&mut self, served: Option<&Self::Served>) -> bool;
 }
 
@@ -200,8 +202,8 @@ impl<I: Io> CallerConnection<I> {
         true
     }
 
-    /// Prepares to end the Hit, because the exiting worker's grace period is over. A caller whose first request has not begun gets another
-    /// slot.
+    /// Prepares to end the Hit, because the exiting worker's grace period is over. A caller whose first request has not
+    /// begun gets another slot.
     pub fn on_worker_exit(&mut self, now: Moment, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) {
         let why = "its worker was asked to end (the worker's grace period expired)";
         self.turn_loan(now, Some(TakeBack::Because(why)), slot, io, out);
@@ -223,8 +225,8 @@ impl<I: Io> CallerConnection<I> {
         moves
     }
 
-    /// Handles the exit of the process that opened the Hit. This ends the Hit, unless the process was a listener that already passed the
-    /// connection.
+    /// Handles the exit of the process that opened the Hit. This ends the Hit, unless the process was a listener that
+    /// already passed the connection.
     pub fn on_opener_ended(&self, slot: &mut Slot, out: &mut Vec<Action>) {
         if self.is_none()
             && let Some(hit) = slot.hit()
@@ -233,7 +235,8 @@ impl<I: Io> CallerConnection<I> {
         }
     }
 
-    /// Takes the served connection if its Hit `is_over` for the caller. The slot can serve others while the caller reads its last reply.
+    /// Takes the served connection if its Hit `is_over` for the caller. The slot can serve others while the caller
+    /// reads its last reply.
     pub fn release_if(&mut self, is_over: impl FnOnce(&I::Served) -> bool) -> Option<I::Served> {
         match std::mem::take(self) {
             Self::Served(served) => {
@@ -247,7 +250,8 @@ impl<I: Io> CallerConnection<I> {
         None
     }
 
-    /// Takes the loan, if there is one. Only a Hit that has ended without [taking the connection back](Self::turn_loan) needs this.
+    /// Takes the loan, if there is one. Only a Hit that has ended without [taking the connection back](Self::turn_loan)
+    /// needs this.
     pub fn take_loan(&mut self) -> Option<I::Loan> {
         match std::mem::take(self) {
             Self::Lent(loan) => return Some(loan),

@@ -11,8 +11,9 @@
 //! | `Ending` | why the Hit is over, and the request, if one still runs | the handler has ended: `Ended` |
 //! | `Ended` | why the Hit is over | |
 //!
-//! All phases share the fields of [`Hit`]: the lease and its answer, the client and the holder with their clocks, the numbers of the
-//! newest request and reply, and whether the Hit was offered or lent. The requests and replies that wait are dropped when the Hit is over.
+//! All phases share the fields of [`Hit`]: the lease and its answer, the client and the holder with their clocks, the
+//! numbers of the newest request and reply, and whether the Hit was offered or lent. The requests and replies that wait
+//! are dropped when the Hit is over.
 
 mod client;
 mod messages;
@@ -63,7 +64,8 @@ pub enum Next {
     New,
     /// The same handler, because it serves the whole Hit.
     Same,
-    /// No handler, because the one that served the whole Hit ended for this reason. The Hit ends as well once the client has all replies.
+    /// No handler, because the one that served the whole Hit ended for this reason. The Hit ends as well once the
+    /// client has all replies.
     Nothing(String),
     /// No handler, because the one that served the whole Hit ended normally. The Hit ends as it does with `Nothing`.
     Done,
@@ -126,7 +128,8 @@ struct Request {
     started_at: Moment,
     /// State, progress and sizes, for WORKING and `zhit ping`.
     report: State,
-    /// The rest of the input, after the client has left (rule O8) or the Hit has ended. From then on, the reply is dropped.
+    /// The rest of the input, after the client has left (rule O8) or the Hit has ended. From then on, the reply is
+    /// dropped.
     left_input: Option<Receiver>,
     /// Whether the client has asked for the server to be killed unless the request ends soon.
     may_kill: bool,
@@ -181,14 +184,14 @@ pub struct Hit {
     phase: Phase,
     /// The lease that opened the Hit, without the request. The deadline is that of the current client.
     lease: Open,
-    /// The fields of OPENED: key, attach number and newest attempt of the client, ttl, and the requests that the previous client left
-    /// behind.
+    /// The fields of OPENED: key, attach number and newest attempt of the client, ttl, and the requests that the
+    /// previous client left behind.
     opened: Opened,
     began_at: Moment,
     /// When the last request ended, or the Hit began.
     idle_since: Moment,
-    /// When the holder (`--hold`) last sent a message. `None` if the slot watches the holder's process instead, because a stopped holder is
-    /// silent but alive.
+    /// When the holder (`--hold`) last sent a message. `None` if the slot watches the holder's process instead, because
+    /// a stopped holder is silent but alive.
     holder_heard_at: Option<Moment>,
     client: Client,
     requests: Receiver,
@@ -198,10 +201,11 @@ pub struct Hit {
     answered: u64,
     /// When the next request arrived, if it had to wait during a loan.
     asked_at: Option<Moment>,
-    /// Whether a listener will pass the client's connection to this slot, or proxy it. Until then, a reply would go to the
-    /// wrong process.
+    /// Whether a listener will pass the client's connection to this slot, or proxy it. Until then, a reply would go to
+    /// the wrong process.
     pub(super) awaits_connection: bool,
-    /// When the slot must report a Hit that it offered itself (rule O7) to the broker. `None` once the broker knows the Hit.
+    /// When the slot must report a Hit that it offered itself (rule O7) to the broker. `None` once the broker knows the
+    /// Hit.
     pub(super) unknown_to_broker_until: Option<Moment>,
     /// When [`check_for_pause`](Self::check_for_pause) was last called.
     checked_at: Moment,
@@ -256,8 +260,9 @@ impl Hit {
         &self.lease
     }
 
-    /// The display name of the host, guest or TCP client that opened the Hit, or empty for a local process. If several hosts share a key,
-    /// the owner is that key's entry in the layout. The host and the owner take precedence, because brokers vouch for them.
+    /// The display name of the host, guest or TCP client that opened the Hit, or empty for a local process. If several
+    /// hosts share a key, the owner is that key's entry in the layout. The host and the owner take precedence, because
+    /// brokers vouch for them.
     pub fn origin(&self) -> &str {
         let Open {
             host, owner, origin, ..
@@ -301,13 +306,14 @@ impl Hit {
         self.phase.request().is_some()
     }
 
-    /// Whether the handler is running a request for a client that is still attached. If so, the whole request will arrive, even after a
-    /// cancellation.
+    /// Whether the handler is running a request for a client that is still attached. If so, the whole request will
+    /// arrive, even after a cancellation.
     pub fn is_running_for_client(&self) -> bool {
         matches!(&self.phase, Phase::Running(request) if request.left_input.is_none())
     }
 
-    /// Whether the client asked to stop the running request. If so, the server is killed unless the request ends within `--kill-after`.
+    /// Whether the client asked to stop the running request. If so, the server is killed unless the request ends within
+    /// `--kill-after`.
     pub fn may_kill(&self) -> bool {
         self.phase.request().is_some_and(|request| request.may_kill)
     }
@@ -391,7 +397,8 @@ impl Hit {
         Some(piece)
     }
 
-    /// Records that the running handler read this many bytes. This gives the client new credit, unless another client sent them.
+    /// Records that the running handler read this many bytes. This gives the client new credit, unless another client
+    /// sent them.
     pub fn on_taken(&mut self, bytes: u64) {
         let Some(request) = self.phase.request_mut() else {
             return;
@@ -438,7 +445,8 @@ impl Hit {
         }
     }
 
-    /// A hint or warning from zhit for the client's stderr. It needs [room](Self::output_room), but does not count as the handler's output.
+    /// A hint or warning from zhit for the client's stderr. It needs [room](Self::output_room), but does not count as
+    /// the handler's output.
     pub fn on_remark(&mut self, text: Bytes) {
         if self.is_running_for_client() {
             self.replies.write(Channel::Stderr, text, None);
@@ -452,8 +460,8 @@ impl Hit {
         }
     }
 
-    /// Records the handler's state and progress (rule A2) for the next WORKING. The client is told immediately when a debugger pauses or
-    /// resumes the handler, because it might otherwise give up on the request.
+    /// Records the handler's state and progress (rule A2) for the next WORKING. The client is told immediately when a
+    /// debugger pauses or resumes the handler, because it might otherwise give up on the request.
     pub fn on_handler_state(&mut self, state: WorkState, progress: Option<&Progress>, out: &mut Vec<Action>) {
         let Some(Request { report, .. }) = self.phase.request_mut() else {
             return;
@@ -474,8 +482,9 @@ impl Hit {
         }
     }
 
-    /// Handles the end of the running request or the handler's exit; either way, the handler reads no more of this request's input. The
-    /// next request starts immediately, but the end of the reply waits for the next flush, so that many short replies can share a packet.
+    /// Handles the end of the running request or the handler's exit; either way, the handler reads no more of this
+    /// request's input. The next request starts immediately, but the end of the reply waits for the next flush, so that
+    /// many short replies can share a packet.
     pub fn on_end(&mut self, now: Moment, End { reply, next }: End, out: &mut Vec<Action>) {
         let next = match next {
             Next::NotBegun(why) => {
@@ -504,7 +513,8 @@ impl Hit {
     /// Writes the end of the request's reply, unless the client has left.
     fn end_reply(&mut self, now: Moment, request: &Request, (status, note): Reply, out: &mut Vec<Action>) {
         if request.left_input.is_none() {
-            // The client supplies the text of the hint (see `Channel::Note`), so that it stays out of JSON and exceptions.
+            // The client supplies the text of the hint (see `Channel::Note`), so that it stays out of JSON and
+            // exceptions.
             let last_channel = if request.may_have_been_missed {
                 Channel::Note
             } else {
@@ -556,14 +566,15 @@ impl Hit {
         };
     }
 
-    /// Sends packets and acknowledgements that are due. If the handler of the whole Hit has ended, ends the Hit when the client has
-    /// all replies.
+    /// Sends packets and acknowledgements that are due. If the handler of the whole Hit has ended, ends the Hit when
+    /// the client has all replies.
     pub(super) fn flush(&mut self, now: Moment, out: &mut Vec<Action>) {
         if self.is_over() {
             return;
         }
         self.start_next(now, out);
-        // The client is on this thread and may be waiting for credit. A message costs nothing here, so acknowledge immediately.
+        // The client is on this thread and may be waiting for credit. A message costs nothing here, so acknowledge
+        // immediately.
         if self.client.route == Some(Peer::SAME_THREAD) && self.requests.has_unsent_credit() {
             self.requests.ack_within(now, Duration::ZERO);
         }

@@ -7,8 +7,8 @@ use crate::protocol::{HitKey, Message, Moment};
 /// The next offer of a slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Offering {
-    /// No offer is due. A slot offers itself only after serving a listener's caller, which never asks for its Hit again. After any other
-    /// client, the next broker needs the last lease.
+    /// No offer is due. A slot offers itself only after serving a listener's caller, which never asks for its Hit
+    /// again. After any other client, the next broker needs the last lease.
     #[default]
     No,
     /// The slot has received a caller, and will offer itself as soon as it is idle.
@@ -18,8 +18,8 @@ pub enum Offering {
 }
 
 impl Offering {
-    /// Makes the offer if it is due. If `send` returns false because the listener has no room for the message, this method also returns
-    /// false, and the next call tries again.
+    /// Makes the offer if it is due. If `send` returns false because the listener has no room for the message, this
+    /// method also returns false, and the next call tries again.
     pub fn make(
         &mut self,
         now: Moment,

@@ -1,8 +1,8 @@
 //! Escapes control characters in texts from handlers and other hosts, so that they cannot change the terminal. Files
 //! and pipes get the bytes unchanged.
 //!
-//! This covers control characters other than newline and tab (`\x1b`, `\r`), characters that reorder text (`\u{202e}`), and bytes that are
-//! not UTF-8 (`\xff`).
+//! This covers control characters other than newline and tab (`\x1b`, `\r`), characters that reorder text (`\u{202e}`),
+//! and bytes that are not UTF-8 (`\xff`).
 
 use std::borrow::Cow;
 use std::fmt::Write;

@@ -94,8 +94,8 @@ fn set_malloc(options: &[(c_int, c_int)]) {
 ///
 /// # Errors
 ///
-/// The errors of `zmq_msg_send`: `EAGAIN`, `EHOSTUNREACH`, `EINTR`, `ETERM`, `EFSM`, `ENOTSUP`. The bytes are dropped in
-/// this case, too. To try again, clone them first; this is cheap.
+/// The errors of `zmq_msg_send`: `EAGAIN`, `EHOSTUNREACH`, `EINTR`, `ETERM`, `EFSM`, `ENOTSUP`. The bytes are dropped
+/// in this case, too. To try again, clone them first; this is cheap.
 pub fn send_bytes(socket: &Socket, bytes: Bytes, flags: i32) -> Result<(), Error> {
     if bytes.len() <= SEND_COPY_BYTES_MAX {
         return socket.send(Message::from(&bytes[..]), flags);
@@ -143,8 +143,8 @@ pub fn into_bytes(message: Message) -> Bytes {
     }
 }
 
-/// Returns the descriptor that becomes readable when something has happened at a socket (`ZMQ_FD`). Any use of the socket can clear it,
-/// so check `ZMQ_EVENTS` before you wait for it.
+/// Returns the descriptor that becomes readable when something has happened at a socket (`ZMQ_FD`). Any use of the
+/// socket can clear it, so check `ZMQ_EVENTS` before you wait for it.
 ///
 /// # Errors
 ///

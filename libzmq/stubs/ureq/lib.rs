@@ -1,4 +1,5 @@
-//! The functions of ureq that the build script of `libsodium-sys-stable` names. It calls them only if its source is missing.
+//! The functions of ureq that the build script of `libsodium-sys-stable` names. It calls them only if its source is
+//! missing.
 
 use std::io::{self, Read};
 use std::time::Duration;

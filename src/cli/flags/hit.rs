@@ -19,7 +19,8 @@ pub(in crate::cli) struct HitArgs {
     pub(in crate::cli) wait: Option<Duration>,
     /// Deadline for each request [default: the layout's, or none]
     ///
-    /// It covers only the requests that pass through this command. To limit every caller of a pool, set limits.timeout in the layout.
+    /// It covers only the requests that pass through this command. To limit every caller of a pool, set limits.timeout
+    /// in the layout.
     #[arg(long, value_name = "TIME", value_parser = Span::read)]
     pub(in crate::cli) timeout: Option<Duration>,
     /// Free the slot if the client is silent for this long [default: the layout's, or 15s]

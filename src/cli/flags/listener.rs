@@ -67,7 +67,8 @@ impl ListenerArgs {
         self.hit.timeout
     }
 
-    /// The options of a listener without a command. These flags override the pool's `keys`, which override the defaults.
+    /// The options of a listener without a command. These flags override the pool's `keys`, which override the
+    /// defaults.
     pub(in crate::cli) fn options(
         self,
         place: Place,
@@ -169,8 +170,8 @@ impl ListenerArgs {
     }
 }
 
-/// Makes a socket path absolute where possible, because systemd identifies its sockets that way. In a deeply nested directory, only the
-/// relative path is short enough.
+/// Makes a socket path absolute where possible, because systemd identifies its sockets that way. In a deeply nested
+/// directory, only the relative path is short enough.
 fn bound_address(address: ServerAddress) -> ServerAddress {
     let ServerAddress::Path(path) = address else {
         return address;

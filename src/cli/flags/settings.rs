@@ -99,7 +99,8 @@ fn flag_of(setting: &'static Setting) -> Arg {
     }
 }
 
-/// Lets clap check each value, so that an error names the flag. The parser's type also tells the shells what to complete.
+/// Lets clap check each value, so that an error names the flag. The parser's type also tells the shells what to
+/// complete.
 fn with_parser(arg: Arg, setting: &'static Setting) -> Arg {
     let check = move |text: &str| setting.read_flag(&mut Settings::default(), OsStr::new(text));
     match setting.syntax() {

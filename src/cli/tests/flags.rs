@@ -1,5 +1,5 @@
-//! Checks that no flag is silently ignored, by trying every flag that clap knows with every way to run its command (`flags.txt`).
-//! `FLAGS_LIST=1` prints the pairs that have a warning.
+//! Checks that no flag is silently ignored, by trying every flag that clap knows with every way to run its command
+//! (`flags.txt`). `FLAGS_LIST=1` prints the pairs that have a warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -16,7 +16,8 @@ const TABLE: &str = include_str!("flags.txt");
 /// The heading of the flags that all commands have.
 const GLOBAL: &str = "all commands";
 
-/// The name and the flags of each place. The addresses of `outside.yaml` are reserved for documentation; parsing connects to nothing.
+/// The name and the flags of each place. The addresses of `outside.yaml` are reserved for documentation; parsing
+/// connects to nothing.
 const PLACES: [(&str, &[&str]); 4] = [
     ("plain", &[]),
     ("open", &["--layout open.yaml"]),

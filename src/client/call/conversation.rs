@@ -1,7 +1,8 @@
 //! The requests of one command: `open`, the call, `next` for a generator, and `close`.
 //!
-//! Each request depends on the previous reply. After a failed `open`, a call would create an instance without arguments. An early `close`
-//! would hide an exception from `__exit__`, and both that and `"last":true` would rule out generators.
+//! Each request depends on the previous reply. After a failed `open`, a call would create an instance without
+//! arguments. An early `close` would hide an exception from `__exit__`, and both that and `"last":true` would rule out
+//! generators.
 
 use std::mem::{replace, take};
 use std::path::PathBuf;
@@ -59,7 +60,8 @@ pub enum Step {
     Close(Request),
     /// Send no further request.
     Finish,
-    /// Send nothing more, not even the end of a stream, which a method that is still running would mistake for the whole input.
+    /// Send nothing more, not even the end of a stream, which a method that is still running would mistake for the
+    /// whole input.
     GiveUp,
 }
 

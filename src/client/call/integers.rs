@@ -3,7 +3,8 @@
 /// The digits in one limb. The product of a decimal and a hexadecimal limb fits into 64 bits.
 const LIMB_DIGITS: u32 = 8;
 
-/// Converts an integer with an optional minus sign from base `FROM` to base `TO`, in quadratic time. `None`: it is not an integer.
+/// Converts an integer with an optional minus sign from base `FROM` to base `TO`, in quadratic time. `None`: it is not
+/// an integer.
 pub(super) fn convert<const FROM: u32, const TO: u32>(number: &[u8]) -> Option<String> {
     let digits = number.strip_prefix(b"-").unwrap_or(number);
     if digits.is_empty() {

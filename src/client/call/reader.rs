@@ -1,4 +1,5 @@
-//! Splits an untrusted reply into its pieces and its message. Memory grows with the bytes that arrive, never with a declared size.
+//! Splits an untrusted reply into its pieces and its message. Memory grows with the bytes that arrive, never with a
+//! declared size.
 
 use std::mem::take;
 

@@ -1,4 +1,5 @@
-//! Replays calls (docs/calls.md). Each server numbers its handles differently, so the recorded numbers must be translated. Pure.
+//! Replays calls (docs/calls.md). Each server numbers its handles differently, so the recorded numbers must be
+//! translated. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +23,8 @@ pub(super) struct Handles(BTreeMap<Vec<u8>, Handle>);
 /// The reply to a call.
 #[derive(Debug, Default)]
 pub(super) struct Answer {
-    /// The reply without the parts that differ between runs: handle numbers, log records, tracebacks and piece boundaries.
+    /// The reply without the parts that differ between runs: handle numbers, log records, tracebacks and piece
+    /// boundaries.
     pub(super) body: Body,
     pub(super) handles: Vec<Handle>,
     /// The class of its error.
@@ -35,8 +37,8 @@ pub(super) fn is_call(request: &[u8]) -> bool {
     line.starts_with(b"{") && value_of(line, b"method").or_else(|| value_of(line, b"do")).is_some()
 }
 
-/// Returns a request that closes the Hit, if the recorded server failed after its last reply and the record contains no such request.
-/// Without it, the replay would miss a crash in a destructor.
+/// Returns a request that closes the Hit, if the recorded server failed after its last reply and the record contains no
+/// such request. Without it, the replay would miss a crash in a destructor.
 pub(super) fn missing_close(record: &RecordedHit) -> Option<Body> {
     let (last, Some(Reply::Answer(reply))) = record.requests.last()? else {
         return None;
@@ -113,8 +115,8 @@ impl Answer {
             answer.body.bytes.extend(message);
             answer.body.missing = if is_known { 0 } else { reply.missing };
         } else {
-            // The pieces were too long to record. The missing bytes also include the pieces' JSON lines, so the length of the data is
-            // unknown.
+            // The pieces were too long to record. The missing bytes also include the pieces' JSON lines, so the length
+            // of the data is unknown.
             answer.body.missing = u64::MAX;
             let is_start = |bytes: &[u8]| matches!(bytes, b"{\"value\":" | b"{\"error\":");
             let starts = reply.tail.windows(9).enumerate().filter(|(_, bytes)| is_start(bytes));

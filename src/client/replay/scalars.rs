@@ -1,6 +1,7 @@
 //! Finds the strings and numbers in a line of JSON. Pure.
 //!
-//! A parser that builds values won't do: a replay must preserve all other bytes, and a line may contain lone surrogates.
+//! A parser that builds values won't do: a replay must preserve all other bytes, and a line may contain lone
+//! surrogates.
 
 use std::ops::Range;
 

@@ -16,7 +16,8 @@ use crate::runtime::{RuntimePath, broker_of};
 use crate::term::exit::{Ended, Failure};
 use crate::term::{Output, print};
 
-/// The causes that `/healthz` may quote from a worker's error text. The rest of that text contains paths, which HTTP clients must not see.
+/// The causes that `/healthz` may quote from a worker's error text. The rest of that text contains paths, which HTTP
+/// clients must not see.
 const PUBLIC_CAUSES: [&str; 7] = [
     "no space left on device",
     "read-only file system",
@@ -53,10 +54,12 @@ impl Health {
         }
     }
 
-    /// Why this host cannot serve a Hit for `pool`, or for any pool. `None` if a worker is ready, regardless of other problems.
+    /// Why this host cannot serve a Hit for `pool`, or for any pool. `None` if a worker is ready, regardless of other
+    /// problems.
     pub(super) fn obstacle(&self, pool: Option<&str>) -> Option<String> {
         match &self.pong {
-            // A private pool keeps serving on a drained host, but only counts as healthy if the check asks for that pool by name.
+            // A private pool keeps serving on a drained host, but only counts as healthy if the check asks for that
+            // pool by name.
             Some(pong) if has_slot(pong, pool) && (pool.is_some() || drained_by(pong).is_none()) => None,
             Some(pong) if drained_by(pong).is_some() => Some(format!(
                 "this host is drained; to end this, run zhit resume {}",

@@ -82,7 +82,8 @@ pub(super) fn read(bytes: &[u8]) -> Option<Result<Request, Bytes>> {
     })
 }
 
-/// Detects a misspelled `pool` key. Unknown keys are allowed because load balancers add their own, but `pol=web` would match any pool.
+/// Detects a misspelled `pool` key. Unknown keys are allowed because load balancers add their own, but `pol=web` would
+/// match any pool.
 fn is_like_pool(part: &str) -> bool {
     let key = part.split('=').next().unwrap_or_default().to_ascii_lowercase();
     key.contains("pool") || nearest(&key, &["pool"]).is_some()

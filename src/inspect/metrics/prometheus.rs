@@ -1,7 +1,7 @@
 //! Describes a host in the text format of Prometheus. Pure.
 //!
-//! Workers count their own requests, so the counters survive a change of broker. Only the broker's per-pool totals are reset. The labels
-//! are pool, worker and method. More labels, such as the client, would create too many time series.
+//! Workers count their own requests, so the counters survive a change of broker. Only the broker's per-pool totals are
+//! reset. The labels are pool, worker and method. More labels, such as the client, would create too many time series.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
@@ -272,7 +272,8 @@ fn sleepers(text: &mut MetricsText, workers: &[PongWorker]) {
     });
 }
 
-/// The number of slots that each pool needs right now. Each client is counted by one host, so the sum over all hosts is the cluster's load.
+/// The number of slots that each pool needs right now. Each client is counted by one host, so the sum over all hosts is
+/// the cluster's load.
 fn load(text: &mut MetricsText, pong: &Pong) {
     let name = "zhit_load";
     text.family(name, "gauge", "Busy slots, and clients that wait for a slot.");
@@ -287,8 +288,8 @@ fn load(text: &mut MetricsText, pong: &Pong) {
     }
 }
 
-/// Writes the broker's per-pool totals. Every pool that has a worker is reported from 0, because Prometheus does not count the first value
-/// of a series as an increase.
+/// Writes the broker's per-pool totals. Every pool that has a worker is reported from 0, because Prometheus does not
+/// count the first value of a series as an increase.
 fn pools(text: &mut MetricsText, pong: &Pong) {
     let zero = PoolTotals::default();
     let served = pong.workers.iter().map(|worker| (&*worker.pool, &zero));

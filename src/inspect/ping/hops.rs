@@ -1,8 +1,8 @@
 //! `zhit ping --hops`: measures where the time of a request goes, between client, broker, slot and handler. It opens
 //! its own Hit.
 //!
-//! Exit codes: 0 if all questions were answered, 1 if the handler failed, 3 if an answer is missing, 128+n after signal n. If there is no
-//! broker or slot, or the Hit is lost, the codes are those of `zhit client`.
+//! Exit codes: 0 if all questions were answered, 1 if the handler failed, 3 if an answer is missing, 128+n after signal
+//! n. If there is no broker or slot, or the Hit is lost, the codes are those of `zhit client`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -320,8 +320,8 @@ impl Hops<'_> {
 const FIGURES: [(&str, u64); 5] = [("min", 0), ("p50", 50), ("p90", 90), ("p99", 99), ("max", 100)];
 
 impl Findings {
-    /// Formats the results. Text output has one row per route, with its median compared to the previous row, followed by a line about the
-    /// slot and the broker. JSON output is a single object with times in microseconds.
+    /// Formats the results. Text output has one row per route, with its median compared to the previous row, followed
+    /// by a line about the slot and the broker. JSON output is a single object with times in microseconds.
     fn report(&self, format: Format, screen: Screen) -> String {
         match format {
             Format::Json => json::line(&self.object()),

@@ -103,8 +103,8 @@ impl Report {
         }
     }
 
-    /// The statistics to print at the end, `elapsed` after the first ping. Text output omits them for a single ping. Only JSON includes the
-    /// `rollout` notes and the `broadcasts`.
+    /// The statistics to print at the end, `elapsed` after the first ping. Text output omits them for a single ping.
+    /// Only JSON includes the `rollout` notes and the `broadcasts`.
     pub(super) fn summary(&self, elapsed: Duration, rollout: &[String], broadcasts: &[Broadcast]) -> String {
         let all = &self.statistics;
         let at = |percent| all.percentile(percent);

@@ -53,8 +53,8 @@ impl Rollout {
         notes
     }
 
-    /// Describes the versions in use, if hosts differ. This is separate from the [notes](Self::notes), because scripts wait for those to
-    /// disappear, and a mixed cluster does not need fixing.
+    /// Describes the versions in use, if hosts differ. This is separate from the [notes](Self::notes), because scripts
+    /// wait for those to disappear, and a mixed cluster does not need fixing.
     pub(super) fn mixed_versions(&self) -> Option<String> {
         let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (host, (version, _)) in &self.0 {
@@ -67,7 +67,8 @@ impl Rollout {
         (versions.len() > 1).then(|| format!("the hosts run different zhit versions ({groups})"))
     }
 
-    /// Describes hosts whose layouts differ. Only brokers of the same release are compared, because each release has its own hashes.
+    /// Describes hosts whose layouts differ. Only brokers of the same release are compared, because each release has
+    /// its own hashes.
     fn disagreements(&self, advice: &str) -> Vec<String> {
         let mut releases: BTreeMap<&str, BTreeMap<LayoutDigest, Vec<String>>> = BTreeMap::new();
         for (host, version, state) in self.states() {

@@ -20,8 +20,8 @@ pub(crate) struct Unasked {
 }
 
 impl Inquirer<'_> {
-    /// Sends these questions and a PING to the broker of the target's host, or of every host, and waits up to `wait` for the answers. `by`
-    /// names the user who is ending a Hit.
+    /// Sends these questions and a PING to the broker of the target's host, or of every host, and waits up to `wait`
+    /// for the answers. `by` names the user who is ending a Hit.
     pub(crate) fn ask_cluster(
         &mut self,
         options: &PingOptions,
@@ -41,7 +41,8 @@ impl Inquirer<'_> {
         Ok(self.ask_hosts(&hosts, wait, !is_without_broker)?)
     }
 
-    /// Whether this machine is outside the cluster and has no broker, in which case the command asks only the cluster's hosts.
+    /// Whether this machine is outside the cluster and has no broker, in which case the command asks only the cluster's
+    /// hosts.
     pub(crate) fn needs_no_broker(&self, options: &PingOptions) -> Result<bool, Failure> {
         let is_outside = options.is_outside && options.target.is_none() && !options.others.is_empty();
         Ok(is_outside && !expects_broker(self.home())?)
@@ -76,7 +77,8 @@ impl Inquirer<'_> {
         })
     }
 
-    /// Returns the reason if a host refuses to tell this key who is using its slots, or `None` if no host that answered has refused.
+    /// Returns the reason if a host refuses to tell this key who is using its slots, or `None` if no host that answered
+    /// has refused.
     pub(crate) fn refusal(&mut self, hosts: &Inquiry) -> Option<String> {
         let is_missing = hosts.answers().any(|(_, answer)| matches!(answer, Answer::Unsupported));
         // This also records the current connection's refusal for later calls.
@@ -94,8 +96,8 @@ pub(crate) fn pool_of<'a>(hosts: &'a Inquiry, host: &str, worker: WorkerId) -> O
     Some(&worker.pool)
 }
 
-/// The busy slots on these hosts that match the target and the pool, where given. A slot whose pool is unknown matches any pool. Older
-/// brokers do not report which slots are busy, so all slots of their busy workers are listed.
+/// The busy slots on these hosts that match the target and the pool, where given. A slot whose pool is unknown matches
+/// any pool. Older brokers do not report which slots are busy, so all slots of their busy workers are listed.
 /// Needed by: `zhit ping --hits` and `zhit top`, on hosts whose brokers do not list their busy slots.
 pub(crate) fn busy_slots(hosts: &Inquiry, target: Option<&Target>, pool: Option<&str>) -> Vec<Recipient> {
     let worker = target.and_then(|target| target.worker);

@@ -1,6 +1,7 @@
 //! The Python pools of this host that cannot start. They have no worker, so no broker knows them.
 //!
-//! Each process that waits for such a pool locks a file with two lines: the pool and the reason (`python/zhit/_keeper/failed_starts.py`).
+//! Each process that waits for such a pool locks a file with two lines: the pool and the reason
+//! (`python/zhit/_keeper/failed_starts.py`).
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirEntry, File, TryLockError};

@@ -12,8 +12,8 @@ use crate::term::exit::{Ended, Failure};
 use crate::term::shell;
 
 impl Inquirer<'_> {
-    /// Returns an error that explains why the required broker did not answer, and what to do about it. `reason` is why the target's host is
-    /// unreachable, if known.
+    /// Returns an error that explains why the required broker did not answer, and what to do about it. `reason` is why
+    /// the target's host is unreachable, if known.
     pub(crate) fn fail(
         &mut self,
         options: &PingOptions,

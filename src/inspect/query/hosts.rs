@@ -169,7 +169,8 @@ fn reason_to_step_back(worker: &PongWorker) -> Option<&'static str> {
     })
 }
 
-/// The highest peak memory among the worker's processes, in bytes. `None` without `--kill-memory`, or before the first measurement.
+/// The highest peak memory among the worker's processes, in bytes. `None` without `--kill-memory`, or before the first
+/// measurement.
 pub(crate) fn peak_memory(worker: &PongWorker) -> Option<u64> {
     Some(worker.work.as_ref()?.peak_memory).filter(|bytes| *bytes > 0)
 }
@@ -195,8 +196,8 @@ pub(crate) fn idle_slots(worker: &PongWorker) -> u32 {
     }
 }
 
-/// The number of the worker's slots, excluding those that belong to processes that cannot start. Ordinary restarts are ignored, because
-/// they take less than a heartbeat.
+/// The number of the worker's slots, excluding those that belong to processes that cannot start. Ordinary restarts are
+/// ignored, because they take less than a heartbeat.
 fn slots_with_server(worker: &PongWorker) -> u32 {
     if let Some(demand) = &worker.processes.demand {
         let servers = demand
@@ -231,7 +232,8 @@ pub(crate) struct SlotCounts {
     pub(crate) drained: u64,
     /// Slots that are not busy, but get no new Hits because their worker sends no heartbeats.
     pub(crate) silent: u64,
-    /// Slots that are not busy, but get no new Hits because the server of their worker does not work, or its program cannot start.
+    /// Slots that are not busy, but get no new Hits because the server of their worker does not work, or its program
+    /// cannot start.
     pub(crate) without_server: u64,
 }
 
@@ -270,8 +272,8 @@ pub(crate) fn problem(pong: &Pong) -> Option<Cell> {
     Some(Cell::painted(short.text().to_owned() + &advice, short.paint()))
 }
 
-/// A short form of [`problem`]. In order of priority, it reports hung slots, silent workers, failing servers or listeners, and the broker's own
-/// problems.
+/// A short form of [`problem`]. In order of priority, it reports hung slots, silent workers, failing servers or
+/// listeners, and the broker's own problems.
 pub(crate) fn short_problem(pong: &Pong) -> Option<Cell> {
     let hung: u32 = pong.workers.iter().map(|worker| worker.hung).sum();
     let silent = pong.workers.iter().filter(|worker| worker.silent).count() as u64;

@@ -99,8 +99,8 @@ impl<'a> Inquirer<'a> {
         self.is_outside && !expects_broker(self.home()).unwrap_or(true)
     }
 
-    /// Pings the target's host once, and waits up to `wait` for the answer. Returns `None` if `needs_broker` is set and this host has
-    /// neither a broker nor a worker that can start one.
+    /// Pings the target's host once, and waits up to `wait` for the answer. Returns `None` if `needs_broker` is set and
+    /// this host has neither a broker nor a worker that can start one.
     pub(crate) fn ping(&mut self, wait: Duration, needs_broker: bool) -> Result<Option<Answer>, NetError> {
         let mut hosts = Inquiry::of_hosts(std::slice::from_ref(&self.target_host), &[]);
         if self.remote_target().is_some() {
@@ -113,8 +113,9 @@ impl<'a> Inquirer<'a> {
         Ok(if is_absent { None } else { hosts.into_answer() })
     }
 
-    /// Queries the brokers of several hosts through the connected broker. If no answer arrives within `wait`, switches to the next host's
-    /// broker, until all of them have been tried. This host's broker is tried only if `uses_own_broker` is set.
+    /// Queries the brokers of several hosts through the connected broker. If no answer arrives within `wait`, switches
+    /// to the next host's broker, until all of them have been tried. This host's broker is tried only if
+    /// `uses_own_broker` is set.
     pub(crate) fn ask_hosts(
         &mut self,
         hosts: &Inquiry,
@@ -138,7 +139,8 @@ impl<'a> Inquirer<'a> {
         }
     }
 
-    /// Connects to the next broker. Returns `false` if the round is complete, because that broker is among those already `tried`.
+    /// Connects to the next broker. Returns `false` if the round is complete, because that broker is among those
+    /// already `tried`.
     fn try_next_broker(
         &mut self,
         tried: &mut BTreeSet<Option<String>>,
@@ -149,8 +151,8 @@ impl<'a> Inquirer<'a> {
         Ok((next.is_some() || uses_own_broker) && tried.insert(next))
     }
 
-    /// Repeats the questions until all answers have arrived, `wait` expires or a signal arrives. If `needs_broker` is set, returns early
-    /// when this host has neither a broker nor a worker that can start one.
+    /// Repeats the questions until all answers have arrived, `wait` expires or a signal arrives. If `needs_broker` is
+    /// set, returns early when this host has neither a broker nor a worker that can start one.
     ///
     /// The handshake with a distant host extends `wait`, up to the user's limit.
     ///
@@ -240,8 +242,8 @@ impl<'a> Inquirer<'a> {
 
     /// Sends the questions. Returns `false` if not all of them could be sent.
     fn send(&mut self, questions: &[(&str, Message)]) -> Result<bool, NetError> {
-        // The host list also names the drained hosts. The connection can come up at any moment, so never send the other questions without
-        // first requesting the list.
+        // The host list also names the drained hosts. The connection can come up at any moment, so never send the other
+        // questions without first requesting the list.
         let needs_hosts = self.shows_all_hosts || self.remote_target().is_some();
         if needs_hosts && self.brokers.ask_for_hosts()? != Sent::Done {
             return Ok(false);
@@ -277,8 +279,8 @@ impl<'a> Inquirer<'a> {
     }
 }
 
-/// Looks up the client's user name if the slot does not know it. This is only valid for the local host, because the same uid may belong to
-/// a different user elsewhere.
+/// Looks up the client's user name if the slot does not know it. This is only valid for the local host, because the
+/// same uid may belong to a different user elsewhere.
 fn name_user(state: &mut State) {
     if let Some(uid) = state.client_uid
         && state.user.is_empty()

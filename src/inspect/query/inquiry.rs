@@ -183,8 +183,8 @@ impl Inquiry {
             .collect()
     }
 
-    /// Records a message from this host, or why the host is unreachable. `rtt` maps a nonce to its round-trip time, or to `None` if this
-    /// inquiry did not send it.
+    /// Records a message from this host, or why the host is unreachable. `rtt` maps a nonce to its round-trip time, or
+    /// to `None` if this inquiry did not send it.
     pub(crate) fn record(
         &mut self,
         host: String,

@@ -83,7 +83,8 @@ pub(crate) fn wait(options: &PingOptions, patience: Duration, inquirer: &mut Inq
     }
 }
 
-/// Describes any key problems that prevent this command from seeing workers. `found` is the last answer, if there was one.
+/// Describes any key problems that prevent this command from seeing workers. `found` is the last answer, if there was
+/// one.
 fn key_problems(options: &PingOptions, found: Option<Found>, inquirer: &mut Inquirer<'_>) -> Vec<String> {
     match found {
         // The broker that answered forwards the questions, so it does not matter whether other hosts know the key.
@@ -173,8 +174,8 @@ fn explain(options: &PingOptions, found: Found, patience: &str, inquirer: &Inqui
     format!("{what} within {patience}, {place}; {advice}")
 }
 
-/// Whether a slot of this pool, or of any pool if `None`, can serve a Hit now or after its current one. Unlike with `--wait-ready`, the
-/// slots of a drained host do not count.
+/// Whether a slot of this pool, or of any pool if `None`, can serve a Hit now or after its current one. Unlike with
+/// `--wait-ready`, the slots of a drained host do not count.
 pub(crate) fn has_slot(pong: &Pong, pool: Option<&str>) -> bool {
     workers_of(pong, pool).any(|worker| can_serve(worker) && !worker.is_drained)
 }

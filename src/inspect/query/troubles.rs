@@ -51,8 +51,8 @@ pub(crate) fn trouble(worker: &PongWorker) -> Option<(&'static str, String)> {
     })
 }
 
-/// A worker's servers that no longer receive Hits but have not exited. Only those from an earlier release are called old, as in the
-/// worker's own messages.
+/// A worker's servers that no longer receive Hits but have not exited. Only those from an earlier release are called
+/// old, as in the worker's own messages.
 fn ending_servers(worker: &PongWorker) -> [Option<String>; 2] {
     let list = &worker.processes.list;
     let newest = list.iter().map(|process| process.release).max().unwrap_or_default();
@@ -80,8 +80,8 @@ fn ending_servers(worker: &PongWorker) -> [Option<String>; 2] {
     ]
 }
 
-/// Describes which servers run which release, if a worker sends new Hits to more than one release. A server on trial gets [its own
-/// line](trials).
+/// Describes which servers run which release, if a worker sends new Hits to more than one release. A server on trial
+/// gets [its own line](trials).
 fn mixed_releases(worker: &PongWorker) -> Option<String> {
     let mut releases: BTreeMap<u32, Vec<String>> = BTreeMap::new();
     for process in &worker.processes.list {

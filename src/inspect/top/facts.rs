@@ -48,7 +48,8 @@ pub(super) struct Facts {
     pub(super) hosts: BTreeMap<String, Host>,
     /// The number of additional hosts in the cluster that this command cannot query.
     pub(super) unasked_hosts: usize,
-    /// Requests that have run for at least a second, and idle Hits in pools with waiting clients. The longest come first.
+    /// Requests that have run for at least a second, and idle Hits in pools with waiting clients. The longest come
+    /// first.
     pub(super) requests: Vec<Request>,
     /// The clients that have waited longest, with the hosts where they wait.
     pub(super) waiting: Vec<(String, Waiting)>,

@@ -26,7 +26,8 @@ impl Filter {
         text.to_lowercase().contains(&self.text)
     }
 
-    /// Like `has`, but for the name of a pool or host. If a pool called `web` exists, the text `web` does not match `webhooks`.
+    /// Like `has`, but for the name of a pool or host. If a pool called `web` exists, the text `web` does not match
+    /// `webhooks`.
     pub(super) fn has_name(&self, name: &str) -> bool {
         if self.is_name {
             name.eq_ignore_ascii_case(&self.text)

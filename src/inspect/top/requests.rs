@@ -1,4 +1,5 @@
-//! Tracks what the busy slots are doing. Large clusters have too many slots to ask every second, so the slots take turns. Pure.
+//! Tracks what the busy slots are doing. Large clusters have too many slots to ask every second, so the slots take
+//! turns. Pure.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,8 +14,8 @@ use crate::inspect::query::slots::does_since;
 /// The maximum number of slots asked at a time. The connected broker has to forward each question and answer.
 const ASKED_MAX: usize = 60;
 
-/// How many of those queries go to the slots with the longest-running requests. These slots appear on screen, so they are queried in every
-/// round.
+/// How many of those queries go to the slots with the longest-running requests. These slots appear on screen, so they
+/// are queried in every round.
 const SHOWN: usize = 20;
 
 /// A running request, or the pause since a Hit's last request.

@@ -15,11 +15,12 @@ use crate::inspect::query::slots::{activity, client, progress};
 use crate::inspect::query::troubles::SERVERS;
 use crate::term::{Cell, Paint, Table};
 
-/// A narrow screen drops these columns of pools and hosts, in this order, before it truncates a state. SLOTS is roughly the sum of the next
-/// two columns.
+/// A narrow screen drops these columns of pools and hosts, in this order, before it truncates a state. SLOTS is roughly
+/// the sum of the next two columns.
 const SPARE_COLUMNS: [&str; 3] = [">SLOTS", ">MEDIAN", ">P99"];
 
-/// The column of failed requests per second. It appears only while requests are failing, so it comes last to avoid shifting other columns.
+/// The column of failed requests per second. It appears only while requests are failing, so it comes last to avoid
+/// shifting other columns.
 const FAILED: &str = ">FAIL/S";
 
 /// The index of the pool column in the tables of requests and waiting clients.
@@ -54,8 +55,8 @@ pub(super) struct Section {
     empty: String,
 }
 
-/// All tables, with the rows that contain `text`, ignoring case. If `text` is the name of a pool or host, the numbers cover only that pool
-/// or host.
+/// All tables, with the rows that contain `text`, ignoring case. If `text` is the name of a pool or host, the numbers
+/// cover only that pool or host.
 pub(super) fn sections(facts: &Facts, order: SortOrder, text: &str) -> [Section; 4] {
     let filter = Filter::new(text, facts);
     let unknown = |empty: &str| facts.refusal.clone().unwrap_or_else(|| empty.to_owned());
@@ -159,7 +160,8 @@ fn hosts(facts: &Facts, filter: &Filter) -> Vec<Row> {
     let mut hosts = Vec::new();
     for (name, host) in &facts.hosts {
         let has_text = |cell: &Cell| filter.has(cell.text());
-        // If the filter matches a pool, ignore matches in the host's problem text, so that the numbers cover only that pool.
+        // If the filter matches a pool, ignore matches in the host's problem text, so that the numbers cover only that
+        // pool.
         let has_pool = host.pools.keys().any(|pool| filter.has(pool));
         let is_wanted = filter.has_name(name) || (!has_pool && host.problem.as_ref().is_some_and(has_text));
         let wanted: Vec<_> = host

@@ -14,8 +14,8 @@ const WITH_IDS: usize = 110;
 /// Space between both halves of a wide screen.
 const GAP: usize = 5;
 
-/// The minimum width at which requests and waiting clients appear beside pools and hosts. Each half is at least as wide as a standard
-/// terminal.
+/// The minimum width at which requests and waiting clients appear beside pools and hosts. Each half is at least as wide
+/// as a standard terminal.
 const WIDE: usize = 80 + GAP + WITH_IDS;
 
 /// Problems may take up the screen's height divided by this number, at most.

@@ -21,7 +21,8 @@ pub enum Role {
 pub enum Key {
     /// Among the keys of the pool.
     Pool,
-    /// Beside `server` in the handler. The setting works only for a server that zhit starts, and its field must be in `Upkeep`.
+    /// Beside `server` in the handler. The setting works only for a server that zhit starts, and its field must be in
+    /// `Upkeep`.
     Server,
     /// In both places; the handler's key wins. The field must be in `Upkeep`.
     PoolOrServer,
@@ -89,7 +90,8 @@ pub struct Setting {
     pub change: Change,
     /// Where its key appears in a layout.
     pub key: Key,
-    /// Whether the setting describes the pool's own handler. A worker that runs a different program does not inherit such a key.
+    /// Whether the setting describes the pool's own handler. A worker that runs a different program does not inherit
+    /// such a key.
     pub belongs_to_handler: bool,
     /// Its flag.
     pub flag: Flag,
@@ -166,7 +168,8 @@ impl Setting {
         self
     }
 
-    /// Sets the value that applies when the setting is unset, so that writing the default explicitly does not require a restart.
+    /// Sets the value that applies when the setting is unset, so that writing the default explicitly does not require a
+    /// restart.
     pub(super) fn shown_default(mut self, text: String) -> Self {
         self.default = Some(text);
         self

@@ -1,4 +1,5 @@
-//! Connects a declaration to its field in [`Settings`], so that other code can handle all settings alike, whatever their types.
+//! Connects a declaration to its field in [`Settings`], so that other code can handle all settings alike, whatever
+//! their types.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt::Debug;
@@ -63,7 +64,8 @@ pub enum Syntax {
     ExistingPath,
 }
 
-/// A kind of value that a setting can have. The value must be a type of the standard library, because the digest hashes its `Debug` text.
+/// A kind of value that a setting can have. The value must be a type of the standard library, because the digest hashes
+/// its `Debug` text.
 pub(super) trait SettingKind: Kind<Value: Clone + Debug + PartialEq> + 'static {
     const SYNTAX: Syntax = Syntax::Text;
 

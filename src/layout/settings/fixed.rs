@@ -5,7 +5,8 @@ use std::ffi::OsStr;
 use super::{Allowed, Change, GROUPS, RecordSettings, Settings};
 use crate::layout::Difference;
 
-/// The settings that are declared with [`Change::Restart`]. Settings that a reload applies cannot be read from this type.
+/// The settings that are declared with [`Change::Restart`]. Settings that a reload applies cannot be read from this
+/// type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FixedSettings(Settings);
 
@@ -54,7 +55,8 @@ impl FixedSettings {
         }
     }
 
-    /// The settings that differ in `next`. Sandbox changes come first, because they prevent all other changes from being applied.
+    /// The settings that differ in `next`. Sandbox changes come first, because they prevent all other changes from
+    /// being applied.
     pub(in crate::layout) fn differences(&self, next: &Self) -> Vec<Difference> {
         let all = GROUPS.iter().rev().flatten();
         all.filter(|setting| !setting.field.is_equal(&self.0, &next.0))

@@ -1,7 +1,7 @@
 //! Reads settings from the keys of a pool or of its handler.
 //!
-//! Serde's `flatten` would lose the line and column of an error, so the owner of a mapping loops over its keys with a [`KeyReader`], and
-//! passes the settings among them to [`SettingKeys`].
+//! Serde's `flatten` would lose the line and column of an error, so the owner of a mapping loops over its keys with a
+//! [`KeyReader`], and passes the settings among them to [`SettingKeys`].
 
 use std::fmt;
 

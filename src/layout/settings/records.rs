@@ -16,8 +16,8 @@ const MIB: u64 = 1024 * 1024;
 /// The name of an access log that goes to stdout.
 const ACCESS_LOG_STDOUT: &str = "-";
 
-/// Where a worker writes its files, and which Hits it records. Pass a path to [`locate`](crate::os::locate) at each use,
-/// because a relative one must outlive the release in which the worker started.
+/// Where a worker writes its files, and which Hits it records. Pass a path to [`locate`](crate::os::locate) at each
+/// use, because a relative one must outlive the release in which the worker started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecordSettings {
     /// The file that receives one line per request, or `-` for stdout.

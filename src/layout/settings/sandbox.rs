@@ -14,12 +14,13 @@ use crate::os::{start_dir, typed_path};
 /// The values of `--allow-read` and the like.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Allowed {
-    /// Files and directories that may be read and executed. Relative paths are resolved against the worker's directory, as in its handler.
+    /// Files and directories that may be read and executed. Relative paths are resolved against the worker's directory,
+    /// as in its handler.
     pub read: Vec<PathBuf>,
     /// Files and directories that may also be changed.
     pub write: Vec<PathBuf>,
-    /// Readable paths that appear at the same relative location in the private directory. Relative paths are resolved against the user's
-    /// home directory.
+    /// Readable paths that appear at the same relative location in the private directory. Relative paths are resolved
+    /// against the user's home directory.
     pub home: Vec<PathBuf>,
     /// Directories that may be listed, although their files cannot be opened.
     pub list: Vec<PathBuf>,

@@ -127,7 +127,8 @@ impl Upkeep {
     /// The number of slots in a worker, given the `slots` that the user asked for.
     ///
     /// # Errors
-    /// If the processes cannot share them equally, the minimum exceeds them, or `kill_after` or `shrink_after` would have no effect.
+    /// If the processes cannot share them equally, the minimum exceeds them, or `kill_after` or `shrink_after` would
+    /// have no effect.
     pub fn slots(&self, slots: Option<u32>) -> Result<u32, String> {
         let processes = self.processes.unwrap_or(1);
         let slots = slots.unwrap_or(processes);

@@ -97,7 +97,8 @@ impl WorkerSettings {
     }
 
     /// # Errors
-    /// If the settings disagree about what answers broadcasts, or if this handler is supposed to answer them but cannot.
+    /// If the settings disagree about what answers broadcasts, or if this handler is supposed to answer them but
+    /// cannot.
     pub fn check_broadcasts(&self, handler: &Handler, source: Source) -> Result<(), &'static str> {
         if !self.broadcast_to_server {
             return Ok(());

@@ -111,7 +111,8 @@ impl Client {
 impl Watched for Client {
     /// The client's connection, and the inner one.
     fn descriptors(&self) -> [Descriptor<'_>; 2] {
-        // With no events of interest, leave the descriptor out of epoll, which would otherwise report a hang-up repeatedly.
+        // With no events of interest, leave the descriptor out of epoll, which would otherwise report a hang-up
+        // repeatedly.
         let watch = |fd, events: EventFlags| Some((fd, Some(events).filter(|events| !events.is_empty())));
         let writes = |stream: &Stream| stream.unwritten() > 0;
         match self {
@@ -220,8 +221,8 @@ impl Greeting {
     }
 }
 
-/// Sets whether the client sees a reset instead of EOF when this process closes the connection or exits. Without the reset, a `raw` client
-/// would mistake a partial reply for a complete one.
+/// Sets whether the client sees a reset instead of EOF when this process closes the connection or exits. Without the
+/// reset, a `raw` client would mistake a partial reply for a complete one.
 fn reset_at_close(connection: impl AsFd, resets: bool) {
     // This cannot fail: the descriptor is a socket.
     let _ = sockopt::set_socket_linger(connection, resets.then_some(Duration::ZERO));
@@ -314,7 +315,8 @@ impl Bridge {
         self.inner.flush();
         let has_said_so = self.tls.as_ref().is_none_or(|tls| tls.has_ended());
         match self.framing {
-            // TCP cannot tell us whether the client is still reading, so treat it as gone even if many of its bytes are still queued.
+            // TCP cannot tell us whether the client is still reading, so treat it as gone even if many of its bytes are
+            // still queued.
             SocketFraming::Zhit => {
                 self.stream.has_ended() || (self.tls.is_some() && has_said_so) || self.is_cut_while_full()
             }

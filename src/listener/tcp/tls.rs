@@ -1,8 +1,8 @@
 //! TLS for a listener's TCP clients: presents the listener's certificate and identifies the clients.
 //!
-//! In TLS 1.3, the client finishes its handshake before the server has checked its certificate. A client rejected by the handshake itself
-//! would only see the connection close, as if work had been lost. The handshake therefore accepts any certificate, or none, and the
-//! listener checks it afterwards and tells the client why it is refused.
+//! In TLS 1.3, the client finishes its handshake before the server has checked its certificate. A client rejected by
+//! the handshake itself would only see the connection close, as if work had been lost. The handshake therefore accepts
+//! any certificate, or none, and the listener checks it afterwards and tells the client why it is refused.
 
 mod any_certificate;
 mod current;
@@ -32,8 +32,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The guests of the layout, by name.
 type Guests = BTreeMap<String, Arc<Known>>;
 
-/// The guests for new connections, which a reload can replace. `None` means that there is no layout, so any certificate signed by the CA is
-/// admitted.
+/// The guests for new connections, which a reload can replace. `None` means that there is no layout, so any certificate
+/// signed by the CA is admitted.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GuestList(Arc<Mutex<Option<Arc<Guests>>>>);
 
@@ -57,7 +57,8 @@ impl GuestList {
     }
 }
 
-/// When the certificate in use expires, in seconds since 1970. The TCP thread sets it, and the listener's loop reads it.
+/// When the certificate in use expires, in seconds since 1970. The TCP thread sets it, and the listener's loop reads
+/// it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Expiry(Arc<Mutex<Option<u64>>>);
 
@@ -83,7 +84,8 @@ pub(super) struct Certificates {
     failure: Option<(String, Moment)>,
     /// When the timer checks the files next, which keeps the expiry current without any clients.
     look_at: Moment,
-    /// When a new client may cause a check again. The timer must not postpone this, or a quiet listener would admit a revoked client.
+    /// When a new client may cause a check again. The timer must not postpone this, or a quiet listener would admit a
+    /// revoked client.
     client_look_at: Moment,
 }
 
@@ -220,8 +222,8 @@ impl Encryption {
         self.connection.is_handshaking()
     }
 
-    /// Identifies the client by the name in its certificate. The layout entry is `None` if all clients signed by the CA have the same
-    /// rights.
+    /// Identifies the client by the name in its certificate. The layout entry is `None` if all clients signed by the CA
+    /// have the same rights.
     ///
     /// # Errors
     /// Why the client is refused.

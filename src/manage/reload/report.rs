@@ -115,8 +115,9 @@ pub(super) fn note_private_pools(pong: &Pong, wanted: Option<&str>) {
     }
 }
 
-/// Whether this process has stopped admitting guests with the old keys. Only brokers and listeners must complete the reload for that: a
-/// worker loads the keys before it tries its new server, so it does not matter if that server is refused.
+/// Whether this process has stopped admitting guests with the old keys. Only brokers and listeners must complete the
+/// reload for that: a worker loads the keys before it tries its new server, so it does not matter if that server is
+/// refused.
 fn has_new_keys(process: &Reloaded) -> bool {
     match process.outcome {
         Outcome::Done | Outcome::NeedsRestart | Outcome::OnTrial => true,

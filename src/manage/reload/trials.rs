@@ -9,8 +9,8 @@ use zhit_core::protocol::message::{Outcome, Reloaded};
 pub(super) struct StartedTrials(BTreeSet<String>);
 
 impl StartedTrials {
-    /// Under load, a trial can pass between two answers. The worker is then pending again while it replaces its other processes one by
-    /// one, which may take longer than `--wait` and must not fail the command.
+    /// Under load, a trial can pass between two answers. The worker is then pending again while it replaces its other
+    /// processes one by one, which may take longer than `--wait` and must not fail the command.
     pub(super) fn keep_on_trial(&mut self, processes: &mut [Reloaded]) {
         for process in processes {
             match process.outcome {

@@ -60,8 +60,8 @@ pub fn default_path() -> PathBuf {
     config_places(NAME).swap_remove(0)
 }
 
-/// Returns this user's key, or failing that the machine's key. The machine's key may be meant for other users, so lacking
-/// permission to read it is an error only if `is_needed` is set.
+/// Returns this user's key, or failing that the machine's key. The machine's key may be meant for other users, so
+/// lacking permission to read it is an error only if `is_needed` is set.
 ///
 /// # Errors
 /// [`KeyFileError`] if a file exists, but cannot be used.

@@ -1,5 +1,5 @@
-//! The system calls that a sandbox refuses, because Landlock does not cover them (seccomp(2)). A refused call fails with `EPERM`, and
-//! pretends success only with `--ignore-chmod`. A call of another architecture kills the process.
+//! The system calls that a sandbox refuses, because Landlock does not cover them (seccomp(2)). A refused call fails
+//! with `EPERM`, and pretends success only with `--ignore-chmod`. A call of another architecture kills the process.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,8 +14,8 @@ use seccompiler::{
 /// System calls numbered 424 and up have the same number on all architectures.
 const SYS_FCHMODAT2: c_long = 452;
 
-/// The newest system call that was reviewed for this filter: mseal(2). Higher numbers include new ways to change file attributes, and all
-/// x32 calls.
+/// The newest system call that was reviewed for this filter: mseal(2). Higher numbers include new ways to change file
+/// attributes, and all x32 calls.
 const NEWEST_KNOWN: c_long = 462;
 
 /// These change the modes, owners and times of files.
@@ -81,8 +81,8 @@ const CLONE_FLAGS: [c_int; 8] = [
     libc::CLONE_PARENT,
 ];
 
-/// The second byte of an ioctl(2) request identifies its family. These families can modify a file that is only readable:
-/// generic file system calls, file versions, XFS, FAT, Btrfs, Bcachefs and F2FS.
+/// The second byte of an ioctl(2) request identifies its family. These families can modify a file that is only
+/// readable: generic file system calls, file versions, XFS, FAT, Btrfs, Bcachefs and F2FS.
 const FILE_SYSTEM_IOCTLS: [u8; 7] = [b'f', b'v', b'X', b'r', 0x94, 0xbc, 0xf5];
 
 const F_SETDELEG: c_int = 1040;
@@ -90,7 +90,8 @@ const PTRACE_TRACEME: c_int = 0;
 const IOPRIO_WHO_PROCESS: c_int = 1;
 const SOCKET_TYPE_MASK: u64 = 0xf;
 
-/// A test of an argument: its index, the comparison and the value. The kernel reads only 32 bits of each argument tested here.
+/// A test of an argument: its index, the comparison and the value. The kernel reads only 32 bits of each argument
+/// tested here.
 type Test = (u8, SeccompCmpOp, c_int);
 
 #[derive(Debug)]
@@ -189,8 +190,8 @@ fn compile(refusals: Vec<(c_long, Vec<Test>)>) -> Result<BpfProgram, BackendErro
     SeccompFilter::new(rules, SeccompAction::Allow, refusal, std::env::consts::ARCH.try_into()?)?.try_into()
 }
 
-/// The start of the filter, which handles the calls that return something other than `EPERM`, because `seccompiler` cannot express that.
-/// None of these calls is actually executed.
+/// The start of the filter, which handles the calls that return something other than `EPERM`, because `seccompiler`
+/// cannot express that. None of these calls is actually executed.
 fn other_answers(ignores_chmod: bool) -> BpfProgram {
     let instruction = |code: u32, k, jf| sock_filter {
         code: code as u16,
@@ -198,14 +199,16 @@ fn other_answers(ignores_chmod: bool) -> BpfProgram {
         jf,
         k,
     };
-    // These calls are too new, or a filter cannot read their flags. Libraries then use the older call, as they do on an older kernel.
+    // These calls are too new, or a filter cannot read their flags. Libraries then use the older call, as they do on an
+    // older kernel.
     let mut answers = vec![
         (libc::BPF_JGT, NEWEST_KNOWN, libc::ENOSYS),
         (libc::BPF_JEQ, libc::SYS_clone3, libc::ENOSYS),
         (libc::BPF_JEQ, libc::SYS_openat2, libc::ENOSYS),
     ];
     if ignores_chmod {
-        // `cp -p` sets a mode through an access control list, and calls chmod only if the file system has no attributes.
+        // `cp -p` sets a mode through an access control list, and calls chmod only if the file system has no
+        // attributes.
         for (calls, error) in [(CHMODS, 0), (OLD_CHMODS, 0), (OF_ATTRIBUTES, libc::EOPNOTSUPP)] {
             answers.extend(calls.iter().map(|call| (libc::BPF_JEQ, *call, error)));
         }

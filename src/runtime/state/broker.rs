@@ -1,4 +1,5 @@
-//! The broker's state file, `broker.state`, with one record for each recent lease. The next broker takes it over (rule L10).
+//! The broker's state file, `broker.state`, with one record for each recent lease. The next broker takes it over (rule
+//! L10).
 
 use std::time::Duration;
 
@@ -237,8 +238,8 @@ pub struct BrokerState {
 }
 
 impl BrokerState {
-    /// The state of the running broker; `None`: there is none, or it has not written the file yet. The file outlives its
-    /// broker, so only the lock shows whether it is current.
+    /// The state of the running broker; `None`: there is none, or it has not written the file yet. The file outlives
+    /// its broker, so only the lock shows whether it is current.
     pub fn read(dir: &RuntimeDir) -> Result<Option<Self>, RuntimeError> {
         let holder = HostLock::find(dir)?.map(|lock| lock.process_with(Role::BROKER));
         let Some(pid) = holder.transpose()?.flatten() else {

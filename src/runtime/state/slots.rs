@@ -39,10 +39,11 @@ const CLIENT: usize = AHEAD + AHEAD_PLACES * 2;
 /// The label that the client gave its Hit, as a string.
 const LABEL: usize = CLIENT + 1;
 const LABEL_WORDS: usize = 1 + LABEL_BYTES_MAX.div_ceil(8);
-/// The number of requests that are over from the client's point of view, but that the server is still running or has not read yet.
+/// The number of requests that are over from the client's point of view, but that the server is still running or has
+/// not read yet.
 const LATE: usize = LABEL + LABEL_WORDS;
-/// The process group of the most recent handler to shut down, and the time when its shutdown began, in microseconds since boot. The time is
-/// 0 while the newest Hit is still active.
+/// The process group of the most recent handler to shut down, and the time when its shutdown began, in microseconds
+/// since boot. The time is 0 while the newest Hit is still active.
 const ENDED_GROUP: usize = LATE + 1;
 const ENDED_AT: usize = ENDED_GROUP + 1;
 /// The trace id of the client's web request, two words.
@@ -62,8 +63,8 @@ impl SlotFile {
         let slot = &self.0;
         match step {
             Step::Leased { key, ttl, attach } => {
-                // Until the final store below, the file shows no Hit for this slot. That is safe, because the new Hit has not begun and the
-                // broker already knows how the previous one ended.
+                // Until the final store below, the file shows no Hit for this slot. That is safe, because the new Hit
+                // has not begun and the broker already knows how the previous one ended.
                 slot.store(STATE, 0);
                 slot.store_bytes(KEY, *key.as_bytes());
                 slot.store(TTL_MS, u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
@@ -137,8 +138,8 @@ impl SlotFile {
         has_just_ended.then_some(ServedHit { stage, ..hit })
     }
 
-    /// The slot's newest Hit, with the stage that it has reached in the handler. The Hit is returned even if the slot already regards it as
-    /// ended.
+    /// The slot's newest Hit, with the stage that it has reached in the handler. The Hit is returned even if the slot
+    /// already regards it as ended.
     pub fn newest(&self) -> Option<ServedHit> {
         let state = read_slot(&self.0);
         let last = state.last?;

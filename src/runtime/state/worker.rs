@@ -211,8 +211,8 @@ impl WorkerFile {
         self.0.header().store_text(INCIDENT, INCIDENT_WORDS, text);
     }
 
-    /// Claims the job of logging this dead worker's Hits, and returns whether the caller was the first to claim it. Older releases do not
-    /// log such Hits.
+    /// Claims the job of logging this dead worker's Hits, and returns whether the caller was the first to claim it.
+    /// Older releases do not log such Hits.
     pub fn may_log_hits(&self) -> bool {
         self.0.shape.header > LOGGED && self.0.header().replace(LOGGED, 0, 1)
     }
@@ -262,8 +262,8 @@ impl WorkerFile {
         self.0.words.part(BROADCAST_GROUP, 2)
     }
 
-    /// The words in which to record a server's process group and start time. Uses the first free entry, or overwrites an earlier server's
-    /// entry if none is free.
+    /// The words in which to record a server's process group and start time. Uses the first free entry, or overwrites
+    /// an earlier server's entry if none is free.
     pub fn server_group(&self, number: u64) -> Words {
         let place = |place| self.0.words.part(SERVER_GROUP + place * 2, 2);
         let mut places = (0..SERVERS_IN_STATE_FILE).map(place);
@@ -284,7 +284,8 @@ impl WorkerFile {
         self.0.records().map(|slot| slots::activity(&slot))
     }
 
-    /// Everything in the file; `None` if it belongs to another worker. `alive` is always false, because the file cannot show that.
+    /// Everything in the file; `None` if it belongs to another worker. `alive` is always false, because the file cannot
+    /// show that.
     pub fn state(&self, member: Member) -> Option<WorkerState> {
         let header = self.0.header();
         let count = header.load(BROADCASTS);
@@ -331,7 +332,8 @@ impl WorkerFile {
             state.slots.iter_mut().for_each(|slot| slot.group = None);
         }
         let alive = match life_of_worker(dir, member) {
-            // The broker has cleaned up after this worker and a newer worker may have taken its number, so check the process itself.
+            // The broker has cleaned up after this worker and a newer worker may have taken its number, so check the
+            // process itself.
             Life::Unknown(_) if file.is_in_this_container() => is_running(state.pid, state.start_ticks),
             life => life != Life::Ended,
         };

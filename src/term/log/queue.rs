@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 use std::io::{BufRead, Read};
 
-/// The maximum number of queued bytes: enough for a burst of 50,000 lines of 600 bytes. Further lines are dropped and counted in a note.
+/// The maximum number of queued bytes: enough for a burst of 50,000 lines of 600 bytes. Further lines are dropped and
+/// counted in a note.
 const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// How much memory the queue keeps allocated after a burst.
@@ -48,7 +49,8 @@ impl Queue {
         }
     }
 
-    /// Removes as many whole lines as fit into `bytes_max`, or else one longer line. The result is empty if nothing is queued.
+    /// Removes as many whole lines as fit into `bytes_max`, or else one longer line. The result is empty if nothing is
+    /// queued.
     pub(super) fn take(&mut self, bytes_max: usize) -> Vec<u8> {
         // If lines were accepted again immediately, a flood would produce a note every few lines.
         if self.dropped > 0 && self.bytes() <= WAITING_BYTES_MAX / 2 {

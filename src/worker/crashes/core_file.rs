@@ -12,8 +12,8 @@ use zhit_core::protocol::WorkerId;
 
 use crate::os::clock;
 
-/// The maximum size of a core file. Other callers wait for a new server while the kernel writes it, which takes a second or two at this
-/// size.
+/// The maximum size of a core file. Other callers wait for a new server while the kernel writes it, which takes a
+/// second or two at this size.
 const CORE_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
 /// The kernel writes the core file just before the process ends, so an older file belongs to another process.
@@ -26,8 +26,8 @@ const ELF_TYPE_CORE: u16 = 4;
 const PATTERN: &str = "/proc/sys/kernel/core_pattern";
 const USES_PID: &str = "/proc/sys/kernel/core_uses_pid";
 
-/// Whether the kernel gives each core file a different name. If so, zhit does not enable them, because a child of the server that crashed
-/// repeatedly would fill the disk.
+/// Whether the kernel gives each core file a different name. If so, zhit does not enable them, because a child of the
+/// server that crashed repeatedly would fill the disk.
 fn has_many_names(pattern: &str) -> bool {
     let uses_pid = || fs::read_to_string(USES_PID).is_ok_and(|text| text.trim_end() != "0");
     !pattern.starts_with('|') && (pattern.contains('%') || uses_pid())
@@ -55,8 +55,8 @@ fn is_taken(path: &Path) -> bool {
         .is_ok_and(|file| !file.is_file() || has_other_content().unwrap_or_else(|_| path.exists()))
 }
 
-/// The core file limit for a new server that runs in `dir`, or `None` to keep this process's limit, which the user may have set (`ulimit
-/// -c`, `LimitCORE=`). The server may lower it later, for example to protect keys in its memory.
+/// The core file limit for a new server that runs in `dir`, or `None` to keep this process's limit, which the user may
+/// have set (`ulimit -c`, `LimitCORE=`). The server may lower it later, for example to protect keys in its memory.
 pub(super) fn limit(dir: &Path) -> Option<Rlimit> {
     let limit = getrlimit(Resource::Core);
     let pattern = fs::read_to_string(PATTERN).ok()?;
@@ -71,8 +71,8 @@ pub(super) fn own_if_forbidden(dir: &Path) -> Option<Rlimit> {
     Some(getrlimit(Resource::Core)).filter(|own| is_default(own) && limit(dir).is_none())
 }
 
-/// Finds the core file of a server that just crashed in `dir`, or explains why there is none. If zhit enabled the core file, it is renamed,
-/// so that each worker keeps only the latest.
+/// Finds the core file of a server that just crashed in `dir`, or explains why there is none. If zhit enabled the core
+/// file, it is renamed, so that each worker keeps only the latest.
 pub(super) fn find(pid: u32, dir: &Path, worker: WorkerId, is_written: bool) -> Result<PathBuf, String> {
     let limit = getrlimit(Resource::Core);
     if limit.maximum == Some(0) {
@@ -152,7 +152,8 @@ fn newest(dir: &Path, pattern: &str, pid: u32) -> Option<PathBuf> {
         .map(|(_, path)| path)
 }
 
-/// Whether `name` could be this process's core file. Only the pid is known; other specifiers, such as the time, match any text.
+/// Whether `name` could be this process's core file. Only the pid is known; other specifiers, such as the time, match
+/// any text.
 fn fits(pattern: &str, name: &str, pid: u32) -> bool {
     let Some((literal, rest)) = pattern.split_once('%') else {
         return name == pattern;

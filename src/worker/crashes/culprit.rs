@@ -1,12 +1,14 @@
 //! Marks the Hit that crashed its server in a report. Pure.
 
-/// The line added below a Hit if no other request was running. This is only a guess, because a different thread may have crashed.
+/// The line added below a Hit if no other request was running. This is only a guess, because a different thread may
+/// have crashed.
 pub(super) const SUSPECT: &str = "    ^ probably crashed here: no other request was running\n";
 
 /// The line below the Hit whose thread crashed.
 const CULPRIT: &str = "    ^ crashed here: this thread got the signal\n";
 
-/// Returns the report's head with a mark on the Hit whose thread crashed, or `None` if `stacks` do not point to any Hit's thread.
+/// Returns the report's head with a mark on the Hit whose thread crashed, or `None` if `stacks` do not point to any
+/// Hit's thread.
 pub(super) fn mark(head: &str, stacks: &str) -> Option<String> {
     // In a core file, gdb's thread 1 is the one that received the signal.
     let (_, threads) = stacks.split_once("\nProgram terminated with signal ")?;

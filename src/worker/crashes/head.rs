@@ -31,7 +31,8 @@ pub(crate) fn signal_name(status: Status) -> Option<&'static str> {
     Signal::try_from(i32::from(number)).ok().map(Signal::as_str)
 }
 
-/// Describes the usual cause of a SIGKILL that zhit did not send. `bytes` is the server's last measured size, or 0 if unknown.
+/// Describes the usual cause of a SIGKILL that zhit did not send. `bytes` is the server's last measured size, or 0 if
+/// unknown.
 pub(crate) fn cause_of_kill(bytes: u64) -> String {
     let mut text = "the usual cause is a lack of memory".to_owned();
     if bytes > 0 {
@@ -43,7 +44,8 @@ pub(crate) fn cause_of_kill(bytes: u64) -> String {
     text
 }
 
-/// Explains why there are no stacks for a process that exited without crashing. If it `has_children`, it may be a wrapper.
+/// Explains why there are no stacks for a process that exited without crashing. If it `has_children`, it may be a
+/// wrapper.
 pub(super) fn why_no_stacks(status: Status, has_children: bool) -> String {
     let signal = match status {
         Status::Exit(code @ 129..) => signal_name(Status::Signal(code - 128)),
@@ -61,8 +63,8 @@ pub(super) fn why_no_stacks(status: Status, has_children: bool) -> String {
     }
 }
 
-/// The first lines of a report: how the server ended, or that it hangs, and its Hits with their clients' labels. After a crash, this may
-/// wait for uploads to finish.
+/// The first lines of a report: how the server ended, or that it hangs, and its Hits with their clients' labels. After
+/// a crash, this may wait for uploads to finish.
 pub(super) fn describe(
     pid: u32,
     end: Option<Status>,
@@ -130,7 +132,8 @@ pub(super) fn describe(
     text
 }
 
-/// The command that replays a Hit, or the reason why it cannot be replayed. Waits up to `longest` for the rest of an upload.
+/// The command that replays a Hit, or the reason why it cannot be replayed. Waits up to `longest` for the rest of an
+/// upload.
 fn replay(recorder: &Recorder, name: &str, longest: Duration) -> String {
     if let Some(gap) = recorder.gaps.of(name, longest) {
         return format!("its record is incomplete: {}", gap.advice());

@@ -33,8 +33,8 @@ pub(super) enum Subject {
     Core { program: PathBuf, file: PathBuf },
 }
 
-/// Appends the stacks to a report, or explains why it cannot. The tool parses data that the server wrote, so it runs in the server's
-/// `sandbox`.
+/// Appends the stacks to a report, or explains why it cannot. The tool parses data that the server wrote, so it runs in
+/// the server's `sandbox`.
 pub(super) fn read(
     subject: &Subject,
     sandbox: Option<&(Arc<Sandbox>, Arc<Home>)>,

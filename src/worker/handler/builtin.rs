@@ -1,5 +1,5 @@
-//! The builtin handlers, which need no program. Their names and help texts are in `layout/handler.rs`. Bodies pass through without being
-//! copied, so they are fast enough for benchmarks.
+//! The builtin handlers, which need no program. Their names and help texts are in `layout/handler.rs`. Bodies pass
+//! through without being copied, so they are fast enough for benchmarks.
 
 use std::fmt;
 use std::ops::Range;
@@ -22,8 +22,8 @@ use crate::layout::{Builtin, parse_bytes, parse_duration};
 /// The maximum length of an argument, such as a duration or a size.
 const ARGUMENT_BYTES_MAX: usize = 64;
 
-/// The length of the block that `source` repeats. It is the largest prime below the chunk size, so if a chunk of a round size is lost or
-/// repeated, the bytes after it no longer match.
+/// The length of the block that `source` repeats. It is the largest prime below the chunk size, so if a chunk of a
+/// round size is lost or repeated, the bytes after it no longer match.
 const SOURCE_BLOCK_BYTES: usize = 262_139;
 
 /// A request to a builtin.

@@ -1,10 +1,10 @@
-//! A co-process: one process that serves all requests of a Hit, one at a time (`--framing`, `--request-end`), or of several Hits
-//! (`--reuse`).
+//! A co-process: one process that serves all requests of a Hit, one at a time (`--framing`, `--request-end`), or of
+//! several Hits (`--reuse`).
 //!
-//! It receives only complete requests, so no partial request is left in the pipe (rule S4). Replies are forwarded as they arrive. A request
-//! ends with the reply's frame, with `fail` on file descriptor 3, or when the process exits. A co-process that writes to stdout between
-//! requests is killed, because its next output could be mistaken for a reply. An interactive program's requests end only at their mark,
-//! even after `fail`.
+//! It receives only complete requests, so no partial request is left in the pipe (rule S4). Replies are forwarded as
+//! they arrive. A request ends with the reply's frame, with `fail` on file descriptor 3, or when the process exits. A
+//! co-process that writes to stdout between requests is killed, because its next output could be mistaken for a reply.
+//! An interactive program's requests end only at their mark, even after `fail`.
 //!
 //! | module | job |
 //! |---|---|
@@ -49,8 +49,8 @@ use crate::os::start_ticks;
 use crate::worker::ProgramDir;
 use crate::worker::start_test::StartReporter;
 
-/// How long to wait before closing a warm co-process's stdin after its Hit. An exiting interpreter uses the CPU for tens of milliseconds,
-/// just when the client that received the last reply needs it too.
+/// How long to wait before closing a warm co-process's stdin after its Hit. An exiting interpreter uses the CPU for
+/// tens of milliseconds, just when the client that received the last reply needs it too.
 const CLOSE_AFTER: Duration = Duration::from_millis(3);
 
 /// The exit code of a request whose co-process broke its framing (`EX_PROTOCOL` in sysexits.h).
@@ -75,7 +75,8 @@ pub struct Coprocess {
     remarks: Remarks,
     /// Bytes of the request that were taken since the last turn.
     taken: u64,
-    /// When to give up on the start-up, unless a request is waiting for it then. It is set when the program is first left without one.
+    /// When to give up on the start-up, unless a request is waiting for it then. It is set when the program is first
+    /// left without one.
     start_limit_at: Option<Moment>,
     /// Whether a request has given up while the program was starting, or has found it starting as a reload's candidate.
     has_delayed_request: bool,
@@ -96,8 +97,8 @@ enum Phase {
     Receiving(PendingRequest),
     /// The request is complete, and its reply is due.
     Replying(SentRequest, Option<Interruption>),
-    /// The request's result is known, but the co-process is still reading the rest of the request. It is killed if it reads nothing by the
-    /// given time.
+    /// The request's result is known, but the co-process is still reading the rest of the request. It is killed if it
+    /// reads nothing by the given time.
     ReadingRest(Reply, Moment),
     /// The request ends its Hit with this reply, and the program keeps starting.
     Sparing(Reply),
@@ -138,8 +139,8 @@ struct Interruption {
 }
 
 impl Coprocess {
-    /// Starts a co-process, or returns why it cannot be started. Call this on the slot's thread, because the kernel kills the process when
-    /// that thread exits.
+    /// Starts a co-process, or returns why it cannot be started. Call this on the slot's thread, because the kernel
+    /// kills the process when that thread exits.
     pub fn start(
         handler: &Handler,
         dir: &ProgramDir,
@@ -173,7 +174,8 @@ impl Coprocess {
         };
         let mut process = HandlerProcess::start(handler, dir, &context, now)?;
         hidden.write(&mut process);
-        // A process that is started for a Hit records its own start time. For others, read it now, while no client is waiting.
+        // A process that is started for a Hit records its own start time. For others, read it now, while no client is
+        // waiting.
         let started_at = match context.hit {
             None => process.pid().and_then(start_ticks),
             Some(_) => None,
@@ -225,7 +227,8 @@ impl Coprocess {
             self.history.is_used() && self.hidden.is_empty() && matches!(self.phase, Phase::Idle | Phase::Reusable);
         let mut pumped = TurnResult::default();
         self.process.pump(now, self.readable(room), &mut pumped);
-        // Check this before stderr, because zhit's own warning about an invalid control line looks like output from the program.
+        // Check this before stderr, because zhit's own warning about an invalid control line looks like output from the
+        // program.
         if self.process.take_control_activity() && is_between_requests {
             self.history.on_stray_output("file descriptor 3", b"");
         }

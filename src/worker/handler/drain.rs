@@ -31,8 +31,8 @@ impl Drain {
         }
     }
 
-    /// Call this after each turn, saying whether there is room for output (`has_room`), whether the turn read any (`has_output`), and
-    /// whether output from the process itself is still unread (`has_unread`).
+    /// Call this after each turn, saying whether there is room for output (`has_room`), whether the turn read any
+    /// (`has_output`), and whether output from the process itself is still unread (`has_unread`).
     pub(super) fn on_turn(&mut self, now: Moment, has_room: bool, has_output: bool, has_unread: bool) {
         if let Some(blocked_at) = self.blocked_at.take() {
             self.over_at += now.since(blocked_at);

@@ -6,7 +6,8 @@ use std::time::Duration;
 use humantime::format_duration;
 use tracing::warn;
 
-/// Long enough for an interpreter to exit, but short enough that a program that never exits does not block its slot for long.
+/// Long enough for an interpreter to exit, but short enough that a program that never exits does not block its slot for
+/// long.
 pub(super) const DEFAULT: Duration = Duration::from_secs(1);
 
 static WARNING: OnceLock<String> = OnceLock::new();

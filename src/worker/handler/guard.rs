@@ -16,12 +16,12 @@ use crate::os::memory::{Meter, Usage, can_add_up, keep_peak};
 use crate::os::{clock, resident_bytes, signal_process, signals, start_ticks};
 use crate::worker::python_pool;
 
-/// The assumed worst-case allocation rate, which requires several threads and huge pages. The guard measures again before a process could
-/// use up its headroom at this rate.
+/// The assumed worst-case allocation rate, which requires several threads and huge pages. The guard measures again
+/// before a process could use up its headroom at this rate.
 const FILLED_BYTES_PER_SECOND: f64 = 24e9;
 
-/// How far a process may exceed its limit at that rate. Without this allowance, a process just below its limit would be measured
-/// continuously.
+/// How far a process may exceed its limit at that rate. Without this allowance, a process just below its limit would be
+/// measured continuously.
 const SLACK_BYTES: u64 = 96 << 20;
 
 /// The maximum time between two measurements.
@@ -138,7 +138,8 @@ impl Guard {
         self.family.orphans(self.pid).chain([self.pid]).collect()
     }
 
-    /// Measures the processes, and kills them if they exceed the limit. Otherwise returns how many more bytes they may use.
+    /// Measures the processes, and kills them if they exceed the limit. Otherwise returns how many more bytes they may
+    /// use.
     pub fn look(&self) -> Option<u64> {
         let mut meter = self.meter.lock().unwrap_or_else(PoisonError::into_inner);
         let (bytes, processes) = match meter.measure(&self.roots(), self.limit) {
@@ -154,8 +155,8 @@ impl Guard {
             let kills = &mut schedule().kills;
             *kills = (kills.0 + 1, Some(clock::now()));
         }
-        // Kill parents first, so that no shell proceeds to its next command. The leader's owner kills anything that started in the
-        // meantime.
+        // Kill parents first, so that no shell proceeds to its next command. The leader's owner kills anything that
+        // started in the meantime.
         for (pid, started) in processes {
             signal_process(pid, started, Signal::KILL);
         }

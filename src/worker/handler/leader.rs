@@ -1,5 +1,6 @@
-//! A child process that leads its process group, together with everything it starts. Its pid cannot be reused until it is reaped, so
-//! signalling it and its group is safe. This file reaps it, unless it survives SIGKILL, in which case its [`Family`] reaps it later.
+//! A child process that leads its process group, together with everything it starts. Its pid cannot be reused until it
+//! is reaped, so signalling it and its group is safe. This file reaps it, unless it survives SIGKILL, in which case its
+//! [`Family`] reaps it later.
 
 use std::cell::RefCell;
 use std::io;
@@ -154,7 +155,8 @@ impl Leader {
         resident_bytes(self.family.borrow().orphans(self.pid()).chain([self.pid()]).collect())
     }
 
-    /// Kills the process and everything it started if they allocate more than `limit` bytes. Dropping the result lifts the limit.
+    /// Kills the process and everything it started if they allocate more than `limit` bytes. Dropping the result lifts
+    /// the limit.
     pub fn guard(&self, limit: Option<u64>) -> io::Result<Option<Arc<Guard>>> {
         let start = |limit| Guard::start(self.pid(), self.family.borrow().clone(), limit);
         limit.map(start).transpose()
@@ -199,8 +201,8 @@ impl Leader {
     pub fn exit(&mut self) -> Option<Exit> {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         let Ok(status) = self.wait(options) else {
-            // This happens only if the process ignores SIGCHLD, which zhit prevents (`signals::keep_exit_statuses`): the kernel has reaped
-            // the child, and its pid may belong to another process.
+            // This happens only if the process ignores SIGCHLD, which zhit prevents (`signals::keep_exit_statuses`):
+            // the kernel has reaped the child, and its pid may belong to another process.
             self.is_reaped = true;
             return Some(Exit {
                 status: Status::Exit(LOST_EXIT),
@@ -221,9 +223,9 @@ impl Leader {
         })
     }
 
-    /// Kills everything that the process started, and reaps the process. Call this after it has exited; [`remains`](Self::remains) then
-    /// tells whether the kernel refused to kill a process. `pipes` are the open pipes that lead here from the process and from anything
-    /// that inherited them.
+    /// Kills everything that the process started, and reaps the process. Call this after it has exited;
+    /// [`remains`](Self::remains) then tells whether the kernel refused to kill a process. `pipes` are the open pipes
+    /// that lead here from the process and from anything that inherited them.
     pub fn kill_group_and_reap(&mut self, pipes: &[BorrowedFd<'_>]) {
         let pid = self.pid();
         if self.home.is_some() {
@@ -263,7 +265,8 @@ impl Leader {
         self.forget();
     }
 
-    /// Tries again to kill the surviving processes, and lists them with the reasons. Returns `None` once all have exited.
+    /// Tries again to kill the surviving processes, and lists them with the reasons. Returns `None` once all have
+    /// exited.
     pub fn remains(&mut self) -> Option<String> {
         let family = self.family.get_mut();
         (!family.end_found()).then(|| family.to_string())
@@ -285,7 +288,8 @@ impl Leader {
         Stat::of(self.pid()).is_some_and(|stat| matches!(stat.state, 'T' | 't'))
     }
 
-    /// Whether the kernel has stopped it because its group, which is never in the foreground, tried to use the terminal.
+    /// Whether the kernel has stopped it because its group, which is never in the foreground, tried to use the
+    /// terminal.
     pub(super) fn wants_terminal(&self) -> bool {
         let status = self.wait(WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT);
         let signal = status.ok().flatten().and_then(|status| status.stopping_signal());
@@ -315,8 +319,8 @@ fn describe_killed(leftovers: &[(u32, String)], is_sandboxed: bool) -> Option<St
     ))
 }
 
-/// Removes `$ZHIT_KEY` if the process would be unable to read that file. The worker may have been given a key that only it can read, or
-/// that has since been removed. Without the variable, the process uses its own key.
+/// Removes `$ZHIT_KEY` if the process would be unable to read that file. The worker may have been given a key that only
+/// it can read, or that has since been removed. Without the variable, the process uses its own key.
 fn pass_on_key_if_readable(command: &mut Command) {
     let unreadable = std::env::var_os(KEY_VARIABLE).filter(|path| access(path.as_os_str(), Access::READ_OK).is_err());
     if unreadable.is_some() {

@@ -70,7 +70,8 @@ fn first_line(script: &Path) -> Option<Vec<u8>> {
     Some(line.to_owned())
 }
 
-/// Whether a script's first line ends with a carriage return, which the kernel treats as part of the interpreter's name.
+/// Whether a script's first line ends with a carriage return, which the kernel treats as part of the interpreter's
+/// name.
 fn has_dos_lines(script: &Path) -> bool {
     first_line(script).is_some_and(|line| line.ends_with(b"\r"))
 }
@@ -176,8 +177,8 @@ pub fn cause_of_sigsys(status: Status, is_sandboxed: bool) -> Option<String> {
         .then(|| format!("{cause}{other}"))
 }
 
-/// The note for this status; empty if the request succeeded. `has_core_file` says whether the process dumped core, and `killed_after` is
-/// its grace period if it had to be killed.
+/// The note for this status; empty if the request succeeded. `has_core_file` says whether the process dumped core, and
+/// `killed_after` is its grace period if it had to be killed.
 pub(super) fn end_note(
     name: &str,
     status: Status,

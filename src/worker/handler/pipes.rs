@@ -1,6 +1,7 @@
 //! The worker's ends of a handler's pipes. They never block.
 //!
-//! Linux limits each user's pipe memory (`pipe-user-pages-soft`), so a pipe is enlarged only while a lot of data flows through it.
+//! Linux limits each user's pipe memory (`pipe-user-pages-soft`), so a pipe is enlarged only while a lot of data flows
+//! through it.
 
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
@@ -23,7 +24,8 @@ const NARROW_PIPE_BYTES: usize = 64 * 1024;
 /// The maximum size of one read of control lines.
 const LINES_READ_BYTES: usize = 4096;
 
-/// The maximum number of control line reads per turn, so that a chatty handler does not delay the slot's loop (rule A1).
+/// The maximum number of control line reads per turn, so that a chatty handler does not delay the slot's loop (rule
+/// A1).
 const LINES_READS_MAX: usize = 16;
 
 /// Makes reads and writes return `WouldBlock` instead of blocking. This does not change the handler's end of the pipe.
@@ -109,8 +111,8 @@ impl Inlet {
         Some(poll.fd(fd, Interest::WRITE.when(!self.piece.is_empty())))
     }
 
-    /// The number of bytes that the handler has not read yet, whether buffered here or in the pipe. `None` if that is unknown or the pipe
-    /// is closed.
+    /// The number of bytes that the handler has not read yet, whether buffered here or in the pipe. `None` if that is
+    /// unknown or the pipe is closed.
     pub(super) fn unread(&self) -> Option<u64> {
         let in_pipe = rustix::io::ioctl_fionread(self.fd.as_ref()?).ok()?;
         Some(in_pipe + self.piece.len() as u64)
@@ -230,8 +232,8 @@ impl Outlet {
         room - left
     }
 
-    /// Reads a chunk of at most `room` bytes; `room` must not be 0. The flag indicates that more may be available. Returns `None` if the
-    /// pipe is empty or closed.
+    /// Reads a chunk of at most `room` bytes; `room` must not be 0. The flag indicates that more may be available.
+    /// Returns `None` if the pipe is empty or closed.
     pub fn read(&mut self, room: usize) -> Option<(Bytes, bool)> {
         let fd = self.fd.as_ref()?;
         match rustix::io::retry_on_intr(|| self.buffer.read(&Pipe(fd), room)) {

@@ -1,9 +1,10 @@
 //! The process of a handler, with its pipes. It serves one request: the request is its standard input, the reply its
 //! standard output. A [`Coprocess`](super::Coprocess) uses it for a whole Hit.
 //!
-//! The request ends when the process exits. The pipes may stay open longer, because a daemon started by the process can hold them. The
-//! worker therefore reads everything that was in the pipes at the exit, drains them briefly, and then kills the rest of the process group.
-//! It does so before reaping the leader, so the group's id cannot have been reused yet.
+//! The request ends when the process exits. The pipes may stay open longer, because a daemon started by the process can
+//! hold them. The worker therefore reads everything that was in the pipes at the exit, drains them briefly, and then
+//! kills the rest of the process group. It does so before reaping the leader, so the group's id cannot have been reused
+//! yet.
 
 use std::ffi::OsStr;
 use std::io;
@@ -37,8 +38,8 @@ use crate::sandbox::{Cell, Sandbox, explain};
 use crate::worker::scratch::Scratch;
 use crate::worker::{FixedOptions, ProgramDir};
 
-/// How long a process may take to die after SIGKILL. It takes longer only if it is waiting for a device, or if the kernel refused the
-/// signal because the process belongs to another user.
+/// How long a process may take to die after SIGKILL. It takes longer only if it is waiting for a device, or if the
+/// kernel refused the signal because the process belongs to another user.
 const KILLED_WITHIN: Duration = Duration::from_secs(1);
 
 /// How long a process keeps its wide pipes while no data flows. A few dozen wide pipes use up a user's whole budget.
@@ -61,7 +62,8 @@ pub struct HandlerProcess {
     leader: Leader,
     guard: Option<Arc<Guard>>,
     pub(super) stdin: Inlet,
-    /// Standard output and standard error. The order in which they are read alternates between turns, so that neither starves the other.
+    /// Standard output and standard error. The order in which they are read alternates between turns, so that neither
+    /// starves the other.
     outlets: [Outlet; 2],
     control: Lines,
     /// When to narrow the wide pipes.
@@ -136,7 +138,8 @@ impl HandlerProcess {
 
     /// Returns why the host lacks the resources to start `handler`, if it does.
     ///
-    /// This takes every step of a real start. The user's program may have side effects, so zhit stands in for it and is killed at once.
+    /// This takes every step of a real start. The user's program may have side effects, so zhit stands in for it and is
+    /// killed at once.
     pub fn find_shortage(handler: &Handler, context: &RequestContext<'_>, now: Moment) -> Option<String> {
         let program = program_of(handler)?;
         let mut command = Command::new(own_program());
@@ -278,8 +281,9 @@ impl HandlerProcess {
         exit.excess(self.guard.as_deref()).map(|excess| excess.to_string())
     }
 
-    /// Moves bytes between the process and `done`, and returns the number of output bytes, at most `room`. Once the process has exited and
-    /// all its output has been read, this kills the rest of the group, after which [`exit`](Self::exit) returns `Some`.
+    /// Moves bytes between the process and `done`, and returns the number of output bytes, at most `room`. Once the
+    /// process has exited and all its output has been read, this kills the rest of the group, after which
+    /// [`exit`](Self::exit) returns `Some`.
     pub(super) fn pump(&mut self, now: Moment, room: usize, done: &mut TurnResult) -> usize {
         if self.exit().is_some() {
             return 0;
@@ -329,7 +333,8 @@ impl HandlerProcess {
         }
     }
 
-    /// Call this when a co-process has finished a reply. Reads its control lines, and counts the output that still belongs to that request.
+    /// Call this when a co-process has finished a reply. Reads its control lines, and counts the output that still
+    /// belongs to that request.
     pub(super) fn count_unread(&mut self) {
         let [_, first, second, control, _] = self.poll_ready(usize::MAX);
         for (outlet, ready) in self.outlets.iter_mut().zip([first, second]) {
@@ -375,13 +380,15 @@ impl HandlerProcess {
     fn add_to<'a>(&'a self, poll: &mut Poll<'a>, room: usize) -> [Option<Key>; 5] {
         let stdin = self.stdin.add_to(poll);
         let [first, second] = self.outlets.each_ref().map(|outlet| outlet.add_to(poll, room > 0));
-        // Once the process has exited, every turn reads the control lines anyway, and any new ones come from other processes.
+        // Once the process has exited, every turn reads the control lines anyway, and any new ones come from other
+        // processes.
         let control = self.control.add_to(poll, self.is_running());
         let exit = poll.fd(&self.leader, Interest::READ.when(self.is_running()));
         [stdin, first, second, control, Some(exit)]
     }
 
-    /// Returns which of the five sources from `add_to` are ready. Polling them together avoids a system call for each one that is not.
+    /// Returns which of the five sources from `add_to` are ready. Polling them together avoids a system call for each
+    /// one that is not.
     fn poll_ready(&mut self, room: usize) -> [bool; 5] {
         let longest = std::mem::take(&mut self.linger);
         let mut poll = Poll::new();
@@ -533,8 +540,8 @@ impl RunningHandler for HandlerProcess {
     }
 }
 
-/// Why this worker's handler program cannot be started, judging only by its file. Servers start immediately, and report such problems
-/// themselves.
+/// Why this worker's handler program cannot be started, judging only by its file. Servers start immediately, and report
+/// such problems themselves.
 pub fn cannot_start_handler(options: &FixedOptions, handler: &Handler, dir: &ProgramDir) -> Option<String> {
     let (program, host) = (program_of(handler)?, &options.place.host);
     // A sandbox resolves the directory by the name that the user gave, which may point to a newer release by now.

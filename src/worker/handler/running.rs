@@ -1,8 +1,8 @@
 //! The interface between a slot and a running handler.
 //!
 //! The slot's loop calls [`turn`](RunningHandler::turn) after any other call, after an event registered by
-//! [`wait_for`](RunningHandler::wait_for), when there is room for output again, and at [`next_deadline`](RunningHandler::next_deadline). An
-//! unnecessary turn does nothing.
+//! [`wait_for`](RunningHandler::wait_for), when there is room for output again, and at
+//! [`next_deadline`](RunningHandler::next_deadline). An unnecessary turn does nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,14 +64,16 @@ pub struct RequestContext<'a> {
 /// The results of a turn.
 #[derive(Debug, Default)]
 pub struct TurnResult {
-    /// How many bytes of the request the handler has read, including any that were discarded because it will never read them.
+    /// How many bytes of the request the handler has read, including any that were discarded because it will never read
+    /// them.
     pub taken: u64,
     /// The reply and standard error, in pieces of at most [`CHUNK_BYTES_MAX`] bytes.
     pub output: Vec<(Channel, Bytes)>,
-    /// Hints and warnings from zhit for the client's stderr. They count against the same space limit as `output`, and are sent first so
-    /// that they do not split a line.
+    /// Hints and warnings from zhit for the client's stderr. They count against the same space limit as `output`, and
+    /// are sent first so that they do not split a line.
     pub remarks: Vec<Remark>,
-    /// Like `remarks`, but about how the program is used rather than why the request may fail, so it is never part of a failure's reason.
+    /// Like `remarks`, but about how the program is used rather than why the request may fail, so it is never part of a
+    /// failure's reason.
     pub advice: Vec<Remark>,
     /// Set if the request, the handler or both have ended.
     pub end: Option<End>,
@@ -91,15 +93,16 @@ impl TurnResult {
     }
 }
 
-/// A running handler. It serves either one request, or all requests of a Hit in sequence. Between requests it must stay alive and silent.
+/// A running handler. It serves either one request, or all requests of a Hit in sequence. Between requests it must stay
+/// alive and silent.
 ///
-/// A request ends when the handler has replied and has read all its input. A handler that replies early may read the rest within the grace
-/// period.
+/// A request ends when the handler has replied and has read all its input. A handler that replies early may read the
+/// rest within the grace period.
 ///
 /// Dropping a handler kills its process group and reaps it.
 pub trait RunningHandler: Send {
-    /// Begins the Hit's next request, which may already have started during a loan. A handler that serves a single request begins it when
-    /// it is started.
+    /// Begins the Hit's next request, which may already have started during a loan. A handler that serves a single
+    /// request begins it when it is started.
     fn begin(&mut self, _context: &RequestContext<'_>, _began_at: Moment) {}
 
     /// Whether [`feed`](Self::feed) may be called: the handler has no input left, and the request's end has not been
@@ -109,8 +112,8 @@ pub trait RunningHandler: Send {
     /// Takes the next piece of the request. `end` marks the last piece.
     fn feed(&mut self, bytes: Bytes, end: bool);
 
-    /// Does as much work as it can, producing at most `room` bytes of output and never more than 1 MiB. Between the end of one request and
-    /// the start of the next, it can report only the handler's own end.
+    /// Does as much work as it can, producing at most `room` bytes of output and never more than 1 MiB. Between the end
+    /// of one request and the start of the next, it can report only the handler's own end.
     fn turn(&mut self, now: Moment, room: usize, done: &mut TurnResult);
 
     /// Lets the next turn wait this long for output.
@@ -119,18 +122,19 @@ pub trait RunningHandler: Send {
     /// Gives the handler time to exit. Called when the Hit is over and no request is running.
     fn retire(&mut self, _now: Moment) {}
 
-    /// Cancels the running request for a client that keeps its Hit. Most handlers must be [stopped](Self::stop) to do so.
+    /// Cancels the running request for a client that keeps its Hit. Most handlers must be [stopped](Self::stop) to do
+    /// so.
     fn cancel(&mut self, now: Moment, grace: Duration) {
         self.stop(now, Status::Cancelled, grace);
     }
 
-    /// Stops the handler by sending SIGTERM to its process group, and SIGKILL after the grace period. A later call can shorten that period.
-    /// If it is zero, output for which there is no room is lost. A running request ends with the status `why` from the first call, whatever
-    /// the handler replies afterwards.
+    /// Stops the handler by sending SIGTERM to its process group, and SIGKILL after the grace period. A later call can
+    /// shorten that period. If it is zero, output for which there is no room is lost. A running request ends with the
+    /// status `why` from the first call, whatever the handler replies afterwards.
     fn stop(&mut self, now: Moment, why: Status, grace: Duration);
 
-    /// Tries again to kill the processes of a finished handler that the kernel refused to kill, and lists the survivors with the reasons.
-    /// Returns `None` once all have exited.
+    /// Tries again to kill the processes of a finished handler that the kernel refused to kill, and lists the survivors
+    /// with the reasons. Returns `None` once all have exited.
     fn remains(&mut self) -> Option<String> {
         None
     }
@@ -140,15 +144,15 @@ pub trait RunningHandler: Send {
         Vec::new()
     }
 
-    /// Whether the program may have missed the finished request: it exited without output, and the request lacked the final newline that
-    /// the shell's `read` needs.
+    /// Whether the program may have missed the finished request: it exited without output, and the request lacked the
+    /// final newline that the shell's `read` needs.
     fn may_have_missed_request(&self) -> bool {
         false
     }
 
-    /// Whether the program crashed during the finished request, or exited with 126 or 127 because it cannot run. The exit code does not
-    /// matter for a server, or for a co-process that has not sent its first mark. A process that zhit stopped or killed
-    /// never counts.
+    /// Whether the program crashed during the finished request, or exited with 126 or 127 because it cannot run. The
+    /// exit code does not matter for a server, or for a co-process that has not sent its first mark. A process that
+    /// zhit stopped or killed never counts.
     fn has_crashed(&self) -> bool {
         self.process().is_some_and(RunningHandler::has_crashed)
     }

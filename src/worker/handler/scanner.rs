@@ -7,7 +7,8 @@ use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
 use super::framing::Decoded;
 use crate::layout::Marks;
 
-/// The smallest mark. A mark has 15 digits: digits need no quotes in any language, and this many survive a conversion to a double.
+/// The smallest mark. A mark has 15 digits: digits need no quotes in any language, and this many survive a conversion
+/// to a double.
 const MARK_MIN: u64 = 10_u64.pow(14);
 
 /// Longest `{status}`: a sign and the digits of a 32-bit number.
@@ -37,7 +38,8 @@ pub(super) struct Scanner {
 }
 
 impl Scanner {
-    /// Appends the end command to `input`, with a mark made from `random`, and returns the scanner for the program's answer.
+    /// Appends the end command to `input`, with a mark made from `random`, and returns the scanner for the program's
+    /// answer.
     pub(super) fn ask(marks: &Marks, random: u64, input: &mut Vec<u8>) -> Self {
         let mark = (MARK_MIN + random % (9 * MARK_MIN)).to_string();
         let mut parts = marks
@@ -95,7 +97,8 @@ impl Scanner {
         self.head.len() + rest + "\r\n".len()
     }
 
-    /// Whether the output so far ends with a fixed marker that did not count, because other text precedes it on its line.
+    /// Whether the output so far ends with a fixed marker that did not count, because other text precedes it on its
+    /// line.
     pub(super) fn has_end_in_mid_line(&self) -> bool {
         let is_end = |at: usize| matches!(self.parse_end(&self.passed[at..]), Ok(([], _)));
         self.is_whole_line && !self.head.is_empty() && (0..self.passed.len()).any(is_end)

@@ -24,7 +24,8 @@ pub(super) struct SingleRequest {
     adds_newline: bool,
     /// The last byte of the request so far.
     last_byte: Option<u8>,
-    /// Bytes of the request that the process has not taken yet. An added newline does not count, because the client never sent it.
+    /// Bytes of the request that the process has not taken yet. An added newline does not count, because the client
+    /// never sent it.
     untaken_bytes: u64,
     has_output: bool,
     stderr: Stderr,

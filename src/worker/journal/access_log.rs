@@ -1,6 +1,8 @@
-//! The access log (`--access-log`): one JSON object per request, per Hit that was lost or made no request, and per client that got no slot.
+//! The access log (`--access-log`): one JSON object per request, per Hit that was lost or made no request, and per
+//! client that got no slot.
 //!
-//! Slots only queue their entries, and a single thread writes them. If entries are dropped, the next line says how many.
+//! Slots only queue their entries, and a single thread writes them. If entries are dropped, the next line says how
+//! many.
 
 mod line;
 mod lost;
@@ -30,7 +32,8 @@ use zhit_core::protocol::Member;
 /// The maximum number of bytes queued for the disk.
 const QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// How long the thread collects entries before writing them. Waking the thread for every entry would cost more than writing the line.
+/// How long the thread collects entries before writing them. Waking the thread for every entry would cost more than
+/// writing the line.
 const COLLECT: Duration = Duration::from_millis(100);
 
 /// The pause after a failed write. Lines are dropped meanwhile.
@@ -42,8 +45,8 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 /// The approximate size of one write.
 const WRITE_BYTES: usize = 256 * 1024;
 
-/// How long to cache the program and user of a client process. A web server sends many Hits from the same process, and a pid is not reused
-/// this quickly.
+/// How long to cache the program and user of a client process. A web server sends many Hits from the same process, and
+/// a pid is not reused this quickly.
 const PROCESS_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// The maximum number of cached client processes.

@@ -1,4 +1,5 @@
-//! Threads that write files for the slots. A slot never waits for a disk: if a queue is full, the data is dropped and the Hit continues.
+//! Threads that write files for the slots. A slot never waits for a disk: if a queue is full, the data is dropped and
+//! the Hit continues.
 
 use std::io;
 use std::sync::mpsc::{Receiver, channel};
@@ -109,8 +110,9 @@ impl<J> Queue<J> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Marks the previous batch as done and returns the next, or `None` once there will be no more. Waits up to `longest` for the first
-    /// job, then gathers more for `collect`, because waking the thread costs more than a small job.
+    /// Marks the previous batch as done and returns the next, or `None` once there will be no more. Waits up to
+    /// `longest` for the first job, then gathers more for `collect`, because waking the thread costs more than a small
+    /// job.
     pub(in crate::worker) fn take(&self, longest: Duration, collect: Duration) -> Option<Vec<J>> {
         let mut waiting = self.lock();
         waiting.bytes -= std::mem::take(&mut waiting.taken);

@@ -1,5 +1,5 @@
-//! The journal of one Hit, which counts, logs and records its requests, whether a handler finishes them or a server answers them over a
-//! lent connection. It is consumed when the Hit ends.
+//! The journal of one Hit, which counts, logs and records its requests, whether a handler finishes them or a server
+//! answers them over a lent connection. It is consumed when the Hit ends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +75,8 @@ pub(in crate::worker) struct Journal {
     results: Results,
     /// Whether a handler is running a request.
     is_running: bool,
-    /// Why the Hit ended for its caller in the middle of a request. It is stored here because the request's line must be logged first.
+    /// Why the Hit ended for its caller in the middle of a request. It is stored here because the request's line must
+    /// be logged first.
     caller_reason: String,
 }
 
@@ -229,8 +230,8 @@ impl Journal {
             (Some((_, note)), _) | (None, Next::Nothing(note)) => &**note,
             _ => "",
         };
-        // Skip two cases: a missing reply, because the end of the Hit is logged with the reason, and a cancellation by the client, which is
-        // not a failure.
+        // Skip two cases: a missing reply, because the end of the Hit is logged with the reason, and a cancellation by
+        // the client, which is not a failure.
         if let Some(status) = status.filter(|status| !matches!(status, Status::Ok | Status::Cancelled)) {
             self.warn(now, seq, &failure(status, note.as_bytes(), &stderr));
         }
@@ -353,7 +354,8 @@ impl Journal {
         self.add(event.0, event.1);
     }
 
-    /// The last handler has ended, and the Hit's files are removed. Completes the recording before the slot's next Hit begins another.
+    /// The last handler has ended, and the Hit's files are removed. Completes the recording before the slot's next Hit
+    /// begins another.
     pub(in crate::worker) fn on_last_handler_end(&mut self) {
         self.results.on_hit_end(&self.journals.health, clock::now());
         if let Some(tape) = self.tape.take() {

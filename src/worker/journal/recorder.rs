@@ -1,4 +1,5 @@
-//! Records the requests and replies of Hits in files (`--record`, `--record-failed`). `sockets/recording.rs` defines the format.
+//! Records the requests and replies of Hits in files (`--record`, `--record-failed`). `sockets/recording.rs` defines
+//! the format.
 //!
 //! Each slot collects its Hit on a tape (`tape.rs`), and one thread writes the files.
 
@@ -31,8 +32,8 @@ const LIMITS: ArchiveLimits = ArchiveLimits {
 /// The byte limit grows with `--record-max`, so that this many of the largest Hits fit.
 const LARGEST_HITS_KEPT: u64 = 4;
 
-/// How much the thread writes before checking the limits again: 1% of the byte limit. Each file counts as `FILE_BYTES` extra bytes, so that
-/// the file limit is enforced as well.
+/// How much the thread writes before checking the limits again: 1% of the byte limit. Each file counts as `FILE_BYTES`
+/// extra bytes, so that the file limit is enforced as well.
 const PRUNE_AFTER_BYTES: u64 = LIMITS.bytes / 100;
 const FILE_BYTES: u64 = LIMITS.bytes / LIMITS.files as u64;
 
@@ -123,7 +124,8 @@ impl Recorder {
         })
     }
 
-    /// Whether `bytes` more bytes fit in the queue. A caller can upload faster than the disk writes, so the largest Hit must fit.
+    /// Whether `bytes` more bytes fit in the queue. A caller can upload faster than the disk writes, so the largest Hit
+    /// must fit.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
         (self.writer.waiting_bytes() + bytes) as u64 <= self.options.hit_bytes()
     }

@@ -15,7 +15,8 @@ use crate::runtime::state::SlotFile;
 use crate::sockets::recording::Body;
 use crate::worker::python_pool;
 
-/// A long request is written in parts of this size. Once this much has been sent, the Hit can no longer move to another slot.
+/// A long request is written in parts of this size. Once this much has been sent, the Hit can no longer move to another
+/// slot.
 const PART_BYTES: usize = 1024 * 1024;
 
 /// The current request.
@@ -25,7 +26,8 @@ struct Request {
     body: Body,
     /// Its length so far.
     length: u64,
-    /// Whether the whole request has arrived. If the client dies before then, neither the server nor a replay may run the request.
+    /// Whether the whole request has arrived. If the client dies before then, neither the server nor a replay may run
+    /// the request.
     is_whole: bool,
 }
 
@@ -123,7 +125,8 @@ impl Tape {
                 };
                 frames.extend(frame::failed(status.code(), &why));
             }
-            // If the Hit is already over, there is a reason to record only if the server crashed or hung while ending it.
+            // If the Hit is already over, there is a reason to record only if the server crashed or hung while ending
+            // it.
             (None, Next::Done) if hit.is_over() => {}
             (None, next @ (Next::Nothing(_) | Next::Done)) => {
                 self.has_failed = true;
@@ -145,7 +148,8 @@ impl Tape {
         }
     }
 
-    /// Appends frames to the recording. If there is no room, the recording is marked as truncated, or skipped if it has not begun yet.
+    /// Appends frames to the recording. If there is no room, the recording is marked as truncated, or skipped if it has
+    /// not begun yet.
     fn add(&mut self, mut frames: Vec<u8>) {
         if self.is_cut || frames.is_empty() {
             return;

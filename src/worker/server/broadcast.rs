@@ -1,13 +1,15 @@
 //! A broadcast that the servers themselves answer (`--broadcast-to-server`).
 //!
-//! Each server process receives the request over its own connection, even one that is only finishing its last Hits. The reply contains all
-//! their answers, oldest process first. If a process does not answer within the patience, the reply says that it hangs, but the worker does
-//! not replace it.
+//! Each server process receives the request over its own connection, even one that is only finishing its last Hits. The
+//! reply contains all their answers, oldest process first. If a process does not answer within the patience, the reply
+//! says that it hangs, but the worker does not replace it.
 //!
-//! This runs on the control thread, between the supervisor's turns, so the shared state already knows every process that has started.
+//! This runs on the control thread, between the supervisor's turns, so the shared state already knows every process
+//! that has started.
 //!
-//! The servers of a sandboxed `zhit.Pool` may lie, and the caller cannot see who wrote which part of the reply. The worker therefore
-//! rejects an answer whose name, size or duration would spoil the others. Other servers may reply with any text.
+//! The servers of a sandboxed `zhit.Pool` may lie, and the caller cannot see who wrote which part of the reply. The
+//! worker therefore rejects an answer whose name, size or duration would spoil the others. Other servers may reply with
+//! any text.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -120,7 +122,8 @@ enum Phase {
     Answering(Box<ServerConnection>),
     /// The process has answered or failed.
     Over(Reply),
-    /// The process did not answer in time, and the text describes how. The state is `Held` if a debugger caused the delay.
+    /// The process did not answer in time, and the text describes how. The state is `Held` if a debugger caused the
+    /// delay.
     Late(WorkState, String),
     /// The process was replaced before it could take the broadcast.
     Replaced,
@@ -213,8 +216,8 @@ impl ServerBroadcast {
         }
     }
 
-    /// Rejects the longest answers until the rest fit in one reply. An answer that uses no more than an equal share of the limit is never
-    /// rejected.
+    /// Rejects the longest answers until the rest fit in one reply. An answer that uses no more than an equal share of
+    /// the limit is never rejected.
     fn refuse_longest_answers(&mut self) {
         if self.asked.len() == 1 {
             return;
@@ -239,8 +242,8 @@ impl ServerBroadcast {
     }
 }
 
-/// Whether `reply` is the ID of a process of this server, a space, and Base64 (`docs/calls.md`). The process can be a child, because
-/// a script may start the interpreter without `exec`.
+/// Whether `reply` is the ID of a process of this server, a space, and Base64 (`docs/calls.md`). The process can be a
+/// child, because a script may start the interpreter without `exec`.
 fn is_answer_of(leader: u32, reply: &[u8]) -> bool {
     let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
     let is_from = |pid: u32| {
@@ -304,8 +307,8 @@ impl Asked {
         self.active_at = now;
         self.pid = claim.process().0;
         self.endpoint = Some(target.endpoint);
-        // Give the connection twice the patience, so that the broadcast times out first. Otherwise the connection would report a hang, and
-        // the server would be replaced.
+        // Give the connection twice the patience, so that the broadcast times out first. Otherwise the connection would
+        // report a hang, and the server would be replaced.
         let mut connection = ServerConnection::new(Stream::new(socket), SocketFraming::Zhit, claim, 2 * patience);
         connection.begin(&question.context(), now);
         connection.feed(question.request.clone(), true);

@@ -1,8 +1,8 @@
 //! The state that the slots and the control thread share.
 //!
-//! Other modules see neither the lock nor the state. They call operations on [`Servers`], each of which takes the lock through `read` or
-//! `update`. No system call that can wait runs under the lock: an operation queues its I/O as a [`Task`] for the supervisor, and its log
-//! lines are written afterwards.
+//! Other modules see neither the lock nor the state. They call operations on [`Servers`], each of which takes the lock
+//! through `read` or `update`. No system call that can wait runs under the lock: an operation queues its I/O as a
+//! [`Task`] for the supervisor, and its log lines are written afterwards.
 //!
 //! | module | task |
 //! |---|---|

@@ -1,8 +1,9 @@
-//! Starts, watches and ends the servers. It runs on the worker's control thread, because the kernel kills the processes when the thread
-//! that started them ends.
+//! Starts, watches and ends the servers. It runs on the worker's control thread, because the kernel kills the processes
+//! when the thread that started them ends.
 //!
-//! A turn observes the processes without the shared lock, [reports](Servers::report) all [`News`] under one lock, and then performs the
-//! [`Task`]s that it gets back. The results of those tasks are reported in the same way, until no task is left.
+//! A turn observes the processes without the shared lock, [reports](Servers::report) all [`News`] under one lock, and
+//! then performs the [`Task`]s that it gets back. The results of those tasks are reported in the same way, until no
+//! task is left.
 //!
 //! | module | task |
 //! |---|---|
@@ -276,8 +277,8 @@ impl Supervisor {
         }
     }
 
-    /// Loads a template or orders a copy for a server that is waiting for one. The server may no longer be waiting if creating its socket
-    /// failed after the task was queued.
+    /// Loads a template or orders a copy for a server that is waiting for one. The server may no longer be waiting if
+    /// creating its socket failed after the task was queued.
     fn provide_process(
         &mut self,
         launch: Launch,

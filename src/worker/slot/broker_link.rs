@@ -33,8 +33,8 @@ impl BrokerLink {
         })
     }
 
-    /// Reconnects if it is time to. Returns whether the slot must register again, either because the broker is new or because the slot
-    /// declined a Hit and `can_serve` now.
+    /// Reconnects if it is time to. Returns whether the slot must register again, either because the broker is new or
+    /// because the slot declined a Hit and `can_serve` now.
     pub(super) fn turn(
         &mut self,
         now: Moment,

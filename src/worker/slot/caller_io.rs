@@ -62,8 +62,8 @@ impl CallerIo {
         }
     }
 
-    /// Hands back a connection from which nothing was read. Returns whether the listener received it, in which case another slot logs the
-    /// Hit.
+    /// Hands back a connection from which nothing was read. Returns whether the listener received it, in which case
+    /// another slot logs the Hit.
     fn hand_back_unread(&mut self, connection: BorrowedFd<'_>, hit: HitKey) -> bool {
         let is_back = self.listener.hand_back(connection, hit, &[]);
         if is_back
@@ -188,7 +188,8 @@ impl Io for CallerIo {
     }
 }
 
-/// The process and user at the other end of a caller's connection. The pid is 0 if the process runs in another container.
+/// The process and user at the other end of a caller's connection. The pid is 0 if the process runs in another
+/// container.
 pub(super) fn client_of(connection: BorrowedFd<'_>) -> HitClient {
     let peer = getsockopt(&connection, PeerCredentials);
     peer.map_or_else(

@@ -26,8 +26,8 @@ pub(super) struct DirectSockets {
     router: Option<(Router, Vec<String>)>,
     /// Also `None` until the first lease, or if the socket could not be created.
     inbox: Option<Inbox>,
-    /// The extension of the second socket's path. It differs for every new socket, even across worker restarts, so a listener that has not
-    /// noticed that the previous socket closed receives an error and asks for another slot.
+    /// The extension of the second socket's path. It differs for every new socket, even across worker restarts, so a
+    /// listener that has not noticed that the previous socket closed receives an error and asks for another slot.
     extension: u16,
 }
 
@@ -144,8 +144,9 @@ impl DirectSockets {
     }
 }
 
-/// Listens on a free port in the host's range, if it has one. All slots on the host share the range, and each starts searching at a
-/// different port. Returns the address for OPENED; clients combine its port with the broker's IP address.
+/// Listens on a free port in the host's range, if it has one. All slots on the host share the range, and each starts
+/// searching at a different port. Returns the address for OPENED; clients combine its port with the broker's IP
+/// address.
 fn bind_port(slot: SlotId, worker: &Worker, router: &mut Router) -> Option<SocketAddr> {
     let (remote, ports) = worker.fixed.direct.as_ref()?;
     let Timing { interval, liveness, .. } = worker.fixed.timing;

@@ -1,5 +1,5 @@
-//! Provides a slot's handlers: a new process, a builtin, a program kept from an earlier Hit (`--reuse`), or one that was started in advance
-//! (`--warm`).
+//! Provides a slot's handlers: a new process, a builtin, a program kept from an earlier Hit (`--reuse`), or one that
+//! was started in advance (`--warm`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -167,7 +167,8 @@ impl HandlerFactory {
         }
     }
 
-    /// Starts a warm program if one is missing. If `expects_return`, the current Hit's program will be kept and counts as a warm one.
+    /// Starts a warm program if one is missing. If `expects_return`, the current Hit's program will be kept and counts
+    /// as a warm one.
     pub(super) fn keep_warm(&mut self, expects_return: bool) {
         let reused = usize::from(expects_return || self.reused.has_program());
         self.warm.replenish(reused);

@@ -159,7 +159,8 @@ fn on_end_of_coprocess(program: &mut Coprocess, hit: &Hit, end: &End) {
     }
 }
 
-/// Logs once that a caller on a socket never sees the stderr of a successful request. The text may contain that caller's data.
+/// Logs once that a caller on a socket never sees the stderr of a successful request. The text may contain that
+/// caller's data.
 fn warn_of_lost_stderr(name: &str) {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {

@@ -17,7 +17,8 @@ const UNREAD_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of connections that stay open after everything was sent to their clients.
 const FINISHED_MAX: usize = 16;
 
-/// How long the slot ignores events from a client once everything has been sent to it. The next client usually wakes the slot before then.
+/// How long the slot ignores events from a client once everything has been sent to it. The next client usually wakes
+/// the slot before then.
 const QUIET_FOR: Duration = Duration::from_millis(5);
 
 #[derive(Default)]

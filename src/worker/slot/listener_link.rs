@@ -1,4 +1,5 @@
-//! A slot's link to the listener whose caller it served last. It carries offers (rule O7), the ends of Hits, and returned connections.
+//! A slot's link to the listener whose caller it served last. It carries offers (rule O7), the ends of Hits, and
+//! returned connections.
 
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
@@ -15,19 +16,19 @@ use crate::sockets::handover::{self, ListenerSender};
 /// The maximum number of Hit endings to queue for listeners that are not reading, usually because they are stopped.
 const UNTOLD_MAX: usize = 64;
 
-/// How long the report of a Hit's end waits for the next offer while the server cleans up, so that one message wakes the listener instead
-/// of two.
+/// How long the report of a Hit's end waits for the next offer while the server cleans up, so that one message wakes
+/// the listener instead of two.
 const END_WAITS_FOR: Duration = Duration::from_millis(5);
 
 /// The link, which identifies listeners by their process ids.
 pub(super) struct ListenerLink {
-    /// The process that opened the last Hit or passed the current caller's connection. It is cached because its next Hit may come soon, and
-    /// opening a pidfd takes longer than a small request.
+    /// The process that opened the last Hit or passed the current caller's connection. It is cached because its next
+    /// Hit may come soon, and opening a pidfd takes longer than a small request.
     process: Option<WatchedProcess>,
     /// The next offer to this process.
     pub(super) offering: Offering,
-    /// The last leased Hit, and the process that opened it. Its connection may have to be handed back before that process is
-    /// [remembered](Self::remember).
+    /// The last leased Hit, and the process that opened it. Its connection may have to be handed back before that
+    /// process is [remembered](Self::remember).
     pub(super) leased: Option<(HitKey, u32)>,
     /// The directory with the sockets of all listeners.
     members: PathBuf,
@@ -86,15 +87,15 @@ impl ListenerLink {
         self.ends_wait_until
     }
 
-    /// Sends a message to a listener. If the process is not listening, it receives the same message from the broker. Returns false if the
-    /// listener's socket is full.
+    /// Sends a message to a listener. If the process is not listening, it receives the same message from the broker.
+    /// Returns false if the listener's socket is full.
     pub(super) fn tell(&mut self, pid: u32, message: &Message) -> bool {
         self.had_no_room = !self.sender.tell(&self.members, pid, &message.encode().header);
         !self.had_no_room
     }
 
-    /// Sends an offer, like [`tell`](Self::tell). It also reports the end of the process's last Hit, because few messages fit into the
-    /// socket of a busy listener (`net.unix.max_dgram_qlen`).
+    /// Sends an offer, like [`tell`](Self::tell). It also reports the end of the process's last Hit, because few
+    /// messages fit into the socket of a busy listener (`net.unix.max_dgram_qlen`).
     fn offer(&mut self, pid: u32, mut message: Message) -> bool {
         let ended = match self.untold.last() {
             Some((to, Message::Released(Released { hit }))) if *to == pid => Some(*hit),
@@ -110,8 +111,9 @@ impl ListenerLink {
         is_told
     }
 
-    /// Queues the end of a Hit, which the broker may not know about, for the next [`turn`](Self::turn). If the slot ended the Hit, `closed`
-    /// says why and is the only message sent, because few messages fit into a busy listener's socket.
+    /// Queues the end of a Hit, which the broker may not know about, for the next [`turn`](Self::turn). If the slot
+    /// ended the Hit, `closed` says why and is the only message sent, because few messages fit into a busy listener's
+    /// socket.
     pub(super) fn add_end(&mut self, hit: HitKey, closed: Option<Message>) {
         let closed =
             closed.filter(|closed| !matches!(closed, Message::Closed(end) if end.reason == ClosedReason::Done));
@@ -145,7 +147,8 @@ impl ListenerLink {
         }
     }
 
-    /// Hands a caller's connection back, along with everything that was read from it. Returns whether the listener received it.
+    /// Hands a caller's connection back, along with everything that was read from it. Returns whether the listener
+    /// received it.
     pub(super) fn hand_back(&self, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> bool {
         let listener = match self.leased {
             Some((leased, opener)) if leased == hit => Some(opener),

@@ -1,4 +1,5 @@
-//! Finished handlers that left behind processes which cannot be killed. The slot serves no other Hit until those processes exit.
+//! Finished handlers that left behind processes which cannot be killed. The slot serves no other Hit until those
+//! processes exit.
 
 use std::time::Duration;
 

@@ -36,8 +36,8 @@ use crate::worker::shared::{ShutdownOrder, Worker};
 /// The time from SIGTERM to SIGKILL for a handler that is still running when the worker's grace period expires.
 const LAST_GRACE: Duration = Duration::from_millis(500);
 
-/// While more requests are queued for a co-process, the slot collects replies for this long and sends them together. One message per reply
-/// would wake three more threads, which costs more than a small query.
+/// While more requests are queued for a co-process, the slot collects replies for this long and sends them together.
+/// One message per reply would wake three more threads, which costs more than a small query.
 const BATCH_SPAN: Duration = Duration::from_millis(1);
 
 /// The handler of a slot, with its environment.
@@ -128,7 +128,8 @@ impl Runner {
         }
     }
 
-    /// Records that another client took over the Hit. Its process is unknown, but a holder remains responsible for its clients.
+    /// Records that another client took over the Hit. Its process is unknown, but a holder remains responsible for its
+    /// clients.
     pub(super) fn record_next_client(&mut self, hit: &Hit) {
         if !hit.has_holder() {
             self.file.set_client(0);
@@ -189,7 +190,8 @@ impl Runner {
         }
     }
 
-    /// Lends a caller's connection to the server. Returns the connection if the Hit's requests must pass through the slot.
+    /// Lends a caller's connection to the server. Returns the connection if the Hit's requests must pass through the
+    /// slot.
     pub(super) fn lend(
         &mut self,
         hit: &Hit,
@@ -236,7 +238,8 @@ impl Runner {
         }
     }
 
-    /// The connection to the server, if the pump may forward its bytes. It may not while recording, because a recorder must see every byte.
+    /// The connection to the server, if the pump may forward its bytes. It may not while recording, because a recorder
+    /// must see every byte.
     pub(super) fn quiet_stream(&self) -> Option<&Stream> {
         let is_recording = self.journal.as_ref().is_some_and(Journal::is_recording);
         if is_recording {
@@ -297,7 +300,8 @@ impl Runner {
         self.batch_until = has_queue.then(|| self.batch_until.unwrap_or(began_at + BATCH_SPAN));
     }
 
-    /// Begins a request that is waiting for the reused program once it may, or fails it at its deadline. Only a reset can outlast that.
+    /// Begins a request that is waiting for the reused program once it may, or fails it at its deadline. Only a reset
+    /// can outlast that.
     fn await_program(&mut self, hit: &mut Hit) {
         let HitHandler::AwaitingProgram(request) = self.handler else {
             return;
@@ -317,7 +321,8 @@ impl Runner {
         self.result.end = Some(End::replied((status, note)));
     }
 
-    /// Stops the running request. If its client `stays`, the rest of the request will still arrive, and a server keeps the Hit.
+    /// Stops the running request. If its client `stays`, the rest of the request will still arrive, and a server keeps
+    /// the Hit.
     pub(super) fn stop(&mut self, stays: bool) {
         let now = clock::now();
         if let Some(connection) = self.server() {
@@ -339,7 +344,8 @@ impl Runner {
         }
     }
 
-    /// Call this when the client has stopped the request. An ordinary program needs nothing more, because it was already signalled.
+    /// Call this when the client has stopped the request. An ordinary program needs nothing more, because it was
+    /// already signalled.
     pub(super) fn kill_unless_ended(&mut self) {
         if let Some(connection) = self.server() {
             connection.kill_unless_ended(clock::now());
@@ -369,7 +375,8 @@ impl Runner {
         }
     }
 
-    /// Stops the handler because the worker's grace period has expired. The handler does not get a full grace period of its own.
+    /// Stops the handler because the worker's grace period has expired. The handler does not get a full grace period of
+    /// its own.
     pub(super) fn abandon(&mut self) {
         let now = clock::now();
         let kill_at = *self.abandoned_at.get_or_insert(now) + LAST_GRACE;
@@ -443,8 +450,8 @@ impl Runner {
         hit.on_remark(remarks);
     }
 
-    /// Shows advice to a person, and keeps it out of what programs read: the access log, and the reason that a socket caller gets for a
-    /// failure.
+    /// Shows advice to a person, and keeps it out of what programs read: the access log, and the reason that a socket
+    /// caller gets for a failure.
     fn pass_on_advice(&self, hit: &mut Hit, advice: &[Remark]) {
         if hit.lease().is_socket_caller {
             self.log_remarks(hit, advice);
@@ -462,7 +469,8 @@ impl Runner {
         }
     }
 
-    /// Feeds input to the handler and runs a turn, with room for this many bytes of output. Returns whether anything happened.
+    /// Feeds input to the handler and runs a turn, with room for this many bytes of output. Returns whether anything
+    /// happened.
     fn feed(&mut self, hit: &mut Hit, room: usize) -> bool {
         let mut moved = false;
         if let Some(handler) = self.handler.get_mut()
@@ -535,7 +543,8 @@ impl Runner {
         hit.on_end(now, end, out);
     }
 
-    /// Checks whether the handler is hung, twice per interval or immediately if `at_once`. The broker reads the result from the state file.
+    /// Checks whether the handler is hung, twice per interval or immediately if `at_once`. The broker reads the result
+    /// from the state file.
     pub(super) fn check_hang(&mut self, at_once: bool, hit: &mut Hit, loan: Option<&Loan>, out: &mut Vec<Action>) {
         let now = clock::now();
         if !at_once && !self.hang_check.is_due(now) {
@@ -585,8 +594,8 @@ impl Runner {
         self.factory.has_exiting_programs()
     }
 
-    /// Adds the process and thread that serve this slot, or will serve its next Hit. Corrects the state if the server is still running a
-    /// request whose deadline has passed, or has received requests over a lent connection.
+    /// Adds the process and thread that serve this slot, or will serve its next Hit. Corrects the state if the server
+    /// is still running a request whose deadline has passed, or has received requests over a lent connection.
     pub(super) fn describe(&self, now: Moment, loan: Option<&Loan>, state: &mut State) {
         let server = loan.map(Loan::server).or_else(|| self.handler.server());
         let pid = server.map_or_else(|| self.handler.get()?.pid(), ServerConnection::pid);

@@ -1,5 +1,5 @@
-//! A caller whose connection is read and written by the slot's thread. Its session and the slot's state machine exchange messages on this
-//! thread.
+//! A caller whose connection is read and written by the slot's thread. Its session and the slot's state machine
+//! exchange messages on this thread.
 
 use std::os::fd::OwnedFd;
 
@@ -28,7 +28,8 @@ pub(super) struct Served {
     pub(super) caller: Caller,
     pub(super) session: Session,
     messages: Outbox,
-    /// How many bytes have been copied from the connection without consuming them; `None` once the first request begins.
+    /// How many bytes have been copied from the connection without consuming them; `None` once the first request
+    /// begins.
     copied: Option<usize>,
     /// The number of consecutive waits that ended with an event.
     busy_waits: u32,
@@ -97,7 +98,8 @@ impl Served {
         served
     }
 
-    /// Tells the caller immediately that its Hit is lost. The slot serves no one else until the handler has finished too.
+    /// Tells the caller immediately that its Hit is lost. The slot serves no one else until the handler has finished
+    /// too.
     fn cut(&mut self, now: Moment, why: &str, is_unknown: bool) -> String {
         let Self {
             caller,
@@ -125,16 +127,16 @@ impl Served {
         self.messages.drain(..).map(|(_, message)| message).collect()
     }
 
-    /// Begins the first request. Until now, all bytes were left in the connection so that the listener could pass it to another slot if
-    /// this worker died. Returns false if another process took this request.
+    /// Begins the first request. Until now, all bytes were left in the connection so that the listener could pass it to
+    /// another slot if this worker died. Returns false if another process took this request.
     pub(super) fn begin(&mut self) -> bool {
         let Some(count) = self.copied.take() else { return true };
         handover::set_begun(&self.caller, true);
         self.caller.remove_copied(count)
     }
 
-    /// If part of the first request has been copied, begins the request and returns true. If nothing was copied, the caller has not sent
-    /// anything yet, and [`interest`](Self::interest) waits for its first byte.
+    /// If part of the first request has been copied, begins the request and returns true. If nothing was copied, the
+    /// caller has not sent anything yet, and [`interest`](Self::interest) waits for its first byte.
     pub(super) fn begin_with_part(&mut self) -> bool {
         let has_part = self.copied.is_some_and(|count| count > 0);
         if has_part {

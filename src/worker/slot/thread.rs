@@ -1,4 +1,5 @@
-//! A slot's event loop. It waits for messages, callers and the handler, calls the state machines, and performs their actions.
+//! A slot's event loop. It waits for messages, callers and the handler, calls the state machines, and performs their
+//! actions.
 
 use std::os::fd::AsFd as _;
 use std::path::PathBuf;
@@ -115,8 +116,9 @@ impl SlotThread {
 
     /// Runs until the slot has deregistered and its callers have read their last replies.
     ///
-    /// [`Self::wait`] receives the messages, and the following turn does all the work that results from them. Each step comes before the
-    /// steps that use its result; otherwise the result could sit unused until the next event or timeout.
+    /// [`Self::wait`] receives the messages, and the following turn does all the work that results from them. Each step
+    /// comes before the steps that use its result; otherwise the result could sit unused until the next event or
+    /// timeout.
     pub(in crate::worker) fn run(mut self) -> Result<(), NetError> {
         loop {
             let now = clock::now();
@@ -124,8 +126,8 @@ impl SlotThread {
             // Orders come first, so that a draining slot neither accepts the waiting lease nor offers itself.
             self.apply_orders(now)?;
             let may_offer = self.follow_host(now)?;
-            // A lease or a caller may be waiting for a server connection. If it is now established, the steps below serve the Hit in this
-            // turn.
+            // A lease or a caller may be waiting for a server connection. If it is now established, the steps below
+            // serve the Hit in this turn.
             if let Some(open) = self.waiting_open.take() {
                 self.on_open(open)?;
             }
@@ -135,20 +137,24 @@ impl SlotThread {
             // A request travels from the caller through the state machine to the handler.
             self.turn_caller()?;
             self.turn_handler()?;
-            // The handler's turn may have shown that no server works. The connection must return to its listener before the Hit ends,
-            // because the listener forgets finished Hits. The handler's second turn then ends the Hit as not begun (rule O3).
+            // The handler's turn may have shown that no server works. The connection must return to its listener before
+            // the Hit ends, because the listener forgets finished Hits. The handler's second turn then ends the Hit as
+            // not begun (rule O3).
             if self.connection.move_if_stranded(&mut self.slot, &mut self.io) {
                 self.turn_handler()?;
             }
             // The reply, or the end of the Hit, travels back to the caller in the same turn.
             self.turn_caller()?;
-            // The offer below must know whether a reset has finished, and `is_finished` whether a reused program is still exiting.
+            // The offer below must know whether a reset has finished, and `is_finished` whether a reused program is
+            // still exiting.
             self.io.runner.turn_unused_programs();
             let may_offer = self.follow_program(now) && may_offer;
-            // Check for silence only now that the steps above have recorded any activity of the handler, the caller and the loan.
+            // Check for silence only now that the steps above have recorded any activity of the handler, the caller and
+            // the loan.
             self.check_hang(false);
             self.act(Slot::on_tick)?;
-            // The steps above may have ended the Hit. Tell the listener before waiting, and offer it the free slot if possible.
+            // The steps above may have ended the Hit. Tell the listener before waiting, and offer it the free slot if
+            // possible.
             if self.io.listener.offering.is_over(now, &self.slot) {
                 self.withdraw_offer()?;
             }
@@ -167,7 +173,8 @@ impl SlotThread {
                 self.io.runner.keep_warm();
                 self.report_readiness(now);
             }
-            // Lending a connection needs no full turn, but the state file must still show that the loop is not hung (rule A1).
+            // Lending a connection needs no full turn, but the state file must still show that the loop is not hung
+            // (rule A1).
             while self.wait()? == Woken::OnlyToLend {
                 self.io.runner.file.record_turn(clock::now());
             }
@@ -194,8 +201,8 @@ impl SlotThread {
         Ok(())
     }
 
-    /// Returns whether the slot may offer itself. If the host is drained, the program cannot start or the worker steps back,
-    /// the broker must choose the slots (rules Q4 to Q6).
+    /// Returns whether the slot may offer itself. If the host is drained, the program cannot start or the worker steps
+    /// back, the broker must choose the slots (rules Q4 to Q6).
     fn follow_host(&mut self, now: Moment) -> Result<bool, NetError> {
         let is_drained = self.worker.host_drain.is_drained();
         let may_offer = !is_drained && self.worker.may_offer(now);
@@ -207,8 +214,8 @@ impl SlotThread {
         Ok(may_offer)
     }
 
-    /// Returns whether a reused program lets the slot offer itself. The slot offers itself after a reset. If it has no ready program, it
-    /// leaves the choice to the broker, which knows the slots that have one.
+    /// Returns whether a reused program lets the slot offer itself. The slot offers itself after a reset. If it has no
+    /// ready program, it leaves the choice to the broker, which knows the slots that have one.
     fn follow_program(&mut self, now: Moment) -> bool {
         self.report_readiness(now);
         let is_due = self.io.listener.offering == Offering::Due && self.slot.serving().is_none();
@@ -333,7 +340,8 @@ impl SlotThread {
             (Some(journal), _) => journal.end(self.slot.why_ended()),
             (None, _) => {}
         }
-        // The first request may arrive with the lease, and crash the server before the client is recorded. Its report needs the label.
+        // The first request may arrive with the lease, and crash the server before the client is recorded. Its report
+        // needs the label.
         if let Step::Leased { .. } = step
             && let Some(hit) = self.slot.hit()
         {
@@ -351,8 +359,8 @@ impl SlotThread {
         }
     }
 
-    /// Watches the process that opened the Hit, to notice immediately when it exits. This is impossible for processes on other hosts or in
-    /// other containers, where only the client's silence ends the Hit.
+    /// Watches the process that opened the Hit, to notice immediately when it exits. This is impossible for processes
+    /// on other hosts or in other containers, where only the client's silence ends the Hit.
     fn watch(&mut self, process: ProcessIdentity) -> Result<(), NetError> {
         self.opener = self
             .io
@@ -443,7 +451,8 @@ impl SlotThread {
             .connection
             .connect(clock::now(), &mut self.slot, &mut self.io, &mut self.actions)
         {
-            // From now on, the connection shows whether the caller is alive. The opener is only the listener that accepted it.
+            // From now on, the connection shows whether the caller is alive. The opener is only the listener that
+            // accepted it.
             self.io.listener.remember(self.opener.take());
             self.io.listener.offering = Offering::Due;
             self.record_client();
@@ -483,7 +492,8 @@ impl SlotThread {
         Ok(())
     }
 
-    /// Withdraws the offer unless a caller has arrived. While that caller waits for a free file descriptor, the slot declines other Hits.
+    /// Withdraws the offer unless a caller has arrived. While that caller waits for a free file descriptor, the slot
+    /// declines other Hits.
     fn withdraw_offer(&mut self) -> Result<(), NetError> {
         if self.slot.has_offered() && self.renew_inbox()? {
             self.slot.withdraw_offer();
@@ -491,8 +501,9 @@ impl SlotThread {
         Ok(())
     }
 
-    /// Takes the connections that listeners have passed, and replaces the socket. A listener that still uses the old one receives an error
-    /// and asks for another slot. Returns false if a connection is waiting for a free file descriptor.
+    /// Takes the connections that listeners have passed, and replaces the socket. A listener that still uses the old
+    /// one receives an error and asks for another slot. Returns false if a connection is waiting for a free file
+    /// descriptor.
     fn renew_inbox(&mut self) -> Result<bool, NetError> {
         self.direct.close_inbox();
         self.take_connections()?;
@@ -685,7 +696,8 @@ impl SlotThread {
         self.dispatch(&ready, &sources)
     }
 
-    /// Registers every event that can end the wait. The caller's and server's connections are left out while the pump holds them.
+    /// Registers every event that can end the wait. The caller's and server's connections are left out while the pump
+    /// holds them.
     fn register(&mut self, now: Moment, is_pumped: bool) -> (Poll<'_>, Sources) {
         let room = self.slot.hit().map_or(0, |hit| hit.output_room());
         let waits_for_room = self.io.listener.take_no_room();
@@ -727,8 +739,8 @@ impl SlotThread {
         (poll, sources)
     }
 
-    /// Records which of the caller's and the server's sockets have input, so that the next turn can skip reading the other. After a
-    /// timeout, or without a served caller, the turn reads both.
+    /// Records which of the caller's and the server's sockets have input, so that the next turn can skip reading the
+    /// other. After a timeout, or without a served caller, the turn reads both.
     fn note_input(&mut self, ready: &Ready, caller: Option<Key>) {
         let (mut from_caller, mut from_server) = (None, None);
         if let Some(caller) = caller

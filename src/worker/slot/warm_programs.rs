@@ -19,7 +19,8 @@ use crate::worker::start_test::SharedStartTest;
 /// How often the warm co-processes are checked. One that exits immediately is replaced no more often than this.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// How long to wait before replacing a used co-process. Starting another one immediately would slow down the first reply.
+/// How long to wait before replacing a used co-process. Starting another one immediately would slow down the first
+/// reply.
 const REPLACE_AFTER: Duration = Duration::from_millis(5);
 
 /// The programs of a slot that no Hit has used yet.
@@ -86,7 +87,8 @@ impl WarmPrograms {
         self.started > 0
     }
 
-    /// Stops co-processes that were started with different options. After SIGHUP, even the same program may be a new version.
+    /// Stops co-processes that were started with different options. After SIGHUP, even the same program may be a new
+    /// version.
     fn drop_outdated(&mut self, options: &Arc<Generation>) {
         if !self.options.as_ref().is_some_and(|known| Arc::ptr_eq(known, options)) {
             self.programs.clear();
@@ -120,7 +122,8 @@ impl WarmPrograms {
         }
     }
 
-    /// Drops co-processes that have exited or are outdated, and starts one if some are missing. `reused` programs count as warm ones.
+    /// Drops co-processes that have exited or are outdated, and starts one if some are missing. `reused` programs count
+    /// as warm ones.
     pub(super) fn replenish(&mut self, reused: usize) {
         let options = self.worker.reloadable();
         let warm = match options.handler {

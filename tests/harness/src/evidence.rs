@@ -13,7 +13,8 @@ const FOLDER: &str = "test-failures";
 /// Only the last part of a larger file is saved, because tests also write core files and huge bodies.
 const FILE_BYTES_MAX: u64 = 8 << 20;
 
-/// Saves the report and the files in `room`. Returns the report, followed by their location and the command that repeats the test.
+/// Saves the report and the files in `room`. Returns the report, followed by their location and the command that
+/// repeats the test.
 pub(crate) fn keep(test: &str, room: &Path, report: &str) -> io::Result<String> {
     let program = env::current_exe()?;
     let report = format!("{report}\nto repeat it: {}", command(&program, test));

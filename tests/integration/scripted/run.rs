@@ -327,7 +327,8 @@ impl Run {
         }
     }
 
-    /// Whether the Hit continues after zhit has stopped this request. `None` means that it depends on the machine's speed.
+    /// Whether the Hit continues after zhit has stopped this request. `None` means that it depends on the machine's
+    /// speed.
     fn survives(&self, stuck: Request) -> Option<bool> {
         let can_recover = self.settings.interrupt && stuck.verb == Verb::TooLate;
         if can_recover && self.settings.short_grace {

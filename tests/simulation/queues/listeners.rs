@@ -1,4 +1,5 @@
-//! The loop of a listener. Its [`Backlog`] decides whether a caller takes an offer, enters the backlog, or asks the broker.
+//! The loop of a listener. Its [`Backlog`] decides whether a caller takes an offer, enters the backlog, or asks the
+//! broker.
 
 use zhit_core::backlog::{Backlog, Standing, Turn};
 use zhit_core::protocol::limits::OFFER_MAX;

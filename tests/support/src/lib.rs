@@ -1,4 +1,5 @@
-//! Fixtures shared by the test targets and the fuzzers: hosts with real processes, sample messages and seeded random numbers.
+//! Fixtures shared by the test targets and the fuzzers: hosts with real processes, sample messages and seeded random
+//! numbers.
 #![allow(
     missing_docs,
     clippy::missing_panics_doc,

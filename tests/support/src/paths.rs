@@ -1,4 +1,5 @@
-//! Locates the repository and the build. Cargo gives `CARGO_BIN_EXE_zhit` and `CARGO_TARGET_TMPDIR` only to test targets, not to libraries.
+//! Locates the repository and the build. Cargo gives `CARGO_BIN_EXE_zhit` and `CARGO_TARGET_TMPDIR` only to test
+//! targets, not to libraries.
 
 use std::env;
 use std::path::{Path, PathBuf};

@@ -23,7 +23,8 @@ pub(super) enum State {
     Running,
     /// Finished. The answer is stored until the issuer confirms it or [`ANSWER_KEPT_FOR`] elapses.
     Answered,
-    /// Finished, and the answer was dropped. The entry is kept because an issuer that was stopped may ask again at any time.
+    /// Finished, and the answer was dropped. The entry is kept because an issuer that was stopped may ask again at any
+    /// time.
     AnswerDropped,
 }
 
@@ -103,7 +104,8 @@ impl Entry {
             let part = stream.on_pull(now, pull);
             self.send_part(part, out);
         } else if let Some(stream) = self.stream.take() {
-            // Needed by: streams on a host where a broker of 0.8.0 takes over. The issuer gets the whole reply at the end.
+            // Needed by: streams on a host where a broker of 0.8.0 takes over. The issuer gets the whole reply at the
+            // end.
             if self.answer.status == Some(Status::Ok) && !stream.is_within(&self.answer.body) {
                 self.answer = self.address(refusal(CANNOT_STREAM));
             }

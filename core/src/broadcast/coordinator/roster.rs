@@ -1,5 +1,5 @@
-//! The coordinator's list of workers: fixes it once (rule B1), asks the workers in batches, retries silent ones, and gives up on
-//! unreachable hosts (rule B3).
+//! The coordinator's list of workers: fixes it once (rule B1), asks the workers in batches, retries silent ones, and
+//! gives up on unreachable hosts (rule B3).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,7 +23,8 @@ pub(super) struct Host {
     list: Option<Result<Vec<ListedWorker>, String>>,
     /// When its broker last sent something.
     pub(super) last_message_at: Moment,
-    /// When its broker was last heard from again after a long silence. Messages that arrive soon afterwards may be stale.
+    /// When its broker was last heard from again after a long silence. Messages that arrive soon afterwards may be
+    /// stale.
     pub(super) resumed_at: Moment,
     /// Indexes of its workers in the coordinator's list. Empty once the coordinator has given up on the host.
     places: Range<usize>,
@@ -78,7 +79,8 @@ impl Coordinator {
         self.is_pool_private
     }
 
-    /// Handles a broker's report that it could not reach this host within the patience (rule B3). `evidence` is the reason.
+    /// Handles a broker's report that it could not reach this host within the patience (rule B3). `evidence` is the
+    /// reason.
     pub fn on_host_unreachable(&mut self, now: Moment, host: usize, evidence: String, out: &mut Vec<Action>) {
         self.check_own_pause(now);
         self.has_answer = true;
@@ -163,7 +165,8 @@ impl Coordinator {
         self.roll_at = now + self.roll_every();
         let matching = self.members.len() - unreachable.len();
         self.too_few = (matching < self.config.expect.unwrap_or(0) as usize).then_some(matching);
-        // Record the results of unreachable hosts first. Otherwise the coordinator would ask them or count them as skipped.
+        // Record the results of unreachable hosts first. Otherwise the coordinator would ask them or count them as
+        // skipped.
         for (host, evidence) in unreachable {
             self.settle_host(now, host, &evidence, out);
         }
@@ -171,13 +174,14 @@ impl Coordinator {
         self.close_if_settled();
     }
 
-    /// How often to poll hosts whose workers are waiting for their turn: several times within the patience, so that the hosts do not appear
-    /// lost.
+    /// How often to poll hosts whose workers are waiting for their turn: several times within the patience, so that the
+    /// hosts do not appear lost.
     pub(super) fn roll_every(&self) -> Duration {
         self.config.interval.min(self.config.patience / 3)
     }
 
-    /// Asks the hosts for their workers. Once the list is fixed, the answers show that a host is alive and which workers joined too late.
+    /// Asks the hosts for their workers. Once the list is fixed, the answers show that a host is alive and which
+    /// workers joined too late.
     pub(super) fn roll(&self, out: &mut Vec<Action>) {
         for (index, host) in self.hosts.iter().enumerate() {
             if self.phase != Phase::Rolling || host.is_pending() {
@@ -263,7 +267,8 @@ impl Coordinator {
         }
     }
 
-    /// Sends the request to these workers through their hosts' brokers. Workers that are already streaming receive a pull instead.
+    /// Sends the request to these workers through their hosts' brokers. Workers that are already streaming receive a
+    /// pull instead.
     pub(super) fn ask(&mut self, now: Moment, places: &[usize], out: &mut Vec<Action>) {
         if self.is_cancelling {
             self.cancel_on(now, places, out);
@@ -319,8 +324,8 @@ impl Coordinator {
         self.on_tick(now, out);
     }
 
-    /// Asks the brokers about outstanding workers, and resends the request to silent ones. If there are very many, each call covers only
-    /// some of them.
+    /// Asks the brokers about outstanding workers, and resends the request to silent ones. If there are very many, each
+    /// call covers only some of them.
     pub(super) fn check(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.check_at = now + CHECK_EVERY;
         // Even with a long interval, a worker must receive several pulls before it assumes that the reader is gone.
@@ -341,8 +346,8 @@ impl Coordinator {
                 break;
             }
             all.push(place);
-            // Either the request or the worker's answer was lost. The worker keeps its answer and resends it. Pulls are always repeated,
-            // because losing one does not make the worker go silent.
+            // Either the request or the worker's answer was lost. The worker keeps its answer and resends it. Pulls are
+            // always repeated, because losing one does not make the worker go silent.
             let may_be_lost = member.stream.is_some() || !member.is_fresh(now, interval);
             if self.is_cancelling || (may_be_lost && now.since(member.last_asked_at) >= interval) {
                 member.last_asked_at = now;

@@ -8,8 +8,8 @@ use crate::protocol::message::{Answer, Pull, PullOutput};
 use crate::protocol::{Message, Moment, ids};
 
 impl Coordinator {
-    /// Pauses or resumes output, depending on whether the reader is falling behind. While paused, each worker sends at most one more part
-    /// and buffers the rest.
+    /// Pauses or resumes output, depending on whether the reader is falling behind. While paused, each worker sends at
+    /// most one more part and buffers the rest.
     pub fn pause_output(&mut self, now: Moment, is_paused: bool, out: &mut Vec<Action>) {
         if is_paused {
             self.paused.get_or_insert_default();
@@ -20,8 +20,10 @@ impl Coordinator {
         }
     }
 
-    /// Handles a reader that has closed its pipe. From now on, the size limit for replies applies to the stream (rule B9).
-    /// Needed by: scripts for 0.9.0 that pipe an endless command into `head` or `grep -m`, and rely on that limit to stop it.
+    /// Handles a reader that has closed its pipe. From now on, the size limit for replies applies to the stream (rule
+    /// B9).
+    /// Needed by: scripts for 0.9.0 that pipe an endless command into `head` or `grep -m`, and rely on that limit to
+    /// stop it.
     pub fn on_output_closed(&mut self, now: Moment, out: &mut Vec<Action>) {
         if self.config.mode != Mode::Stream || self.is_output_closed {
             return;

@@ -346,8 +346,8 @@ fn checks_include_all_workers_in_turns() {
     assert_eq!(seen, wanted);
 }
 
-/// Rule A3: after a silence, a broker's first messages are stale, so the coordinator waits for new ones. Found by a seed of
-/// tests/simulation/broadcasts.
+/// Rule A3: after a silence, a broker's first messages are stale, so the coordinator waits for new ones. Found by a
+/// seed of tests/simulation/broadcasts.
 #[test]
 fn late_messages_do_not_change_a_verdict() {
     let mut bench = Bench::asking(config(), 1);

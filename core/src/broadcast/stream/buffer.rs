@@ -13,7 +13,8 @@ pub(super) struct Buffer {
     pub(super) dropped: u64,
     /// Whether the end of the last write was dropped.
     pub(super) is_in_gap: bool,
-    /// Set if the start of the current line was dropped. The rest would look like a complete line, so it is dropped too.
+    /// Set if the start of the current line was dropped. The rest would look like a complete line, so it is dropped
+    /// too.
     is_in_dropped_line: bool,
     /// Whether the stored output ends in the middle of a line, even if that output has already been confirmed.
     has_open_line: bool,

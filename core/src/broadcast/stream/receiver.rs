@@ -55,7 +55,8 @@ impl Receiver {
     }
 }
 
-/// Appends `bytes` to the unfinished line `open`, then removes and returns the complete lines. An overlong line is split.
+/// Appends `bytes` to the unfinished line `open`, then removes and returns the complete lines. An overlong line is
+/// split.
 fn complete_lines(open: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
     let is_newline = |byte: &u8| *byte == b'\n';
     let start = open.len();

@@ -11,7 +11,8 @@ use crate::protocol::limits::{BROADCAST_BYTES_MAX, STREAM_READER_ABSENCE_MAX, ST
 use crate::protocol::message::{Channel, Part, Pull};
 use crate::protocol::mutation::{Rule, is_off};
 
-/// A command that was told to stop may buffer this many times the usual amount, so that it can drain its pipe and exit without a reader.
+/// A command that was told to stop may buffer this many times the usual amount, so that it can drain its pipe and exit
+/// without a reader.
 const STOPPING_FACTOR: usize = 3;
 
 /// Limits that decide when a command's output blocks, and for how long. The simulator uses smaller values.
@@ -39,7 +40,8 @@ pub(in crate::broadcast) struct Sender {
     pulled_at: Moment,
     is_served: bool,
     is_stopping: bool,
-    /// `None` if the issuer accepts only [`BROADCAST_BYTES_MAX`] per channel in total, because it runs 0.9.0 or its pipe was closed.
+    /// `None` if the issuer accepts only [`BROADCAST_BYTES_MAX`] per channel in total, because it runs 0.9.0 or its
+    /// pipe was closed.
     limits: Option<Limits>,
 }
 
@@ -78,7 +80,8 @@ impl Sender {
         if self.limits.is_none() {
             room_in_reply(&self.stderr)
         } else if self.stderr.is_in_gap && unread > STREAM_UNREAD_BYTES_MAX / 2 {
-            // Keep dropping until the buffer is half empty. Otherwise a slow reader would get a note about dropped output with every part.
+            // Keep dropping until the buffer is half empty. Otherwise a slow reader would get a note about dropped
+            // output with every part.
             0
         } else {
             STREAM_UNREAD_BYTES_MAX.saturating_sub(unread)
@@ -114,7 +117,8 @@ impl Sender {
         }
     }
 
-    /// Stores the part of the final reply that was not streamed yet. Servers and the builtin statistics produce no earlier output.
+    /// Stores the part of the final reply that was not streamed yet. Servers and the builtin statistics produce no
+    /// earlier output.
     pub(in crate::broadcast) fn finish(&mut self, reply: &[u8]) {
         if self.is_within(reply) {
             self.write(Channel::Body, &reply[self.stdout.written as usize..]);
@@ -143,8 +147,8 @@ impl Sender {
         (self.stdout.unread().is_empty() && self.stderr.unread().is_empty()) || is_off(Rule::EarlyAnswer)
     }
 
-    /// Returns the part to send now. A pull that was already served receives an empty part, since the original may just be slow. If the
-    /// original was lost, the issuer accepts the empty part and pulls the same bytes again.
+    /// Returns the part to send now. A pull that was already served receives an empty part, since the original may just
+    /// be slow. If the original was lost, the issuer accepts the empty part and pulls the same bytes again.
     pub(in crate::broadcast) fn on_pull(&mut self, now: Moment, pull: Pull) -> Option<(Part, Bytes)> {
         self.pulled_at = now;
         if pull.number == self.pull.number && self.is_served {
@@ -190,7 +194,8 @@ const fn room_in_reply(buffer: &Buffer) -> usize {
     (BROADCAST_BYTES_MAX as u64).saturating_sub(buffer.written) as usize
 }
 
-/// The prefix of `bytes` that fits in `room`. It ends at a line boundary if possible, because the issuer may never pull the rest.
+/// The prefix of `bytes` that fits in `room`. It ends at a line boundary if possible, because the issuer may never pull
+/// the rest.
 fn fitting(bytes: &[u8], room: usize) -> &[u8] {
     if bytes.len() <= room {
         return bytes;

@@ -1,4 +1,5 @@
-//! Handles OPEN, WITHDRAW and DECLINED. Looks up each Hit's key so that the Hit is leased a slot only once (rules O1 and O4 to O6).
+//! Handles OPEN, WITHDRAW and DECLINED. Looks up each Hit's key so that the Hit is leased a slot only once (rules O1
+//! and O4 to O6).
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ impl Leasing {
         let now = shared.now;
         let is_unanswered = open.age_ms > 0 && open.dir == DirId::default();
         if open.resume && is_unanswered && self.pool_of(&shared.registry, hit).is_some() {
-            // Rule N6: no slot has answered this client. It set `resume` only to guard against a broker that does not know the Hit.
+            // Rule N6: no slot has answered this client. It set `resume` only to guard against a broker that does not
+            // know the Hit.
             open.resume = false;
         }
         if !is_off(Rule::O1) {
@@ -74,8 +76,9 @@ impl Leasing {
         (is_forgotten || self.recovery.may_have_missed_open(first_open_at)) && !is_off(Rule::O4)
     }
 
-    /// Call this when dropping an OPEN without leasing a slot. If the OPEN is a repeat, the original may still be in flight with the
-    /// request, on a connection that the client has abandoned. This keeps the original from getting a slot (rule N4).
+    /// Call this when dropping an OPEN without leasing a slot. If the OPEN is a repeat, the original may still be in
+    /// flight with the request, on a connection that the client has abandoned. This keeps the original from getting a
+    /// slot (rule N4).
     pub(in crate::broker) fn bar_earlier_attempts(&mut self, shared: &Shared, open: &Open) {
         // Refused clients must not evict the records of Hits that really ended.
         if open.age_ms == 0 || self.ended_hits.len() >= ENDED_KEYS_MAX / 2 || is_off(Rule::N4) {
@@ -89,8 +92,8 @@ impl Leasing {
         }
     }
 
-    /// Leases a slot. `pending` is a copy of `open` without its data, which preserves the client's place in the queue in case the slot
-    /// declines.
+    /// Leases a slot. `pending` is a copy of `open` without its data, which preserves the client's place in the queue
+    /// in case the slot declines.
     pub(super) fn lease(&mut self, shared: &mut Shared, slot: SlotKey, pending: PendingOpen, open: Open) {
         let hit = open.hit;
         let at = shared.now;
@@ -159,7 +162,8 @@ impl Leasing {
         if let Some(slot) = shared.registry.peer_of(lease.slot()) {
             let term = shared.config.term;
             let owner = lease.owner().to_owned();
-            // A worker that is known to be unable to start its program is chosen only if no other worker can serve the Hit.
+            // A worker that is known to be unable to start its program is chosen only if no other worker can serve the
+            // Hit.
             let worker = shared.registry.worker(lease.slot().0);
             let open = Open {
                 term,
@@ -187,15 +191,16 @@ impl Leasing {
             None => attempt,
         };
         let silence_max = shared.config.silence_max();
-        // Rule O6: do not confirm the withdrawal if the Hit may be running, either because it may belong to an unregistered slot or because
-        // its key may have been forgotten.
+        // Rule O6: do not confirm the withdrawal if the Hit may be running, either because it may belong to an
+        // unregistered slot or because its key may have been forgotten.
         let forgot_lately = shared.now.since(self.ended_hits.forgotten_until()) < silence_max;
         let may_run = forgot_lately || self.recovery.may_be_served(shared.now, hit);
         let queued = self.queue.get(hit);
         if queued.map_or(may_run, |pending| pending.open.attempt > attempt) {
             return;
         }
-        // Clients on other hosts must not fill this table with unknown keys, which would evict the records of Hits that really ended.
+        // Clients on other hosts must not fill this table with unknown keys, which would evict the records of Hits that
+        // really ended.
         let is_unknown = queued.is_none() && self.ended_hits.get(hit).is_none() && from.side() != Side::Local;
         if is_unknown && self.ended_hits.len() >= ENDED_KEYS_MAX / 2 {
             return;

@@ -11,7 +11,8 @@ use crate::protocol::message::{self, Closed, ClosedReason, Message};
 use crate::protocol::{Attach, HitKey, Peer};
 
 impl Leasing {
-    /// Handles a slot's message for a client of its Hit. Returns the client's connection, or `None` to drop the message.
+    /// Handles a slot's message for a client of its Hit. Returns the client's connection, or `None` to drop the
+    /// message.
     pub(in crate::broker) fn route_to_client(&mut self, shared: &mut Shared, from: Peer, head: Head) -> Option<Peer> {
         let Some(slot) = shared.registry.key_of(from).filter(|(_, number)| *number > 0) else {
             shared.send(from, Message::Disconnect(message::Disconnect::NotRegistered));
@@ -75,7 +76,8 @@ impl Leasing {
         let Some(slot) = shared.registry.key_of(from) else {
             return;
         };
-        // Only the leased slot knows what ran. Another slot may have accepted a late OPEN without ever receiving a request.
+        // Only the leased slot knows what ran. Another slot may have accepted a late OPEN without ever receiving a
+        // request.
         let lease = self.leases.get_mut(closed.hit).filter(|lease| lease.slot() == slot);
         let is_leased = lease.is_some();
         if let Some(lease) = lease {
@@ -86,8 +88,8 @@ impl Leasing {
         }
     }
 
-    /// Handles an OPENED that could not be delivered because the client's connection has closed. If the client died in the queue, the Hit
-    /// ends immediately. If it has reconnected, it learns that nothing ran and asks again.
+    /// Handles an OPENED that could not be delivered because the client's connection has closed. If the client died in
+    /// the queue, the Hit ends immediately. If it has reconnected, it learns that nothing ran and asks again.
     pub(in crate::broker) fn on_opened_undelivered(&mut self, shared: &mut Shared, client: Peer, hit: HitKey) {
         if let Some(lease) = self.leases.get_mut(hit)
             && let Some(attach) = lease.abandon_if_unused(client)

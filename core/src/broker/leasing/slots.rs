@@ -26,8 +26,8 @@ const fn reason_for_end(has_left: bool) -> ClosedReason {
 }
 
 impl Leasing {
-    /// Handles a slot's REGISTER, which names the slot's newest Hit. The message may be stale, so if it contradicts the broker's records,
-    /// the broker asks the slot.
+    /// Handles a slot's REGISTER, which names the slot's newest Hit. The message may be stale, so if it contradicts the
+    /// broker's records, the broker asks the slot.
     pub(in crate::broker) fn on_registered(&mut self, shared: &mut Shared, slot: SlotKey, last: Option<&LastHit>) {
         let known = shared.registry.hit_of(slot);
         match (last.filter(|last| last.over.is_none()), known) {
@@ -68,8 +68,8 @@ impl Leasing {
         let ttl = Duration::from_millis(last.ttl_ms.into()).max(TTL);
         let ttl = ttl.max(shared.config.silence_max());
         let mut lease = Lease::reported(shared.now, slot, ttl, last, old);
-        // A client may already be queued with this Hit's key. If that client named another pool, its permission for this pool was never
-        // checked, so it must not get the Hit.
+        // A client may already be queued with this Hit's key. If that client named another pool, its permission for
+        // this pool was never checked, so it must not get the Hit.
         let pool = shared.registry.worker(slot.0).map(|worker| worker.pool.clone());
         let is_for_pool = |pending: &PendingOpen| pool.as_ref() == Some(&pending.open.pool);
         if let Some(pending) = self.queue.remove(hit).filter(is_for_pool) {
@@ -115,8 +115,8 @@ impl Leasing {
             });
         }
         for (hit, was_served) in self.recovery.resolve(slot..=slot) {
-            // If the slot is still serving the Hit, the client resumes it there. If the Hit is not the slot's newest one, its lease never
-            // arrived, so the Hit may be given another slot.
+            // If the slot is still serving the Hit, the client resumes it there. If the Hit is not the slot's newest
+            // one, its lease never arrived, so the Hit may be given another slot.
             if last.is_none_or(|last| last.over.is_some() || last.key != hit) {
                 let end = was_served.then(|| End::with_unknown_requests(ClosedReason::Done));
                 if end.is_none() {
@@ -145,8 +145,8 @@ impl Leasing {
         }
     }
 
-    /// Handles a worker's end once its last handler process has exited, and notifies the clients of its Hits. `state` is the worker's state
-    /// file.
+    /// Handles a worker's end once its last handler process has exited, and notifies the clients of its Hits. `state`
+    /// is the worker's state file.
     pub(in crate::broker) fn on_worker_ended(
         &mut self,
         shared: &mut Shared,
@@ -183,7 +183,8 @@ impl Leasing {
         self.end_leases(shared, slot..=slot, true, None);
     }
 
-    /// Whether a slot of this worker has not answered an OPEN yet, or has not said what happened to a lease of an earlier broker.
+    /// Whether a slot of this worker has not answered an OPEN yet, or has not said what happened to a lease of an
+    /// earlier broker.
     pub(in crate::broker) fn awaits(&self, worker: Member) -> bool {
         self.leases.has_unanswered(slots_of(worker)) || self.recovery.slots().any(|(of, _)| of == worker)
     }

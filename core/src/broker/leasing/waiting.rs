@@ -1,4 +1,5 @@
-//! Decides who gets the next slot (rules Q1 and Q2): a client in the queue, a caller in a listener's backlog, or a client on another host.
+//! Decides who gets the next slot (rules Q1 and Q2): a client in the queue, a caller in a listener's backlog, or a
+//! client on another host.
 
 use std::time::Duration;
 
@@ -39,8 +40,8 @@ impl Leasing {
         self.on_queued(shared, open.hit);
     }
 
-    /// Takes an idle slot for a client that is not in the queue. During a recall there is none, because the callers in a
-    /// listener's backlog came first.
+    /// Takes an idle slot for a client that is not in the queue. During a recall there is none, because the callers in
+    /// a listener's backlog came first.
     fn take_for_new_client(&self, shared: &mut Shared, open: &Open) -> Option<SlotKey> {
         if is_off(Rule::DoubleLease) {
             shared.registry.any_slot(&open.pool)
@@ -72,8 +73,8 @@ impl Leasing {
         open.moves && has_workers && shared.leaves_to_others(&open.pool)
     }
 
-    /// Whether a client that another broker sent here joins the queue without having asked to. Such a client is willing to
-    /// wait for a sleeping server, whereas other clients first look for a host with a running one.
+    /// Whether a client that another broker sent here joins the queue without having asked to. Such a client is willing
+    /// to wait for a sleeping server, whereas other clients first look for a host with a running one.
     fn keeps_redirected_client(&self, shared: &Shared, open: &Open) -> bool {
         if !open.was_queued || shared.excludes(open) {
             return false;
@@ -82,7 +83,8 @@ impl Leasing {
         can_wake_server || self.lags(shared, &open.pool, open.waited_ms)
     }
 
-    /// Whether a client that has waited this long in another host's queue has waited much longer than the next client here.
+    /// Whether a client that has waited this long in another host's queue has waited much longer than the next client
+    /// here.
     fn lags(&self, shared: &Shared, pool: &str, waited_ms: u32) -> bool {
         let next = self.queue.next_has_waited(shared.now, pool);
         let lead = shared.config.interval / LEADS_PER_INTERVAL;
@@ -97,7 +99,8 @@ impl Leasing {
         Self::revoke(shared, hit);
         self.ended_hits.remove(hit);
         if pending.is_withdrawn {
-            // The client sent its CLOSE to the first slot, so another slot would wait for this client until the ttl expired.
+            // The client sent its CLOSE to the first slot, so another slot would wait for this client until the ttl
+            // expired.
             return self.refuse(shared, &pending, RefusalReason::Withdrawn);
         }
         if self.is_stopping {
@@ -160,7 +163,8 @@ impl Leasing {
         is_alone && !has_sleeper && !shared.registry.has_failing(pool) && !shared.other_hosts.serve(pool)
     }
 
-    /// Handles a slot of this pool becoming idle. If the slot is not leased, it offers itself to `listener`, unless that is 0.
+    /// Handles a slot of this pool becoming idle. If the slot is not leased, it offers itself to `listener`, unless
+    /// that is 0.
     pub(in crate::broker) fn on_room(&mut self, shared: &mut Shared, pool: &str, listener: u64) {
         if !is_off(Rule::HoldsBesideRoom) {
             self.permits.recall(shared, pool, listener);
@@ -217,8 +221,8 @@ impl Leasing {
         Some((shared.take_idle(pool, Among::All)?, self.queue.dequeue_key(pool, hit)?))
     }
 
-    /// Sends RELEASED to a slot of this worker. The slot then offers itself unless it has a new lease, so during a recall the message is
-    /// held until the leases are sent. Otherwise a new caller would jump the whole queue.
+    /// Sends RELEASED to a slot of this worker. The slot then offers itself unless it has a new lease, so during a
+    /// recall the message is held until the leases are sent. Otherwise a new caller would jump the whole queue.
     pub(super) fn confirm_end(&mut self, shared: &mut Shared, worker: Member, (slot, hit): (Peer, HitKey)) {
         let pool = shared.registry.worker(worker).map(|worker| &worker.pool);
         match pool.filter(|pool| self.permits.is_recalled(pool)) {
@@ -293,7 +297,8 @@ impl Leasing {
         }
     }
 
-    /// Sends the clients at the front of the queue to another host, one for each of that host's `idle` slots. Returns how many were sent.
+    /// Sends the clients at the front of the queue to another host, one for each of that host's `idle` slots. Returns
+    /// how many were sent.
     fn send_to(&mut self, shared: &mut Shared, host: &str, pool: &str, idle: u32) -> u32 {
         let mut count = 0;
         while count < idle
@@ -325,8 +330,8 @@ impl Leasing {
         shared.refuse(pending.client, &pending.open, reason);
     }
 
-    /// Withdraws the OPEN of a client that is about to ask another host. If the client has repeated the OPEN in the meantime, the repeat
-    /// must not be given a slot here (rule O6).
+    /// Withdraws the OPEN of a client that is about to ask another host. If the client has repeated the OPEN in the
+    /// meantime, the repeat must not be given a slot here (rule O6).
     fn withdraw(&mut self, shared: &Shared, pending: &PendingOpen) {
         let ttl = ttl_of(shared, &pending.open);
         let withdrawn = Outcome::Withdrawn(pending.open.attempt);
@@ -344,8 +349,8 @@ impl Leasing {
         }
     }
 
-    /// Stops waiting for listeners that did not answer RECALL and for clients that did not arrive after ROOM. Also ends expired holds, and
-    /// wakes any servers that are due.
+    /// Stops waiting for listeners that did not answer RECALL and for clients that did not arrive after ROOM. Also ends
+    /// expired holds, and wakes any servers that are due.
     pub(in crate::broker) fn end_waits(&mut self, shared: &mut Shared) {
         let mut pools = self.permits.expire(shared.now);
         pools.extend(self.wants.expire_promises(shared.now));

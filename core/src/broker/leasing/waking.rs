@@ -1,7 +1,8 @@
 //! Wakes sleeping servers for the clients in the queue (`--min-processes`).
 //!
-//! A worker receives leases only for servers that are awake. Other clients stay in the queue and take the first slot that becomes free. The
-//! broker orders as many wakes as this queue needs. Only if that is not enough may other hosts offer their sleeping servers, with ROOM.
+//! A worker receives leases only for servers that are awake. Other clients stay in the queue and take the first slot
+//! that becomes free. The broker orders as many wakes as this queue needs. Only if that is not enough may other hosts
+//! offer their sleeping servers, with ROOM.
 
 use std::time::Duration;
 
@@ -9,8 +10,8 @@ use super::Leasing;
 use crate::broker::Shared;
 use crate::protocol::message::{Message, Registered};
 
-/// If a pool has a running server, the next client must wait this long before another server is woken. A client that sends requests back to
-/// back often asks before the broker learns that its last Hit has ended.
+/// If a pool has a running server, the next client must wait this long before another server is woken. A client that
+/// sends requests back to back often asks before the broker learns that its last Hit has ended.
 pub(super) const WAKE_AFTER: Duration = Duration::from_millis(20);
 
 impl Leasing {
@@ -55,7 +56,8 @@ impl Leasing {
         }
     }
 
-    /// Whether this host's sleeping servers are enough for this pool's queue, in which case other hosts should not wake theirs.
+    /// Whether this host's sleeping servers are enough for this pool's queue, in which case other hosts should not wake
+    /// theirs.
     pub(super) fn wakes_enough(&self, shared: &Shared, pool: &str) -> bool {
         if shared.is_drained(pool) || shared.registry.is_failing(pool) {
             return false;

@@ -1,7 +1,7 @@
 //! Backs off from unreachable hosts, so that the rate of connection attempts does not grow with their number.
 //!
-//! A broker keeps trying up to [`DIALLED_HOSTS_MAX`] hosts that are down. If there are more, they take turns. Between its turns a
-//! host is *parked*: it has no socket, and the broker's loop spends no time on it.
+//! A broker keeps trying up to [`DIALLED_HOSTS_MAX`] hosts that are down. If there are more, they take turns. Between
+//! its turns a host is *parked*: it has no socket, and the broker's loop spends no time on it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -27,7 +27,8 @@ pub(super) struct Backoff {
     rotate_at: Moment,
 }
 
-/// A pseudo-random number that depends on the broker, the host and the time, so that brokers do not all try the same host at once.
+/// A pseudo-random number that depends on the broker, the host and the time, so that brokers do not all try the same
+/// host at once.
 fn jitter(shared: &Shared, host: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     (&shared.config.host, host, shared.now).hash(&mut hasher);

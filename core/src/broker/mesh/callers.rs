@@ -32,7 +32,8 @@ impl Callers {
             if self.all.len() >= CALLERS_MAX {
                 self.forget_oldest();
             }
-            // Keep counting instead of reusing free numbers immediately, because messages in flight may still contain old numbers.
+            // Keep counting instead of reusing free numbers immediately, because messages in flight may still contain
+            // old numbers.
             let number = loop {
                 self.last_number = self.last_number.wrapping_add(1);
                 let number = Caller(self.last_number);

@@ -35,7 +35,8 @@ impl Worker {
         (self.demand()).is_some_and(|demand| self.busy >= demand.minimum.saturating_mul(demand.share))
     }
 
-    /// How many servers are waking, and how many more could be woken, allowing for orders that the worker has not confirmed yet.
+    /// How many servers are waking, and how many more could be woken, allowing for orders that the worker has not
+    /// confirmed yet.
     fn wakes_of(&self, demand: &Demand) -> (u32, u32) {
         let ordered = self.wakes.saturating_sub(demand.wakes).min(demand.wakeable);
         (demand.waking.saturating_add(ordered), demand.wakeable - ordered)
@@ -58,7 +59,8 @@ impl Registry {
         })
     }
 
-    /// Like [`all_on_demand`](Self::all_on_demand), but omits failing workers while a healthy one can wake instead (rule Q6).
+    /// Like [`all_on_demand`](Self::all_on_demand), but omits failing workers while a healthy one can wake instead
+    /// (rule Q6).
     fn on_demand(
         &self,
         now: Moment,
@@ -95,8 +97,8 @@ impl Registry {
         Some(reserve)
     }
 
-    /// Picks the first worker that can wake a server, and counts the order. Returns that worker's control thread, the number of wakes
-    /// ordered from it, and the server's number of slots.
+    /// Picks the first worker that can wake a server, and counts the order. Returns that worker's control thread, the
+    /// number of wakes ordered from it, and the server's number of slots.
     pub(in crate::broker) fn order_wake(
         &mut self,
         now: Moment,

@@ -1,7 +1,8 @@
 //! Replays the messages that share a command number, and compares their effects with those in release 0.10.0.
 //!
-//! Each paragraph of `release-0.10.0.txt` has a name, the message's bytes, and what that release did with them for each kind of sender.
-//! No release sends the messages named `odd`, but an untrusted peer could. The file is a record, so never regenerate it.
+//! Each paragraph of `release-0.10.0.txt` has a name, the message's bytes, and what that release did with them for each
+//! kind of sender. No release sends the messages named `odd`, but an untrusted peer could. The file is a record, so
+//! never regenerate it.
 
 use std::fmt::Write;
 
@@ -79,7 +80,8 @@ fn describe(case: &Case, action: &Action) -> String {
     }
 }
 
-/// What a new broker does with a message from a guest that may use the default pool or, without a role, from a local process.
+/// What a new broker does with a message from a guest that may use the default pool or, without a role, from a local
+/// process.
 fn effect(case: &Case, role: Option<AccessRole>, message: Message) -> String {
     let mut machine = broker(false);
     let mut out = Vec::new();

@@ -37,8 +37,8 @@ impl Position {
         self.policy = version.policy;
     }
 
-    /// Adds a server for new Hits, because the program or address may have changed, and returns its id. A sleeping position uses up the id
-    /// without starting a server.
+    /// Adds a server for new Hits, because the program or address may have changed, and returns its id. A sleeping
+    /// position uses up the id without starting a server.
     pub(in crate::fleet) fn renew(&mut self, now: Moment, version: Version, out: &mut Vec<Action>) -> ServerId {
         self.set_version(version);
         self.is_wanted = !self.is_asleep;

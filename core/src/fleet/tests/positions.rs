@@ -1,4 +1,5 @@
-//! Fleets with several positions. With two of them, the first has the even ids from 2, and the second the odd ids from 3.
+//! Fleets with several positions. With two of them, the first has the even ids from 2, and the second the odd ids
+//! from 3.
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! Runs a fleet with sleeping positions through a storm. A seed chooses the policy, the load, the crashes, the reloads, and how late orders
-//! arrive.
+//! Runs a fleet with sleeping positions through a storm. A seed chooses the policy, the load, the crashes, the reloads,
+//! and how late orders arrive.
 
 use super::world::{Release, World};
 use super::*;

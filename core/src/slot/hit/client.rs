@@ -36,9 +36,11 @@ pub(super) struct Client {
     /// Its connection to the slot's own socket, or `None` if it uses the broker.
     pub(super) route: Option<Peer>,
     last_message_at: Moment,
-    /// The time from which the ttl is measured: the client's last message, plus any time that the slot has been paused since.
+    /// The time from which the ttl is measured: the client's last message, plus any time that the slot has been paused
+    /// since.
     ttl_from: Moment,
-    /// After a pause of the slot, the deadline for the client's or holder's next heartbeat. Further pauses only postpone this deadline.
+    /// After a pause of the slot, the deadline for the client's or holder's next heartbeat. Further pauses only
+    /// postpone this deadline.
     heartbeat_due_at: Option<Moment>,
     has_left: bool,
     /// Whether the listener has passed the client's connection. The connection may still be waiting for the server.
@@ -100,7 +102,8 @@ impl Hit {
         let attach = message.head().attach;
         let result = match message {
             Message::Open(_) | Message::Attach(_) | Message::KeepAlive(_) if self.is_over() => {
-                // The handler has not ended yet. Without an answer, the client and the holder would consider the slot silent.
+                // The handler has not ended yet. Without an answer, the client and the holder would consider the slot
+                // silent.
                 if self.is_attached(attach) || (attach == Attach(0) && self.has_holder()) {
                     out.push(Action::send_by(route, self.working(attach)));
                 }
@@ -199,8 +202,8 @@ impl Hit {
         }
     }
 
-    /// Continues the Hit on this route, from the next byte that the client needs. Only the newest attempt counts (rule R1). Returns whether
-    /// this attempt is the newest.
+    /// Continues the Hit on this route, from the next byte that the client needs. Only the newest attempt counts (rule
+    /// R1). Returns whether this attempt is the newest.
     fn change_route(&mut self, now: Moment, route: Option<Peer>, open: &Open) -> Result<bool, Violation> {
         self.client.on_heard(now);
         let is_passed = self.client.route == Some(Peer::SAME_THREAD) && route.is_none();
@@ -225,7 +228,8 @@ impl Hit {
                 return Ok(());
             }
         } else if open.attach != Attach(0) || self.opened.client != 0 {
-            // The client that sent this OPEN is not attached. Using attempt 0 makes the answer count only for the broker.
+            // The client that sent this OPEN is not attached. Using attempt 0 makes the answer count only for the
+            // broker.
             attempt = Attempt(0);
         }
         out.push(Action::send_by(route, self.opened(attempt)));
@@ -276,8 +280,8 @@ impl Hit {
         Ok(())
     }
 
-    /// Handles the client's departure (rule O8): a running request that arrived completely continues, an incomplete one is stopped, and
-    /// waiting ones are dropped. The next client starts with the next free request number.
+    /// Handles the client's departure (rule O8): a running request that arrived completely continues, an incomplete one
+    /// is stopped, and waiting ones are dropped. The next client starts with the next free request number.
     fn detach(&mut self, out: &mut Vec<Action>) {
         if self.client.has_left {
             return;
@@ -307,8 +311,9 @@ impl Hit {
         self.client.has_come = true;
     }
 
-    /// A listener has passed the client's connection to this thread. From now on, the client uses only [`Peer::SAME_THREAD`]. After an
-    /// offer, and from listeners of earlier releases, label and origin arrive only this way.
+    /// A listener has passed the client's connection to this thread. From now on, the client uses only
+    /// [`Peer::SAME_THREAD`]. After an offer, and from listeners of earlier releases, label and origin arrive only this
+    /// way.
     /// Needed by: today's listeners, after each offer.
     pub fn on_client_passed(&mut self, client: PassedClient<'_>) {
         self.lease.waited_ms = self.lease.waited_ms.max(client.waited_ms);
@@ -322,7 +327,8 @@ impl Hit {
         self.begin_streams_of_caller(self.opened.first_seq);
     }
 
-    /// Sets up the request and reply streams for a client on this thread. Their bytes are buffered in its socket rather than here.
+    /// Sets up the request and reply streams for a client on this thread. Their bytes are buffered in its socket rather
+    /// than here.
     fn begin_streams_of_caller(&mut self, first_seq: u64) {
         self.opened.first_seq = first_seq;
         self.requests = Receiver::new(first_seq, CALLER_BYTES_MAX as u64, true);
@@ -335,8 +341,8 @@ impl Hit {
         Some(timeout).filter(|timeout| !timeout.is_zero())
     }
 
-    /// Takes over after the server has served the caller's connection directly. Later requests, and the rest of a running one, come from
-    /// this thread.
+    /// Takes over after the server has served the caller's connection directly. Later requests, and the rest of a
+    /// running one, come from this thread.
     pub fn resume(&mut self, resume: Resume, out: &mut Vec<Action>) {
         let Resume {
             answered,
@@ -349,8 +355,8 @@ impl Hit {
         self.begin_streams_of_caller(answered + 1);
         self.started = answered;
         self.answered = answered;
-        // Record this step first. Otherwise a crash report that reads the record between two steps would show an answered request as
-        // running.
+        // Record this step first. Otherwise a crash report that reads the record between two steps would show an
+        // answered request as running.
         out.push(Action::Record(Step::Answered(answered)));
         match running {
             Some(running) => self.start(answered + 1, since, running.bytes, out),
@@ -358,8 +364,8 @@ impl Hit {
         }
     }
 
-    /// Handles the end of a connection to the slot's own socket. If it was the client's connection, replies go through the broker until the
-    /// client resumes the Hit.
+    /// Handles the end of a connection to the slot's own socket. If it was the client's connection, replies go through
+    /// the broker until the client resumes the Hit.
     pub fn on_direct_disconnected(&mut self, peer: Peer) {
         if self.client.route == Some(peer) {
             self.client.route = None;
@@ -372,8 +378,8 @@ impl Hit {
         self.holder_heard_at = None;
     }
 
-    /// Handles the exit of the process that opened the Hit, which may not have sent CLOSE. This ends the Hit, unless that process left the
-    /// Hit to other clients.
+    /// Handles the exit of the process that opened the Hit, which may not have sent CLOSE. This ends the Hit, unless
+    /// that process left the Hit to other clients.
     pub fn on_process_ended(&mut self, out: &mut Vec<Action>) {
         let is_its_client = self.opened.client == 0 && !self.client.has_left;
         if (self.has_holder() && !is_off(Rule::H3)) || is_its_client {
@@ -387,8 +393,8 @@ impl Hit {
         self.holder_heard_at = self.holder_heard_at.map(|_| now);
     }
 
-    /// Rule A3: if the slot's own thread was paused, extends the ttl by the length of the pause and leaves time for a heartbeat. Calls are
-    /// normally at most one interval apart, so a gap of more than two intervals counts as a pause.
+    /// Rule A3: if the slot's own thread was paused, extends the ttl by the length of the pause and leaves time for a
+    /// heartbeat. Calls are normally at most one interval apart, so a gap of more than two intervals counts as a pause.
     pub(in crate::slot) fn check_for_pause(&mut self, now: Moment, registration: &Registration) {
         if self.is_over() {
             return;
@@ -419,9 +425,9 @@ impl Hit {
         Some(silent_since + self.silence_max())
     }
 
-    /// How long the client or holder may be silent. A listener passes its caller's connection immediately unless it is suspended, so it
-    /// gets less time. A suspended listener has more callers in the queue, and each of them would otherwise occupy a slot for the whole
-    /// ttl.
+    /// How long the client or holder may be silent. A listener passes its caller's connection immediately unless it is
+    /// suspended, so it gets less time. A suspended listener has more callers in the queue, and each of them would
+    /// otherwise occupy a slot for the whole ttl.
     fn silence_max(&self) -> Duration {
         if self.awaits_connection && !self.client.has_come && self.lease.listener != 0 {
             PASSED_WITHIN

@@ -115,9 +115,9 @@ impl Hit {
             .collect()
     }
 
-    /// Builds CLOSED for the client's direct connection, if it is due now. A client that may start over would ask the broker for another
-    /// slot, so it is told only after the broker has confirmed the end (rule O3). Other clients are told without waiting for that
-    /// confirmation.
+    /// Builds CLOSED for the client's direct connection, if it is due now. A client that may start over would ask the
+    /// broker for another slot, so it is told only after the broker has confirmed the end (rule O3). Other clients are
+    /// told without waiting for that confirmation.
     pub(in crate::slot) fn closed_directly(&self, is_confirmed: bool) -> Option<Action> {
         let (reason, note) = self.why_ended()?;
         let peer = self.client.route?;

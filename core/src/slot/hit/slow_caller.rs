@@ -92,8 +92,8 @@ impl Hit {
         }
     }
 
-    /// Records that the caller was too slow if its unread reply still blocks the handler after the deadline. A program may
-    /// stay blocked for its whole grace, and a listener that proxies the caller gives up before then.
+    /// Records that the caller was too slow if its unread reply still blocks the handler after the deadline. A program
+    /// may stay blocked for its whole grace, and a listener that proxies the caller gives up before then.
     pub(super) fn note_blocked_reply(&mut self, now: Moment) {
         let running = self.running().zip(self.timeout());
         let is_late = running.is_some_and(|((_, started_at, _), timeout)| now.since(started_at) >= timeout);

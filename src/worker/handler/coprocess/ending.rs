@@ -26,8 +26,8 @@ impl Coprocess {
             return false;
         }
         if !sent.is_written() {
-            // The program has not seen this request yet. Spare it only if it is recovering from an interrupt, because a program that is
-            // stuck at start-up has no state worth keeping.
+            // The program has not seen this request yet. Spare it only if it is recovering from an interrupt, because a
+            // program that is stuck at start-up has no state worth keeping.
             let is_recovering = self.hidden.has(Purpose::Recovery);
             if is_recovering {
                 self.reply(
@@ -112,7 +112,8 @@ impl Coprocess {
             Purpose::Reset => {
                 self.history.note(Reason::ResetFailed(cause));
                 if is_overdue {
-                    // A program that is stuck in `--reset` would not notice its stdin closing, so stop it with a signal.
+                    // A program that is stuck in `--reset` would not notice its stdin closing, so stop it with a
+                    // signal.
                     self.process.stop(now, Status::Cancelled, self.process.grace);
                 }
             }
@@ -123,8 +124,8 @@ impl Coprocess {
         }
     }
 
-    /// Returns the text that quotes the program's output, unless that output may belong to an earlier Hit. In that case, logs it and
-    /// returns the summary.
+    /// Returns the text that quotes the program's output, unless that output may belong to an earlier Hit. In that
+    /// case, logs it and returns the summary.
     pub(super) fn without_foreign_output(&self, now: Moment, quoting: String, summary: String) -> String {
         if !self.history.has_earlier_hits() || quoting == summary {
             return quoting;

@@ -21,7 +21,8 @@ pub(super) enum Purpose {
     Init,
     /// `--reset`.
     Reset,
-    /// The end command on its own, sent after an interrupt. If the signal arrives late, it affects this request instead of a client's.
+    /// The end command on its own, sent after an interrupt. If the signal arrives late, it affects this request instead
+    /// of a client's.
     Recovery,
 }
 
@@ -73,7 +74,8 @@ impl HiddenRequest {
         printed.last_line()
     }
 
-    /// Describes how this request failed, if it has failed so far. The status is checked only for requests that the user supplied.
+    /// Describes how this request failed, if it has failed so far. The status is checked only for requests that the
+    /// user supplied.
     fn fault(&self, process: &mut HandlerProcess, ends: &Ends) -> Option<Fault> {
         if let Some(Err(what)) = &self.result {
             return Some(Fault {
@@ -135,7 +137,8 @@ impl HiddenRequests {
         self.has(Purpose::Greeting) || self.has(Purpose::Init)
     }
 
-    /// Whether output must be withheld from clients now. Without `--init`, the first client sees the program's start-up output on stderr.
+    /// Whether output must be withheld from clients now. Without `--init`, the first client sees the program's start-up
+    /// output on stderr.
     pub(super) fn is_muted(&self) -> bool {
         let is_running = self.0.front().is_some_and(|current| current.sent.is_written());
         is_running && self.0.iter().any(|request| request.purpose != Purpose::Greeting)
@@ -185,7 +188,8 @@ impl HiddenRequests {
         }
     }
 
-    /// Finishes the current request if it has been answered, and writes the next. A failure discards all remaining requests.
+    /// Finishes the current request if it has been answered, and writes the next. A failure discards all remaining
+    /// requests.
     pub(super) fn turn(&mut self, now: Moment, process: &mut HandlerProcess, ends: &Ends) -> Option<Failure> {
         if process.is_stopping() {
             self.clear();
@@ -263,7 +267,8 @@ impl HiddenRequests {
         }
         let name = &process.name;
         let what = match current.purpose {
-            // A program that waits in poll(2) looks busy. But it should answer promptly once it has read the end command.
+            // A program that waits in poll(2) looks busy. But it should answer promptly once it has read the end
+            // command.
             Purpose::Greeting if process.stdin.unread() == Some(0) => {
                 "read the end command at start-up but did not answer it: --request-end must make it print --reply-end and \
                  a newline to stdout"

@@ -165,7 +165,8 @@ impl History {
         }
     }
 
-    /// Records that the program wrote to `stream` while no request was running. `bytes` is empty if the output is unknown.
+    /// Records that the program wrote to `stream` while no request was running. `bytes` is empty if the output is
+    /// unknown.
     pub(super) fn on_stray_output(&mut self, stream: &str, bytes: &[u8]) {
         let what = match bytes {
             [] => format!("to {stream}"),

@@ -57,7 +57,8 @@ impl Coprocess {
         }
     }
 
-    /// Without an end command, the program may answer each line separately, and only the first answer counts as the reply.
+    /// Without an end command, the program may answer each line separately, and only the first answer counts as the
+    /// reply.
     fn warn_of_several_lines(&mut self, seq: u64, body: &[u8]) {
         let lacks_end_command = matches!(&self.framing, Ends::Marked(marks) if marks.request_end.is_none());
         if !lacks_end_command || !has_several_lines(body) {
@@ -73,7 +74,8 @@ impl Coprocess {
         }
     }
 
-    /// Writes the request once all hidden requests have been answered on both stdout and stderr. Returns whether it did.
+    /// Writes the request once all hidden requests have been answered on both stdout and stderr. Returns whether it
+    /// did.
     pub(super) fn write_request(&mut self) -> bool {
         let Phase::Replying(sent, _) = &mut self.phase else {
             return false;
@@ -136,7 +138,8 @@ impl Coprocess {
         ) {
             return;
         }
-        // A program that is stopped while it starts may still print its banner or a farewell, and keeps its grace period.
+        // A program that is stopped while it starts may still print its banner or a farewell, and keeps its grace
+        // period.
         let is_starting = matches!(&self.phase, Phase::Replying(sent, _) if !sent.is_written());
         if is_starting && self.process.is_stopping() {
             return;
@@ -146,8 +149,8 @@ impl Coprocess {
         let wrote = self.without_foreign_output(now, quoting, format!("{name} wrote output (see the worker's log)"));
         let advice = self.advice_on_stray_output();
         if let Phase::ReadingRest(..) = self.phase {
-            // The request keeps its result. Warn the client now, because if this is the Hit's last request, it would never learn why the
-            // process was killed.
+            // The request keeps its result. Warn the client now, because if this is the Hit's last request, it would
+            // never learn why the process was killed.
             self.remarks.push(Remark::warning(format!(
                 "{wrote} after its reply, and zhit dropped it{advice}"
             )));

@@ -1,7 +1,8 @@
 //! Follows a co-process's start-up, which ends when it has answered its first mark and `--init`.
 //!
-//! A reused program may need longer to start than a request may wait. If the request's deadline killed it, steady traffic would kill each
-//! replacement too. So such a request fails alone, and the program is *spared*: it keeps starting for a later Hit.
+//! A reused program may need longer to start than a request may wait. If the request's deadline killed it, steady
+//! traffic would kill each replacement too. So such a request fails alone, and the program is *spared*: it keeps
+//! starting for a later Hit.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use super::hidden::{Failure, Purpose};
 use super::{Coprocess, History, Phase};
 use crate::worker::start_test::StartReporter;
 
-/// How long a reused program may keep starting once no request is waiting for it. A JVM or a large model needs a minute on a busy host.
+/// How long a reused program may keep starting once no request is waiting for it. A JVM or a large model needs a minute
+/// on a busy host.
 const UNATTENDED_START_MAX: Duration = Duration::from_secs(120);
 
 impl Coprocess {
@@ -26,14 +28,15 @@ impl Coprocess {
         matches!(self.phase, Phase::Reusable)
     }
 
-    /// Whether a request with this deadline could outlast the limit for a reused program's start. It must then leave the program alone until the start
-    /// has ended, so that it gets a new program if this one is stuck.
+    /// Whether a request with this deadline could outlast the limit for a reused program's start. It must then leave
+    /// the program alone until the start has ended, so that it gets a new program if this one is stuck.
     pub fn may_fail_before(&self, timeout_at: Option<Moment>) -> bool {
         let is_earlier = |limit_at| timeout_at.is_none_or(|timeout_at| limit_at < timeout_at);
         self.has_delayed_request && self.is_starting() && self.start_limit_at.is_some_and(is_earlier)
     }
 
-    /// Fails the waiting request without stopping the program, if that is reused and still starting. Returns whether it did.
+    /// Fails the waiting request without stopping the program, if that is reused and still starting. Returns whether it
+    /// did.
     pub(super) fn spare(&mut self, why: Status) -> bool {
         let has_waiting_request = matches!(self.phase, Phase::Replying(..)) && self.is_starting();
         let is_alive = self.process.is_running() && !self.process.is_stopping();

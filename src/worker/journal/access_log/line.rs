@@ -61,7 +61,8 @@ pub(in crate::worker) enum Event {
     Missing(u64),
     /// The Hit ended without a request.
     Unused,
-    /// The Hit was ended by something other than its client. Holds the number of the running request (0 if none or unknown) and the reason.
+    /// The Hit was ended by something other than its client. Holds the number of the running request (0 if none or
+    /// unknown) and the reason.
     Lost(u64, String),
     /// The client gave up waiting for a slot.
     NoSlot,

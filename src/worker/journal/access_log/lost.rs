@@ -1,4 +1,5 @@
-//! Recovers the Hits of killed workers. Such a worker cannot log them, so the next worker in its pool reads them from its state file.
+//! Recovers the Hits of killed workers. Such a worker cannot log them, so the next worker in its pool reads them from
+//! its state file.
 
 use zhit_core::protocol::limits::SEQ_UNKNOWN;
 use zhit_core::protocol::{Member, Moment, SlotId};

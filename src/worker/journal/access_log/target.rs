@@ -104,7 +104,8 @@ impl Target {
         }
         self.open().or_else(|error| self.keep_old_file(error))?;
         if let Some((file, _)) = &self.file {
-            // Reserve space, so that a full disk does not leave half a line. Not all file systems support this, and pipes do not need it.
+            // Reserve space, so that a full disk does not leave half a line. Not all file systems support this, and
+            // pipes do not need it.
             let end = file.metadata()?.len();
             let reserved = fallocate(file, FallocateFlags::KEEP_SIZE, end, rest.len() as u64);
             if let Err(error @ (Errno::NOSPC | Errno::DQUOT)) = reserved {

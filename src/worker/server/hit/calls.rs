@@ -1,7 +1,8 @@
-//! The part of the shared memory where a server names its methods. `zhit.h` and `python/zhit/_serve/naming.py` use the same layout.
+//! The part of the shared memory where a server names its methods. `zhit.h` and `python/zhit/_serve/naming.py` use the
+//! same layout.
 //!
-//! Each slot stores its most recent calls. A call's *stamp* is its request number plus a base that the worker chooses for each Hit, so a
-//! Hit never sees the names of an earlier one. Rule C4: the server can write anything here.
+//! Each slot stores its most recent calls. A call's *stamp* is its request number plus a base that the worker chooses
+//! for each Hit, so a Hit never sees the names of an earlier one. Rule C4: the server can write anything here.
 
 use zhit_core::protocol::limits::METHOD_BYTES_MAX;
 use zhit_core::protocol::message::MethodWork;
@@ -12,15 +13,16 @@ use crate::os::Words;
 const METHOD_WORDS: usize = 16;
 const RAISED_WORDS: usize = 8;
 
-/// The totals for calls over lent connections. The number of rows comes first, then each row's calls, microseconds and errors, and finally
-/// the rows' names.
+/// The totals for calls over lent connections. The number of rows comes first, then each row's calls, microseconds and
+/// errors, and finally the rows' names.
 const USED: usize = 0;
 const ROWS_MAX: usize = 1024;
 const ROW_WORDS: usize = 3;
 const NAMES: usize = 1 + ROWS_MAX * ROW_WORDS;
 const TOTALS_WORDS: usize = NAMES + ROWS_MAX * METHOD_WORDS;
 
-/// A slot's section: the stamp before its Hit's first request, the stamp of the running call, and the most recent calls.
+/// A slot's section: the stamp before its Hit's first request, the stamp of the running call, and the most recent
+/// calls.
 const FIRST: usize = 0;
 const RUNNING: usize = 1;
 const LAST: usize = 2;
@@ -61,7 +63,8 @@ impl Calls {
         SlotCalls(self.0.part(TOTALS_WORDS + slot as usize * SLOT_WORDS, SLOT_WORDS))
     }
 
-    /// Takes the totals for the calls that any thread has answered over a lent connection since any slot last took them.
+    /// Takes the totals for the calls that any thread has answered over a lent connection since any slot last took
+    /// them.
     pub(crate) fn take_totals(&self) -> Vec<MethodWork> {
         let rows = 0..self.0.load(USED).min(ROWS_MAX as u64) as usize;
         let take = |row| {

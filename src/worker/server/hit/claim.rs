@@ -40,7 +40,8 @@ pub struct Connecting {
 impl Servers {
     /// Begins to connect this slot's Hit to a server. Returns `None` if no server has room.
     ///
-    /// A slot connects before it accepts a Hit. If that fails, it declines, and the broker gives the Hit to another slot.
+    /// A slot connects before it accepts a Hit. If that fails, it declines, and the broker gives the Hit to another
+    /// slot.
     pub fn connect(self: &Arc<Self>, slot: u32) -> Option<Connecting> {
         self.check_files();
         Connecting::begin(self, slot, None)
@@ -125,7 +126,8 @@ pub struct Claim {
     pub(crate) kill_after: Option<Duration>,
     silence: Asker,
     proof: Cell<Proof>,
-    /// Whether the server is waiting for the caller to send or read. It stays set if the request is cut short in that state.
+    /// Whether the server is waiting for the caller to send or read. It stays set if the request is cut short in that
+    /// state.
     awaits_caller: Cell<bool>,
     /// Whether the server has sent any output in this Hit.
     has_replied: Cell<bool>,
@@ -235,8 +237,8 @@ impl Claim {
         Some(&self.info.as_ref()?.debugger)
     }
 
-    /// When a debugger last held the server; `None` if none has, or if the worker is exiting and no longer waits for one. This takes
-    /// milliseconds, so call it only when a deadline has passed.
+    /// When a debugger last held the server; `None` if none has, or if the worker is exiting and no longer waits for
+    /// one. This takes milliseconds, so call it only when a deadline has passed.
     pub fn held_at(&self, now: Moment) -> Option<Moment> {
         let servers = self.servers.as_ref().filter(|servers| !servers.is_exiting())?;
         if servers.context().has_no_deadlines {
@@ -245,8 +247,8 @@ impl Claim {
         self.debugger()?.held_at(now)
     }
 
-    /// Whether a debugger is holding the server now. With `--no-deadlines`, the server instead counts as held whenever a request
-    /// `is_overdue`.
+    /// Whether a debugger is holding the server now. With `--no-deadlines`, the server instead counts as held whenever
+    /// a request `is_overdue`.
     pub fn is_held(&self, is_overdue: bool) -> bool {
         if self
             .servers
@@ -259,7 +261,8 @@ impl Claim {
         debugger.is_some_and(|debugger| debugger.look(clock::now()) == Debugged::Held)
     }
 
-    /// The server's process and thread that serve this slot, if the server names its threads after slots, as `zhit.h` does.
+    /// The server's process and thread that serve this slot, if the server names its threads after slots, as `zhit.h`
+    /// does.
     pub fn thread_of(&self, slot: SlotId) -> Option<(u32, u32)> {
         self.debugger()?.thread_named(&slot.to_string())
     }
@@ -274,8 +277,8 @@ impl Claim {
         Some(self.memory()?.calls.of_slot(self.slot?))
     }
 
-    /// The Hit is over, but the server has not closed this connection and may still be running it. The place stays occupied until the
-    /// server closes the connection. A process that has not done so by `until` is replaced.
+    /// The Hit is over, but the server has not closed this connection and may still be running it. The place stays
+    /// occupied until the server closes the connection. A process that has not done so by `until` is replaced.
     pub fn keep_place(&self, connection: Arc<OwnedFd>, until: Moment) {
         // With `raw` framing, a server at an address may keep connections open even when it is idle.
         let is_limited = self.is_of_process() || self.server.framing == SocketFraming::Zhit;
@@ -306,8 +309,8 @@ impl Claim {
         Stat::of(self.process().0).is_some_and(|stat| stat.state == 'T')
     }
 
-    /// Whether these first bytes are the worker's refusal, sent because the server process never accepted the connection. If so, none of
-    /// the Hit's requests ran.
+    /// Whether these first bytes are the worker's refusal, sent because the server process never accepted the
+    /// connection. If so, none of the Hit's requests ran.
     pub fn is_refusal(&self, bytes: &[u8]) -> bool {
         self.servers.as_ref().is_some_and(|servers| servers.refusal() == bytes)
     }
@@ -425,8 +428,8 @@ impl Claim {
         self.info.as_ref().is_some_and(count)
     }
 
-    /// Explains to the client that the server closed the connection, including the report's path after a crash. Returns `None` while the
-    /// server is still exiting, so ask again later.
+    /// Explains to the client that the server closed the connection, including the report's path after a crash. Returns
+    /// `None` while the server is still exiting, so ask again later.
     pub fn describe_loss(&self, when: &str) -> Option<String> {
         let (has_ended, how) = (self.has_ended(), self.how_ended().cloned());
         how.or_else(|| (!has_ended).then(|| format!("{} closed the connection{when}", self.name())))
@@ -439,7 +442,8 @@ impl Claim {
         }
     }
 
-    /// Kills the process because it did not end a stopped request. This is not a failure, so its successor starts immediately.
+    /// Kills the process because it did not end a stopped request. This is not a failure, so its successor starts
+    /// immediately.
     pub fn kill(&self) {
         if let Some(servers) = self.of_hit()
             && let Some(process) = &self.info

@@ -1,4 +1,5 @@
-//! A connection to a server (`--server`, `--connect`) as the handler of a whole Hit. The server serves each connection on one thread.
+//! A connection to a server (`--server`, `--connect`) as the handler of a whole Hit. The server serves each connection
+//! on one thread.
 //!
 //! It combines a [`Dialogue`], which makes the decisions, with a [`SocketLine`], which moves the bytes.
 
@@ -116,7 +117,8 @@ impl ServerConnection {
         self.dialogue.is_cancel_due()
     }
 
-    /// Records who is holding up the request. Call this after each turn, with the `room` that the caller has left for the reply.
+    /// Records who is holding up the request. Call this after each turn, with the `room` that the caller has left for
+    /// the reply.
     pub fn follow_caller(&self, room: usize) {
         let claim = &self.line.claim;
         match self.dialogue.awaits_caller(room, &self.line) {
@@ -131,8 +133,8 @@ impl ServerConnection {
         std::mem::take(&mut self.line.has_moved).then(|| self.line.claim.process())
     }
 
-    /// If the Hit needs another server and this worker has none, calls `pass` with everything that the client has sent. Returns whether
-    /// `pass` succeeded, in which case the next turn ends the Hit as not begun.
+    /// If the Hit needs another server and this worker has none, calls `pass` with everything that the client has sent.
+    /// Returns whether `pass` succeeded, in which case the next turn ends the Hit as not begun.
     pub fn give_up_search(&mut self, pass: impl FnOnce(&[u8]) -> bool) -> bool {
         let first = &mut self.line.first;
         if !first.is_stranded() || !self.dialogue.can_move() {
@@ -158,8 +160,8 @@ impl ServerConnection {
         self.line.stream.on_polled(has_input);
     }
 
-    /// The pump has stopped forwarding bytes. `output_at` is when it forwarded output from the server, if it did, and `unsent` holds the
-    /// bytes that it could not send to the server.
+    /// The pump has stopped forwarding bytes. `output_at` is when it forwarded output from the server, if it did, and
+    /// `unsent` holds the bytes that it could not send to the server.
     pub fn on_pumped(&mut self, output_at: Option<Moment>, unsent: Bytes) {
         if let Some(at) = output_at {
             self.line.on_output(at);
@@ -167,8 +169,8 @@ impl ServerConnection {
         self.line.stream.write(unsent);
     }
 
-    /// Whether the server can take a loan over this connection. A sandboxed server never does, because it could falsely tell its caller
-    /// that a request did not run.
+    /// Whether the server can take a loan over this connection. A sandboxed server never does, because it could falsely
+    /// tell its caller that a request did not run.
     pub fn takes_loan(&self) -> bool {
         let line = &self.line;
         line.claim.memory().is_some_and(Memory::is_used)

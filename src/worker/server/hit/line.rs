@@ -1,4 +1,5 @@
-//! A Hit's line: the socket between its slot and its server. It carries bytes and frames, and knows nothing about deadlines.
+//! A Hit's line: the socket between its slot and its server. It carries bytes and frames, and knows nothing about
+//! deadlines.
 //!
 //! If the server exits before receiving anything, the line connects to another one.
 
@@ -21,7 +22,8 @@ use crate::os::clock;
 use crate::sockets::Stream;
 use crate::worker::server::shared::socket::REFUSAL_BYTES;
 
-/// The maximum number of frames or fragments to read per turn, so that a busy server does not delay the slot's loop (rule A1).
+/// The maximum number of frames or fragments to read per turn, so that a busy server does not delay the slot's loop
+/// (rule A1).
 const READS_MAX: u32 = 64;
 
 /// How long to wait for the worker to learn how a server ended.
@@ -189,13 +191,15 @@ impl Line for SocketLine {
                 }
                 let is_at_frame = self.framing == SocketFraming::Zhit && self.decoder.is_between_frames();
                 if is_at_frame && frame::is_one_method(&self.input) {
-                    // A server still reports method names while its library hangs, so this does not count as a sign of life.
+                    // A server still reports method names while its library hangs, so this does not count as a sign of
+                    // life.
                     self.on_taken();
                 } else {
                     self.on_output(clock::now());
                 }
             }
-            // Reads of a late reply or of the first reply may exceed the current `room`, so `input` can be longer than that.
+            // Reads of a late reply or of the first reply may exceed the current `room`, so `input` can be longer than
+            // that.
             let count = room.min(self.input.len());
             if self.framing == SocketFraming::Raw {
                 let bytes = self.input.split_to(count);

@@ -64,7 +64,8 @@ impl Loan {
         }
     }
 
-    /// Checks the loan, and ends it if necessary. If it continues, also returns the requests that the server answered since the last check.
+    /// Checks the loan, and ends it if necessary. If it continues, also returns the requests that the server answered
+    /// since the last check.
     pub fn turn(self, now: Moment) -> ControlFlow<(Returned, Box<ServerConnection>), (Self, Answered)> {
         let Self { lent, mut server } = self;
         let line = &mut server.line;
@@ -240,8 +241,8 @@ impl LentConnection {
         let reader = Reader::new(now, &memory, word);
         let options = frame::options_of_hit(terms.slot, terms.label);
         let lent = frame::lent(terms.slot.number, word.into());
-        // If the first request is a single short frame, send the thread a copy. The thread removes the original from the connection only
-        // when it begins the request, so until then another server can still take over.
+        // If the first request is a single short frame, send the thread a copy. The thread removes the original from
+        // the connection only when it begins the request, so until then another server can still take over.
         let mut first = copy_first_bytes(&connection);
         let must_look = !frame::is_one_request(&first);
         if must_look {
@@ -254,8 +255,8 @@ impl LentConnection {
         let pieces = [&options[..], &lent, &first].map(IoSlice::new);
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         match rustix::net::sendmsg(line, &pieces, &mut rights, flags) {
-            // If the server has died, the loan ends when the line closes. The request is still in the connection, so it can move to another
-            // server.
+            // If the server has died, the loan ends when the line closes. The request is still in the connection, so it
+            // can move to another server.
             Ok(_) | Err(Errno::PIPE | Errno::CONNRESET) => {}
             // This happens, for example, if too many connections are already waiting for the server.
             Err(_) => return Err(connection),
@@ -279,7 +280,8 @@ impl LentConnection {
         })
     }
 
-    /// Checks the loan, and ends it if necessary. `has_line_ended` means that the thread closed its connection to the worker or died.
+    /// Checks the loan, and ends it if necessary. `has_line_ended` means that the thread closed its connection to the
+    /// worker or died.
     pub fn turn(mut self, now: Moment, has_line_ended: bool, server: &Claim) -> ControlFlow<Returned, Self> {
         self.must_look = false;
         self.has_left |= has_hung_up(&self.connection);
@@ -336,7 +338,8 @@ impl LentConnection {
         ControlFlow::Continue(self)
     }
 
-    /// Asks the kernel whether the current request is waiting for the client, either for more input or for room for the reply.
+    /// Asks the kernel whether the current request is waiting for the client, either for more input or for room for the
+    /// reply.
     fn is_caller_behind(&self) -> bool {
         match self.lender.requests().begun {
             None => false,
@@ -374,7 +377,8 @@ impl LentConnection {
         self.end_unknown(now)
     }
 
-    /// The thread returned the connection or finished. `bytes` holds its phase in one byte, followed by the input that it did not consume.
+    /// The thread returned the connection or finished. `bytes` holds its phase in one byte, followed by the input that
+    /// it did not consume.
     pub fn on_given_back(mut self, now: Moment, mut bytes: Bytes) -> Returned {
         let word = self.memory.word();
         let phase = Word::from(u64::from(bytes.try_get_u8().unwrap_or(0))).phase;
@@ -470,8 +474,8 @@ impl LentConnection {
         }
     }
 
-    /// The client's connection, if the slot must watch it for a disconnect. That is needed only during a request; between requests, the
-    /// server's thread notices a disconnect itself.
+    /// The client's connection, if the slot must watch it for a disconnect. That is needed only during a request;
+    /// between requests, the server's thread notices a disconnect itself.
     pub fn watched(&self) -> Option<&OwnedFd> {
         if self.is_running() && !self.has_left {
             Some(&self.connection)

@@ -1,4 +1,5 @@
-//! The result of a start that gets a single attempt: the first start of `zhit serve`, or one after a watched file has changed.
+//! The result of a start that gets a single attempt: the first start of `zhit serve`, or one after a watched file has
+//! changed.
 
 /// What is known about the latest start.
 #[derive(Default)]
@@ -16,7 +17,8 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    /// Describes a failed start to callers and `zhit ping`. If the worker was never ready, it also exits with this message.
+    /// Describes a failed start to callers and `zhit ping`. If the worker was never ready, it also exits with this
+    /// message.
     pub(super) fn describe_failure(&self, why: &str, was_ready: bool) -> String {
         match &self.last_line {
             // Callers cannot see the server's output in the terminal, so quote the last line.

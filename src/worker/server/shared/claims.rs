@@ -59,10 +59,11 @@ enum ClaimStep {
 }
 
 impl Servers {
-    /// Reserves a place for a Hit, or returns `None` if no server has one. `left` is the server that the Hit is leaving.
+    /// Reserves a place for a Hit, or returns `None` if no server has one. `left` is the server that the Hit is
+    /// leaving.
     ///
-    /// A process that belongs to its Hit and has both memory limits is measured first. That way, no Hit begins above `--max-memory`, where
-    /// the leaks of earlier Hits could get it killed.
+    /// A process that belongs to its Hit and has both memory limits is measured first. That way, no Hit begins above
+    /// `--max-memory`, where the leaks of earlier Hits could get it killed.
     pub(crate) fn claim(&self, left: Option<ServerId>) -> Option<Grant> {
         self.free_places();
         let mut measured = None;
@@ -166,7 +167,8 @@ impl Servers {
         });
     }
 
-    /// A slot is about to kill the process, which has not ended a stopped request. That is not a failure, so its successor starts at once.
+    /// A slot is about to kill the process, which has not ended a stopped request. That is not a failure, so its
+    /// successor starts at once.
     pub(crate) fn on_killed_for_client(&self, id: ServerId) {
         self.update(|state| state.on_event(id, Event::Retired));
     }
@@ -206,8 +208,9 @@ impl Servers {
         });
     }
 
-    /// Acts on a symptom that a Hit has observed, and returns the path of the report about it, if any. `address` is set if the server is
-    /// not a process of this worker. Look for debuggers before this call, because that is too slow for the lock.
+    /// Acts on a symptom that a Hit has observed, and returns the path of the report about it, if any. `address` is set
+    /// if the server is not a process of this worker. Look for debuggers before this call, because that is too slow for
+    /// the lock.
     pub(crate) fn on_symptom(
         &self,
         id: ServerId,
@@ -293,7 +296,8 @@ impl State {
         entries.find_map(|(id, entry)| Some((*id, entry.take_unended(connection)?)))
     }
 
-    /// A server has closed the connection of a finished Hit, which frees its place. Both threads may report the same connection.
+    /// A server has closed the connection of a finished Hit, which frees its place. Both threads may report the same
+    /// connection.
     pub(super) fn on_connection_closed(&mut self, connection: &Arc<OwnedFd>) {
         let Some((id, unended)) = self.take_unended(connection) else {
             self.stuck.retain(|stuck| !Arc::ptr_eq(&stuck.connection, connection));

@@ -43,14 +43,15 @@ impl Context {
         self.foreground.as_ref().is_some_and(|one| one.is_python_pool())
     }
 
-    /// Whether a new version gets a single attempt to start instead of a trial. This applies to the first start of `zhit serve`, and to
-    /// every start if it watches files.
+    /// Whether a new version gets a single attempt to start instead of a trial. This applies to the first start of
+    /// `zhit serve`, and to every start if it watches files.
     pub(super) fn has_one_attempt(&self) -> bool {
         let foreground = self.foreground.as_ref();
         foreground.is_some_and(|one| one.files.is_some() || !one.is_ready())
     }
 
-    /// How long one attempt to connect may delay a loop. A turn may take a quarter of an interval (rule A1), and has other work to do.
+    /// How long one attempt to connect may delay a loop. A turn may take a quarter of an interval (rule A1), and has
+    /// other work to do.
     pub(crate) fn wait_max(&self) -> Duration {
         self.timing.interval / 5
     }

@@ -1,7 +1,7 @@
 //! Tracks debuggers attached to a server process. While one holds the process, all timers for its Hits are paused.
 //!
-//! Slots check here before they end anything, and share each result. A check takes milliseconds, so never ask while holding the lock on the
-//! servers' state.
+//! Slots check here before they end anything, and share each result. A check takes milliseconds, so never ask while
+//! holding the lock on the servers' state.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,10 +14,12 @@ use crate::os::{Debugged, Stat, family, thread_named};
 /// How long the result of a check is reused, so that the cost does not grow with the number of slots.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// How long a result is reused once a deadline has passed. An older result could miss a breakpoint that was hit just before the deadline.
+/// How long a result is reused once a deadline has passed. An older result could miss a breakpoint that was hit just
+/// before the deadline.
 const LAST_LOOK_AGE_MAX: Duration = Duration::from_millis(10);
 
-/// How long a tool may take to report its server's abort and then exit. There is no limit while the tool is holding the server.
+/// How long a tool may take to report its server's abort and then exit. There is no limit while the tool is holding the
+/// server.
 const TOOL_REPORT_MAX: Duration = Duration::from_secs(10);
 
 /// A server process, and its debuggers.
@@ -65,7 +67,8 @@ impl Debugger {
 
     fn look_unless_newer(&self, now: Moment, age_max: Duration) -> Debugged {
         let looks = &mut *self.looks();
-        // Checking a held server is slow, and a stale "held" result is harmless because it never causes anything to be ended.
+        // Checking a held server is slow, and a stale "held" result is harmless because it never causes anything to be
+        // ended.
         let age_max = if looks.found == Debugged::Held {
             LOOK_EVERY
         } else {
@@ -100,8 +103,8 @@ impl Debugger {
         self.looks().is_tool
     }
 
-    /// Sends SIGABRT to the server that a tool has started, so that the tool can show where `slot` hangs. Returns false if there
-    /// is no such server.
+    /// Sends SIGABRT to the server that a tool has started, so that the tool can show where `slot` hangs. Returns false
+    /// if there is no such server.
     pub(crate) fn abort_below_tool(&self, slot: Option<SlotId>, now: Moment) -> bool {
         let is_traced = |pid: u32| Debugged::of(&[pid]) != Debugged::No;
         if !self.is_tool() || is_traced(self.pid) {
@@ -110,8 +113,8 @@ impl Debugger {
         let mut traced = family::started_by(self.pid);
         traced.retain(|pid| is_traced(*pid));
         let is_first = |pid: &u32| Stat::of(*pid).is_some_and(|stat| !traced.contains(&stat.parent));
-        // Signal the slot's thread if possible: gdb shows the thread that receives the signal, and kill(2) prefers the thread whose id it
-        // is given. If the Hit runs on the main thread, no thread is named after the slot.
+        // Signal the slot's thread if possible: gdb shows the thread that receives the signal, and kill(2) prefers the
+        // thread whose id it is given. If the Hit runs on the main thread, no thread is named after the slot.
         let thread = slot.and_then(|slot| traced.iter().find_map(|pid| thread_named(*pid, &slot.to_string())));
         let is_sent = thread
             .or_else(|| traced.iter().copied().find(is_first))

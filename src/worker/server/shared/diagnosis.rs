@@ -24,8 +24,8 @@ pub(crate) struct Diagnosis {
     pub(super) id: ServerId,
     pub(super) verdict: Remedy,
     pub(super) process: Option<Arc<ProcessInfo>>,
-    /// Set if the server rejects connections. It is replaced like a hung server, but no caller had to wait, so this is not counted as a
-    /// hang.
+    /// Set if the server rejects connections. It is replaced like a hung server, but no caller had to wait, so this is
+    /// not counted as a hang.
     pub(super) is_rejection: bool,
 }
 

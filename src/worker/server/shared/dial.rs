@@ -28,10 +28,11 @@ const NOW: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 
 const PEEK: RecvFlags = RecvFlags::PEEK.union(RecvFlags::DONTWAIT);
 
-/// Begins to connect to an address, or returns `None` while its name is being resolved. Use [`is_established`] to learn when the connection
-/// is ready.
+/// Begins to connect to an address, or returns `None` while its name is being resolved. Use [`is_established`] to learn
+/// when the connection is ready.
 ///
-/// If a name has several addresses, this waits up to `wait_max` for one of them to answer, so do not call it while holding a lock.
+/// If a name has several addresses, this waits up to `wait_max` for one of them to answer, so do not call it while
+/// holding a lock.
 pub(crate) fn connect(address: &ServerAddress, wait_max: Duration) -> io::Result<Option<OwnedFd>> {
     match address {
         ServerAddress::Path(path) => connect_to_path(path).map(Some),
@@ -91,7 +92,8 @@ pub(crate) fn notice_dead_host(socket: &OwnedFd) {
         .and_then(|()| sockopt::set_socket_keepalive(socket, true));
 }
 
-/// Whether the peer has closed a Unix connection, or a TCP connection that this end has shut down. Pending input need not be read first.
+/// Whether the peer has closed a Unix connection, or a TCP connection that this end has shut down. Pending input need
+/// not be read first.
 pub(crate) fn is_closed(socket: &OwnedFd) -> bool {
     let mut fds = [PollFd::new(socket, PollFlags::empty())];
     rustix::event::poll(&mut fds, Some(&NOW)).is_ok_and(|ready| ready > 0)

@@ -1,7 +1,8 @@
 //! The socket for one start of a server, and the connections that this worker has made to it.
 //!
-//! Slots connect without the lock of the shared state, so an endpoint has a lock of its own. That lock orders connecting against closing: a
-//! connection either fails, reaches the process of this start, or is refused. It never reaches a later process that reuses the path.
+//! Slots connect without the lock of the shared state, so an endpoint has a lock of its own. That lock orders
+//! connecting against closing: a connection either fails, reaches the process of this start, or is refused. It never
+//! reaches a later process that reuses the path.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -107,8 +108,8 @@ impl Endpoint {
         listening.as_ref().is_some_and(|one| one.socket.has_waiting())
     }
 
-    /// How long Hits' connections have been waiting to be accepted, without the server replying on a newer connection. Time during which
-    /// the server `is_starting` does not count.
+    /// How long Hits' connections have been waiting to be accepted, without the server replying on a newer connection.
+    /// Time during which the server `is_starting` does not count.
     pub(crate) fn waiting_for(&self, now: Moment, is_starting: bool) -> Duration {
         let Some(listening) = &mut *self.lock() else {
             return Duration::ZERO;
@@ -123,7 +124,8 @@ impl Endpoint {
         now.since(listening.waiting_since.0)
     }
 
-    /// Connects a broadcast, or says why it must wait. This keeps a hung process from collecting broadcasts, each with its own thread.
+    /// Connects a broadcast, or says why it must wait. This keeps a hung process from collecting broadcasts, each with
+    /// its own thread.
     pub(crate) fn connect_broadcast(&self) -> Result<OwnedFd, &'static str> {
         let takes_no_connection = "has taken no connection";
         let mut listening = self.lock();
@@ -155,7 +157,8 @@ impl Endpoint {
         }
     }
 
-    /// Discards a late answer to the last broadcast. Without a reader, the server could block while it holds a lock that Hits need.
+    /// Discards a late answer to the last broadcast. Without a reader, the server could block while it holds a lock
+    /// that Hits need.
     pub(crate) fn discard_late_answer(&self) {
         if let Some(listening) = &*self.lock()
             && let Some(last) = &listening.broadcast

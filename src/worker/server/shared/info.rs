@@ -60,8 +60,8 @@ impl ProcessInfo {
         }
     }
 
-    /// Whether the report about this process's hang is still missing its stacks. Landlock prevents a debugger in another sandbox from
-    /// reading a running process, so the stacks must come from the core file.
+    /// Whether the report about this process's hang is still missing its stacks. Landlock prevents a debugger in
+    /// another sandbox from reading a running process, so the stacks must come from the core file.
     pub(crate) fn owes_stacks(&self) -> bool {
         self.is_sandboxed && self.read_until().is_some()
     }
@@ -83,7 +83,8 @@ impl ProcessInfo {
         self.read_until.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether zhit's own debugger is reading the process's stacks. The process must not be terminated until that is done.
+    /// Whether zhit's own debugger is reading the process's stacks. The process must not be terminated until that is
+    /// done.
     pub(crate) fn is_being_read(&self) -> bool {
         self.read_until().is_some_and(|until| clock::now() < until)
     }

@@ -28,13 +28,15 @@ pub(crate) enum News {
     /// The last non-blank line of the current attempt to start has changed.
     LastLine(Option<String>),
     Started(ServerId, Arc<ProcessInfo>, Origin),
-    /// A task could not create the socket or the process. `is_being_written` means that another process is still writing the program.
+    /// A task could not create the socket or the process. `is_being_written` means that another process is still
+    /// writing the program.
     NotStarted {
         id: ServerId,
         why: String,
         is_being_written: bool,
     },
-    /// An accept test succeeded. `connection` is the accept test's connection, if it is still open, and `bytes` is the resident memory of the process.
+    /// An accept test succeeded. `connection` is the accept test's connection, if it is still open, and `bytes` is the
+    /// resident memory of the process.
     Works {
         id: ServerId,
         connection: Option<OwnedFd>,
@@ -108,7 +110,8 @@ pub(crate) struct Outlook {
 }
 
 impl Servers {
-    /// Applies the supervisor's observations in order, lets the fleet do what is due, and returns all tasks that are waiting.
+    /// Applies the supervisor's observations in order, lets the fleet do what is due, and returns all tasks that are
+    /// waiting.
     pub(crate) fn report(&self, all_news: Vec<News>) -> (Vec<Task>, Outlook) {
         self.update(|state| {
             for news in all_news {
@@ -116,7 +119,8 @@ impl Servers {
             }
             state.replace_retiring();
             state.close_old_spares();
-            // Recount, because the count is stored in the first position, and a reload with `--preload` replaces that position.
+            // Recount, because the count is stored in the first position, and a reload with `--preload` replaces that
+            // position.
             state.count_stuck();
             state.change_fleet(Fleet::on_tick);
             let outlook = Outlook {
@@ -183,12 +187,14 @@ impl State {
     }
 
     fn on_not_started(&mut self, id: ServerId, why: String, is_being_written: bool) {
-        // If the server has been replaced since its task was queued, the failure does not matter, and a task to stop it is on its way.
+        // If the server has been replaced since its task was queued, the failure does not matter, and a task to stop it
+        // is on its way.
         if !self.fleet().position(id).is_starting(id) {
             return;
         }
         if is_being_written && self.fleet().is_only_attempt(id) {
-            // A final write through a memory mapping is not detected as a file change, so retry without waiting for a change.
+            // A final write through a memory mapping is not detected as a file change, so retry without waiting for a
+            // change.
             self.restart(self.fleet().policy(), SETTLED_AFTER);
         } else {
             self.on_symptom(id, Symptom::NotStarted(why));

@@ -107,8 +107,8 @@ impl Servers {
         question(&self.lock())
     }
 
-    /// Changes the state. Afterwards, writes the log lines of the change, and wakes the control thread if it has something to do or to tell
-    /// the broker.
+    /// Changes the state. Afterwards, writes the log lines of the change, and wakes the control thread if it has
+    /// something to do or to tell the broker.
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.lock();
         let (result, effects) = state.apply((self.clock)(), change);

@@ -1,12 +1,13 @@
-//! Measures how long a server has been silent. One slow call proves nothing, so the clock starts only when a second Hit sends a request.
-//! A Hit is left out while the server waits for its caller.
+//! Measures how long a server has been silent. One slow call proves nothing, so the clock starts only when a second Hit
+//! sends a request. A Hit is left out while the server waits for its caller.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use zhit_core::protocol::Moment;
 
-/// The maximum number of unanswered Hits to remember. Two are enough evidence; the others stand in for Hits whose callers turn out to be slow.
+/// The maximum number of unanswered Hits to remember. Two are enough evidence; the others stand in for Hits whose
+/// callers turn out to be slow.
 const UNANSWERED_MAX: usize = 64;
 
 /// How long a server process has been silent despite pending requests. All its Hits share this.
@@ -18,7 +19,8 @@ pub(crate) struct Silence(Arc<Mutex<Unanswered>>);
 struct Unanswered {
     /// Number of Hits so far.
     askers: u64,
-    /// The Hits that are waiting for the server or have given up on it, and when each began to wait. The oldest comes first.
+    /// The Hits that are waiting for the server or have given up on it, and when each began to wait. The oldest comes
+    /// first.
     hits: Vec<(u64, Moment)>,
     last_request_at: Moment,
 }
@@ -47,8 +49,8 @@ pub(crate) struct Asker {
 }
 
 impl Asker {
-    /// Records a request to the server. If the previous request is older than `grace`, its client has given up, so that request is no
-    /// evidence of a hang.
+    /// Records a request to the server. If the previous request is older than `grace`, its client has given up, so that
+    /// request is no evidence of a hang.
     pub(crate) fn on_request(&self, now: Moment, grace: Duration) {
         let mut state = self.silence.lock();
         let is_after_pause = now.since(std::mem::replace(&mut state.last_request_at, now)) > grace;

@@ -1,7 +1,7 @@
 //! The Unix socket on which a server process listens. The worker creates it, and keeps it open.
 //!
-//! A connection that the process has not accepted therefore outlives it, and the next process accepts it instead. The worker can also see
-//! whether connections are waiting.
+//! A connection that the process has not accepted therefore outlives it, and the next process accepts it instead. The
+//! worker can also see whether connections are waiting.
 
 use std::fs;
 use std::io;
@@ -27,8 +27,8 @@ const NOW: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 /// Length of a `Refusal`.
 pub const REFUSAL_BYTES: usize = 32;
 
-/// Random bytes that the worker sends, with nothing else, over each connection that the server never accepted. They tell the slot that its
-/// Hit has not begun.
+/// Random bytes that the worker sends, with nothing else, over each connection that the server never accepted. They
+/// tell the slot that its Hit has not begun.
 pub(crate) type Refusal = [u8; REFUSAL_BYTES];
 
 #[derive(Debug)]
@@ -76,15 +76,16 @@ impl ServerSocket {
         self.refuse_waiting(refusal);
     }
 
-    /// Closes all waiting connections, but leaves the socket usable: if accept(2) failed, the server might exit and lose its other Hits.
+    /// Closes all waiting connections, but leaves the socket usable: if accept(2) failed, the server might exit and
+    /// lose its other Hits.
     pub(crate) fn refuse_waiting(&self, refusal: &Refusal) {
         if self.has_waiting() {
             refuse(&self.listener, refusal);
         }
     }
 
-    /// Like `refuse_waiting`, but on a separate thread, because a compromised server can make accept(2) block. Closing the socket ends the
-    /// thread.
+    /// Like `refuse_waiting`, but on a separate thread, because a compromised server can make accept(2) block. Closing
+    /// the socket ends the thread.
     pub(crate) fn refuse_waiting_apart(&self, refusal: Refusal) {
         // Each such thread holds a reference.
         if self.has_waiting() && Arc::strong_count(&self.listener) == 1 {
@@ -95,7 +96,8 @@ impl ServerSocket {
 }
 
 fn refuse(listener: &UnixListener, refusal: &Refusal) {
-    // The server may accept the last connection before we do, so accept(2) must not block. The server shares this flag with us.
+    // The server may accept the last connection before we do, so accept(2) must not block. The server shares this flag
+    // with us.
     let Ok(flags) = fcntl_getfl(listener) else { return };
     if fcntl_setfl(listener, flags | OFlags::NONBLOCK).is_err() {
         return;

@@ -1,4 +1,5 @@
-//! The state behind the lock. The fleet is private to this file, so every change to it passes through [`State::change_fleet`].
+//! The state behind the lock. The fleet is private to this file, so every change to it passes through
+//! [`State::change_fleet`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
@@ -31,8 +32,8 @@ pub(super) struct State {
     pub(super) entries: BTreeMap<ServerId, Entry>,
     /// The settings with which each template was loaded.
     pub(super) templates: BTreeMap<TemplateId, Arc<Server>>,
-    /// Connections of finished Hits that the server at an address has not closed yet. Each occupies a place, even if the fleet has given
-    /// that address a new id since.
+    /// Connections of finished Hits that the server at an address has not closed yet. Each occupies a place, even if
+    /// the fleet has given that address a new id since.
     pub(super) stuck: Vec<StuckHit>,
     /// The warning that even a new server exceeds `--max-memory`, if it does.
     pub(super) oversize: Option<String>,
@@ -83,7 +84,8 @@ pub(super) enum Advice {
     SharedSandbox,
 }
 
-/// The parts of the state that the control thread waits for or passes on to the broker. The thread must be woken when any of them changes.
+/// The parts of the state that the control thread waits for or passes on to the broker. The thread must be woken when
+/// any of them changes.
 #[derive(PartialEq, Eq)]
 struct Outline {
     readiness: Readiness,
@@ -157,7 +159,8 @@ impl State {
         }
         for action in actions {
             self.queue_action(action);
-            // The rest of the control thread's loop must see the result, too, even if the supervisor itself caused the action.
+            // The rest of the control thread's loop must see the result, too, even if the supervisor itself caused the
+            // action.
             self.wake();
         }
         result

@@ -113,14 +113,14 @@ impl State {
         self.wanted.as_ref().is_some_and(|server| server.address().is_none())
     }
 
-    /// Whether Hits should reach the slots even though no server works. After a failed start, each Hit checks for changed files, and fails
-    /// immediately with the reason if none have changed.
+    /// Whether Hits should reach the slots even though no server works. After a failed start, each Hit checks for
+    /// changed files, and fails immediately with the reason if none have changed.
     const fn needs_no_server(&self) -> bool {
         self.wanted.is_none() || self.attempt.failure.is_some()
     }
 
-    /// Whether no slot can serve, because the server has not ended any of their Hits even after the grace period. A server that is merely
-    /// slow ends them by then.
+    /// Whether no slot can serve, because the server has not ended any of their Hits even after the grace period. A
+    /// server that is merely slow ends them by then.
     fn is_frozen(&self, now: Moment) -> bool {
         let overdue = self.stuck.iter().filter(|hit| hit.until <= now).count();
         overdue > 0 && overdue >= self.fleet().policy().slots as usize
@@ -165,8 +165,8 @@ impl State {
         (fleet.renewal(), cause.unwrap_or_default())
     }
 
-    /// Whether a successor is ready and only needs a Hit to prove that it works, in which case an idle pool should not report a problem.
-    /// With `raw` framing, however, an address accepts connections even if its server hangs.
+    /// Whether a successor is ready and only needs a Hit to prove that it works, in which case an idle pool should not
+    /// report a problem. With `raw` framing, however, an address accepts connections even if its server hangs.
     fn awaits_proof(&self, trouble: &Trouble) -> bool {
         let untried = self.fleet().position(trouble.id).untried();
         let entry = untried.and_then(|id| self.entries.get(&id));
@@ -181,7 +181,8 @@ impl State {
         let state = if self.needs_no_server() || fleet.current().is_some() || is_dormant {
             ServerState::Working
         } else {
-            // While the old template is forking its next copy, clients should wait, regardless of any problem with the new version.
+            // While the old template is forking its next copy, clients should wait, regardless of any problem with the
+            // new version.
             let decisive = troubles.iter().find(|trouble| !fleet.has_fallback(trouble.id));
             decisive.map_or(ServerState::Starting, |trouble| trouble.state)
         };

@@ -1,4 +1,5 @@
-//! The supervisor's tasks. Each carries everything that is needed to perform it, so the supervisor never looks back into the state.
+//! The supervisor's tasks. Each carries everything that is needed to perform it, so the supervisor never looks back
+//! into the state.
 
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Weak};
@@ -26,7 +27,8 @@ pub(crate) enum Task {
     Recheck(ServerId),
     /// Refuse the connections that a running process has not accepted.
     MoveWaiting(Arc<Endpoint>),
-    /// Discard the output on the connection of a finished Hit, and report when the server closes it or misses the deadline.
+    /// Discard the output on the connection of a finished Hit, and report when the server closes it or misses the
+    /// deadline.
     AwaitClose {
         connection: Weak<OwnedFd>,
         until: Option<Moment>,

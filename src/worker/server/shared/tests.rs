@@ -1,7 +1,8 @@
-//! Drives the operations of [`Servers`] in random order, with real sockets but without processes, threads or a real clock.
+//! Drives the operations of [`Servers`] in random order, with real sockets but without processes, threads or a real
+//! clock.
 //!
-//! The test plays both sides: slots that claim and release servers, and a control thread that takes a turn only if it was woken, a deadline
-//! has passed or it has observed something. Slots may act between any two steps of that turn.
+//! The test plays both sides: slots that claim and release servers, and a control thread that takes a turn only if it
+//! was woken, a deadline has passed or it has observed something. Slots may act between any two steps of that turn.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
@@ -349,7 +350,8 @@ impl World {
         assert_eq!(self.view(), self.control.seen, "seed {seed}: a change woke nobody");
     }
 
-    /// What the worker says about its old servers must agree with the processes that it lists. Returns whether it said anything.
+    /// What the worker says about its old servers must agree with the processes that it lists. Returns whether it said
+    /// anything.
     fn check_claims_about_old_servers(&self, seed: u64) -> bool {
         let said = self.servers.readiness().trouble + &self.servers.condition().renewal.1;
         let mut old = self.servers.describe(|_| None, |_| None).list;
@@ -423,7 +425,8 @@ fn no_message_denies_an_old_server_that_still_runs() {
     assert!(claims > SEEDS, "only {claims} messages were checked");
 }
 
-/// A Hit on an address can outlive the reload to a preloaded server, whose later reloads swap the first position with its twin.
+/// A Hit on an address can outlive the reload to a preloaded server, whose later reloads swap the first position with
+/// its twin.
 #[test]
 fn the_place_of_a_stuck_hit_is_freed_despite_reloads() {
     let upkeep = Upkeep {

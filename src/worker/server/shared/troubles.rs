@@ -19,8 +19,9 @@ use crate::worker::server::loan::Memory;
 impl State {
     /// Acts on a symptom. `address` is set if the server is not a process of this worker.
     ///
-    /// If the verdict asks for the stacks of the process, this changes nothing and returns the diagnosis instead. The caller must begin
-    /// reading the stacks and then [`conclude`](Self::conclude) it, because the fleet could otherwise end the process first.
+    /// If the verdict asks for the stacks of the process, this changes nothing and returns the diagnosis instead. The
+    /// caller must begin reading the stacks and then [`conclude`](Self::conclude) it, because the fleet could otherwise
+    /// end the process first.
     #[must_use]
     pub(super) fn treat(
         &mut self,
@@ -118,7 +119,8 @@ impl State {
         self.troubles = troubles;
     }
 
-    /// The fleet has given up. Returns the reason to show to callers and `zhit ping`, which is always the reason for the first failure.
+    /// The fleet has given up. Returns the reason to show to callers and `zhit ping`, which is always the reason for
+    /// the first failure.
     fn fail_attempt(&mut self, why: &str) -> String {
         if let Some(failure) = &self.attempt.failure {
             return failure.clone();

@@ -14,15 +14,17 @@ use crate::layout::{Handler, Server, Upkeep};
 use crate::term::log;
 use crate::worker::python_pool;
 
-/// Servers start once their files have been unchanged for this long, because editors and compilers write in several steps.
+/// Servers start once their files have been unchanged for this long, because editors and compilers write in several
+/// steps.
 pub(super) const SETTLED_AFTER: Duration = Duration::from_millis(100);
 
-/// The corresponding delay while a named file is missing. A linker removes the old program before it begins to write the new one.
+/// The corresponding delay while a named file is missing. A linker removes the old program before it begins to write
+/// the new one.
 const MISSING_SETTLED_AFTER: Duration = Duration::from_secs(2);
 
 impl Servers {
-    /// Sets the handler for new Hits. A server is replaced even if its settings are unchanged, because its program may be a new version. The
-    /// old server keeps getting Hits until the new one works.
+    /// Sets the handler for new Hits. A server is replaced even if its settings are unchanged, because its program may
+    /// be a new version. The old server keeps getting Hits until the new one works.
     pub fn set(&self, handler: &Handler, grace: Duration) {
         let Handler::Server(server) = handler else {
             self.update(|state| {
@@ -62,7 +64,8 @@ impl Servers {
         }
     }
 
-    /// Restarts the servers if a watched file has changed. After this call, no Hit gets a server that is older than the files.
+    /// Restarts the servers if a watched file has changed. After this call, no Hit gets a server that is older than the
+    /// files.
     pub(crate) fn check_files(&self) {
         let Some(files) = self.context.foreground.as_ref().and_then(|one| one.files.as_ref()) else {
             return;
@@ -92,7 +95,8 @@ impl Servers {
         });
     }
 
-    /// Records the total number of wake-ups that the broker has requested. `None` means that the broker is too old to request any.
+    /// Records the total number of wake-ups that the broker has requested. `None` means that the broker is too old to
+    /// request any.
     pub fn on_wakes(&self, wakes: Option<u32>) {
         self.update(|state| state.change_fleet(|fleet, now, actions| fleet.on_wakes(now, wakes, actions)));
     }

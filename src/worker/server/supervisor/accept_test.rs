@@ -13,16 +13,16 @@ use zhit_core::protocol::Moment;
 use crate::layout::ServerAddress;
 use crate::worker::server::shared::dial::{self, CONNECT_MAX, timed_out};
 
-/// A broken server, or a proxy in front of it, often accepts connections and closes them immediately. A server counts as working once it
-/// has kept the connection open for this long.
+/// A broken server, or a proxy in front of it, often accepts connections and closes them immediately. A server counts
+/// as working once it has kept the connection open for this long.
 const KEPT_FOR: Duration = Duration::from_millis(100);
 
 /// The variable that allows a process to announce its readiness, and the frame that it sends to do so.
 pub(super) const READY_VARIABLE: &str = "ZHIT_READY";
 const READY: [u8; 5] = *b"Y\0\0\0\0";
 
-/// The pause between checks is the elapsed time divided by this number. It grows because some servers start within milliseconds and others
-/// need a minute.
+/// The pause between checks is the elapsed time divided by this number. It grows because some servers start within
+/// milliseconds and others need a minute.
 const PAUSES: u32 = 8;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -109,20 +109,22 @@ impl AcceptTest {
         }
     }
 
-    /// Adapts the accept test to a program that has just worked in another process, so it does not wait to see whether the server keeps the
-    /// connection open.
+    /// Adapts the accept test to a program that has just worked in another process, so it does not wait to see whether
+    /// the server keeps the connection open.
     pub(super) const fn trusting(mut self) -> Self {
         self.kept_for = Duration::ZERO;
         self
     }
 
-    /// Adapts the accept test to a process that may announce its readiness. `is_expected` means that the same program has done so before.
+    /// Adapts the accept test to a process that may announce its readiness. `is_expected` means that the same program
+    /// has done so before.
     pub(super) const fn believing(mut self, is_expected: bool) -> Self {
         self.ready = if is_expected { Ready::Expected } else { Ready::Possible };
         self
     }
 
-    /// Restarts the clock for a process that started after the accept test was created, such as a copy that waited for its template.
+    /// Restarts the clock for a process that started after the accept test was created, such as a copy that waited for
+    /// its template.
     pub(super) const fn on_process_started(&mut self, now: Moment) {
         self.began_at = now;
     }
@@ -169,13 +171,15 @@ impl AcceptTest {
         self.check_at
     }
 
-    /// How long the accept test has been waiting for the server's next step, and whether that step is closing the connection.
+    /// How long the accept test has been waiting for the server's next step, and whether that step is closing the
+    /// connection.
     pub(super) const fn waits_for(&self, now: Moment) -> (Duration, bool) {
         (now.since(self.began_at), matches!(self.step, Step::Closing(_)))
     }
 
-    /// Continues the accept test, or ends it with a finding. `address` is set if the server is not a process of this worker, and `has_waiting`
-    /// says whether connections are queued for the process. Blocks on an address for up to `wait_max`.
+    /// Continues the accept test, or ends it with a finding. `address` is set if the server is not a process of this
+    /// worker, and `has_waiting` says whether connections are queued for the process. Blocks on an address for up to
+    /// `wait_max`.
     pub(super) fn check(
         self,
         now: Moment,
@@ -300,7 +304,8 @@ mod tests {
         assert_eq!(accept_test.next_deadline(), Moment::ZERO + KEPT_FOR);
     }
 
-    /// Otherwise a server that is slow to start would be blamed for not closing a connection that it has only just accepted.
+    /// Otherwise a server that is slow to start would be blamed for not closing a connection that it has only just
+    /// accepted.
     #[test]
     fn the_time_to_close_a_connection_begins_when_the_worker_ends_it() {
         let (ours, _server) = UnixStream::pair().unwrap();

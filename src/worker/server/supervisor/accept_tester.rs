@@ -19,7 +19,8 @@ use crate::worker::server::shared::{Context, Launch, News};
 
 #[derive(Default)]
 pub(super) struct AcceptTester {
-    /// Whether the last server that passed an accept test announced its readiness itself. If so, the next one probably will.
+    /// Whether the last server that passed an accept test announced its readiness itself. If so, the next one probably
+    /// will.
     expects_ready: bool,
 }
 
@@ -52,7 +53,8 @@ impl AcceptTester {
         accept_test
     }
 
-    /// Continues the accept test of a server, and returns the server's next state. `None` means that its process has been dropped.
+    /// Continues the accept test of a server, and returns the server's next state. `None` means that its process has
+    /// been dropped.
     pub(super) fn advance(
         &mut self,
         now: Moment,
@@ -165,8 +167,8 @@ fn check(
     let finding = match checked {
         Ok(accept_test) => {
             let (waited, must_close) = accept_test.waits_for(now);
-            // Look for a debugger only once the patience has run out, because the check takes milliseconds and most servers start before
-            // then.
+            // Look for a debugger only once the patience has run out, because the check takes milliseconds and most
+            // servers start before then.
             let is_held = waited >= context.timing.patience
                 && process.is_some_and(|process| process.info.debugger.look(now) == Debugged::Held);
             let symptom = Symptom::AcceptTestWaits {
@@ -206,7 +208,8 @@ fn check(
 
 /// Begins to test a server that runs elsewhere.
 pub(super) fn begin_at_address(server: Arc<Server>, has_hung: bool) -> Watched {
-    // Some servers ban hosts that connect and send nothing, so the accept test normally leaves its connection open for a Hit.
+    // Some servers ban hosts that connect and send nothing, so the accept test normally leaves its connection open for
+    // a Hit.
     let must_close = has_hung && server.framing == SocketFraming::Zhit;
     let accept_test = Some(AcceptTest::of_address(clock::now(), must_close));
     Watched::Address { server, accept_test }

@@ -1,4 +1,5 @@
-//! The sockets to a template and to a new copy. They preserve message boundaries, and identify the sender of each message.
+//! The sockets to a template and to a new copy. They preserve message boundaries, and identify the sender of each
+//! message.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;

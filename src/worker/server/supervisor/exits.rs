@@ -43,8 +43,8 @@ pub(super) fn kill(process: &mut SupervisedProcess) {
 
 /// Whether a debugger or a core dump still needs the process.
 ///
-/// A tool that started the server itself must end with it, unless it is holding the server or reporting its abort. An exiting worker waits
-/// only for its own debugger, which reads the stacks of a hung server.
+/// A tool that started the server itself must end with it, unless it is holding the server or reporting its abort. An
+/// exiting worker waits only for its own debugger, which reads the stacks of a hung server.
 pub(super) fn must_not_end(process: &SupervisedProcess, servers: &Servers) -> bool {
     let info = &process.info;
     if info.is_being_read() || is_dumping_core(info.pid) {

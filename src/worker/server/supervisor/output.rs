@@ -9,8 +9,8 @@ use zhit_core::protocol::message::Channel;
 use crate::term::log::{self, SERVER_OUTPUT};
 use crate::worker::handler::Outlet;
 
-/// The maximum line length, enough for a JSON record with a long traceback. The log truncates longer lines, and plain output forwards them
-/// in pieces.
+/// The maximum line length, enough for a JSON record with a long traceback. The log truncates longer lines, and plain
+/// output forwards them in pieces.
 const LINE_BYTES_MAX: usize = 256 * 1024;
 
 /// The limits on bytes per read and reads per turn, so that a chatty server does not delay the loop (rule A1).
@@ -25,7 +25,8 @@ pub(super) struct ServerOutput {
 }
 
 impl ServerOutput {
-    /// Returns the worker's end and the process's end. With `is_plain`, the output is forwarded unchanged (`--plain-output`).
+    /// Returns the worker's end and the process's end. With `is_plain`, the output is forwarded unchanged
+    /// (`--plain-output`).
     pub(super) fn new(is_plain: bool) -> io::Result<(Self, OwnedFd)> {
         let (outlet, theirs) = Outlet::new(Channel::Stderr)?;
         let splitter = Splitter {
@@ -36,7 +37,8 @@ impl ServerOutput {
         Ok((Self { outlet, pid, splitter }, theirs))
     }
 
-    /// Forwards new output, or all that remains if the process `has_ended`. `is_new` sees each line, and returns whether to log it.
+    /// Forwards new output, or all that remains if the process `has_ended`. `is_new` sees each line, and returns
+    /// whether to log it.
     pub(super) fn pass_on(&mut self, has_ended: bool, mut is_new: impl FnMut(&str) -> bool) {
         let (pid, is_plain) = (self.pid, self.splitter.is_plain);
         let mut take = |piece: &[u8]| {
@@ -79,7 +81,8 @@ struct Splitter {
     line: Vec<u8>,
     /// How many bytes of this line were beyond the limit.
     cut_bytes: usize,
-    /// Set if this line contains a carriage return. That indicates a progress bar, so plain output does not wait for the newline.
+    /// Set if this line contains a carriage return. That indicates a progress bar, so plain output does not wait for
+    /// the newline.
     is_redrawn: bool,
 }
 

@@ -20,7 +20,8 @@ use crate::worker::server::shared::{Context, Launch, News, Origin, Servers};
 #[derive(Default)]
 pub(super) struct Templates {
     known: BTreeMap<TemplateId, Template>,
-    /// Templates that have just loaded. They are keyed by the id of the server that loaded them until the fleet assigns them a template id.
+    /// Templates that have just loaded. They are keyed by the id of the server that loaded them until the fleet assigns
+    /// them a template id.
     unnamed: BTreeMap<ServerId, Template>,
     /// Warnings that were already logged.
     warnings: BTreeSet<String>,
@@ -92,7 +93,8 @@ impl Templates {
         });
     }
 
-    /// Asks a template to fork the process of a server. If the template cannot take the order, the server keeps waiting.
+    /// Asks a template to fork the process of a server. If the template cannot take the order, the server keeps
+    /// waiting.
     pub(super) fn order_copy(
         &self,
         id: TemplateId,
@@ -119,7 +121,8 @@ impl Templates {
         }
     }
 
-    /// Adopts the copy that a server is waiting for, if it has arrived. The order is void if its template has ended or is being killed.
+    /// Adopts the copy that a server is waiting for, if it has arrived. The order is void if its template has ended or
+    /// is being killed.
     pub(super) fn take_copy(&mut self, watched: Watched, launcher: &Launcher, news: &mut Vec<News>) -> Watched {
         let Watched::AwaitingCopy(mut ordered) = watched else {
             return watched;

@@ -26,7 +26,8 @@ use crate::worker::server::shared::info::ProcessInfo;
 pub(super) struct SupervisedProcess {
     pub(super) leader: Leader,
     pub(super) output: ServerOutput,
-    /// The number of lines printed during a start with a single attempt; `None` after that start, or if more attempts are allowed.
+    /// The number of lines printed during a start with a single attempt; `None` after that start, or if more attempts
+    /// are allowed.
     pub(super) start_lines: Option<usize>,
     /// For the report if it crashes.
     pub(super) program: Program,

@@ -1,5 +1,5 @@
-//! Remembers what servers print during a start that gets a single attempt. They usually all print the same lines, and the user needs to see
-//! them only once.
+//! Remembers what servers print during a start that gets a single attempt. They usually all print the same lines, and
+//! the user needs to see them only once.
 
 use crate::worker::server::shared::News;
 
@@ -17,8 +17,8 @@ pub(super) struct StartOutput {
 }
 
 impl StartOutput {
-    /// Records line number `index`, counting from 0, of a starting process. Returns false if another process has already printed the same
-    /// line.
+    /// Records line number `index`, counting from 0, of a starting process. Returns false if another process has
+    /// already printed the same line.
     pub(super) fn is_new_line(&mut self, index: usize, line: &str) -> bool {
         if index == self.lines.len() && index < LINES_MAX {
             let kept = &line[..line.floor_char_boundary(LINE_BYTES_MAX)];

@@ -32,7 +32,8 @@ impl Launcher {
         self.servers.context()
     }
 
-    /// Creates the socket of a server and starts its process. With `--preload`, the server waits for a template instead.
+    /// Creates the socket of a server and starts its process. With `--preload`, the server waits for a template
+    /// instead.
     pub(super) fn start(
         &self,
         launch: &Launch,
@@ -98,8 +99,8 @@ impl Launcher {
 
     /// Where the state file records the group of a server's next process.
     pub(super) fn group_record(&self, launch: &Launch) -> Words {
-        // The file has only a few records for servers, so positions after the first use their slot's record for a warm program, which a
-        // worker with servers does not need.
+        // The file has only a few records for servers, so positions after the first use their slot's record for a warm
+        // program, which a worker with servers does not need.
         if launch.number > 1
             && let Some(record) = self.file.slot(launch.number).group_ahead()
         {

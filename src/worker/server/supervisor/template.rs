@@ -1,4 +1,5 @@
-//! A template (`--preload`): a process that has loaded the code, and forks a copy for each server. See src/worker/server/templates.md.
+//! A template (`--preload`): a process that has loaded the code, and forks a copy for each server. See
+//! src/worker/server/templates.md.
 //!
 //! | module | task |
 //! |---|---|

@@ -9,7 +9,8 @@ use crate::net::{Interest, Poll};
 use crate::os::clock;
 use crate::worker::server::shared::{News, dial};
 
-/// The shared state owns these connections, and drops one once it no longer matters. They are held here only from one turn to the next.
+/// The shared state owns these connections, and drops one once it no longer matters. They are held here only from one
+/// turn to the next.
 #[derive(Default)]
 pub(super) struct UnendedConnections(Vec<(Arc<OwnedFd>, Option<Moment>)>);
 
@@ -27,8 +28,8 @@ impl UnendedConnections {
         }
     }
 
-    /// A server that has a deadline must not spend it waiting for its output to be discarded. Without a deadline, the output could keep
-    /// this thread busy for ever.
+    /// A server that has a deadline must not spend it waiting for its output to be discarded. Without a deadline, the
+    /// output could keep this thread busy for ever.
     pub(super) fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
         for (connection, until) in &self.0 {
             poll.connection(connection, Interest::READ.when(until.is_some()));

@@ -35,7 +35,8 @@ pub(super) enum Watched {
         server: Arc<Server>,
         accept_test: Option<AcceptTest>,
     },
-    /// The server's socket exists, but no template is ready to fork it yet. The accept test is paused until the server has a process.
+    /// The server's socket exists, but no template is ready to fork it yet. The accept test is paused until the server
+    /// has a process.
     AwaitingTemplate(AcceptTest),
     /// Its process is loading the code, and will become a template.
     Loading(Box<LoadingTemplate>),

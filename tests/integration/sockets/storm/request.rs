@@ -1,7 +1,8 @@
 //! The bytes of a request, and of its reply.
 //!
-//! A request begins with the line `CHECKSUM NAME MODE LENGTH`. The checksum is the Adler-32 of all later bytes. The reply repeats the
-//! line, and adds LENGTH bytes that depend on the checksum. The mode tells the server what else to do:
+//! A request begins with the line `CHECKSUM NAME MODE LENGTH`. The checksum is the Adler-32 of all later bytes. The
+//! reply repeats the line, and adds LENGTH bytes that depend on the checksum. The mode tells the server what else to
+//! do:
 //!
 //! | mode | the server |
 //! |---|---|

@@ -101,7 +101,8 @@ impl Wire {
         self.bytes_left == 0
     }
 
-    /// Reads a frame, or a piece of a body. Returns `None` if the connection has ended, or if the caller has stopped reading.
+    /// Reads a frame, or a piece of a body. Returns `None` if the connection has ended, or if the caller has stopped
+    /// reading.
     pub(super) fn next(&mut self) -> Result<Option<Frame>, String> {
         loop {
             let frame = self.decoder.next(&mut self.input);

@@ -1,4 +1,5 @@
-//! How long a client waits for a healthy worker (rule Q6). The client is a real session, so its OPEN and its repeats are, too.
+//! How long a client waits for a healthy worker (rule Q6). The client is a real session, so its OPEN and its repeats
+//! are, too.
 
 use super::*;
 use crate::protocol::mesh::{News, PoolNews};
@@ -7,8 +8,8 @@ use crate::protocol::mutation::{Rule, switch_off};
 use crate::protocol::route::Route;
 use crate::session::{self, Hosts, Session};
 
-/// A fifth of the pause between two checks of the holds. The times below are rounded up to the next check, and each message from
-/// the client takes a step.
+/// A fifth of the pause between two checks of the holds. The times below are rounded up to the next check, and each
+/// message from the client takes a step.
 const STEP: Duration = Duration::from_micros(12_500);
 
 /// The workers of the broker's host.

@@ -386,7 +386,8 @@ fn a_client_withdraws_its_request_before_it_follows_the_refusal_of_a_repetition(
     assert_eq!(bench.hit.host(), Some("beta"));
 }
 
-/// Rule N4. A broker that has just started confirms no WITHDRAW, so a needless one would hold the client up for seconds.
+/// Rule N4. A broker that has just started confirms no WITHDRAW, so a needless one would hold the client up for
+/// seconds.
 #[test]
 fn a_client_moves_on_at_once_if_its_first_open_was_refused_too() {
     let mut bench = bench();

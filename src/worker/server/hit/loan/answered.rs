@@ -1,9 +1,9 @@
-//! Reads what a server's thread records about the requests that it answered directly. The worker counts all others, so each request is
-//! counted once.
+//! Reads what a server's thread records about the requests that it answered directly. The worker counts all others, so
+//! each request is counted once.
 //!
-//! The loan's word gives the number of requests. The memory holds the times, sizes and codes of the last [`LINES`] requests, and totals of
-//! bytes, failures and times. Rule C4: the server can write anything there. A line therefore counts only if it names this loan and a new
-//! request, and no total may grow faster than is physically possible.
+//! The loan's word gives the number of requests. The memory holds the times, sizes and codes of the last [`LINES`]
+//! requests, and totals of bytes, failures and times. Rule C4: the server can write anything there. A line therefore
+//! counts only if it names this loan and a new request, and no total may grow faster than is physically possible.
 
 use std::time::Duration;
 
@@ -53,7 +53,8 @@ pub struct Answered {
     pub times: ([u64; REQUEST_TIMES], u64),
     /// The most recent requests, in order. No details are known about the others.
     pub lines: Vec<AnsweredRequest>,
-    /// The totals by method. They can include calls from other slots, in which case those slots do not count them again.
+    /// The totals by method. They can include calls from other slots, in which case those slots do not count them
+    /// again.
     pub methods: Vec<MethodWork>,
 }
 
@@ -108,7 +109,8 @@ impl Reader {
         }
     }
 
-    /// The histogram's increase since the last call, or zeros if the loan has not lasted long enough for that increase to be real.
+    /// The histogram's increase since the last call, or zeros if the loan has not lasted long enough for that increase
+    /// to be real.
     fn times(&mut self, now: Moment, page: &SlotMemory) -> ([u64; REQUEST_TIMES], u64) {
         let before = std::mem::replace(&mut self.histogram, page.histogram());
         let gained = |index: usize| self.histogram[index].wrapping_sub(before[index]);

@@ -1,5 +1,5 @@
-//! The memory that a server process shares with its worker: a page for the server, one for each slot, and then its [`Calls`].
-//! `zhit.h` has the same layout. Only the worker's user and root can open it.
+//! The memory that a server process shares with its worker: a page for the server, one for each slot, and then its
+//! [`Calls`]. `zhit.h` has the same layout. Only the worker's user and root can open it.
 
 use std::fs::File;
 use std::io;
@@ -18,8 +18,8 @@ use crate::worker::server::hit::calls::Calls;
 
 const PAGE_WORDS: usize = FAILURE + 64;
 
-/// The first page: a magic number by which the server recognizes the memory, and the version of loans that the server supports. Python
-/// servers take no loans, and write all ones.
+/// The first page: a magic number by which the server recognizes the memory, and the version of loans that the server
+/// supports. Python servers take no loans, and write all ones.
 const MARK: u64 = 0x3464_6e65_6c74_697a;
 const VERSION: usize = 1;
 /// Nonzero if the server asks to be replaced. Python servers write this word, too.
@@ -30,8 +30,8 @@ const CALLS: usize = 3;
 /// `ZHIT_LOANS_` in `zhit.h`.
 const LOANS: u64 = 2;
 
-/// The loan version of `zhit.h` in release 0.2.0. That header runs an incomplete request if the client disconnects in the middle of a
-/// frame's head.
+/// The loan version of `zhit.h` in release 0.2.0. That header runs an incomplete request if the client disconnects in
+/// the middle of a frame's head.
 /// Needed by: servers that were compiled with that header, which keep working.
 const UNSAFE_LOANS: u64 = 1;
 
@@ -182,8 +182,8 @@ impl SlotMemory {
         }
     }
 
-    /// The bytes of all the slot's requests and replies, and the number of failed requests. Only requests that the thread answered directly
-    /// are counted.
+    /// The bytes of all the slot's requests and replies, and the number of failed requests. Only requests that the
+    /// thread answered directly are counted.
     pub(super) fn totals(&self) -> [u64; 3] {
         [0, 1, 2].map(|index| self.0.load(TOTALS + index))
     }
@@ -193,8 +193,8 @@ impl SlotMemory {
         std::array::from_fn(|index| self.0.load(TIMES + index))
     }
 
-    /// The entry for a recent request, if its state word `is_wanted`. It consists of that word, the start and end times, the bytes in and
-    /// out, and the code. Returns `None` if the thread is still writing the entry.
+    /// The entry for a recent request, if its state word `is_wanted`. It consists of that word, the start and end
+    /// times, the bytes in and out, and the code. Returns `None` if the thread is still writing the entry.
     pub(super) fn line(&self, place: usize, is_wanted: impl Fn(Word) -> bool) -> Option<(Word, [u64; LINE_WORDS - 1])> {
         let first = REQUESTS + place * LINE_WORDS;
         let word = Some(self.0.load(first)).filter(|word| is_wanted(Word::from(*word)))?;

@@ -13,8 +13,8 @@ use crate::worker::server::supervisor::process::SupervisedProcess;
 const LISTENER: RawFd = 3;
 const OUTPUTS: [RawFd; 2] = [1, 2];
 
-/// The maximum number of descriptors that a copy replaces. An order also carries the link, the memory for loans, the keeper and the
-/// sandbox.
+/// The maximum number of descriptors that a copy replaces. An order also carries the link, the memory for loans, the
+/// keeper and the sandbox.
 const REPLACED_MAX: usize = FILES_MAX - 4;
 
 /// What a copy receives in place of one of the template's descriptors.
@@ -32,8 +32,8 @@ pub(super) fn unreadable(error: &io::Error) -> String {
     format!("zhit cannot check the template in /proc: {error}; do not call prctl(PR_SET_DUMPABLE) before setup")
 }
 
-/// The descriptors that each copy must replace, or an error if the template has one that copies cannot share. The template `pid` closes the
-/// `ignored` ones itself.
+/// The descriptors that each copy must replace, or an error if the template has one that copies cannot share. The
+/// template `pid` closes the `ignored` ones itself.
 pub(super) fn descriptors(
     process: &SupervisedProcess,
     pid: u32,
@@ -69,7 +69,8 @@ pub(super) fn descriptors(
     Ok(replaced)
 }
 
-/// Whether this is the descriptor that the sandbox gave the template for its private directory. The program may have reused the number.
+/// Whether this is the descriptor that the sandbox gave the template for its private directory. The program may have
+/// reused the number.
 fn is_home(process: &SupervisedProcess, one: &Descriptor) -> bool {
     let home = process.leader.home();
     home.is_some_and(|home| home.fd() == Some(one.number) && home.path() == one.target)

@@ -37,14 +37,16 @@ impl Template {
         }
     }
 
-    /// Fails with the reason if its copies would interfere with each other. The template closes the `closed` descriptors itself.
+    /// Fails with the reason if its copies would interfere with each other. The template closes the `closed`
+    /// descriptors itself.
     pub(in crate::worker::server::supervisor) fn check(&mut self, closed: &[RawFd]) -> Result<(), String> {
         checks::others(&self.process, self.pid)?;
         self.replaced = checks::descriptors(&self.process, self.pid, closed)?;
         Ok(())
     }
 
-    /// After a fork, returns a warning if the template has threads that the copy lacks. Fork-aware libraries have stopped theirs by then.
+    /// After a fork, returns a warning if the template has threads that the copy lacks. Fork-aware libraries have
+    /// stopped theirs by then.
     pub(in crate::worker::server::supervisor) fn on_copy(&mut self) -> Option<String> {
         let mut names = self.threads.get_or_insert_with(|| other_threads(self.pid)).clone();
         names.sort();
@@ -62,7 +64,8 @@ impl Template {
         self.channel.is_some()
     }
 
-    /// Lets the template exit normally. Call this only when no copies are left, because its exit handlers may remove files that they use.
+    /// Lets the template exit normally. Call this only when no copies are left, because its exit handlers may remove
+    /// files that they use.
     pub(in crate::worker::server::supervisor) fn end(&mut self) {
         self.process.ending = Ending::Asked;
         self.channel = None;

@@ -29,8 +29,8 @@ const PARENT_VARIABLE: &str = "ZHIT_PARENT";
 /// The name of the order's entry that carries the rules for the copy's own sandbox.
 const SANDBOX_ENTRY: &str = "sandbox";
 
-/// The three messages on the link. The copy sends the first, the template sends the second once the worker has adopted the copy, and the
-/// worker sends the third.
+/// The three messages on the link. The copy sends the first, the template sends the second once the worker has adopted
+/// the copy, and the worker sends the third.
 const FROM_COPY: &str = "c";
 const FROM_TEMPLATE: &str = "t";
 const GO: &[u8] = b"g";
