@@ -239,7 +239,7 @@ impl Coprocess {
         match hint {
             // The program may only be slow to start, for example behind ssh.
             Some(hint) if !sent.is_written() && !self.process.waits_for_input() => {
-                self.remarks.push_advice(Remark::hint(hint))
+                self.remarks.push_advice(Remark::hint(hint));
             }
             Some(hint) => self.remarks.push(Remark::hint(hint)),
             None => sent.hint_at = Some(now + HINT_AFTER),
