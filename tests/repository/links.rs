@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 /// Folders that tools generate, which the tests skip along with hidden folders.
 const GENERATED: [&str; 5] = ["target", "__pycache__", "node_modules", "corpus", "artifacts"];
 
-fn root() -> &'static Path {
+pub(crate) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 /// All text files below a folder, with their content. Symbolic links, virtual environments and caches are skipped.
-fn texts(folder: &Path) -> Vec<(PathBuf, String)> {
+pub(crate) fn texts(folder: &Path) -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).expect("a folder") {
         let entry = entry.expect("an entry");

@@ -10,3 +10,4 @@ mod recognised_words;
 mod reference;
 mod shared_flags;
 mod texts;
+mod width;
