@@ -27,13 +27,15 @@ use self::demand::Orders;
 pub use self::demand::Shrinking;
 pub use self::position::Position;
 pub use self::proof::{HitEvent, Proof};
+use self::proof::{PASS_AFTER, PASS_SOON_AFTER};
 use self::templates::Templates;
 pub use self::templates::{Loss, Preload, TemplateAction, TemplateId};
-use self::trial::Trial;
+use self::trial::{Old, Trial};
 pub use self::verdict::Standing;
 use self::versions::{Attempts, Version};
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
+use crate::protocol::mutation::{Rule, is_off};
 
 /// Identifies one of a worker's servers. Within a position, newer servers have higher ids. A server that restarts after
 /// a failure keeps its id.
@@ -390,6 +392,18 @@ impl Fleet {
     /// Whether all servers and templates are gone.
     pub fn is_empty(&self) -> bool {
         self.all().all(Position::is_empty) && self.templates.is_empty()
+    }
+
+    /// What a Hit that begins on this server must show.
+    pub fn proof_for(&self, id: ServerId) -> Proof {
+        let trial = self.trial.filter(|_| self.renewed_as(id).is_some());
+        let pass_after = match trial {
+            None => Duration::ZERO,
+            Some(_) if is_off(Rule::FirstSuccessPasses) => Duration::ZERO,
+            Some(trial) if trial.old == Old::Servers && self.latest.policy.shrinking.is_some() => PASS_SOON_AFTER,
+            Some(_) => PASS_AFTER,
+        };
+        Proof::passing_after(pass_after)
     }
 }
 

@@ -32,7 +32,7 @@ pub use self::start_test::{Availability, StartTest};
 pub use self::test_hits::TEST_HIT_PAUSE_MAX;
 use self::test_hits::TestHits;
 use crate::protocol::Moment;
-use crate::protocol::message::{Failures, Setback};
+use crate::protocol::message::{Failures, Outcome, ServerState, Setback};
 
 /// Something that one of the worker's threads has observed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -179,6 +179,48 @@ impl Health {
     /// The failures since the last success, for a heartbeat.
     pub fn failures(&self, now: Moment) -> Option<Failures> {
         self.results.failures(now)
+    }
+
+    /// The answer to "can this worker serve?".
+    pub fn report(&self, now: Moment, surroundings: &Surroundings) -> Report {
+        let Surroundings { servers, held_back, .. } = surroundings;
+        let problems = [
+            self.program.file_problem(),
+            self.shortages.of_start().map(String::as_str),
+            self.program.start_failure(),
+            held_back.as_deref(),
+        ];
+        let trouble = problems.into_iter().flatten().next().unwrap_or(&servers.trouble);
+        Report {
+            server: if self.can_start(now) {
+                servers.state
+            } else {
+                ServerState::NoProgram
+            },
+            trouble: trouble.to_owned(),
+            setback: self.setback(),
+            test_hit_pause: self.test_hit_pause().or(servers.test_hit_pause),
+            reload: self.reload_report(surroundings),
+        }
+    }
+
+    fn reload_report(&self, surroundings: &Surroundings) -> ReloadReport {
+        let test = surroundings.start_test.as_ref();
+        let renewal = test.map_or_else(|| surroundings.servers.renewal.clone(), StartTest::outcome);
+        let has_passed = renewal.0 == Outcome::Done;
+        // A test decides alone. Another start may have failed only because an old program had not exited yet.
+        let fault = self.program.file_problem().or(self.program.start_failure());
+        let fault = fault.filter(|_| has_passed && test.is_none());
+        let refusal = surroundings.held_back.as_deref().or(fault);
+        let (outcome, cause) = refusal.map_or(renewal, |cause| (Outcome::Refused, cause.to_owned()));
+        let skipped = test.and_then(StartTest::note);
+        let shortages = self.shortages.notes().map(str::to_owned);
+        ReloadReport {
+            outcome,
+            cause,
+            has_passed,
+            notes: skipped.into_iter().chain(shortages).collect(),
+        }
     }
 }
 

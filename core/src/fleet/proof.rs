@@ -13,20 +13,17 @@
 
 use std::time::Duration;
 
-use super::trial::Old;
-use super::{Fleet, ServerId};
 use crate::protocol::Moment;
-use crate::protocol::mutation::{Rule, is_off};
 
 /// A Hit passes with this many successes. A batch is a single Hit, and one bad file late in it must not count against
 /// the release.
 const SUCCESSES_NEEDED: u64 = 5;
 
 /// An open Hit passes this long after its first success. Most web requests have ended by then.
-const PASS_AFTER: Duration = Duration::from_secs(5);
+pub(super) const PASS_AFTER: Duration = Duration::from_secs(5);
 
 /// The same for a pool that cannot grow during the trial, so that callers may be queuing.
-const PASS_SOON_AFTER: Duration = Duration::from_secs(1);
+pub(super) const PASS_SOON_AFTER: Duration = Duration::from_secs(1);
 
 /// What happens in a Hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +53,14 @@ pub struct Proof {
 }
 
 impl Proof {
+    /// The proof of a Hit that passes this long after its first success.
+    pub(super) fn passing_after(pass_after: Duration) -> Self {
+        Self {
+            pass_after,
+            ..Self::default()
+        }
+    }
+
     /// Handles an event. Returns true if the Hit passes now, which happens at most once. The fleet must then get
     /// [`Succeeded`](super::Event::Succeeded).
     pub fn on(&mut self, now: Moment, event: HitEvent) -> bool {
@@ -84,22 +89,5 @@ impl Proof {
     /// When the next [`Tick`](HitEvent::Tick) is due.
     pub fn next_deadline(&self) -> Option<Moment> {
         self.pass_at.filter(|_| !self.is_decided)
-    }
-}
-
-impl Fleet {
-    /// What a Hit that begins on this server must show.
-    pub fn proof_for(&self, id: ServerId) -> Proof {
-        let trial = self.trial.filter(|_| self.renewed_as(id).is_some());
-        let pass_after = match trial {
-            None => Duration::ZERO,
-            Some(_) if is_off(Rule::FirstSuccessPasses) => Duration::ZERO,
-            Some(trial) if trial.old == Old::Servers && self.latest.policy.shrinking.is_some() => PASS_SOON_AFTER,
-            Some(_) => PASS_AFTER,
-        };
-        Proof {
-            pass_after,
-            ..Proof::default()
-        }
     }
 }

@@ -1,9 +1,8 @@
-//! Combines everything that is known about a worker into what it tells the broker.
+//! What a worker tells the broker about its health, and the facts from outside that go into it.
 
 use std::time::Duration;
 
-use super::{Health, StartTest};
-use crate::protocol::Moment;
+use super::StartTest;
 use crate::protocol::message::{Outcome, ServerState, Setback};
 
 /// The state of a worker's servers. The default describes a worker that needs none.
@@ -56,48 +55,4 @@ pub struct ReloadReport {
     pub has_passed: bool,
     /// What the operator should know besides the outcome.
     pub notes: Vec<String>,
-}
-
-impl Health {
-    /// The answer to "can this worker serve?".
-    pub fn report(&self, now: Moment, surroundings: &Surroundings) -> Report {
-        let Surroundings { servers, held_back, .. } = surroundings;
-        let problems = [
-            self.program.file_problem(),
-            self.shortages.of_start().map(String::as_str),
-            self.program.start_failure(),
-            held_back.as_deref(),
-        ];
-        let trouble = problems.into_iter().flatten().next().unwrap_or(&servers.trouble);
-        Report {
-            server: if self.can_start(now) {
-                servers.state
-            } else {
-                ServerState::NoProgram
-            },
-            trouble: trouble.to_owned(),
-            setback: self.setback(),
-            test_hit_pause: self.test_hit_pause().or(servers.test_hit_pause),
-            reload: self.reload_report(surroundings),
-        }
-    }
-
-    fn reload_report(&self, surroundings: &Surroundings) -> ReloadReport {
-        let test = surroundings.start_test.as_ref();
-        let renewal = test.map_or_else(|| surroundings.servers.renewal.clone(), StartTest::outcome);
-        let has_passed = renewal.0 == Outcome::Done;
-        // A test decides alone. Another start may have failed only because an old program had not exited yet.
-        let fault = self.program.file_problem().or(self.program.start_failure());
-        let fault = fault.filter(|_| has_passed && test.is_none());
-        let refusal = surroundings.held_back.as_deref().or(fault);
-        let (outcome, cause) = refusal.map_or(renewal, |cause| (Outcome::Refused, cause.to_owned()));
-        let skipped = test.and_then(StartTest::note);
-        let shortages = self.shortages.notes().map(str::to_owned);
-        ReloadReport {
-            outcome,
-            cause,
-            has_passed,
-            notes: skipped.into_iter().chain(shortages).collect(),
-        }
-    }
 }
