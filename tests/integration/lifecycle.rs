@@ -75,7 +75,7 @@ fn output_between_hits_reaches_no_client_and_ends_the_program() {
 }
 
 #[test]
-fn the_log_names_descriptor_3_if_a_kept_program_writes_an_invalid_line_there() {
+fn the_log_names_descriptor_3_if_a_reused_program_writes_an_invalid_line_there() {
     let mut host = shell(&["--reuse"]);
     ask(&host, &format!("({UNTIL_GO}; echo late >&3) &"));
     host.make_file("go");
@@ -160,7 +160,7 @@ fn a_hit_gets_a_new_program_if_the_reset_fails() {
 }
 
 #[test]
-fn max_hits_max_memory_and_shrink_after_end_a_kept_program() {
+fn max_hits_max_memory_and_shrink_after_end_a_reused_program() {
     let host = shell(&["--reuse", "--max-hits", "2"]);
     let pids = [(); 4].map(|()| pid(&host));
     assert!(
@@ -182,7 +182,7 @@ fn max_hits_max_memory_and_shrink_after_end_a_kept_program() {
 }
 
 #[test]
-fn a_kept_program_counts_as_a_warm_one_and_is_used_first() {
+fn a_reused_program_counts_as_a_warm_one_and_is_used_first() {
     let host = shell(&["--reuse", "--warm", "2"]);
     let starts = || fs::read(host.room().join("starts")).unwrap_or_default().len();
     eventually("two warm programs", || (starts() == 2).then_some(()));
@@ -195,7 +195,7 @@ fn a_kept_program_counts_as_a_warm_one_and_is_used_first() {
 }
 
 #[test]
-fn a_reload_and_a_shutdown_let_a_kept_program_finish() {
+fn a_reload_and_a_shutdown_let_a_reused_program_finish() {
     let flags = [&WITH_STATUS[..], &["--reuse", "--exit-wait", "10m", "--grace", "10m"]].concat();
     let mut host = Host::with_script(1, &flags, "sh; sleep 1.2; echo >$ROOM/saved$$");
     let old = ask(&host, "echo $PPID");
@@ -208,7 +208,7 @@ fn a_reload_and_a_shutdown_let_a_kept_program_finish() {
 }
 
 #[test]
-fn a_killed_worker_leaves_no_job_of_a_kept_program_behind() {
+fn a_killed_worker_leaves_no_job_of_a_reused_program_behind() {
     let mut host = shell(&["--reuse"]);
     ask(&host, "sleep 1000 &");
     host.take_worker().end_by(Signal::KILL);

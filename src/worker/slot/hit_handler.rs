@@ -41,7 +41,7 @@ pub(super) struct WaitingRequest {
 }
 
 /// What a slot must still look after once it has finished with a handler.
-pub(super) enum Leftover {
+pub(super) enum FinishedHandler {
     /// A program that may serve a later Hit.
     Spared(Box<Coprocess>),
     /// A handler whose processes may still be exiting.
@@ -117,10 +117,10 @@ impl HitHandler {
     }
 
     /// Removes the handler, which will serve no further request of this Hit.
-    pub(super) fn take_leftover(&mut self) -> Option<Leftover> {
+    pub(super) fn take_finished(&mut self) -> Option<FinishedHandler> {
         match std::mem::take(self) {
-            Self::Coprocess(program) if program.is_spared() => Some(Leftover::Spared(program)),
-            handler => handler.into_own().map(Leftover::Ended),
+            Self::Coprocess(program) if program.is_spared() => Some(FinishedHandler::Spared(program)),
+            handler => handler.into_own().map(FinishedHandler::Ended),
         }
     }
 }

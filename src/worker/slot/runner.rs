@@ -16,7 +16,7 @@ use zhit_core::state::Step;
 
 use super::factory::{HandlerFactory, Provided};
 use super::hang_check::HangCheck;
-use super::hit_handler::{HitHandler, Leftover, WaitingRequest};
+use super::hit_handler::{FinishedHandler, HitHandler, WaitingRequest};
 use super::remains::Remains;
 use crate::layout::{Handler, Recording};
 use crate::net::{Interest, Poll};
@@ -526,9 +526,9 @@ impl Runner {
         }
         self.handler.on_end(now, hit, &end, &self.worker, &self.options);
         if end.next != Next::Same {
-            match self.handler.take_leftover() {
-                Some(Leftover::Spared(program)) => self.factory.keep_spared(*program, &self.options),
-                Some(Leftover::Ended(handler)) => self.remains.keep(now, self.slot, handler, hit),
+            match self.handler.take_finished() {
+                Some(FinishedHandler::Spared(program)) => self.factory.keep_spared(*program, &self.options),
+                Some(FinishedHandler::Ended(handler)) => self.remains.keep(now, self.slot, handler, hit),
                 None => {}
             }
         }

@@ -157,7 +157,7 @@ fn the_layout_can_name_the_program_and_sighup_reads_it_again() {
 }
 
 #[test]
-fn connections_share_a_kept_program_until_its_limit_and_it_ends_with_the_command() {
+fn connections_share_a_reused_program_until_its_limit_and_it_ends_with_the_command() {
     let host = Host::new();
     let serve = serve_shell(&host, &["--reuse", "--max-hits", "3"]);
     let pids: Vec<String> = (0..4).map(|_| pid_of_shell(&mut connect(&host))).collect();
@@ -216,7 +216,7 @@ fn a_cancel_interrupts_the_request_and_the_caller_keeps_its_program() {
 }
 
 #[test]
-fn a_kept_program_can_save_its_state_when_the_command_ends() {
+fn a_reused_program_can_save_its_state_when_the_command_ends() {
     let host = Host::new();
     let mut serve = serve_shell(&host, &["--reuse", "--exit-wait", NEVER, "--grace", NEVER]);
     let save = b"trap 'echo yes >$ROOM/saving; until [ -e $ROOM/go ]; do sleep 0.01; done; echo yes >$ROOM/saved' EXIT";
