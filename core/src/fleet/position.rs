@@ -474,7 +474,7 @@ impl Position {
         }
     }
 
-    /// Begins a Hit on this server. If `is_kept` is set, `--max-hits` does not apply.
+    /// Begins a Hit on this server. If `keeps_place` is set, `--max-hits` does not apply.
     pub(super) fn claim(&mut self, now: Moment, id: ServerId, keeps_place: bool, out: &mut Vec<Action>) {
         let policy = self.policy;
         let hits_max = self.hits_max(id);

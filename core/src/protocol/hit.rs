@@ -159,7 +159,7 @@ pub struct Reattach {
     /// The trace that this client belongs to.
     #[cbor(n(3), skip_if = "fields::is_default")]
     pub trace: TraceId,
-    /// Whether the client acts for a socket caller (rule D1), as `tell` shows in OPEN.
+    /// Whether the client acts for a socket caller (rule D1), like `is_socket_caller` in OPEN.
     #[cbor(n(4), skip_if = "fields::is_default")]
     pub is_listener: bool,
 }

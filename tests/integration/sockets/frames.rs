@@ -174,7 +174,7 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
         "then the connection closes"
     );
     types.insert('X');
-    // The key of a kept Hit consists of the host's name, a slash and 32 hexadecimal digits.
+    // The key of a lasting Hit consists of the host's name, a slash and 32 hexadecimal digits.
     let mut client = connect(&site.host.room().join("any"));
     client
         .write_all(b"H\0\0\0\x12ttl=1h\npool=digits\x45\0\0\0\x011")
@@ -185,7 +185,7 @@ fn frames_have_the_bytes_that_the_documentation_shows() {
     let digits = key.strip_prefix(b"alpha/").expect("the name of the host");
     assert!(digits.iter().all(u8::is_ascii_hexdigit));
     types.insert('K');
-    // The kept Hit occupies the only slot of `digits`, and no worker serves `absent`.
+    // The lasting Hit occupies the only slot of `digits`, and no worker serves `absent`.
     for (pool, busy) in [("digits", &b"B\0\0\0\x04full"[..]), ("absent", b"B\0\0\0\x05other")] {
         let mut refused = connect(&site.host.room().join("any"));
         let request = format!("H\0\0\0\x13wait=2s\npool={pool}E\0\0\0\x011");

@@ -14,7 +14,7 @@ use super::world::{HOSTS, START, World, deliver};
 use crate::seeds::{BrokenPromise, Summary, Verdict, require};
 
 pub(super) const FEW_FAILURES: &str =
-    "Q6: beside healthy workers, a broken one fails only its first Hits and a few probes";
+    "Q6: beside healthy workers, a broken one fails only its first Hits and a few test Hits";
 const RECOVERS: &str = "Q6: a worker gets its Hits back once its requests succeed";
 const KEEPS_SERVING: &str = "Q6: a caller that crashes every worker cannot take the pool out of service";
 

@@ -83,7 +83,7 @@ impl Hit {
     }
 
     /// Makes the listener disconnect its caller. After an unread reply, the listener's CLOSE ends the Hit, unless the
-    /// Hit is kept for other callers, which only the listener knows.
+    /// Hit lasts for other callers, which only the listener knows.
     fn dismiss_caller(&mut self, stall: Stall, out: &mut Vec<Action>) {
         self.client.overdue = Some(Overdue::TooSlow(stall));
         out.push(Action::send_by(self.client.route, self.working(self.opened.attach)));
