@@ -11,8 +11,12 @@ const READERS: [&str; 2] = ["src/sandbox.rs", "python/zhit/_launch/membership.py
 
 const CHECKS: &str = "src/worker/server/supervisor/template/checks.rs";
 
-/// Each message that refuses a template or its copy: its file, and how it begins.
-const MESSAGES: [(&str, &str); 8] = [
+/// Each message about an unsuitable template or copy: its file, and how it begins.
+const MESSAGES: [(&str, &str); 9] = [
+    (
+        "src/worker/server/supervisor/template/loaded.rs",
+        "the template has threads",
+    ),
     (CHECKS, "the template has more than"),
     (CHECKS, "the template has left"),
     (CHECKS, "the template has started the process"),
@@ -37,7 +41,7 @@ fn read(file: &str) -> String {
 }
 
 #[test]
-fn each_refusal_of_a_template_advises_a_change_in_setup() {
+fn each_complaint_about_a_template_advises_a_change_in_setup() {
     for (file, start) in MESSAGES {
         let text = read(file);
         let line = text.lines().find(|line| line.contains(start));
