@@ -27,7 +27,8 @@ def opened(pool):
 
 def record(folder, make, send):
     with make(record_failed=folder, record_raised=True) as pool:
-        key = pool._place.running()["key"]
+        place = pool._Executor__place if isinstance(pool, zhit.Executor) else pool._place
+        key = place.running()["key"]
         with contextlib.suppress(KeyError):
             send(pool)
     (recording,) = pathlib.Path(folder).glob("*.zhit")
