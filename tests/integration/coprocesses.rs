@@ -31,7 +31,9 @@ fn resident_kib(pid: u32) -> u64 {
 #[test(wide("floods"))]
 fn a_worker_frees_its_memory_after_large_bodies() {
     const BODY_BYTES: usize = 20_000_000;
-    const RESIDENT_KIB_MAX: u64 = 32 * 1024;
+    // The heap deliberately keeps this much for the next body (`LONG_LIFE_TRIM_BYTES`).
+    const SPARE_KIB: u64 = 8 * 1024;
+    const RESIDENT_KIB_MAX: u64 = 32 * 1024 + SPARE_KIB;
     let mut host = Host::new();
     let layout = host.room().join("layout.yaml");
     let text = "cluster: default\npools: {default: {handler: cat, framing: netstring, limits: {frame_max: 32MiB}}}\n";
@@ -50,8 +52,10 @@ fn a_worker_frees_its_memory_after_large_bodies() {
             .code(0);
         assert_eq!(ended.text().len(), BODY_BYTES);
     }
-    let resident = resident_kib(pid);
-    assert!(resident <= RESIDENT_KIB_MAX, "the worker still has {resident} KiB");
+    // The client may exit before the worker has dropped the last reply.
+    eventually("the worker to free the bodies", || {
+        (resident_kib(pid) <= RESIDENT_KIB_MAX).then_some(())
+    });
     host.stop();
 }
 
