@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use support::host::{AMPLE, Host};
+use support::host::{AMPLE, Host, eventually};
 
 /// A script that answers each line with the line itself, its line number and the script's pid.
 const COUNTER: &str = "n=0; while read -r line; do n=$((n+1)); echo \"$line $n $$\"; done";

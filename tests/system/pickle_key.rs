@@ -27,10 +27,10 @@ def opened(pool):
 
 def record(folder, make, send):
     with make(record_failed=folder, record_raised=True) as pool:
-        place = pool._Executor__place if isinstance(pool, zhit.Executor) else pool._place
-        key = place.running()["key"]
         with contextlib.suppress(KeyError):
             send(pool)
+        place = pool._Executor__place if isinstance(pool, zhit.Executor) else pool._place
+        key = place.running()["key"]
     (recording,) = pathlib.Path(folder).glob("*.zhit")
     content = recording.read_bytes()
     print(folder, "has the key:", key.encode() in content, "zeros:", content.count(b'"key":"%b"' % (b"0" * len(key))))
