@@ -255,7 +255,7 @@ fn each_spare_process_serves_one_hit() {
     let script = "echo $$ >> $ROOM/started; while read -r line; do echo $line $$; done";
     let host = host_with_framing(1, &["--warm", "2"], "lines", script);
     let started = || std::fs::read_to_string(host.room().join("started")).unwrap_or_default();
-    support::host::eventually("two spare processes", || (started().lines().count() == 2).then_some(()));
+    eventually("two spare processes", || (started().lines().count() == 2).then_some(()));
     let first = host.client(&["a"]).run().code(0).text();
     let (_, pid, _) = words(first.trim());
     assert!(
@@ -265,7 +265,7 @@ fn each_spare_process_serves_one_hit() {
     );
     let second = host.client(&["a"]).run().code(0).text();
     assert_ne!(first, second, "another Hit, another process");
-    support::host::eventually("new spare processes", || (started().lines().count() >= 4).then_some(()));
+    eventually("new spare processes", || (started().lines().count() >= 4).then_some(()));
     host.stop();
 }
 
@@ -288,7 +288,7 @@ fn all_processes_of_a_killed_worker_end() {
     );
     let client = host.client(&["a", "b"]).start();
     host.wait_for("a busy slot", |pong| pong.workers.iter().any(|worker| worker.busy == 1));
-    support::host::eventually("a handler and its child", || {
+    eventually("a handler and its child", || {
         let sleeps = host
             .commands()
             .iter()
