@@ -15,7 +15,7 @@ const CHECKS: &str = "src/worker/server/supervisor/template/checks.rs";
 const MESSAGES: [(&str, &str); 9] = [
     (
         "src/worker/server/supervisor/template/loaded.rs",
-        "the template has threads",
+        "the template has threads that its copies",
     ),
     (CHECKS, "the template has more than"),
     (CHECKS, "the template has left"),
