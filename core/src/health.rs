@@ -132,7 +132,7 @@ impl Health {
         if result == RequestResult::Succeeded {
             self.shortages.full_directory = None;
         }
-        // After crashes, a reply is no failed test Hit, because its Hit may still end well.
+        // After crashes, a reply does not count as a failed test Hit, because its Hit may still end well.
         let has_run = matches!(result, RequestResult::Succeeded | RequestResult::Failed(_));
         if !has_run || self.shortages.full_directory.is_some() {
             self.test_hits.on_failure(now);
