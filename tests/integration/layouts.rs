@@ -1,9 +1,11 @@
 //! Brokers, workers and clients follow their layout.
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::Path;
 
 use rustix::process::Signal;
+use support::cluster::{example_layouts, remote_addresses, remote_hosts};
 use support::host::{Host, NEVER, Process, Start, eventually};
 
 /// The example layouts at the top of the repository.
@@ -12,12 +14,10 @@ const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples.yaml");
 /// Builds a `zhit` command for one of the clusters in examples.yaml. The hosts' addresses are replaced with loopback
 /// ones, so that nothing connects to another machine.
 fn zhit_in_cluster(host: &Host, cluster: &str, arguments: &[&str]) -> Start {
-    let text = fs::read_to_string(EXAMPLES).expect("the examples");
-    assert!(text.contains(" 10.0.0.1:"), "their addresses have changed");
     let file = host.room().join("examples.yaml");
     let new = host.room().join("examples.new");
     // Replace the file atomically, because a worker may be reading it.
-    fs::write(&new, text.replace(" 10.0.0.", " 127.77.0.")).expect("a layout");
+    fs::write(&new, example_layouts()).expect("a layout");
     fs::rename(&new, &file).expect("a layout");
     let file = file.to_str().expect("a plain name");
     let all = [&["--layout", file, "--cluster", cluster], arguments].concat();
@@ -32,6 +32,16 @@ fn ask_pool(host: &Host, cluster: &str, pool: &str, requests: &[&str]) -> String
     worker.signal(Signal::TERM);
     worker.wait().code(0);
     text
+}
+
+/// These guards keep the tests of examples.yaml and of the manual from dialling other machines.
+#[test]
+fn addresses_outside_the_loopback_network_are_detected() {
+    let layouts = "{cluster: a, insecure: true, hosts: {here: '127.3.0.1:7420', there: '192.0.2.1:7420'}}\n---\n\
+        {cluster: b, insecure: true, hosts: {named: 'db.example.com:7420', six: '[2001:db8::1]:7420'}}";
+    assert_eq!(remote_hosts(layouts), ["there", "named", "six"]);
+    let script = "zhit 0.12.0 listens on 127.0.0.1:7420 and dials tcp://192.0.2.5:7100";
+    assert_eq!(remote_addresses(script), [Ipv4Addr::new(192, 0, 2, 5)]);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::fs;
 use std::path::Path;
 
 use harness::Test;
+use support::cluster::{example_layouts, remote_addresses};
 use support::host::{Ended, Host};
 
 use crate::needs::{OLDEST_PYTHON, PLAIN_PYTHON};
@@ -171,7 +172,13 @@ fn prints(script: &str, wanted: &str) {
 }
 
 /// Runs a bash script in the host's room, where `examples` and `libraries` are links to the repository's folders.
+/// The script may name only loopback addresses. If it uses `examples.yaml`, it gets a copy with addresses of its own.
 pub(crate) fn bash(host: &Host, script: &str) -> Ended {
+    let remote = remote_addresses(script);
+    assert!(remote.is_empty(), "the script would dial {remote:?}:\n{script}");
+    if script.contains("examples.yaml") {
+        fs::write(host.room().join("examples.yaml"), example_layouts()).expect("a layout");
+    }
     for name in ["examples", "libraries"] {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
         std::os::unix::fs::symlink(folder, host.room().join(name)).expect("a link");

@@ -425,12 +425,9 @@ fn serves_as_its_layout_says(pool: &str) {
     let case = POOLS.iter().find(|(name, ..)| *name == pool);
     let (_, requests, prints) = case.unwrap_or_else(|| panic!("no case for the pool {pool} of examples.yaml"));
     let (cluster, pool) = pool.split_once('/').expect("a cluster and a pool");
-    // Give all hosts loopback addresses, and replace alpha's key with a newly generated one.
-    let address = addresses(&["alpha"]).remove(0);
-    let network = address.split_inclusive('.').take(3).collect::<String>();
-    let layouts = concat!(env!("CARGO_MANIFEST_DIR"), "/examples.yaml");
+    // Replace alpha's key with a newly generated one.
     let script = format!(
-        "sed \"s/ 10\\.0\\.0\\./ {network}/; /alpha:/s/key: [a-z0-9]*/key: $(zhit keygen)/\" '{layouts}' > layout.yaml
+        "sed \"/alpha:/s/key: [a-z0-9]*/key: $(zhit keygen)/\" examples.yaml > layout.yaml
         ln -s examples/server.py server; ln -s server pdf-server
         export ZHIT_LAYOUT=layout.yaml
         zhit --cluster {cluster} worker --pool {pool} &

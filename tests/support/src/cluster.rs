@@ -2,11 +2,17 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::net::Ipv4Addr;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::PathBuf;
+use std::sync::LazyLock;
+
+use zhit::layout::parse_all;
+use zhit::net::Address;
 
 use crate::host::{Host, eventually};
+use crate::paths;
 
 /// All brokers use this port, each on its own address.
 const PORT: u16 = 7420;
@@ -41,13 +47,50 @@ pub struct Cluster {
 
 /// Returns an address for each host. No other test uses these addresses, not even in another process.
 pub fn addresses(names: &[&str]) -> Vec<String> {
+    let network = reserve_network();
+    let own = |host| format!("{network}.{host}:{PORT}");
+    (1..=names.len()).map(own).collect()
+}
+
+/// Returns the text of `examples.yaml` with its hosts moved to a loopback network that is reserved for this process.
+#[track_caller]
+pub fn example_layouts() -> String {
+    static NETWORK: LazyLock<String> = LazyLock::new(|| format!(" {}.", reserve_network()));
+    let text = fs::read_to_string(paths::repository().join("examples.yaml")).expect("cannot read examples.yaml");
+    let text = text.replace(" 127.0.0.", &NETWORK).replace(" 10.0.0.", &NETWORK);
+    let remote = remote_hosts(&text);
+    assert!(remote.is_empty(), "examples.yaml would dial other machines: {remote:?}");
+    text
+}
+
+/// Returns the hosts in these layouts that have a domain name or an address outside the loopback network.
+pub fn remote_hosts(layouts: &str) -> Vec<String> {
+    let is_loopback = |address: &Address| matches!(address, Address::Ip(address) if address.ip().is_loopback());
+    let mut remote = Vec::new();
+    for layout in parse_all("examples.yaml", layouts).expect("invalid layouts").values() {
+        for (name, host) in layout.hosts.iter().chain(&layout.listings) {
+            if host.srv.is_some() || !host.address.iter().all(is_loopback) {
+                remote.push(name.clone());
+            }
+        }
+    }
+    remote
+}
+
+/// Returns the IPv4 addresses in a script that are outside the loopback network.
+pub fn remote_addresses(script: &str) -> Vec<Ipv4Addr> {
+    let words = script.split(|character: char| !character.is_ascii_digit() && character != '.');
+    let all = words.filter_map(|word| word.trim_matches('.').parse::<Ipv4Addr>().ok());
+    all.filter(|address| !address.is_loopback()).collect()
+}
+
+/// Reserves a /24 network, and returns its first three numbers.
+fn reserve_network() -> String {
     // Start the search at the pid, so that a test rarely reuses the network of one that has just finished.
     let first = std::process::id() % NETWORKS;
     let numbers = (first..NETWORKS).chain(0..first);
     let mut networks = numbers.map(|number| format!("127.{}.{}", 1 + number / 250, 1 + number % 250));
-    let network = networks.find(|network| reserve(network)).expect("no free network");
-    let own = |host| format!("{network}.{host}:{PORT}");
-    (1..=names.len()).map(own).collect()
+    networks.find(|network| reserve(network)).expect("no free network")
 }
 
 /// Reserves a network until this process exits, or returns false if another test holds it. The lock is an abstract
