@@ -4,6 +4,8 @@
 #
 # zhit help layout explains all keys. Without --layout, zhit reads the file in $ZHIT_LAYOUT, ~/.config/zhit/layout.yaml or
 # /etc/zhit/layout.yaml. On a single host you need no layout, because the flags suffice.
+#
+# The addresses 192.0.2.x are reserved for documentation. Replace them with those of your own hosts.
 
 # One host, with a pool for each kind of handler.
 cluster: desk
@@ -43,11 +45,23 @@ client:
   pool: render
   wait: 10s
 ---
+# Three hosts on one machine, as in the README. Each command chooses its host with --host.
+cluster: demo
+insecure: true                       # no keys, so every user of this machine can send requests
+hosts:
+  alpha: 127.0.0.1:7401
+  beta: 127.0.0.1:7402
+  gamma: 127.0.0.1:7403
+pools:
+  default:
+    handler: [sort]
+    on_broadcast: echo cleared       # each worker runs this command once for zhit broadcast
+---
 # Two hosts with keys, and a web server that may use one pool (docs/security.md). To get its key, run `zhit keygen` on each machine.
 cluster: shop
 hosts:
-  alpha: {address: 10.0.0.4:7420, key: zhit1jh42dunvxt0ttzdwx4ldktmpfdcd4g8g0fyaeqwdec2g4ejlspcqs4d9la}
-  beta: {address: 10.0.0.5:7420, key: zhit1r6pxsfjruc7mjpngzeehew2urpf6efcl4qa9k6kkv2ru9pcr6qvq43mmg7}
+  alpha: {address: 192.0.2.4:7420, key: zhit1jh42dunvxt0ttzdwx4ldktmpfdcd4g8g0fyaeqwdec2g4ejlspcqs4d9la}
+  beta: {address: 192.0.2.5:7420, key: zhit1r6pxsfjruc7mjpngzeehew2urpf6efcl4qa9k6kkv2ru9pcr6qvq43mmg7}
 access:
   web: {key: zhit1r9kylv4cu34jepmr688xyp0ved6r3xfk89twkcswwjmtxr6s2e2qmp4zxs, pools: [render], hits: 20}
 pools:
@@ -59,11 +73,11 @@ cluster: farm
 insecure: true                       # anyone who reaches these addresses can run commands there (docs/security.md)
 hosts:
   alpha:
-    address: 10.0.0.1:7420
+    address: 192.0.2.1:7420
     direct_ports: 7430-7499
     tags: [gpu]
-  beta: 10.0.0.2:7420                # short form, if a host has only an address
-  gamma: 10.0.0.3:7420
+  beta: 192.0.2.2:7420               # short form, if a host has only an address
+  gamma: 192.0.2.3:7420
 pools:
   render:
     handler: [nice, sort]

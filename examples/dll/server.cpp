@@ -1,6 +1,6 @@
 /* Serves a function of a DLL on Windows: it sorts names as the Explorer does, with "page2" before "page10".
    x86_64-w64-mingw32-g++ -std=c++17 -static server.cpp -lws2_32 -o server.exe
-   server.exe tcp://10.0.0.5:7100 */
+   server.exe tcp://192.0.2.5:7100 */
 #include "zhit.hpp"
 
 #include <algorithm>

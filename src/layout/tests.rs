@@ -74,6 +74,7 @@ fn the_examples_are_read() {
     };
     assert!(matches!(&sql.source, ServerSource::Connected(ServerAddress::Path(_))));
     assert_eq!(sql.framing, SocketFraming::Raw);
+    assert_eq!(read("demo").hosts.len(), 3);
     let farm = read("farm");
     assert_eq!(farm.hosts.len(), 3);
     assert_eq!(farm.hosts["alpha"].direct_ports, Some(7430..=7499));

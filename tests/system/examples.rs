@@ -306,7 +306,7 @@ const CASES: &[Case] = &[
 ];
 
 /// For each pool in examples.yaml: the client's requests as bash words, and text that the replies must contain.
-const POOLS: [(&str, &str, &str); 10] = [
+const POOLS: [(&str, &str, &str); 11] = [
     ("desk/render", "$'10\\n9\\n'", "9\n10\n"),
     ("desk/count", "'one two one'", "2\n"),
     ("desk/sessions", "a b", "a 1\nb 2\n"),
@@ -318,6 +318,7 @@ const POOLS: [(&str, &str, &str); 10] = [
     ("desk/pages", "20 22", "42, says thread "),
     ("desk/pdf", "20 22", "42, says thread "),
     ("desk/echo", "hello", "hello\n"),
+    ("demo/default", "$'b\\na\\n'", "a\nb\n"),
     ("shop/render", "$'b\\na\\n'", "a\nb\n"),
     ("farm/render", "$'b\\na\\n'", "a\nb\n"),
     ("attic/default", "hello", "hello\n"),

@@ -57,7 +57,7 @@ pub fn addresses(names: &[&str]) -> Vec<String> {
 pub fn example_layouts() -> String {
     static NETWORK: LazyLock<String> = LazyLock::new(|| format!(" {}.", reserve_network()));
     let text = fs::read_to_string(paths::repository().join("examples.yaml")).expect("cannot read examples.yaml");
-    let text = text.replace(" 127.0.0.", &NETWORK).replace(" 10.0.0.", &NETWORK);
+    let text = text.replace(" 127.0.0.", &NETWORK).replace(" 192.0.2.", &NETWORK);
     let remote = remote_hosts(&text);
     assert!(remote.is_empty(), "examples.yaml would dial other machines: {remote:?}");
     text
