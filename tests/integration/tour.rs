@@ -6,7 +6,7 @@ use std::fs;
 use rustix::process::Signal;
 use support::host::{Host, Start};
 
-const PICTURE: &str = include_str!("../../docs/session.svg");
+const PICTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/session.svg");
 
 fn tour(host: &Host) -> Start {
     let start = host.run_program(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/tour"), &[]);
@@ -72,14 +72,16 @@ fn the_picture_in_the_readme_shows_what_its_session_prints() {
     let arguments = [env!("CARGO_BIN_EXE_zhit"), picture.to_str().unwrap()];
     host.run_program(script, &arguments).run().code(0);
     let recorded = fs::read_to_string(picture).unwrap();
+    let shown = fs::read_to_string(PICTURE).unwrap();
     for text in [
         "apple",
+        "2 of 2 workers agree",
+        "killed",
         ": cleared",
-        "expected 3 = 2 ok + ",
-        "1 hung",
-        "3 workers, 3 slots: 2 idle",
+        "gamma/w1",
+        "expected 4 = 4 ok",
     ] {
-        assert!(PICTURE.contains(text) && recorded.contains(text), "{text}: {recorded}");
+        assert!(shown.contains(text) && recorded.contains(text), "{text}: {recorded}");
     }
-    assert_eq!(recorded.lines().count(), PICTURE.lines().count(), "{recorded}");
+    assert_eq!(recorded.lines().count(), shown.lines().count(), "{recorded}");
 }

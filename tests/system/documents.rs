@@ -15,7 +15,6 @@ use support::host::{Ended, Host};
 use crate::needs::{OLDEST_PYTHON, PLAIN_PYTHON};
 use crate::{name_of, named, test};
 
-const README: &str = include_str!("../../README.md");
 const PYTHON_LIBRARY: &str = include_str!("../../libraries/python/README.md");
 const DEPLOY: &str = include_str!("../../docs/deploy.md");
 const SHELL: &str = include_str!("../../docs/shell.md");
@@ -78,7 +77,8 @@ impl Script {
 
 pub(crate) fn trials() -> Vec<Test> {
     let mut documents = manual();
-    documents.push(("readme".to_owned(), README));
+    let readme = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/README.md")).expect("the README");
+    documents.push(("readme".to_owned(), &*readme.leak()));
     documents.push(("python_library".to_owned(), PYTHON_LIBRARY));
     documents.push(("recipes".to_owned(), RECIPES));
     let scripts = documents.into_iter().flat_map(|(name, text)| scripts(&name, text));

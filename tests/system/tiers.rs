@@ -65,6 +65,7 @@ fn the_tiers_divide_all_tests_between_them() {
     assert_eq!(default.len() + wide.len() + release.len(), list(&[]).len());
     for (tier, name) in [
         (&default, "manual::readme::in_the_shell"),
+        (&default, "manual::readme::in_a_cluster"),
         (&wide, "wide::python::storms"),
         (&release, "release::python::storms"),
         (&wide, "wide::libraries::dotnet::basics"),

@@ -1,4 +1,4 @@
-"""Each server in the README, docs/start.md and docs/c.md answers the .NET code that follows it."""
+"""Each server in docs/start.md and docs/c.md answers the .NET code that follows it. The README quotes from the first."""
 # needs: bash cc c++ dotnet
 
 import re
@@ -7,7 +7,17 @@ import shutil
 import fixtures
 from support import LIBRARIES, ROOT, Site, equal, eventually
 
-EXAMPLES = [("README.md", "dice", "cpp"), ("docs/start.md", "dice", "cpp"), ("docs/c.md", "counter", "c"), ("docs/c.md", "notes", "cpp")]
+EXAMPLES = [("docs/start.md", "dice", "cpp"), ("docs/c.md", "counter", "c"), ("docs/c.md", "notes", "cpp")]
+
+
+def code(document: str, language: str) -> str:
+    """Returns the document's first block in this language, without indentation."""
+    block = (ROOT / document).read_text().split(f"```{language}\n")[1].partition("```")[0]
+    return re.sub(r"(?m)^ +", "", block)
+
+
+for language in "cpp", "csharp":
+    assert code("README.md", language) in code("docs/start.md", language), f"the README's {language} differs from docs/start.md"
 
 for document, name, language in EXAMPLES:
     text = (ROOT / document).read_text()

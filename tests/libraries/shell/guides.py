@@ -23,7 +23,7 @@ def check_session(site: Site, serve: str, session: str) -> None:
         equal(site.run("bash", "-euc", command), output)
 
 
-for document, name in ("README.md", "dice"), ("docs/start.md", "dice"), ("docs/c.md", "notes"):
+for document, name in ("docs/start.md", "dice"), ("docs/c.md", "notes"):
     with Site() as site:
         compiles, _, serves = block(document, "sh", after="```cpp").partition("\n")
         # example/manual.py compiles the same files, so the two tests share one build.
