@@ -1,7 +1,7 @@
 //! Runs a simulator with many seeds. If a seed fails, replays it and prints its events.
 //!
-//! `ZHIT_SIM_SEEDS=100000 cargo test --test simulation NAME` runs more seeds. `ZHIT_SIM_SEED=7` runs one seed and
-//! prints its events.
+//! `ZHIT_SIM_SEEDS=100000 cargo test --test simulation NAME` runs more seeds, and `ZHIT_SIM_FIRST_SEED=500` skips those
+//! below 500. `ZHIT_SIM_SEED=7` runs one seed and prints its events.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -112,7 +112,8 @@ impl Simulator {
             return self.replay(seed);
         }
         let seeds = number_from("ZHIT_SIM_SEEDS").unwrap_or(usual);
-        let (next, failed) = (AtomicU64::new(0), AtomicU64::new(u64::MAX));
+        let first = number_from("ZHIT_SIM_FIRST_SEED").unwrap_or(0);
+        let (next, failed) = (AtomicU64::new(first), AtomicU64::new(u64::MAX));
         let all = Mutex::new(Tally::new());
         let work = || {
             while failed.load(Ordering::Relaxed) == u64::MAX {
@@ -137,7 +138,7 @@ impl Simulator {
             panic!("seed {failed} failed, but not when it was repeated: the simulator is not deterministic");
         }
         println!(
-            "{seeds} seeds: {:#?}",
+            "seeds {first}..{seeds}: {:#?}",
             all.into_inner().expect("another thread has panicked")
         );
     }
