@@ -263,7 +263,8 @@ impl Host {
                     let host = index_of(&host).expect("there is no host of this name");
                     let clock = context.clock;
                     clock.trace(|| format!("{}: {} {notice:?}", self.name(), NAMES[host]));
-                    context.checker.check_notice(clock.now, (self.place, host), &notice);
+                    let between = (self.place, host);
+                    context.checker.check_notice(clock.now, context.net, between, &notice);
                 }
                 // The worker's process ended before its REGISTER arrived.
                 Action::Watch(member, _) if self.ended_workers.iter().any(|one| one.member == member) => {

@@ -171,7 +171,8 @@ impl Network {
         self.cuts.clear();
     }
 
-    fn is_cut(&self, a: usize, b: usize) -> bool {
+    /// Whether the network between two hosts is cut in either direction.
+    pub(crate) fn is_cut(&self, a: usize, b: usize) -> bool {
         self.cuts.contains_key(&(a, b)) || self.cuts.contains_key(&(b, a))
     }
 

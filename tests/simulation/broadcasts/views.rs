@@ -10,7 +10,7 @@ use zhit_core::protocol::{Message, Moment, Term};
 
 use super::checker::Checker;
 use super::host::Host;
-use super::network::peer;
+use super::network::{Network, peer};
 use super::world::{INTERVAL, NAMES, STEP, index_of};
 
 /// The connection number of the client with which the checker asks brokers for hints.
@@ -76,8 +76,10 @@ impl Checker {
     }
 
     /// Checks what a broker reports about another host. It must never accept an older term after a newer one.
-    pub(crate) fn check_notice(&mut self, now: Moment, between: (usize, usize), notice: &Notice) {
-        let reverse = self.views.get(&(between.1, between.0)).is_some_and(|view| view.is_up);
+    pub(crate) fn check_notice(&mut self, now: Moment, net: &Network, between: (usize, usize), notice: &Notice) {
+        // A late message from a broken connection can make a host look up although the network is cut.
+        let looks_up = self.views.get(&(between.1, between.0)).is_some_and(|view| view.is_up);
+        let is_heard = looks_up && !net.is_cut(between.0, between.1);
         let view = self.views.get_mut(&between).expect("there is no such host");
         let what = format!("{}: {} {notice:?}", NAMES[between.0], NAMES[between.1]);
         match notice {
@@ -94,7 +96,7 @@ impl Checker {
                 );
                 (view.is_up, view.idle) = (false, 0);
             }
-            Notice::CannotConnect => assert!(!reverse, "{what}, but that host hears this one"),
+            Notice::CannotConnect => assert!(!is_heard, "{what}, but that host hears this one"),
             Notice::OtherLayout
             | Notice::OtherCluster { .. }
             | Notice::Refuses(_)
