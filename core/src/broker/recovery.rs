@@ -117,6 +117,11 @@ impl Recovery {
         self.unconfirmed.contains_key(&hit) || self.may_miss_workers(now)
     }
 
+    /// The unregistered slot that this Hit may belong to.
+    pub(super) fn slot_of(&self, hit: HitKey) -> Option<SlotKey> {
+        self.unconfirmed.get(&hit).map(|unconfirmed| unconfirmed.slot)
+    }
+
     /// Like [`may_be_served`](Self::may_be_served), but takes the Hit's public id.
     pub(super) fn may_be_named(&self, now: Moment, id: HitId) -> bool {
         self.unconfirmed.range(id.keys()).next().is_some() || self.may_miss_workers(now)

@@ -1092,6 +1092,28 @@ fn a_late_report_of_the_first_slot_does_not_hide_what_the_next_one_ran() {
     }
 }
 
+/// Rules O3 and L19: the client had started over on a second slot before the earlier broker died.
+#[test]
+fn a_new_broker_does_not_end_a_hit_because_its_first_worker_has_died() {
+    let first = WorkerState {
+        member: Member::new(WorkerId(2), Incarnation(1)),
+        ..worker_state(false, Some(last_hit(key(1), None)))
+    };
+    let restarted = LastHit {
+        attach: Attach(2),
+        ..last_hit(key(1), None)
+    };
+    let second = worker_state(true, Some(restarted.clone()));
+    let mut bench = successor(&[lease_record(1, 1, 0)], &[first, second]);
+    bench.route("client", Command::KeepAlive, 2);
+    assert_eq!(bench.sent(), [] as [&str; 0], "the second slot has not registered yet");
+    bench.receive("control", Message::Register(register(0, None)));
+    bench.register_with("slot", restarted);
+    bench.sent();
+    bench.route("client", Command::KeepAlive, 2);
+    assert_eq!(bench.sent(), ["KEEPALIVE to slot"]);
+}
+
 /// The connection of a client ends with its process.
 #[test]
 fn a_client_that_died_in_the_queue_does_not_keep_its_slot() {
