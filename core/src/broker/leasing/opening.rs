@@ -145,7 +145,11 @@ impl Leasing {
             // Rule N2: the client has given up this lease, but the messages that said so may have been lost.
             lease.set_successor(PendingOpen::new(shared.now, from, &open));
             shared.abandon(lease.slot(), hit, earlier, String::new());
-            return shared.send(from, placement);
+            shared.send(from, placement);
+            // The client now waits for its old slot, which may be frozen. If it came for a slot that ROOM promised,
+            // that slot must go to another client (rule Q1).
+            self.wants.on_client(&open.pool);
+            return self.serve_queue(shared, &open.pool);
         }
         // If the slot may have served the Hit, the Hit must not restart.
         open.resume |= lease.was_served();

@@ -231,6 +231,20 @@ fn each_idle_slot_is_promised_once_and_the_hosts_take_turns() {
     assert_eq!(bench.turns(), ["room 2 for gamma"], "no client has come");
 }
 
+/// Rules N2 and Q1.
+#[test]
+fn a_slot_is_promised_again_if_its_client_must_wait_for_an_earlier_lease() {
+    let mut bench = Bench::new();
+    bench.register("slot", 1, None);
+    bench.open("client", open(1, 1));
+    bench.register("idle", 2, None);
+    bench.want("beta", true);
+    assert_eq!(bench.turns(), ["lease 1", "room 1 for beta"]);
+    let attach = Attach(2);
+    bench.open("client", Open { attach, ..open(1, 2) });
+    assert_eq!(bench.turns(), ["queued", "room 1 for beta"]);
+}
+
 #[test]
 fn a_host_whose_clients_lag_gets_turns_in_the_queue_of_a_full_one() {
     let mut bench = Bench::new();
