@@ -37,9 +37,10 @@ fn ask_pool(host: &Host, cluster: &str, pool: &str, requests: &[&str]) -> String
 /// These guards keep the tests of examples.yaml and of the manual from dialling other machines.
 #[test]
 fn addresses_outside_the_loopback_network_are_detected() {
-    let layouts = "{cluster: a, insecure: true, hosts: {here: '127.3.0.1:7420', there: '192.0.2.1:7420'}}\n---\n\
-        {cluster: b, insecure: true, hosts: {named: 'db.example.com:7420', six: '[2001:db8::1]:7420'}}";
-    assert_eq!(remote_hosts(layouts), ["there", "named", "six"]);
+    let layouts = "{cluster: a, insecure: true, hosts: {here: '127.3.0.1:7420'}}\n---\n\
+        {cluster: b, insecure: true, hosts: {four: '192.0.2.1:7420', six: '[2001:db8::1]:7420'}}\n---\n\
+        {cluster: c, insecure: true, hosts: {named: 'db.example.com:7420'}}";
+    assert_eq!(remote_hosts(layouts), ["four", "six", "named"]);
     let script = "zhit 0.12.0 listens on 127.0.0.1:7420 and dials tcp://192.0.2.5:7100";
     assert_eq!(remote_addresses(script), [Ipv4Addr::new(192, 0, 2, 5)]);
 }
