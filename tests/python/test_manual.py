@@ -8,7 +8,7 @@ import sys
 import fixtures
 import pytest
 import zhit
-from support import ROOT, eventually
+from support import ROOT, Site, eventually
 
 pytestmark = pytest.mark.modes("program", "python39")
 
@@ -33,9 +33,9 @@ def run_examples(site, page):
     site.run("sh", "-c", '"$0" -m doctest -o ELLIPSIS examples.txt >&2', sys.executable)
 
 
-def serve(site, *command):
+def serve(site, *command, flags=()):
     socket = site.folder / "example.sock"
-    site.start("zhit", "serve", "--listen", socket, "--", *command, log="serve")
+    site.start("zhit", "serve", "--listen", socket, *flags, "--", *command, log="serve")
     eventually("the socket exists", socket.exists)
     return str(socket)
 
@@ -76,3 +76,22 @@ def test_the_format_of_calls(site):
             for request, shown in zip(messages[::2], messages[1::2]):
                 reply = hit.ask(request.encode()).decode()
                 assert re.fullmatch(".*".join(map(re.escape, shown.split("…"))), reply), reply
+
+
+UPLOADS = """
+import shutil, tempfile, zhit
+from flask import Flask, abort, request, send_file
+
+app = Flask(__name__)
+{view}
+for length in "3", "4":  # Like gunicorn, this passes on a body that is too short.
+    reply = app.test_client().put("/text", data=b"tea", environ_overrides={{"CONTENT_LENGTH": length, "wsgi.input_terminated": True}})
+    print(reply.status_code, reply.data == b"tea")
+"""
+
+
+@pytest.mark.modes("program")
+def test_the_view_that_saves_an_upload(site: Site) -> None:
+    (view,) = (text for _, text in blocks("libraries/README.md") if text.startswith("@app."))
+    site.write("app.py", UPLOADS.format(view=view.replace("pdf.sock", serve(site, "cat", flags=["--per-request"]))))
+    assert site.run(sys.executable, "app.py").splitlines() == ["200 True", "400 False"]
