@@ -35,7 +35,7 @@ VALUES = {
     "address": "page.sock",
     "in_process": True,
 }
-LEFT_OUT = {"`address`": ["in_process"], "`in_process`": [], "[without the program]": ["in_process", "address", "certificate", "ca"]}
+LEFT_OUT = {"`address`": ["in_process"], "`in_process`": [], "[without the executable]": ["in_process", "address", "certificate", "ca"]}
 
 # Only a pool without the program takes the unit "milliseconds".
 UNITS = [unit for unit in serve_flags._UNITS if not unit.startswith("millisecond")]
