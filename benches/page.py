@@ -1,28 +1,37 @@
-"""The text of docs/benchmarks.md. Each sentence either comes from the figures, or holds whatever they are."""
+"""The text of docs/benchmarks.md. Each sentence either comes from the figures, or holds whatever they are.
+
+A table has one baseline, and its ratios go through a `Tally`, which feeds the summary.
+"""
 
 from __future__ import annotations
 
-import re
-import textwrap
-from collections.abc import Callable, Iterable, Iterator, Mapping
+import math
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from statistics import median
+from typing import Any, NamedTuple
 
+import summary
 from c_server import measure as c
 from forwarded import measure as forwarded
 from full import measure as full
 from jobs import measure as jobs
+from markup import duration, link, listing, megabytes, paragraph, table
 from pool import CALLS, PROCESSES, THREADS, recovery
 from pool import measure as pool
 from programs import measure as programs
 from programs import peers
-from ratios import CONFIDENCE, LEAST_ROUNDS, NARROW, Figure, Ratio
+from ratios import CONFIDENCE, LEAST_ROUNDS, NARROW, UNCLEAR, Ratio
 from real import measure as real
-from rounds import FAULTS, MEDIUM_BYTES, MOST_ROUNDS, ROW_SECONDS, SMALL_BYTES, TIMEOUT_SECONDS, Figures, Sizes
+from records import Record
+from rounds import FAULTS, MEDIUM_BYTES, MOST_ROUNDS, OTHER_ROWS, README_ROWS, SMALL_BYTES, TIMEOUT_SECONDS, Figures, Sizes
 from roundtrip import measure as roundtrip
 from rpc import chart
 from rpc import measure as rpc
 from shell import measure as shell
 from starts import measure as starts
 from starts import program
+from summary import Tally
 
 NAMES = {
     c.THREADS: f"zhit `{c.THREADS}`",
@@ -34,399 +43,363 @@ NAMES = {
     "lock": "a lock",
 }
 
-
-def duration(seconds: float) -> str:
-    value, unit = (seconds, "s") if seconds >= 1 else (seconds * 1e3, "ms") if seconds >= 1e-3 else (seconds * 1e6, "µs")
-    return f"{value:.{1 if value < 10 else 0}f} {unit}"
+Writer = Callable[[Any, Sizes, Tally], Iterable[str]]  # Turns the results of a section into paragraphs and tables.
 
 
-def megabytes(size: float) -> str:
-    return f"{size / 1e6:.0f} MB"
+class Part(NamedTuple):
+    heading: str
+    write: Writer
+    record: Record
 
 
-def paragraph(words: str, indent: str = "") -> str:
-    return textwrap.fill(words, 140, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
+def per_second(rate: float) -> str:
+    return f"{rate:,.0f}"
 
 
-def row(cells: list[str]) -> str:
-    return f"| {' | '.join(cells)} |"
+def cells(figures: Mapping[str, float], subjects: Iterable[str], show: Callable[[float], str] = duration) -> list[str]:
+    return [show(figures[subject]) if subject in figures else "–" for subject in subjects]
 
 
-def table(head: Iterable[str], lines: Iterable[list[str]]) -> str:
-    titles = ["", *head]
-    return "\n".join([row(titles), "|---" * len(titles) + "|", *map(row, lines)])
+def times_table(tally: Tally, rows: Mapping[str, Figures], baseline: str, *others: str, ours: str = "zhit") -> str:
+    def line(name: str, times: Figures) -> list[str]:
+        return [name, *cells(times, ("zhit", baseline, *others)), tally.times(name, baseline, times["zhit"], times[baseline])]
+
+    return table([ours, baseline, *others, f"zhit / {baseline}"], (line(name, times) for name, times in rows.items()))
 
 
-def ratio(ours: Figure, theirs: Figure) -> str:
-    return str(Ratio.of(ours, theirs))
+def rates_table(tally: Tally, rows: Mapping[str, Figures], baseline: str, *others: str, ours: str = "zhit") -> str:
+    def line(name: str, rates: Figures) -> list[str]:
+        ratio = tally.rates(name, baseline, rates["zhit"], rates[baseline])
+        return [name, *cells(rates, ("zhit", baseline, *others), per_second), ratio]
+
+    return table([ours, baseline, *others, "time ratio"], (line(name, rates) for name, rates in rows.items()))
 
 
-def rates(ours: Figure, theirs: Figure) -> list[str]:
-    return [f"{ours:,.0f}", f"{theirs:,.0f}", ratio(ours, theirs)]
+def c_section(results: c.Results, sizes: Sizes, tally: Tally) -> Iterator[str]:
+    def line(name: str, times: Figures) -> list[str]:
+        return [name, *cells(times, c.SUBJECTS), tally.times(name, c.HAPROXY, times[c.PROCESSES], times[c.HAPROXY])]
 
-
-def rivals(figures: Figures) -> Figures:
-    """Returns the figures of the peers that call another process."""
-    return {peer: value for peer, value in figures.items() if peer not in ("zhit", "lock")}
-
-
-def c_section(results: c.Results, sizes: Sizes) -> Iterator[str]:
-    def line(title: str, figures: Mapping[str, float], show: Callable[[float], str], last: str = "–") -> list[str]:
-        return [title, *(show(figures[subject]) if subject in figures else "–" for subject in c.SUBJECTS), last]
-
-    yield paragraph(
-        f"Both the client and the server use `zhit.h`. A web request connects, makes {c.CALLS} calls and disconnects. Each side has its "
-        "own core unless the row says otherwise, while zhit and HAProxy may use both. A call uses an open connection, but a large body "
-        f"opens its own. HAProxy runs in `mode tcp`. The ratio compares `{c.PROCESSES}` with HAProxy; lower is better."
-    )
-    lines = [line(name, figures, duration, ratio(figures[c.PROCESSES], figures[c.HAPROXY])) for name, figures in results.times.items()]
-    lines += [line("memory, idle", results.idle, megabytes), line("memory, peak with large bodies", results.peak, megabytes)]
-    for fault, recoveries in results.recoveries.items():
-        lines.append(line(f"recovery from a {fault}", {name: one.seconds for name, one in recoveries.items()}, duration))
-        lost = {name: one.lost for name, one in recoveries.items()}
-        lines.append(line(f"other Hits lost in a {fault}", lost, lambda count: f"{count} of {c.SLOTS - 1}"))
-    yield table([*(NAMES.get(subject, subject) for subject in c.SUBJECTS), "ratio"], lines)
-    yield paragraph(
-        "The memory rows add up the resident memory of zhit's or HAProxy's processes, not counting your server. "
-        f"With `--slots {sizes.many_slots}`, zhit uses "
-        f"{megabytes(results.idle_with_many_slots)}."
-    )
-    yield paragraph(
-        "Recovery is measured with all other slots occupied. While one process hangs, a web request on another process takes "
-        f"{ratio(results.beside_hang['beside'], results.beside_hang['without'])} times as long as usual."
-    )
-
-
-def python_section(results: pool.Results, sizes: Sizes) -> Iterator[str]:
-    def speed(peer: str) -> list[str]:
-        times = (duration(results.speed[name][peer]) for name in ("call", "web request", "reply", "large"))
-        return [NAMES.get(peer, peer), *times, f"{results.speed['pdfium'][peer]:.0f}"]
+    def recovered(one: c.Recovery) -> str:
+        return f"{duration(one.seconds)}, {one.lost or 'none'} lost"
 
     yield paragraph(
-        f"A web request creates an object, makes {CALLS} calls and closes it. Each pool has {PROCESSES} processes. pebble and "
-        "ProcessPoolExecutor run the whole web request as one job, and a single call as a job without an object. *Pinned pebble* gives "
-        "the same guarantee as zhit: a web request reserves a process, keeps its object there, and sends each step as a job. "
-        "`multiprocessing.managers` and Pyro5 use one process with a lock, and RPyC forks for each web request. *A lock* means that the "
-        "class runs inside the web server. Pyro5 uses its `marshal` serializer. The times are for one calling thread."
+        f"The client and the server use `zhit.h`, and HAProxy runs in `mode tcp`. A web request connects, makes {c.CALLS} calls and "
+        "disconnects. A call uses an open connection, but a large body opens its own. Each side has its own core unless the row says "
+        "otherwise, while zhit and HAProxy may use both."
     )
-    columns = {
-        "call": "call",
-        "web request": "web request",
-        "reply": f"reply of {MEDIUM_BYTES // 1000} KB",
-        "large": "large body",
-        "pdfium": "PDF requests a second",
+    head = [*(NAMES.get(subject, subject) for subject in c.SUBJECTS), f"`--processes` / {c.HAPROXY}"]
+    yield table(head, (line(name, times) for name, times in results.times.items()))
+    yield paragraph(
+        "zhit hands the connection to the server, so a call takes the same path as on a plain socket, and noise can put either ahead. "
+        "One core can beat two, because no message has to wake an idle core."
+    )
+    beside = Ratio.of(results.beside_hang["beside"], results.beside_hang["without"])
+    yield paragraph(
+        f"Not counting the server, zhit uses {megabytes(results.idle[c.PROCESSES])} when idle and "
+        f"{megabytes(results.peak[c.PROCESSES])} at its peak, while HAProxy peaks at {megabytes(results.peak[c.HAPROXY])}. With "
+        f"`--slots {sizes.many_slots}`, zhit uses {megabytes(results.idle_with_many_slots)}."
+    )
+    yield f"The next table shows the recovery time, and how many of {c.SLOTS - 1} other Hits are lost:"
+    subjects = c.THREADS, c.PROCESSES
+    yield table(FAULTS, ([f"`{one}`", *(recovered(results.recoveries[fault][one]) for fault in FAULTS)] for one in subjects))
+    yield paragraph(
+        "While one process hangs, a web request on another "
+        + (f"shows {UNCLEAR}." if beside.text == UNCLEAR else f"takes {beside.text} times as long as usual.")
+    )
+
+
+def rpc_section(results: rpc.Results, sizes: Sizes, tally: Tally) -> Iterator[str]:
+    def ratios(peer: str, name: str) -> Iterator[str]:
+        for language, rows in results.items():
+            yield tally.times(f"{name}, from {language}", peer, rows[name]["zhit"], rows[name][peer])
+
+    names = list(results[rpc.PYTHON])
+    clients = [(language, subject) for language, subjects in rpc.CLIENTS.items() for subject in subjects]
+    yield paragraph(
+        f"zhit, ZeroC Ice and gRPC serve the same C++ class on {rpc.SLOTS} threads, and each web request [reserves one of "
+        "them](../benches/rpc/cpp/slots.hpp). All three [reuse their threads](c.md#reuse-threads), which is not zhit's default. A call "
+        f"passes three small arguments, and a web request creates an object, makes {rpc.CALLS} calls and closes it. The records travel "
+        "only to the caller, while the doubles go both ways."
+    )
+    yield paragraph(
+        "zhit and Python's gRPC client use Unix sockets, whereas Ice and Java's gRPC client use loopback TCP. Debian has no .NET "
+        "packages for Ice or gRPC, so zhit's .NET client is compared with their Java clients."
+    )
+    yield f"![{chart.TITLE}]({chart.FILE})"
+    yield table(
+        (f"{subject}, {language}" for language, subject in clients),
+        ([name, *(duration(results[language][name][subject]) for language, subject in clients)] for name in names),
+    )
+    for peer in rpc.PEERS:
+        yield table(results, ([name, *ratios(peer, name)] for name in names), corner=f"zhit / {peer}")
+    yield paragraph(
+        "With Ice and gRPC, all web requests share one connection. The gRPC server is synchronous. Ice has no streams, so it sends "
+        "overlapping 1 MB calls. The allocator runs with its default settings."
+    )
+
+
+def python_section(results: pool.Results, sizes: Sizes, tally: Tally) -> Iterator[str]:
+    def line(peer: str) -> list[str]:
+        times = (duration(speed[name][peer]) for name in columns)
+        return [NAMES.get(peer, peer), *times, per_second(speed["pdfium"][peer]), megabytes(max(results.memory[peer].values()))]
+
+    speed = results.speed
+    yield paragraph(
+        f"One thread calls a pool of {PROCESSES} processes. A web request creates an object, makes {CALLS} calls and closes it. *Pinned "
+        "pebble* gives the same guarantee as zhit: it reserves a process, keeps the object there, and sends each step as a job. pebble "
+        "and ProcessPoolExecutor run the whole web request as one job. `multiprocessing.managers` and Pyro5 (with `marshal`) use one "
+        "process, and RPyC forks for each web request. With *a lock*, the class runs inside the web server."
+    )
+    columns = {"call": "call", "web request": "web request", "reply": f"reply of {MEDIUM_BYTES // 1000} KB", "large": "large body"}
+    ratios = [tally.times(title, pool.PINNED, speed[name]["zhit"], speed[name][pool.PINNED]) for name, title in columns.items()]
+    ratios.append(tally.rates("PDFs", pool.PINNED, speed["pdfium"]["zhit"], speed["pdfium"][pool.PINNED]))
+    yield table([*columns.values(), "PDFs per second", "memory"], [*map(line, pool.PEERS), [f"time, zhit / {pool.PINNED}", *ratios, "–"]])
+    yield paragraph(
+        f"For the PDFs, {THREADS} threads open one-page files with pypdfium2 and render each {CALLS} times. Memory is the most that a "
+        "large body adds to any one process, including the caller."
+    )
+    yield "In the next table, pebble needs only one job. The last three rows fetch a precomputed result."
+    rows = {
+        "web request": speed["web request"],
+        f"{sizes.rows:,} small dicts": results.fetches["rows"],
+        f"DataFrame of {sizes.frame_rows:,} rows": results.fetches["frame"],
+        f"{megabytes(sizes.large_bytes)} in a dict": results.fetches["dict"],
     }
-    ratios = [f"zhit / {pool.PINNED}", *(ratio(results.speed[name]["zhit"], results.speed[name][pool.PINNED]) for name in columns)]
-    yield table(columns.values(), [*map(speed, pool.PEERS), ratios])
-    yield paragraph(
-        f"In the last column, where higher is better, {THREADS} threads open one-page PDF files with pypdfium2 and render each "
-        f"file {CALLS} times."
-    )
-    kinds = {
-        "rows": f"{sizes.rows:,} rows",
-        "frame": f"DataFrame of {sizes.frame_rows:,} rows",
-        "dict": f"{megabytes(sizes.large_bytes)} in a dict",
-    }
-    lines = [[NAMES.get(peer, peer), *(duration(results.fetches[kind][peer]) for kind in kinds)] for peer in pool.PAIR]
-    lines.append([" / ".join(pool.PAIR), *(ratio(*(results.fetches[kind][peer] for peer in pool.PAIR)) for kind in kinds)])
-    yield table(kinds.values(), lines)
-    yield paragraph(
-        "Here, each web request fetches one precomputed result: a list of dicts with four keys, a DataFrame with four columns, or one "
-        "large dict."
-    )
-    peaks = ([NAMES.get(peer, peer), megabytes(max(results.memory[peer].values()))] for peer in pool.PEERS)
-    yield table(["memory for a large body"], peaks)
-    yield paragraph("The table shows the largest increase in any one process's peak memory. That includes the caller and its argument.")
+    yield times_table(tally, rows, "pebble", ours=NAMES["zhit"])
 
 
-def recovery_section(results: recovery.Results, sizes: Sizes) -> Iterator[str]:
+def recovery_section(results: recovery.Results, sizes: Sizes, tally: Tally) -> Iterator[str]:
     def line(peer: str) -> list[str]:
         outcomes = (results[fault].get(peer, "–") for fault in FAULTS)
         return [NAMES.get(peer, peer), *(outcome if isinstance(outcome, str) else duration(outcome) for outcome in outcomes)]
 
     yield paragraph(
-        "The peers and the class are the same as [above](#a-class-in-python), but each pool has a single process, so only a replacement "
-        "can answer. As soon as the faulty call has failed, the caller sends a new request, and checks that the reply comes from a new "
-        f"process. Lower is better. If a pool does not recover within {sizes.fault_seconds} s, the cell says what happens instead."
+        "Each pool has a single process, so only a replacement can answer. If a pool does not recover within "
+        f"{sizes.fault_seconds} s, the cell says what happens instead."
     )
-    yield table((f"recovery from a {fault}" for fault in FAULTS), map(line, recovery.PEERS))
+    yield table(FAULTS, map(line, recovery.PEERS))
     yield paragraph(
-        "By default, zhit starts a new interpreter, which has to import zhit and pypdfium2. With [`preload`](preload.md) it forks a "
-        "process that has already imported them, as pebble and RPyC do. RPyC forks for every request anyway, and never stops the hung "
-        "process; its caller waits for a second deadline while closing the connection."
+        "By default, zhit starts a new interpreter, which has to import pypdfium2. With [`preload`](preload.md) it forks, as pebble and "
+        "RPyC do. RPyC never stops the hung process, and its caller waits for a second deadline."
     )
 
 
-def real_section(rows: dict[real.Load, Figures]) -> Iterator[str]:
-    def line(load: real.Load, times: Figures) -> list[str]:
-        ours = (cell for peer in real.OURS for cell in (duration(times[peer]), ratio(times[peer], times[real.STANDARD])))
-        return [str(load), *(duration(times[subject]) for subject in others), *ours]
+def real_section(rows: dict[real.Load, Figures], sizes: Sizes, tally: Tally) -> Iterator[str]:
+    def line(load: real.Load, times: Figures) -> Iterator[str]:
+        yield from (str(load), *cells(times, others))
+        for peer in real.OURS:
+            yield duration(times[peer])
+            yield tally.times(f"{NAMES[peer]}, {load}", real.STANDARD, times[peer], times[real.STANDARD])
 
-    others = real.DIRECT, real.STANDARD, "pebble"
+    others = real.DIRECT, real.STANDARD
     yield paragraph(
-        "[Each request](../benches/real) builds a workbook, tree, image, figure or DataFrame, and makes one or two calls on it. "
-        "`zhit.Pool` keeps the object in its instance between the calls, while the other pools run the whole request as one job. "
-        "Every result is checked against a direct call. The small matplotlib figure has no axes."
+        f"[Each request](../benches/real) builds an object and makes one or two calls on it. {THREADS} threads share {PROCESSES} warm "
+        f"processes, while *the work alone* runs on one thread. The baseline is {real.STANDARD}. `zhit.Pool` keeps the object between "
+        "the calls, whereas the others run the request as one job. It also collects "
+        "[reference cycles](python-reference.md#reference-cycles) afterwards, and `gc.freeze()` in `setup` lets it skip the imported "
+        "libraries."
     )
+    head = [*others, *(title for peer in real.OURS for title in (NAMES[peer], "ratio"))]
+    yield table(head, (list(line(load, times)) for load, times in rows.items()))
+
+
+def full_section(results: tuple[full.InC, full.InPython], sizes: Sizes, tally: Tally) -> Iterator[str]:
+    def overhead(subject: str) -> tuple[str, str]:
+        turns = [one[subject] for load, one in in_c.items() if not load.milliseconds]
+        return duration(median(turn.cpu_seconds for turn in turns)), f"{median(turn.switches for turn in turns):.1f}"
+
+    in_c, in_python = results
     yield paragraph(
-        "By default, `zhit.Pool` runs a full garbage collection to free an instance with "
-        "[reference cycles](python-reference.md#reference-cycles). The column with `gc.freeze()` serves the same class, but calls that "
-        "function in `setup`, so the collection skips the imported libraries. zhit searches only part of a large instance for cycles, "
-        "so most large requests cause no such collection."
+        f"The pool has {PROCESSES} processes with one slot each, and every call uses the stated CPU time. These are web requests per "
+        "second in C, against HAProxy with one thread and `maxconn 1`:"
     )
+    yield rates_table(tally, {str(load): {name: one.rate for name, one in turns.items()} for load, turns in in_c.items()}, c.HAPROXY)
+    (our_time, our_switches), (their_time, their_switches) = overhead("zhit"), overhead(c.HAPROXY)
     yield paragraph(
-        f"The requests come from {THREADS} threads and run on {PROCESSES} warm processes. The table shows wall time divided by the "
-        f"number of requests, so lower is better, and the ratios compare zhit with {real.STANDARD}. *The work alone* runs on one "
-        f"thread without a pool, so a pool can beat it. These rows stop adding rounds after at most {real.ROW_SECONDS} s."
+        f"An empty web request typically costs zhit {our_time} of CPU time and {our_switches} context switches, against HAProxy's "
+        f"{their_time} and {their_switches}."
     )
-    yield table(
-        [*others, *(title for peer in real.OURS for title in (NAMES[peer], "ratio"))], (line(load, times) for load, times in rows.items())
-    )
+    yield f"In Python, against {pool.PINNED}:"
+    yield rates_table(tally, {str(load): rates for load, rates in in_python.items()}, pool.PINNED, "pebble", ours=NAMES["zhit"])
 
 
-def full_section(in_c: full.InC, in_python: full.InPython) -> Iterator[str]:
-    def costs(turn: full.Turn) -> list[str]:
-        return [duration(turn.cpu_seconds), f"{turn.switches:.1f}"]
+def jobs_section(rows: dict[jobs.Batch, Figures], sizes: Sizes, tally: Tally) -> Iterator[str]:
+    def line(batch: jobs.Batch, rates: Figures) -> Iterator[str]:
+        yield from (str(batch), *cells(rates, others, per_second))
+        for ours in jobs.OURS:
+            yield per_second(rates[ours])
+            yield tally.rates(f"{NAMES[ours]}, {batch}", jobs.BASELINE, rates[ours], rates[jobs.BASELINE])
 
+    others = jobs.BASELINE, "pebble"
     yield paragraph(
-        f"Throughput is in web requests per second, so higher is better. The pool has {PROCESSES} processes with one slot each, and every "
-        "call uses the stated amount of CPU time. No program is pinned to a core."
+        f"One thread submits jobs to {PROCESSES} processes, and each job uses the stated CPU time. The table shows jobs per second, with "
+        f"{jobs.BASELINE} as the baseline. `zhit.Pool` creates a new instance for every job."
     )
-    yield "In C, against HAProxy with one thread, a queue and `maxconn 1`:"
-    yield table(("zhit", "HAProxy", "ratio"), ([str(load), *rates(one["zhit"].rate, one[c.HAPROXY].rate)] for load, one in in_c.items()))
-    yield "The overhead per web request, not counting the client and the server:"
-    yield table(
-        ("zhit, CPU time", "context switches", "HAProxy, CPU time", "context switches"),
-        ([str(load), *costs(one["zhit"]), *costs(one[c.HAPROXY])] for load, one in in_c.items() if not load.milliseconds),
-    )
-    yield "In Python:"
-    yield table(
-        (NAMES["zhit"], pool.PINNED, "ratio", "pebble", "ratio"),
-        ([str(load), *rates(one["zhit"], one[pool.PINNED]), *rates(one["zhit"], one["pebble"])[1:]] for load, one in in_python.items()),
-    )
+    head = [*others, *(title for ours in jobs.OURS for title in (NAMES[ours], "time ratio"))]
+    yield table(head, (list(line(batch, rates)) for batch, rates in rows.items()))
 
 
-def jobs_section(rows: dict[jobs.Batch, Figures]) -> Iterator[str]:
+def starts_section(results: tuple[dict[starts.Row, Figures], Figures, starts.Preloaded], sizes: Sizes, tally: Tally) -> Iterator[str]:
+    rows, in_c, (job, crash, memory) = results
     yield paragraph(
-        f"One thread submits items to {PROCESSES} processes, and each item uses the stated amount of CPU time. The table shows items "
-        "per second, so higher is better. `zhit.Pool` creates a new instance for every item. The row with `result()` waits for each "
-        "job before it submits the next."
+        f"A new program runs empty jobs on {program.PROCESSES} processes, with no broker running yet. *First result* is timed from the "
+        "pool's constructor. zhit and spawn start new interpreters, whereas pebble forks the caller. spawn and forkserver use "
+        "`ProcessPoolExecutor`, or `multiprocessing.Pool` where each job needs a new process."
     )
-    yield table(
-        (title for ours, theirs in jobs.PAIRS for title in (NAMES[ours], theirs, "ratio")),
-        ([str(batch), *(cell for ours, theirs in jobs.PAIRS for cell in rates(one[ours], one[theirs]))] for batch, one in rows.items()),
-    )
-
-
-def starts_section(rows: dict[starts.Row, Figures], in_c: Figures, sizes: Sizes) -> Iterator[str]:
-    def line(row: starts.Row, times: Figures) -> list[str]:
-        cells = (duration(times[peer]) if peer in times else "–" for peer in starts.PEERS)
-        return [row.title, *cells, f"{ratio(times['zhit'], times[row.rival])} of {row.rival}"]
-
+    others = (peer for peer in starts.PEERS if peer not in ("zhit", starts.BASELINE))
+    yield times_table(tally, {row.title: times for row, times in rows.items()}, starts.BASELINE, *others, ours=NAMES["zhit.Executor"])
     yield paragraph(
-        f"Each measurement starts a new program, which runs empty jobs on {program.PROCESSES} processes, on a host with no broker "
-        "running. *First result* is timed from the pool's constructor, and *a whole program* from Python's start to its exit. Lower "
-        "is better. pebble starts its processes by forking the caller."
-    )
-    yield table([NAMES["zhit.Executor"], *starts.PEERS[1:], "ratio"], (line(row, times) for row, times in rows.items()))
-    yield paragraph(
-        "The rows with a new process for each job show wall time per job, with no modules preloaded. loky is missing because it "
-        "cannot replace its processes. spawn and forkserver use `multiprocessing.Pool` in these rows, and `ProcessPoolExecutor` in "
-        "the others."
-    )
-    yield "Web requests per second for a C server that does no work, with `--max-hits 1`:"
-    yield table(
-        (f"beside {sizes.sleepers:,} sleeping processes", "without them", "ratio"),
-        [[f"zhit `--processes {PROCESSES}`", *rates(in_c[starts.BESIDE], in_c[starts.ALONE])]],
-    )
-
-
-def preload_section(results: starts.Preloaded, sizes: Sizes) -> Iterator[str]:
-    job, crash, memory = results
-    yield paragraph(
-        "The next table measures [`preload`](preload.md): each job renders a PDF in a new process. All pools preload numpy and "
-        "pypdfium2, but only zhit also runs the job in a sandbox. The other two use `multiprocessing.Pool`."
-    )
-    yield table(
-        ("zhit", "forkserver", "fork", "zhit / forkserver", "zhit / fork"),
-        [
-            [
-                "jobs a second",
-                *(f"{1 / job[peer]:.0f}" for peer in starts.FORKING),
-                *(ratio(job[peer], job["zhit"]) for peer in starts.FORKING[1:]),
-            ]
-        ],
-    )
-    subjects = "zhit", starts.WITHOUT
-    yield table(
-        ("with `preload`", "without it"),
-        [
-            ["extra time for the first request after a crash, if it needs pandas", *(duration(crash[subject]) for subject in subjects)],
-            [
-                f"the memory of eight servers with an array of {megabytes(sizes.model_bytes)}",
-                *(megabytes(memory[subject]) if subject in memory else "–" for subject in subjects),
-            ],
-        ],
+        f"With a new process for each web request (`--max-hits 1`), a C server handles {per_second(in_c[starts.ALONE])} per second, or "
+        f"{per_second(in_c[starts.BESIDE])} beside {sizes.sleepers:,} sleeping processes."
     )
     yield paragraph(
-        "The extra time is relative to a request to a warm server, in a pool with one process. The memory is the proportional set size "
-        "of the servers and their template, and does not include zhit's own processes."
+        "A *PDF job* renders a file in a new process. All pools [preload](preload.md) numpy and pypdfium2, but only zhit "
+        "also uses a sandbox."
+    )
+    baseline = "preloaded forkserver"  # The summary must not confuse it with the forkserver above.
+    preloading = {**job, baseline: job["forkserver"]}
+    yield times_table(tally, {"PDF job": preloading}, baseline, "fork")
+    delays, memories = cells(crash, ("zhit", starts.WITHOUT)), cells(memory, ("zhit", starts.WITHOUT), megabytes)
+    yield paragraph(
+        f"After a crash, the first request that needs pandas takes an extra {delays[0]} with `preload`, and {delays[1]} without. Eight "
+        f"servers with a {megabytes(sizes.model_bytes)} array use {memories[0]} (PSS) with it, and {memories[1]} without."
     )
 
 
-def programs_section(results: programs.Results, sizes: Sizes) -> Iterator[str]:
+def programs_section(results: programs.Results, sizes: Sizes, tally: Tally) -> Iterator[str]:
     def line(subject: str, title: str) -> list[str]:
         seconds, pipe = results.seconds[subject], results.seconds[programs.PIPE]
-        if subject == programs.PIPE:
+        if subject in (programs.PIPE, *programs.SLOW):
             return [title, duration(seconds), "–"]
-        if subject in programs.SLOW:
-            return [title, duration(seconds), f"{seconds / pipe:.0f}"]
-        return [title, duration(seconds), ratio(seconds, pipe)]
-
-    def state(hits: int, now: programs.Snapshot) -> list[str]:
-        ours = [str(now.zhit_processes), megabytes(now.zhit_bytes), str(now.zhit_files)]
-        return [f"after {hits:,} Hits", *ours, str(len(now.programs)), megabytes(now.program_bytes)]
+        if subject in (programs.CLIENT, programs.SERVE):
+            return [title, duration(seconds), tally.times(title, programs.PIPE, seconds, pipe)]
+        return [title, duration(seconds), Ratio.of(seconds, pipe).text]
 
     titles = {
-        programs.PROCESS: "a process per call, without zhit",
-        programs.FRESH: "`zhit client`, without `--reuse`",
-        programs.CLIENT: "`zhit client`, with `--reuse`",
-        programs.SERVE: "`zhit serve --reuse`, called from Python",
         programs.PIPE: "a direct pipe from Python",
+        programs.SERVE: "`zhit serve --reuse` from Python",
+        programs.CLIENT: "`zhit client` with `--reuse`",
         peers.PYEXIFTOOL: peers.PYEXIFTOOL,
-        peers.VENDORED: f"{peers.VENDORED}, which uses batch-cluster",
+        peers.VENDORED: peers.VENDORED,
+        programs.FRESH: "`zhit client` without `--reuse`, measured once",
+        programs.PROCESS: "a process per call, measured once",
     }
     yield paragraph(
         f"One caller reads the tags of a small JPEG file {sizes.exiftool_calls} times with `exiftool -j`. With zhit, each call is a "
-        "separate Hit, without a sandbox. The table shows the total CPU time of all processes, including the start-up of the caller, "
-        "zhit and exiftool; lower is better. All rows run the same exiftool. The first three call it from a shell loop, and the first "
-        "two are measured only once."
+        "separate Hit, without a sandbox. The CPU time covers all processes, including their start-up."
     )
-    yield table(("CPU time", "ratio to the direct pipe"), (line(*entry) for entry in titles.items() if entry[0] in results.seconds))
-    first, last = (results.snapshots[pick(results.snapshots)] for pick in (min, max))
+    yield table(("CPU time", "ratio to the pipe"), (line(*entry) for entry in titles.items() if entry[0] in results.seconds))
+    (early, first), (late, last) = (pick(results.snapshots.items()) for pick in (min, max))
     yield paragraph(
-        f"In a longer run, {programs.SLOTS} Python callers share `zhit serve --reuse --slots {programs.SLOTS}`, without `--max-hits`. "
-        f"Memory is the sum of the resident sizes. Of the exiftool processes in the first row, {len(first.programs & last.programs)} "
-        "were still running at the end."
-    )
-    yield table(
-        ("zhit's processes", "their memory", "their open files", "exiftool's processes", "their memory"),
-        (state(hits, now) for hits, now in results.snapshots.items()),
+        f"Between Hit {early:,} and Hit {late:,} from {programs.SLOTS} callers, zhit goes from {megabytes(first.zhit_bytes)} and "
+        f"{first.zhit_files} open files to {megabytes(last.zhit_bytes)} and {last.zhit_files}, and exiftool from "
+        f"{megabytes(first.program_bytes)} to {megabytes(last.program_bytes)}."
     )
 
 
-def times_table(subjects: tuple[str, ...], rows: dict[str, Figures]) -> str:
-    """The ratio compares zhit with the first subject."""
+def shell_section(rows: dict[str, Figures], sizes: Sizes, tally: Tally) -> Iterator[str]:
+    def beside(baseline: str, *others: str) -> str:
+        return times_table(tally, {title: times for title, times in rows.items() if baseline in times}, baseline, *others)
 
-    def line(name: str, times: Figures) -> list[str]:
-        return [name, *(duration(times[one]) if one in times else "–" for one in subjects), ratio(times["zhit"], times[subjects[0]])]
+    yield paragraph(
+        "Each figure is the time of one whole command, with the servers already running. For calls and bodies, they start `cat` each time. gearman and "
+        "the encrypted row use loopback TCP, and everything else uses Unix sockets."
+    )
+    yield beside(shell.GEARMAN)
+    yield beside(shell.SOCAT, shell.RELAYED)
+    yield paragraph(
+        "Plain socat hands its socket to `cat`, whereas the relay copies the bytes, as zhit does. socat's client has a "
+        f"{shell.SOCAT_BUFFER_BYTES // 1024} KiB buffer. For encryption, zhit goes through the broker, and socat uses mutual TLS."
+    )
+    yield beside(shell.PDSH)
+    yield "Both run `echo` in local shells, so pdsh's time includes neither SSH nor a network."
 
-    return table([*subjects, f"zhit / {subjects[0]}"], (line(name, times) for name, times in rows.items()))
 
-
-def roundtrip_section(rows: dict[str, Figures]) -> Iterator[str]:
+def roundtrip_section(rows: dict[str, Figures], sizes: Sizes, tally: Tally) -> Iterator[str]:
     yield paragraph("`zhit ping --hops` calls the builtin `echo`. The peers are minimal C programs; NATS uses loopback TCP.")
-    yield times_table(roundtrip.SUBJECTS, rows)
+    yield times_table(tally, rows, roundtrip.BASELINE, "NATS")
 
 
-def forwarded_section(rows: dict[str, Figures]) -> Iterator[str]:
+def forwarded_section(rows: dict[str, Figures], sizes: Sizes, tally: Tally) -> Iterator[str]:
     yield paragraph(
-        "In the first three rows, zhit forwards the traffic with `--framing raw --connect`. The Redis rows show wall time per `GET` from "
-        f"`redis-benchmark` with {forwarded.CLIENTS} clients; *Redis connection* opens a new connection for each. In the last two rows, "
-        "`zhit serve` listens on the port and runs the C server itself, whereas HAProxy forwards to that server. With TLS, both sides "
-        "verify certificates. Lower is better."
+        "In the first three rows, zhit forwards the traffic with `--framing raw --connect`. `redis-benchmark` sends `GET` from "
+        f"{forwarded.CLIENTS} clients. *Redis connection* opens a new connection for each request, and zhit reserves a slot for each "
+        "connection. In the last two rows, `zhit serve` runs the C server itself, whereas HAProxy forwards to it. TLS is mutual."
     )
-    yield times_table(forwarded.SUBJECTS, rows)
-    yield "Each new connection reserves a slot, so keep connections open."
+    yield times_table(tally, rows, c.HAPROXY)
 
 
-def shell_section(rows: dict[str, Figures]) -> Iterator[str]:
-    def line(title: str, times: Figures) -> list[str]:
-        cells = (duration(times[subject]) if subject in times else "–" for subject in subjects)
-        return [title, *cells, ratio(times["zhit"], times[shell.peer_of(times)])]
+def time_limits(limits: Mapping[str, Mapping[str, float]]) -> str:
+    """States the limits that the rows really had. `limits` has them for each heading and group of rows."""
 
-    subjects = ["zhit", *shell.PEERS]
+    def of(group: str) -> str:
+        found = {heading: groups[group] for heading, groups in limits.items() if group in groups}
+        usual = Counter(found.values()).most_common(1)[0][0]
+        exceptions = [
+            f"{show(seconds)} in {listing([link(heading) for heading in found if found[heading] == seconds])}"
+            for seconds in sorted(set(found.values()) - {usual})
+        ]
+        return f"{show(usual)} for {group}" + (f" (but {'; '.join(exceptions)})" if exceptions else "")
+
+    def show(seconds: float) -> str:
+        return "unlimited" if math.isinf(seconds) else f"{seconds:g} s"
+
+    values = {seconds for groups in limits.values() for seconds in groups.values()}
+    if len(values) == 1:
+        return f"The time allowed was {show(*values)}."
+    groups = {group for groups in limits.values() for group in groups}
+    in_order = sorted(groups, key=lambda group: (group == OTHER_ROWS, group != README_ROWS, group))
+    return f"The time allowed was {listing([of(group) for group in in_order])}."
+
+
+def method(parts: Sequence[Part], conditions: Sequence[str]) -> Iterator[str]:
+    yield paragraph(f"Measured by `benches/run.py` on {'; '.join(conditions)}.")
     yield paragraph(
-        "Each figure is the wall time of one command, from its start to its exit, with the servers already running. In the first four "
-        "rows, the server starts `cat` for each request, and `zhit client` is compared with `gearman` or `socat`. The ratio divides "
-        "zhit's time by that of the first other tool in the row; lower is better. Plain socat hands its socket to `cat`, whereas *socat "
-        "with a relay* copies the bytes between the socket and `cat`, as zhit does."
+        f"The programs take turns for {LEAST_ROUNDS} to {MOST_ROUNDS} rounds, and the tables show the medians. A row gets no further rounds "
+        f"once its margins are within {100 * NARROW:.0f}% or its time is up. "
+        + time_limits({part.heading: part.record.limits for part in parts})
+        + " Memory is measured once."
     )
-    yield table([*subjects, "ratio"], (line(title, times) for title, times in rows.items()))
     yield paragraph(
-        "gearman uses loopback TCP, as does the encrypted row, where zhit goes through the broker with its own keys and socat uses TLS "
-        f"with certificates on both sides. Everything else uses Unix sockets. socat's client has a {shell.SOCAT_BUFFER_BYTES // 1024} KiB "
-        "buffer. In the last row, `zhit broadcast` runs `echo` in a shell on each worker of one host. pdsh starts the same shells itself "
-        "with its `exec` module, so its time includes neither SSH nor a network."
+        "A *ratio* is zhit's time divided by the baseline's, so below 1, zhit is faster. Its margin, in parentheses, covers the noise "
+        f"within one run at about {100 * CONFIDENCE:.0f}% confidence. If the margin includes 1, the cell says *{UNCLEAR}*, which can also "
+        "mean that noise hid a real one. Ratios compare figures from the same round, so they can differ from the ratio of the medians."
     )
-
-
-def rpc_section(results: rpc.Results) -> Iterator[str]:
-    def cells(times: Figures) -> Iterator[str]:
-        yield duration(times["zhit"])
-        for peer in rpc.PEERS:
-            yield from (duration(times[peer]), ratio(times["zhit"], times[peer]))
-
     yield paragraph(
-        f"zhit, ZeroC Ice and gRPC serve the same C++ class on {rpc.SLOTS} threads, and each web request [reserves one of "
-        "them](../benches/rpc/cpp/slots.hpp). All three servers keep their threads between web requests; zhit's server does so because it "
-        "[sets `setup`](c.md#reuse-threads), which is not the default. A call passes three small arguments. A web request creates an "
-        f"object, makes {rpc.CALLS} calls and closes it. The row with {rpc.PAGES} at a time shows wall time per web request. The records "
-        "travel only to the caller, while the doubles go both ways. Lower is better."
-    )
-    yield f"![{chart.TITLE}]({chart.FILE})"
-    yield f"From {rpc.PYTHON}:"
-    head = ["zhit", *(title for peer in rpc.PEERS for title in (peer, "ratio"))]
-    yield table(head, ([name, *cells(times)] for name, times in results[rpc.PYTHON].items()))
-    yield paragraph(
-        "zhit and Python's gRPC client use Unix sockets, and the others use loopback TCP. With Ice and gRPC, all web requests share one "
-        "connection. The gRPC server is synchronous. Ice has no streams, so it sends overlapping 1 MB calls instead. Debian has no .NET "
-        "packages for Ice or gRPC. The allocator runs with its default settings, so glibc may release the memory for the doubles after "
-        "every call; raising `MALLOC_TRIM_THRESHOLD_` and `MALLOC_MMAP_THRESHOLD_` prevents that."
+        f"Each *web request* is simulated and uses one [Hit](start.md#terms). A *call* echoes {SMALL_BYTES} bytes, and a *large body* "
+        f"echoes {megabytes(parts[0].record.sizes.large_bytes)}. With several requests at once, a time is the wall time per request. "
+        f"*Recovery* lasts from a call that crashes or hangs until a replacement has served a new request, with a {TIMEOUT_SECONDS} s "
+        "deadline and core files disabled."
     )
 
 
-def sections_of(text: str) -> dict[str, str]:
-    """Returns the text below each heading of a page."""
-    return {heading: body.strip() for heading, body in re.findall(r"^## (.*)\n((?:(?!## ).*\n)*)", text, re.MULTILINE)}
+def circumstances(record: Record, usual: Sequence[str]) -> Iterator[str]:
+    """Says how the measurement of a section differed from the method."""
+    if differences := [condition for condition in record.conditions if condition not in usual]:
+        yield paragraph(f"This section was measured separately: {'; '.join(differences)}. Its peers were {listing(record.peers)}.")
+    if record.was_busy:
+        yield "**The machine was busy, so the times are inflated and noisy.**"
 
 
-class Page:
-    """The sections of an existing page. A run replaces some of them, and keeps the others."""
-
-    def __init__(self, text: str, headings: list[str], sizes: Sizes) -> None:
-        self.headings, self.large = headings, megabytes(sizes.large_bytes)
-        self.bodies = sections_of(text)
-        found = re.search(r"^Measured on (.*?)\.\n\n", text.partition("\n## ")[0] + "\n", re.MULTILINE | re.DOTALL)
-        # The date, zhit's version and the machine. A section repeats only those that were different for it.
-        self.conditions = found[1].replace("\n", " ").split("; ") if found else []
-
-    def replace(self, heading: str, blocks: Iterable[str]) -> None:
-        self.bodies[heading] = "\n\n".join(blocks)
-
-    def blocks(self) -> Iterator[str]:
-        yield "<!-- benches/run.py writes this page. Edit benches/page.py instead. -->\n# Benchmarks"
-        yield paragraph(
-            "All figures come from `benches/run.py PROGRAM`. The programs take turns over several rounds. Times and rates are the medians "
-            "of these rounds, while memory is measured once."
-        )
-        yield paragraph(f"Measured on {'; '.join(self.conditions)}.")
-        yield paragraph(
-            f"Ratios compare measurements from the same round. Each row runs for {LEAST_ROUNDS} to {MOST_ROUNDS} rounds, and stops "
-            f"once its ratios are within ± {100 * NARROW:.0f} % or {ROW_SECONDS} s have passed. The margin after a ratio covers the "
-            f"noise within one run, at slightly less than {100 * CONFIDENCE:.0f} % confidence."
-        )
-        yield paragraph(
-            f"Each *web request* is simulated and uses one [Hit](start.md#terms). A *call* echoes {SMALL_BYTES} bytes, and a *large body* "
-            f"echoes {self.large}. *Recovery* is the time from a call that crashes or hangs until a replacement has served a new request, "
-            f"with a {TIMEOUT_SECONDS} s deadline and core files disabled."
-        )
-        yield from (f"## {heading}\n\n{self.bodies[heading]}" for heading in self.headings if heading in self.bodies)
-        yield "## Why zhit is slower for short calls"
-        yield paragraph(
-            "Every web request passes through two of zhit's threads and opens two connections, and every call is a round trip. HAProxy "
-            "needs only one thread, and a process pool receives the whole web request in a single message."
-        )
-
-    def text(self) -> str:
-        return "\n\n".join(self.blocks()) + "\n"
+def text(parts: Sequence[Part]) -> str:
+    conditions = Counter(part.record.conditions for part in parts).most_common(1)[0][0]
+    comparisons: list[summary.Comparison] = []
+    sections: list[str] = []
+    for heading, write, record in parts:
+        sections += [f"## {heading}", *circumstances(record, conditions), *write(record.results, record.sizes, Tally(heading, comparisons))]
+    versions = {peer for part in parts if part.record.conditions == conditions for peer in part.record.peers}
+    overhead = (
+        "zhit's overhead matters most for short Hits. Each one passes through two of zhit's threads and opens two connections, and each "
+        "call is a round trip. HAProxy needs only one thread, and a process pool receives a whole web request in one message."
+    )
+    blocks = [
+        "<!-- benches/run.py writes this page. Edit benches/page.py instead. -->\n# Benchmarks",
+        *summary.blocks(comparisons),
+        paragraph(overhead),
+        "## Method",
+        *method(parts, conditions),
+        *sections,
+        "## Versions",
+        paragraph(f"{listing(sorted(versions, key=str.lower))}."),
+    ]
+    return "\n\n".join(blocks) + "\n"

@@ -11,6 +11,7 @@ from statistics import NormalDist, median
 CONFIDENCE = 0.95
 LEAST_ROUNDS = 6  # With fewer, no interval reaches this confidence.
 NARROW = 0.05  # Two ratios with this spread that differ by a tenth do not overlap.
+FASTER, UNCLEAR, SLOWER = VERDICTS = ("faster", "no clear difference", "slower")
 
 
 class Figure(float):
@@ -44,9 +45,25 @@ class Ratio:
         return cls(value, exp(means[outside]), exp(means[-1 - outside]))
 
     @property
+    def has_margin(self) -> bool:
+        return self.high < inf
+
+    @property
+    def verdict(self) -> str:
+        """Judges a ratio of times. The ends are rounded as in `text`, so a margin that is printed never includes 1."""
+        return FASTER if round(self.high, 2) < 1 else SLOWER if round(self.low, 2) > 1 else UNCLEAR
+
+    @property
+    def text(self) -> str:
+        """The form for readers. It gives both ends of the margin, because a wide one is far from symmetric."""
+        if not self.has_margin:
+            return f"{self.value:.2f} (no margin)"
+        return UNCLEAR if self.verdict == UNCLEAR else f"{self.value:.2f} ({self.low:.2f}–{self.high:.2f})"
+
+    @property
     def spread(self) -> float:
         """The larger distance to an end of the interval, as a share of the value."""
         return max(self.high / self.value - 1, 1 - self.low / self.value)
 
     def __str__(self) -> str:
-        return f"{self.value:.2f}" + (f" ± {100 * self.spread:.0f} %" if self.high < inf else "")
+        return f"{self.value:.2f}" + (f" ± {100 * self.spread:.0f} %" if self.has_margin else "")

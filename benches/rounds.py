@@ -6,7 +6,7 @@ import os
 import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from statistics import mean
 from typing import TypeVar
@@ -18,6 +18,7 @@ SMALL_BYTES = 64
 MEDIUM_BYTES = 500_000  # An image, or a document.
 MOST_ROUNDS = 30
 ROW_SECONDS = 30  # After this time, a row gets no further rounds.
+OTHER_ROWS, README_ROWS = "other rows", "the README's rows"  # Groups of rows that share a time limit.
 TIMEOUT_SECONDS = 1  # The deadline of a call that hangs.
 PATIENCE_SECONDS = 60
 FAULTS = ("crash", "hang")
@@ -104,13 +105,22 @@ class Plan:
     scale: float  # The factor for the length of a turn.
     sizes: Sizes = Sizes()
     row_seconds: float = ROW_SECONDS
+    group: str = OTHER_ROWS  # The page uses this name for the rows that have this limit.
+    limits: dict[str, float] = field(default_factory=dict)  # Records the limit that each group really had. Copies of a plan share it.
+
+    def for_row(self, is_in_readme: bool) -> Plan:
+        """The README's rows run at full length, even if the others are shortened. A single round stays as it is."""
+        if not is_in_readme or self.rounds == 1:
+            return self
+        return replace(self, scale=max(self.scale, 1), row_seconds=max(self.row_seconds, ROW_SECONDS), group=README_ROWS)
 
     def in_turns(
         self, title: str, subjects: Iterable[S], turn: Callable[[S], T], is_settled: Callable[[dict[S, list[T]]], bool] = lambda _: True
     ) -> dict[S, list[T]]:
         """Returns the result of each round for each subject. Every second round has the reverse order."""
         results: dict[S, list[T]] = {subject: [] for subject in subjects}
-        print(f"measuring {title}", file=sys.stderr)
+        print(f"measuring {title}" + (" at full length" if self.group == README_ROWS else ""), file=sys.stderr)
+        self.limits[self.group] = self.row_seconds
         end = time.monotonic() + self.row_seconds
         for number in range(self.rounds):
             if number >= LEAST_ROUNDS and number % 2 == 0 and (time.monotonic() > end or is_settled(results)):

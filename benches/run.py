@@ -1,21 +1,26 @@
 #!/usr/bin/env python3
 """Measures zhit beside its peers, writes docs/benchmarks.md, docs/rpc.svg and the README's table, and compares the figures with the aims.
 
-Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take 20 to 35 minutes, and need two cores
-without other work. If you name sections, the others keep their figures, dates and versions.
+Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take up to an hour, and need two cores
+without other work. `--row-seconds 3 --turn-scale 0.4` roughly halves that, at the price of wider margins. Neither option shortens the
+README's rows, and the section real keeps its full turns. If you name sections, the others keep their figures, dates and versions.
+
+The figures of every round are saved in benches/results.json; commit it with the page. After a change to the wording, --render rewrites
+the page, the chart and the README's table from that file.
 
 The sections python, recovery, real, full, jobs and starts install pool/requirements.txt into ~/.cache/zhit/benches-python. The section rpc
 keeps its builds in ~/.cache/zhit/benches-rpc, and needs the SDK of .NET. All but python, recovery, real and jobs need some of the Debian
 packages in benches/packages.txt. .ci/install installs these packages and the SDK. The section programs installs two peers from PyPI and npm
 into ~/.cache/zhit/benches-programs, and omits a peer that it cannot install.
 
---smoke only tests that the sections work. It also accepts a debug build and a busy machine, and writes the page only if you pass --page.
+--smoke only tests that the sections work. It also accepts a debug build and a busy machine, and keeps the page only if you pass --page.
 """
 
 from __future__ import annotations
 
 import argparse
 import compileall
+import dataclasses
 import os
 import platform
 import re
@@ -24,19 +29,23 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import page
 import readme
+import records
 from c_server.measure import cores
 from pool.measure import Exited
+from records import Record
 from rounds import CACHE, MOST_ROUNDS, ROW_SECONDS, TINY, Plan
+from rpc import chart
 from sections import SECTIONS, Section, version
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGE, README = ROOT / "docs/benchmarks.md", ROOT / "README.md"
+PAGE, README, RESULTS = ROOT / "docs/benchmarks.md", ROOT / "README.md", ROOT / "benches/results.json"
 QUICK_SCALE, SMOKE_SCALE = 0.25, 0.02
 IDLE_SECONDS = 1  # How long to watch the machine before a section.
 LEAST_IDLE_SHARE = 0.8  # With less idle time, the page says that the machine was busy.
@@ -68,30 +77,22 @@ def release(program: str) -> str:
     return number
 
 
-def conditions_of(plan: Plan) -> list[str]:
+def conditions_of(plan: Plan) -> tuple[str, ...]:
     """Returns the date and the method, zhit's version, and the machine."""
     commit = git("rev-parse", "--short", "HEAD") or "unknown commit"
-    if git("status", "--porcelain", "--untracked-files=no", "--", ".", ":!*.md", ":!*.svg"):
+    if git("status", "--porcelain", "--untracked-files=no", "--", ".", ":!*.md", ":!*.svg", f":!{RESULTS.relative_to(ROOT)}"):
         commit += " with changes"
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
     rounds = "" if plan.rounds > 1 else ", **a single short round, whose figures are not reliable**"
-    if plan.row_seconds != ROW_SECONDS:
-        rounds += f", with `--row-seconds {plan.row_seconds}`"
+    options = [f"--row-seconds {plan.row_seconds}"] if plan.row_seconds != ROW_SECONDS else []
+    options += [f"--turn-scale {plan.scale}"] if plan.scale != 1 else []
+    if options and plan.rounds > 1:
+        rounds = f", with `{' '.join(options)}`"
     machine = (
         f"{model[1] if model else platform.machine()}, {len(cores())} cores, {memory:.0f} GiB, Linux {platform.release().split('-')[0]}"
     )
-    return [f"{time.strftime('%Y-%m-%d', time.gmtime())}{rounds}", f"zhit {release(plan.program)} ({commit})", machine]
-
-
-def describe(differences: list[str], peers: list[str], was_busy: bool) -> str:
-    """Returns the first paragraph of a section."""
-    text = f"Versions: {', '.join(peers)}."
-    if differences:
-        text += f" This section was measured separately: {'; '.join(differences)}."
-    if was_busy:
-        text += " **The machine was busy, so the times are inflated and noisy.**"
-    return page.paragraph(text)
+    return f"{time.strftime('%Y-%m-%d', time.gmtime())}{rounds}", f"zhit {release(plan.program)} ({commit})", machine
 
 
 def missing(zhit: str, sections: list[Section]) -> Iterator[str]:
@@ -103,36 +104,64 @@ def missing(zhit: str, sections: list[Section]) -> Iterator[str]:
             yield f"the headers of {library}"
 
 
-def current_readme() -> str:
-    return readme.with_costs(README.read_text(), PAGE.read_text())
+def results_of(file: Path) -> Path:
+    return RESULTS if file.resolve() == PAGE else file.with_suffix(".json")
 
 
-def run(plan: Plan, sections: list[Section], file: Path | None) -> None:
-    """Renders the page after each section, so that a failure keeps the earlier figures."""
-    headings = [section.heading for section in SECTIONS.values()]
-    result, start = page.Page(file.read_text() if file and file.is_file() else "", headings, plan.sizes), time.monotonic()
-    conditions = conditions_of(plan)
-    if len(sections) == len(SECTIONS) or not result.conditions:
-        result.conditions = conditions
-    differences = [condition for condition in conditions if condition not in result.conditions]
-    for section in sections:
-        was_busy = plan.sizes is not TINY and is_machine_busy()
-        section_start = time.monotonic()
+def texts(saved: dict[str, Record], file: Path) -> Iterator[tuple[Path, str]]:
+    """Yields each generated file with its text. For another page than the manual's, the README's part gets a file of its own."""
+    yield file, page.text([page.Part(section.heading, section.write, saved[name]) for name, section in SECTIONS.items() if name in saved])
+    if "rpc" in saved:
+        yield file.with_name(chart.FILE), chart.draw(saved["rpc"].results)
+    if readme.SECTIONS <= saved.keys():
+        costs = readme.costs(saved)
+        if file.resolve() == PAGE:
+            yield README, readme.with_costs(README.read_text(), costs)
+        else:
+            yield file.with_suffix(".costs.md"), f"{costs}\n"
+
+
+def stale_files() -> list[str]:
+    saved = records.load(RESULTS)
+    return [path.name for path, text in texts(saved, PAGE) if path.read_text() != text] if saved else []
+
+
+def render(file: Path) -> None:
+    if not (saved := records.load(results_of(file))):
+        sys.exit(f"cannot write {file}: {results_of(file)} has no results; measure first")
+    for path, text in texts(saved, file):
+        path.write_text(text)
+        print(f"wrote {path}")
+
+
+def measure(plan: Plan, section: Section, conditions: tuple[str, ...]) -> Record:
+    was_busy = plan.sizes is not TINY and is_machine_busy()
+    plan, start = dataclasses.replace(plan, limits={}), time.monotonic()
+    report = section.measure(plan)
+    lines = [*([] if plan.sizes is TINY else report.aims), f"finished in {time.monotonic() - start:.0f} s"]
+    if was_busy:
+        lines.append("the machine was busy, and the page says so")
+    print(*(f"{section.label}: {line}" for line in lines), sep="\n", flush=True)
+    return Record(conditions, tuple(report.peers), was_busy, plan.limits, plan.sizes, report.results)
+
+
+def run(plan: Plan, sections: dict[str, Section], file: Path) -> None:
+    """Saves the results after each section and continues after a failure, so that only the failed sections need another run."""
+    saved, conditions, failed = records.load(results_of(file)), conditions_of(plan), []
+    for name, section in sections.items():
         try:
-            report = section.measure(plan)
-        except (Exited, subprocess.SubprocessError) as error:
-            sys.exit(str(error))
-        result.replace(section.heading, [describe(differences, report.peers, was_busy), *report.blocks])
-        text = result.text()
-        if file:
-            file.write_text(text)
-            for name, picture in report.pictures.items():
-                file.with_name(name).write_text(picture)
-        lines = [f"passed in {time.monotonic() - section_start:.1f} s"] if plan.sizes is TINY else report.aims
-        print(*(f"{section.label}: {line}" for line in lines), sep="\n", flush=True)
-    if file and file.resolve() == PAGE:
-        README.write_text(current_readme())
-    print(f"wrote {file}" if file else "rendered the page", f"after {time.monotonic() - start:.0f} s")
+            saved[name] = measure(plan, section, conditions)
+        except (Exited, subprocess.SubprocessError, OSError, SystemExit) as error:
+            if isinstance(error, SystemExit) and isinstance(error.code, int):
+                raise  # SIGTERM.
+            print(f"{section.label}: {error}", file=sys.stderr)
+            failed.append(name)
+        else:
+            records.save(results_of(file), saved)
+    if len(failed) < len(sections):
+        render(file)
+    if failed:
+        sys.exit(f"cannot measure these sections: {' '.join(failed)}; see the errors above")
 
 
 def main() -> None:
@@ -140,30 +169,35 @@ def main() -> None:
     parser.add_argument("program", nargs="?", metavar="PROGRAM", help="a release build of zhit, such as target/release/zhit")
     parser.add_argument("names", nargs="*", metavar="SECTION", help=f"measure and rewrite only these: {', '.join(SECTIONS)} [default: all]")
     parser.add_argument(
-        "--page", type=Path, metavar="FILE", help="write the page here, and its picture beside it [default: docs/benchmarks.md]"
+        "--page", type=Path, metavar="FILE", help="write the page here, and the other files beside it [default: docs/benchmarks.md]"
     )
     parser.add_argument(
         "--row-seconds", type=int, default=ROW_SECONDS, metavar="N", help="stop adding rounds to a row after N s [default: %(default)s]"
     )
+    parser.add_argument("--turn-scale", type=float, default=1, metavar="F", help="multiply the length of each turn by F [default: 1]")
     length = parser.add_mutually_exclusive_group()
     length.add_argument("--quick", action="store_true", help="one short round, for rough figures")
     length.add_argument("--smoke", action="store_true", help="run each section once with tiny sizes, and fail if one fails")
-    length.add_argument("--readme", action="store_true", help="measure nothing, and write the README's table from docs/benchmarks.md")
+    length.add_argument("--render", action="store_true", help="measure nothing, and write the files from the saved results")
     options = parser.parse_intermixed_args()
-    if options.readme:
-        if options.program or options.page:
-            parser.error("--readme takes no other arguments")
-        README.write_text(current_readme())
+    if options.render:
+        if options.program:
+            parser.error("--render takes no PROGRAM")
+        render(options.page or PAGE)
         return
     if not options.program:
         parser.error("name the PROGRAM to measure")
-    if options.smoke and README.read_text() != current_readme():
-        sys.exit("the table of the README differs from docs/benchmarks.md; run benches/run.py --readme")
+    if not options.turn_scale >= SMOKE_SCALE:
+        parser.error(f"cannot measure turns this short; pass a --turn-scale of at least {SMOKE_SCALE}")
+    if options.page and not options.page.parent.is_dir():
+        parser.error(f"cannot find the folder {options.page.parent}; create it first")
+    if options.smoke and (stale := stale_files()):
+        sys.exit(f"cannot confirm the figures in {', '.join(stale)}: they differ from {RESULTS.name}; run benches/run.py --render")
     if unknown := [name for name in options.names if name not in SECTIONS]:
         parser.error(f"cannot find the section {unknown[0]}; choose from {', '.join(SECTIONS)}")
-    sections = [section for name, section in SECTIONS.items() if name in (options.names or SECTIONS)]
+    sections = {name: section for name, section in SECTIONS.items() if name in (options.names or SECTIONS)}
     os.environ["PATH"] += f":/usr/sbin:{CACHE}/dotnet/lib/dotnet"
-    if what := next(missing(options.program, sections), None):
+    if what := next(missing(options.program, list(sections.values())), None):
         parser.error(f"cannot find {what}; see --help")
     if len(cores()) < 2 and not options.smoke:
         parser.error("cannot measure with one core; use a machine with two")
@@ -174,10 +208,12 @@ def main() -> None:
         compileall.compile_dir(folder, quiet=1, force=True)
     program = os.path.abspath(shutil.which(options.program) or "")
     if options.smoke:
-        run(Plan(program, 1, SMOKE_SCALE, TINY), sections, options.page)
+        with tempfile.TemporaryDirectory(prefix="zhit") as scratch:
+            run(Plan(program, 1, SMOKE_SCALE, TINY), sections, options.page or Path(scratch, PAGE.name))
+    elif options.quick:
+        run(Plan(program, 1, QUICK_SCALE), sections, options.page or PAGE)
     else:
-        plan = Plan(program, 1, QUICK_SCALE) if options.quick else Plan(program, MOST_ROUNDS, 1, row_seconds=options.row_seconds)
-        run(plan, sections, options.page or PAGE)
+        run(Plan(program, MOST_ROUNDS, options.turn_scale, row_seconds=options.row_seconds), sections, options.page or PAGE)
 
 
 if __name__ == "__main__":

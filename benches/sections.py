@@ -1,6 +1,6 @@
 """The sections of docs/benchmarks.md: what each one needs and measures, and its aims.
 
-To add one, add an entry to `SECTIONS` and run `benches/run.py PROGRAM NAME`. A section is measured as a whole and names its own date and
+To add one, add an entry to `SECTIONS` and run `benches/run.py PROGRAM NAME`. A section is measured as a whole and has its own date and
 versions, so rows that you want to measure separately belong in a section of their own.
 """
 
@@ -10,25 +10,26 @@ import operator
 import re
 import subprocess
 import sys
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import page
 from c_server import measure as c
 from forwarded import measure as forwarded
 from full import measure as full
 from jobs import measure as jobs
+from markup import duration
 from pool import measure as pool
 from pool import recovery
 from programs import measure as programs
 from programs.peers import VENDORED
 from ratios import Ratio
-from readme import margin_note
 from real import measure as real
-from rounds import TIMEOUT_SECONDS, Plan
+from rounds import TIMEOUT_SECONDS, Figures, Plan
 from roundtrip import measure as roundtrip
-from rpc import build, chart
+from rpc import build
 from rpc import measure as rpc
 from shell import measure as shell
 from starts import measure as starts
@@ -37,9 +38,8 @@ from starts import measure as starts
 @dataclass(frozen=True)
 class Report:
     peers: list[str]  # With their versions.
-    blocks: Iterable[str]  # Paragraphs and tables.
+    results: Any  # Saved by records.py, and passed to the section's `write`.
     aims: list[str]  # Lines for the terminal.
-    pictures: dict[str, str] = field(default_factory=dict)  # The names and texts of files beside the page.
 
 
 @dataclass(frozen=True)
@@ -49,6 +49,7 @@ class Section:
     programs: tuple[str, ...]
     libraries: tuple[str, ...]  # Their names for pkg-config.
     measure: Callable[[Plan], Report]
+    write: page.Writer
 
 
 def version(*words: str | Path) -> str:
@@ -71,6 +72,11 @@ def python_peers(python: Path, *names: str, requirements: Path = pool.REQUIREMEN
     return [f"Python {version(python, '--version')}", *(f"{name} {pins[name]}" for name in names)]
 
 
+def rivals(figures: Figures) -> Figures:
+    """Returns the figures of the peers that call another process."""
+    return {peer: value for peer, value in figures.items() if peer not in ("zhit", "lock")}
+
+
 def report_c(plan: Plan) -> Report:
     results = c.measure(plan)
     times, longest = results.times, results.longest_beside_hang
@@ -86,9 +92,9 @@ def report_c(plan: Plan) -> Report:
             1,
         ),
         aim("web request beside a hang / without", Ratio.of(results.beside_hang["beside"], results.beside_hang["without"]), "at most", 1.1),
-        f"the longest web request took {page.duration(longest['beside'])} beside a hang, and {page.duration(longest['without'])} without",
+        f"the longest web request took {duration(longest['beside'])} beside a hang, and {duration(longest['without'])} without",
     ]
-    return Report([f"HAProxy {version('haproxy', '-v')}"], page.c_section(results, plan.sizes), aims)
+    return Report([f"HAProxy {version('haproxy', '-v')}"], results, aims)
 
 
 def report_python(plan: Plan) -> Report:
@@ -100,7 +106,7 @@ def report_python(plan: Plan) -> Report:
         for row, peer, relation, limit in [
             ("web request", "Pyro5", "below", 1),
             ("call", "Pyro5", "at most", 1.2),
-            ("large", min(page.rivals(speed["large"]), key=speed["large"].__getitem__), "at most", 0.5),
+            ("large", min(rivals(speed["large"]), key=speed["large"].__getitem__), "at most", 0.5),
             ("call", "managers", "at most", 1),
             ("reply", pool.PINNED, "at most", 1),
             ("pdfium", pool.PINNED, "at least", 1),
@@ -111,15 +117,14 @@ def report_python(plan: Plan) -> Report:
     peak = round(max(results.memory["zhit"].values()), -6)
     aims.append(aim("largest peak of a process / body", peak / plan.sizes.large_bytes, "at most", 2))
     peers = python_peers(python, "pandas", "Pebble", "pypdfium2", "Pyro5", "rpyc")
-    margin = margin_note("web request", speed["web request"], "zhit", pool.PINNED)
-    return Report(peers, [*page.python_section(results, plan.sizes), margin], aims)
+    return Report(peers, results, aims)
 
 
 def report_recovery(plan: Plan) -> Report:
     python = pool.install()
     results = recovery.measure(plan, python)
     peers = python_peers(python, "Pebble", "pypdfium2", "Pyro5", "rpyc")
-    return Report(peers, page.recovery_section(results, plan.sizes), [])
+    return Report(peers, results, [])
 
 
 def report_real(plan: Plan) -> Report:
@@ -132,12 +137,12 @@ def report_real(plan: Plan) -> Report:
         for ours in real.OURS
     ]
     aims += [
-        aim(f"{load}, {real.FROZEN} / pebble", Ratio.of(times[real.FROZEN], times["pebble"]), "at most", 1.4)
+        aim(f"{load}, {real.FROZEN} / {real.STANDARD}", Ratio.of(times[real.FROZEN], times[real.STANDARD]), "at most", 1.4)
         for load, times in rows.items()
         if load.library.name == "openpyxl" and load.size == load.library.small
     ]
-    peers = python_peers(python, "beautifulsoup4", "matplotlib", "openpyxl", "pandas", "Pebble", "pillow")
-    return Report(peers, page.real_section(rows), aims)
+    peers = python_peers(python, "beautifulsoup4", "matplotlib", "openpyxl", "pandas", "pillow")
+    return Report(peers, rows, aims)
 
 
 def report_full(plan: Plan) -> Report:
@@ -155,7 +160,7 @@ def report_full(plan: Plan) -> Report:
         for load, rates in in_python.items()
     ]
     peers = [f"HAProxy {version('haproxy', '-v')}", *python_peers(python, "Pebble")]
-    return Report(peers, page.full_section(in_c, in_python), aims)
+    return Report(peers, (in_c, in_python), aims)
 
 
 def report_jobs(plan: Plan) -> Report:
@@ -167,12 +172,7 @@ def report_jobs(plan: Plan) -> Report:
         for ours in jobs.OURS
         for peer in jobs.THEIRS
     ]
-    margins = [
-        margin_note(str(batch), rates, "zhit.Executor", *jobs.THEIRS)
-        for batch, rates in rows.items()
-        if batch.function == "map" and batch.milliseconds == 2
-    ]
-    return Report(python_peers(python, "Pebble"), [*page.jobs_section(rows), *margins], aims)
+    return Report(python_peers(python, "Pebble"), rows, aims)
 
 
 def report_starts(plan: Plan) -> Report:
@@ -190,8 +190,7 @@ def report_starts(plan: Plan) -> Report:
     aims.append(aim("preload, jobs a second, zhit / fork", Ratio.of(job["fork"], job["zhit"]), "at least", 0.8))
     aims.append(aim("preload, extra ms for the first request after a crash", crash["zhit"] * 1000, "below", 20))
     aims.append(aim("preload, MB of eight servers", memory["zhit"] / 1e6, "below", 800))
-    blocks = [*page.starts_section(rows, in_c, plan.sizes), *page.preload_section(preloaded, plan.sizes)]
-    return Report(python_peers(python, "loky", "Pebble"), blocks, aims)
+    return Report(python_peers(python, "loky", "Pebble"), (rows, in_c, preloaded), aims)
 
 
 def report_programs(plan: Plan) -> Report:
@@ -207,7 +206,7 @@ def report_programs(plan: Plan) -> Report:
     if VENDORED in seconds:
         aims.append(aim("zhit serve / batch-cluster", Ratio.of(serve, seconds[VENDORED]), "below", 1))
         peers.append(f"Node {version('node', '--version')}")
-    return Report(peers, page.programs_section(results, plan.sizes), aims)
+    return Report(peers, results, aims)
 
 
 def report_roundtrip(plan: Plan) -> Report:
@@ -216,14 +215,14 @@ def report_roundtrip(plan: Plan) -> Report:
     # These two rows have not taken turns, so their ratio has no spread.
     aims.append(aim("NATS / zhit's direct route", rows[roundtrip.BROKER]["NATS"] / rows[roundtrip.DIRECT]["zhit"], "at least", 2))
     peers = [f"libzmq {version('pkg-config', '--modversion', 'libzmq')}", f"NATS {version('nats-server', '--version')}"]
-    return Report(peers, page.roundtrip_section(rows), aims)
+    return Report(peers, rows, aims)
 
 
 def report_forwarded(plan: Plan) -> Report:
     rows = forwarded.measure(plan)
     aims = [aim(f"{row}, zhit / HAProxy", Ratio.of(times["zhit"], times[c.HAPROXY]), "at most", 1.3) for row, times in rows.items()]
     peers = [f"HAProxy {version('haproxy', '-v')}", f"Redis {version('redis-server', '--version')}"]
-    return Report(peers, page.forwarded_section(rows), aims)
+    return Report(peers, rows, aims)
 
 
 def report_shell(plan: Plan) -> Report:
@@ -231,9 +230,7 @@ def report_shell(plan: Plan) -> Report:
     call = rows[shell.CALL]
     aims = [aim("call through cat, zhit / gearman", Ratio.of(call["zhit"], call[shell.GEARMAN]), "at most", 1)]
     peers = [f"gearman {version('gearmand', '--version')}", f"socat {version('socat', '-V')}", f"pdsh {version('pdsh', '-V')}"]
-    shown = [title for title in rows if title in (shell.CALL, shell.FROM_FILE) or shell.PDSH in rows[title]]
-    margins = [margin_note(title, rows[title], "zhit", *(peer for peer in shell.PEERS if peer in rows[title])) for title in shown]
-    return Report(peers, [*page.shell_section(rows), *margins], aims)
+    return Report(peers, rows, aims)
 
 
 def report_rpc(plan: Plan) -> Report:
@@ -243,41 +240,48 @@ def report_rpc(plan: Plan) -> Report:
         for language, rows in results.items()
         for row, times in rows.items()
     ]
+    python, grpcio = python_peers(Path(build.PYTHON), "grpcio", requirements=build.REQUIREMENTS)
     peers = [
         f"Ice {version('slice2cpp', '--version')}",
         f"gRPC {version('pkg-config', '--modversion', 'grpc++')} for C++",
         f"gRPC {version('dpkg-query', '--show', 'libgrpc-java')} for Java",
-        *python_peers(Path(build.PYTHON), "grpcio", requirements=build.REQUIREMENTS),
+        f"{python} for Ice and gRPC",
+        grpcio,
         f"Java {version('java', '--version')}",
         f".NET {version('dotnet', '--list-runtimes')}",
     ]
-    margin = margin_note("call", results[rpc.PYTHON]["call"], "zhit", *rpc.PEERS)
-    return Report(peers, [*page.rpc_section(results), margin], aims, {chart.FILE: chart.draw(results)})
+    return Report(peers, results, aims)
 
 
 SECTIONS = {
-    "c": Section("A server in C", "C", ("cc", "haproxy", "taskset"), (), report_c),
+    "c": Section("A server in C", "C", ("cc", "haproxy", "taskset"), (), report_c, page.c_section),
     "rpc": Section(
         "Ice and gRPC",
         "RPC",
         ("c++", "dotnet", "grpc_cpp_plugin", "grpc_java_plugin", "javac", "pkg-config", "protoc", "slice2cpp", "slice2java", "slice2py"),
         ("grpc++", "protobuf"),
         report_rpc,
+        page.rpc_section,
     ),
-    "python": Section("A class in Python", "Python", (), (), report_python),
-    "recovery": Section("Recovery in Python", "Recovery", (), (), report_recovery),
-    "real": Section("Real libraries", "Libraries", (), (), report_real),
-    "full": Section("Full pools", "Full pool", ("cc", "haproxy"), (), report_full),
-    "jobs": Section("Jobs", "Jobs", (), (), report_jobs),
-    "starts": Section("New processes", "Starts", ("cat", "cc"), (), report_starts),
-    "programs": Section("Unchanged programs", "Programs", ("exiftool",), (), report_programs),
-    "shell": Section("Shell commands", "Shell", ("bash", "cat", "gearman", "gearmand", "openssl", "pdsh", "socat"), (), report_shell),
-    "roundtrip": Section("Round trips", "Round trip", ("cc", "nats-server", "pkg-config"), ("libzmq",), report_roundtrip),
+    "python": Section("A class in Python", "Python", (), (), report_python, page.python_section),
+    "recovery": Section("Recovery in Python", "Recovery", (), (), report_recovery, page.recovery_section),
+    "real": Section("Real libraries", "Libraries", (), (), report_real, page.real_section),
+    "full": Section("Full pools", "Full pool", ("cc", "haproxy"), (), report_full, page.full_section),
+    "jobs": Section("Jobs", "Jobs", (), (), report_jobs, page.jobs_section),
+    "starts": Section("New processes", "Starts", ("cat", "cc"), (), report_starts, page.starts_section),
+    "programs": Section("Unchanged programs", "Programs", ("exiftool",), (), report_programs, page.programs_section),
+    "shell": Section(
+        "Shell commands", "Shell", ("bash", "cat", "gearman", "gearmand", "openssl", "pdsh", "socat"), (), report_shell, page.shell_section
+    ),
+    "roundtrip": Section(
+        "Round trips", "Round trip", ("cc", "nats-server", "pkg-config"), ("libzmq",), report_roundtrip, page.roundtrip_section
+    ),
     "forwarded": Section(
         "Forwarded bytes",
         "Forwarded",
         ("cc", "haproxy", "openssl", "pkg-config", "redis-benchmark", "redis-server"),
         ("openssl",),
         report_forwarded,
+        page.forwarded_section,
     ),
 }

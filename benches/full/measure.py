@@ -28,8 +28,9 @@ class Load(NamedTuple):
     calls: int = 1  # Of each page; 0 measures `pool.call`.
 
     def __str__(self) -> str:
-        what = {0: "`pool.call`", 1: "1 call"}.get(self.calls, f"{self.calls} calls")
-        return f"{what} of {self.milliseconds} ms, {self.pages} at a time"
+        time = f"{self.milliseconds} ms"
+        what = {0: f"{time} `pool.call`", 1: f"{time} call"}.get(self.calls, f"{self.calls} calls of {time}")
+        return f"{what}, {self.pages} caller{'s' if self.pages > 1 else ''}"
 
 
 class Turn(NamedTuple):

@@ -12,9 +12,10 @@ from pool import measure as pool
 from rounds import Figures, Plan
 
 OURS = ("zhit", "zhit.Executor")
-THEIRS = ("pebble", "ProcessPoolExecutor")
+BASELINE = "ProcessPoolExecutor"
+THEIRS = ("pebble", BASELINE)
 PEERS = OURS + THEIRS
-PAIRS = tuple(zip(OURS, THEIRS))
+PAIRS = tuple((ours, BASELINE) for ours in OURS)
 CHUNKSIZE = 64
 
 
@@ -38,6 +39,7 @@ BATCHES = (
     Batch("submit(f).result()", 0, 1, 500),
     Batch("map", 0, CHUNKSIZE, 500 * CHUNKSIZE),
 )
+IN_README = next(batch for batch in BATCHES if batch.function == "map" and batch.milliseconds == 2)
 
 
 def measure(plan: Plan, python: Path) -> dict[Batch, Figures]:
@@ -47,6 +49,9 @@ def measure(plan: Plan, python: Path) -> dict[Batch, Figures]:
         def turn(batch: Batch, scale: float, peer: str) -> float:
             return float(everyone[peer].ask("batch", *batch._replace(jobs=math.ceil(batch.jobs * scale))))
 
+        def row(plan: Plan, batch: Batch) -> Figures:
+            return plan.medians(f"{batch} in Python", PEERS, partial(turn, batch, plan.scale), PAIRS)
+
         for peer in PEERS:
             turn(BATCHES[0], plan.scale / 4, peer)  # Warms up.
-        return {batch: plan.medians(f"{batch} in Python", PEERS, partial(turn, batch, plan.scale), PAIRS) for batch in BATCHES}
+        return {batch: row(plan.for_row(batch == IN_README), batch) for batch in BATCHES}

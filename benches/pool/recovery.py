@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Union
 
 from ratios import LEAST_ROUNDS, Figure
-from rounds import FAULTS, TIMEOUT_SECONDS, Plan
+from rounds import FAULTS, ROW_SECONDS, TIMEOUT_SECONDS, Plan
 
 from . import measure as pool
 
@@ -57,9 +57,10 @@ def measure_fault(plan: Plan, python: Path, fault: str) -> dict[str, Outcome]:
 
     recovering = [peer for peer, outcome in outcomes.items() if not isinstance(outcome, str)]
     # After a crash, pebble's time depends mostly on the pause. Only many rounds, with each pause equally often, give a useful margin.
-    runs_all_rounds = fault == "crash"
+    # A shortened run uses each pause once.
+    runs_all_rounds = fault == "crash" and plan.row_seconds >= ROW_SECONDS
     if runs_all_rounds:
-        plan = dataclasses.replace(plan, row_seconds=math.inf)
+        plan = dataclasses.replace(plan, row_seconds=math.inf, group="a crash in Python")
     for peer, times in plan.in_turns(f"a {fault} in Python", recovering, turn, is_settled=lambda _: not runs_all_rounds).items():
         failures = times.count(math.inf)
         outcomes[peer] = f"no recovery in {failures} of the rounds" if failures else Figure.of(times)

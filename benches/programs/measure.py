@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import math
 import os
 import resource
 import shlex
@@ -63,7 +64,6 @@ class Snapshot(NamedTuple):
     zhit_processes: int
     zhit_bytes: int
     zhit_files: int
-    programs: frozenset[Path]
     program_bytes: int
 
 
@@ -168,7 +168,6 @@ def snapshot(site: servers.Servers) -> Snapshot:
         zhit_processes=len(ours),
         zhit_bytes=sum(processes.memory(process, "VmRSS") for process in ours),
         zhit_files=sum(len(os.listdir(process / "fd")) for process in ours),
-        programs=programs,
         program_bytes=sum(processes.memory(process, "VmRSS") for process in programs),
     )
 
@@ -185,9 +184,10 @@ def measure(plan: Plan) -> Results:
 
         print("measuring a new exiftool for each call", file=sys.stderr)
         seconds = {subject: Figure.of([turn(subject)]) for subject in SLOW}
-        pairs = [(SERVE, rival) for rival in (PIPE, *others)]
+        pairs = [(subject, PIPE) for subject in (CLIENT, SERVE, *others)]
         seconds.update(plan.medians("an exiftool that stays alive", (CLIENT, SERVE, PIPE, *others), turn, pairs))
-        print(f"measuring {sizes.exiftool_hits[-1]:,} Hits", file=sys.stderr)
-        snapshots = subjects.long_run(sizes.exiftool_hits)
+        stops = tuple(SLOTS * math.ceil(hits * plan.scale / SLOTS) for hits in sizes.exiftool_hits)
+        print(f"measuring {stops[-1]:,} Hits", file=sys.stderr)
+        snapshots = subjects.long_run(stops)
         seconds_of_children()  # Reaps the adopted processes.
     return Results(seconds, snapshots, others)

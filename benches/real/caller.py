@@ -15,7 +15,6 @@ from functools import cache, partial
 from importlib import import_module
 from types import ModuleType
 
-import pebble
 import zhit
 from pool import PROCESSES, THREADS
 from rounds import PATIENCE_SECONDS
@@ -35,9 +34,6 @@ def start(peer: str, library: ModuleType) -> Callable[[object], object]:
                 return library.request(document)
 
         return request
-    if peer == "pebble":
-        workers = pebble.ProcessPool(PROCESSES)
-        return lambda source: workers.schedule(job, (library.Document, library.request, source)).result()
     executor = zhit.Executor(PROCESSES) if peer == "zhit.Executor" else ProcessPoolExecutor(PROCESSES)
     return lambda source: executor.submit(job, library.Document, library.request, source).result()
 

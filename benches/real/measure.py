@@ -15,7 +15,7 @@ from rounds import Figures, Plan
 FROZEN = "zhit with gc.freeze"
 OURS = ("zhit", FROZEN, "zhit.Executor")
 STANDARD = "ProcessPoolExecutor"
-PEERS = (*OURS, STANDARD, "pebble")
+PEERS = (*OURS, STANDARD)
 DIRECT = "the work alone"
 TURN_SECONDS = 0.35
 ROW_SECONDS = 12
@@ -64,6 +64,8 @@ def measure_row(plan: Plan, callers: dict[str, pool.Pages], load: Load) -> Figur
 
 def measure(plan: Plan, python: Path) -> dict[Load, Figures]:
     plan, rows = replace(plan, row_seconds=min(plan.row_seconds, ROW_SECONDS)), {}
+    if plan.rounds > 1:  # Short turns would favour zhit, which frees the last instances of a turn after its clock has stopped.
+        plan = replace(plan, scale=max(plan.scale, 1))
     for library in LIBRARIES[: plan.sizes.most_libraries]:
         with contextlib.ExitStack() as stack:
             callers = {peer: stack.enter_context(pool.running(python, plan.program, "real.caller", peer, library.name)) for peer in PEERS}

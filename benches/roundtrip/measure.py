@@ -11,7 +11,7 @@ from rounds import PATIENCE_SECONDS, SMALL_BYTES, Figures, Plan, Turns
 
 CALLS = 3000
 DIRECT, BROKER = "direct", "through a broker"
-SUBJECTS = ("libzmq", "NATS", "zhit")
+BASELINE = "libzmq"
 
 
 def measure(plan: Plan) -> dict[str, Figures]:
@@ -43,4 +43,4 @@ def measure(plan: Plan) -> dict[str, Figures]:
             (BROKER, "NATS"): partial(site.median, peers, "nats-call", port, count, text),
             (BROKER, "zhit"): partial(zhit, "handler"),
         }
-        return plan.table(turns, "libzmq")
+        return plan.table(turns, BASELINE)

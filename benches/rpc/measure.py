@@ -25,6 +25,7 @@ WARM_STREAM_BYTES = 100_000_000
 PYTHON, JAVA, DOTNET = "Python", "Java", ".NET"
 ICE, GRPC = PEERS = ("Ice", "gRPC")
 SUBJECTS = ("zhit", *PEERS)
+CALL, WEB_REQUEST = IN_README = ("call", "web request")  # From Python.
 CLIENTS = {PYTHON: SUBJECTS, JAVA: SUBJECTS, DOTNET: ("zhit",)}
 
 Client = tuple[str, str]  # Its language and subject.
@@ -41,8 +42,8 @@ class Load:
 def loads(sizes: Sizes) -> dict[str, Load]:
     stream = f"{sizes.stream_bytes / 1e9:g} GB"
     return {
-        "call": Load("call", 0, 3),
-        "web request": Load("pages", 1, 2),
+        CALL: Load("call", 0, 3),
+        WEB_REQUEST: Load("pages", 1, 2),
         f"web request, {PAGES} at a time": Load("pages", PAGES),
         f"{RECORDS:,} records": Load("records", RECORDS, 1.5),
         f"{DOUBLES:,} doubles": Load("doubles", DOUBLES, 1),
@@ -92,7 +93,8 @@ def measure(plan: Plan) -> Results:
         for row, load in loads(plan.sizes).items():
             for languages in (PYTHON,), (JAVA, DOTNET):
                 group = {key: client for key, client in clients.items() if key[0] in languages}
-                times = measure_row(plan, f"{row} from {' and '.join(languages)}", load, group)
+                row_plan = plan.for_row(PYTHON in languages and row in IN_README)
+                times = measure_row(row_plan, f"{row} from {' and '.join(languages)}", load, group)
                 for language in languages:
                     results[language][row] = {"zhit": times[language, "zhit"], **{peer: times[languages[0], peer] for peer in PEERS}}
     return results
@@ -102,8 +104,8 @@ def measure_row(plan: Plan, title: str, load: Load, clients: dict[Client, Pages]
     for (language, _), client in clients.items():
         warm_up = partial(client.ask, load.name, min(load.size, WARM_STREAM_BYTES))
         warm_up(0, True)
-        if language != PYTHON:
-            warm_up(load.jit_seconds * plan.scale, False)
+        if language != PYTHON:  # Short turns need the compiled code as much as long ones.
+            warm_up(load.jit_seconds * (plan.scale if plan.sizes is TINY else 1), False)
     pairs = [(ours, theirs) for ours in clients for theirs in clients if ours[1] == "zhit" and theirs[1] in PEERS]
     return plan.medians(title, clients, lambda key: clients[key].ask(load.name, load.size, TURN_SECONDS * plan.scale, False), pairs)
 

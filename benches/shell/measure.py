@@ -57,10 +57,11 @@ class Row:
     reply: bytes  # Each command prints this,
     replies: int = 1  # so many times.
     runs: int = LONG_RUNS
+    is_in_readme: bool = False
 
 
-def peer_of(figures: Figures) -> str:
-    return next(peer for peer in PEERS if peer in figures)
+def broadcast_title(workers: int) -> str:
+    return f"broadcast to {workers} workers"
 
 
 def broker_port() -> int:
@@ -90,7 +91,7 @@ def call_rows(plan: Plan, site: Servers) -> list[Row]:
     site.start(*gearman, "-w", "--", "cat")
     start_pool(site, (plan.program,))
     commands = {"zhit": Command((plan.program, "client", request)), GEARMAN: Command((*gearman, request))}
-    return [Row(CALL, commands, request.encode(), runs=SHORT_RUNS)]
+    return [Row(CALL, commands, request.encode(), runs=SHORT_RUNS, is_in_readme=True)]
 
 
 def body_rows(plan: Plan, site: Servers) -> list[Row]:
@@ -106,7 +107,7 @@ def body_rows(plan: Plan, site: Servers) -> list[Row]:
     }
     piped = {subject: command.between_pipes() for subject, command in commands.items()}
     reply = body.read_bytes()
-    return [Row(FROM_FILE, commands, reply), Row("large body between two pipes", piped, reply)]
+    return [Row(FROM_FILE, commands, reply, is_in_readme=True), Row("large body between two pipes", piped, reply)]
 
 
 def encrypted_rows(plan: Plan, site: Servers) -> list[Row]:
@@ -141,7 +142,7 @@ def broadcast_rows(plan: Plan, site: Servers) -> list[Row]:
         "zhit": Command((plan.program, "broadcast", "run")),
         PDSH: Command(("pdsh", "-R", "exec", "-w", f"node[1-{workers}]", "sh", "-c", script)),
     }
-    return [Row(f"broadcast to {workers} workers", commands, b"finished", replies=workers)]
+    return [Row(broadcast_title(workers), commands, b"finished", replies=workers, is_in_readme=True)]
 
 
 def measure_row(plan: Plan, site: Servers, row: Row) -> Figures:
@@ -163,5 +164,5 @@ def measure(plan: Plan) -> dict[str, Figures]:
     for start in (call_rows, body_rows, encrypted_rows, broadcast_rows):
         with servers.temporary() as site:
             for row in start(plan, site):
-                results[row.title] = measure_row(plan, site, row)
+                results[row.title] = measure_row(plan.for_row(row.is_in_readme), site, row)
     return results

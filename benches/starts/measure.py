@@ -24,6 +24,7 @@ from rounds import LEAST_PAGES, PATIENCE_SECONDS, SMALL_BYTES, Figures, Plan, Si
 
 HERE = Path(__file__).resolve().parent
 PEERS = ("zhit", "spawn", "forkserver", "loky", "pebble")
+BASELINE = "spawn"  # It starts new interpreters, as zhit does.
 RENEWING = tuple(peer for peer in PEERS if peer != "loky")  # These can replace a process after each job.
 SHORT_JOBS = 100  # Of a short program.
 TURN_SECONDS = 0.5  # Of the server in C.
@@ -35,7 +36,7 @@ class Row(NamedTuple):
     title: str
     measure: str  # See the end of program.py.
     jobs: int
-    rival: str  # The ratio compares zhit with this peer.
+    rival: str  # The aim compares zhit with this peer.
     aim: float | None = None  # The largest ratio.
     peers: tuple[str, ...] = PEERS
     modules: tuple[str, ...] = ()  # Each job imports these.
@@ -61,7 +62,9 @@ def rows(sizes: Sizes) -> list[Row]:
         new._replace(title=f"the same beside {sizes.sleepers:,} sleeping processes", sleepers=sizes.sleepers),
         new._replace(title="a new process for each job that imports numpy and pypdfium2", jobs=8, modules=sizes.heavy_modules),
     ]
-    return [row if sizes.has_all_starts or row in (first, new) else row._replace(peers=("zhit", row.rival)) for row in every]
+    if sizes.has_all_starts:
+        return every
+    return [row if row in (first, new) else row._replace(peers=("zhit", *sorted({BASELINE, row.rival}))) for row in every]
 
 
 @contextlib.contextmanager
@@ -116,7 +119,7 @@ def measure(plan: Plan, python: Path) -> dict[Row, Figures]:
     with installed(plan.program) as packages:
         for row in rows(plan.sizes):
             with sleeping(row.sleepers):
-                results[row] = plan.medians(row.title, row.peers, partial(turn, plan, python, packages, row), [("zhit", row.rival)])
+                results[row] = plan.medians(row.title, row.peers, partial(turn, plan, python, packages, row), [("zhit", BASELINE)])
     return results
 
 
@@ -130,7 +133,7 @@ def measure_preload(plan: Plan, python: Path) -> Preloaded:
     with installed(plan.program) as packages:
         play = partial(turn, plan, python, packages)
         return Preloaded(
-            plan.medians(job.title, job.peers, partial(play, job), [("zhit", peer) for peer in FORKING[1:]]),
+            plan.medians(job.title, job.peers, partial(play, job), [("zhit", "forkserver")]),
             plan.medians(crash.title, crash.peers, partial(play, crash), []),
             {peer: play(memory, peer) for peer in memory.peers if peer == "zhit" or sizes.has_all_starts},
         )

@@ -1,6 +1,8 @@
 """The statistics and the method of the benchmarks, with simulated machines and peers."""
 
+import dataclasses
 import importlib
+import math
 import random
 from pathlib import Path
 
@@ -82,32 +84,151 @@ def test_a_survivor_does_not_count_as_a_recovery(load):
         fault(ScriptedPeer(100, None, 100), "hang", 60)
 
 
-def test_measuring_one_section_keeps_the_figures_and_versions_of_the_others(load):
-    page, run = load("page"), load("run")
-    headings = [section.heading for section in load("sections").SECTIONS.values()]
-    before = run.PAGE.read_text()
-    result = page.Page(before, headings, load("rounds").Sizes())
-    assert result.text() == before
-    result.replace("Jobs", ["a new version", "new figures"])
-    assert page.sections_of(result.text()) == {**page.sections_of(before), "Jobs": "a new version\n\nnew figures"}
+@pytest.mark.parametrize(
+    ("numbers", "verdict", "text"),
+    [
+        ((0.7, 0.58, 0.85), "faster", "0.70 (0.58–0.85)"),
+        ((1.66, 1.1, 2.76), "slower", "1.66 (1.10–2.76)"),
+        ((1.13, 0.9, 1.59), "no clear difference", "no clear difference"),
+        ((0.53, 0.3, 1.04), "no clear difference", "no clear difference"),
+        ((0.98, 0.97, 0.996), "no clear difference", "no clear difference"),
+        ((1.02, 1.004, 1.03), "no clear difference", "no clear difference"),
+        ((3, 0, math.inf), "no clear difference", "3.00 (no margin)"),
+    ],
+)
+def test_a_ratio_wins_or_loses_only_if_its_margin_excludes_1(load, numbers, verdict, text):
+    ratio = load("ratios").Ratio(*numbers)
+    assert (ratio.verdict, ratio.text) == (verdict, text)
 
 
-def test_the_readme_shows_the_rivals_of_each_row_and_agrees_with_the_page(load):
-    readme, page, run = load("readme"), load("page"), load("run")
-    figures = {"zhit": "567 ms", "a lock": "2 µs", "slow": "1.1 s", "fast": "82 ms"}
-    sections = {"Faults": page.table(["crash"], map(list, figures.items())) + "\n\n<!-- The README's margin for crash: 5 % -->"}
-    row = readme.Row("recovery", "Faults", "crash", "zhit", ("fast", "slow"))
-    assert readme.line(row, sections) == ["recovery", "567 ms", "fast 82 ms, slow 1.1 s"]
-    assert run.current_readme() == run.README.read_text()
+def test_the_summary_counts_for_each_baseline_and_names_the_extremes(load):
+    summary, figure = load("summary"), load("ratios").Figure.of
+    tally = summary.Tally("Some jobs")
+    for name, seconds in {"small win": 0.8, "large win": 0.25, "tie": 1, "loss": 1.04}.items():
+        tally.times(name, "one", figure([seconds] * 6), figure([1] * 6))
+    assert tally.rates("rate", "other", figure([10] * 6), figure([20] * 6)) == "2.00 (2.00–2.00)"
+    opening, table = summary.blocks(tally.comparisons)
+    assert opening.startswith("Against one, the winner depends on the task. zhit loses or ties against other.")
+    assert table.splitlines()[2:] == [
+        "| **one**: [Some jobs](#some-jobs) | 2, up to 4.0× (large win) | 1 | 1, by 1.04× (loss) |",
+        "| **other**: [Some jobs](#some-jobs) | – | – | 1, by 2.0× (rate) |",
+    ]
+
+
+def test_the_rows_of_the_readme_run_at_full_length_and_a_plan_records_its_limits(benches):
+    _, rounds = benches
+    plan = rounds.Plan("", rounds.MOST_ROUNDS, 0.4, row_seconds=3)
+    assert [plan.for_row(is_in_readme).scale for is_in_readme in (False, True)] == [0.4, 1]
+    for is_in_readme in False, True:
+        plan.for_row(is_in_readme).in_turns("", ["zhit"], len)
+    assert plan.limits == {rounds.OTHER_ROWS: 3, rounds.README_ROWS: rounds.ROW_SECONDS}
 
 
 @pytest.mark.parametrize(
-    ("rounds", "suffix"),
-    [([1.1, 1, 1, 1, 1, 1], ""), ([1.25, 1, 1, 1, 1, 1], ", ± 25 %"), ([1, 1], ", too few rounds for a margin")],
+    ("limits", "expected"),
+    [
+        ({"A": {"other rows": 3}, "B": {"other rows": 3}}, "3 s"),
+        ({"A": {"other rows": 3, "the README's rows": 30}, "B": {"other rows": 3}}, "30 s for the README's rows and 3 s for other rows"),
+        (
+            {"A": {"other rows": 12}, "B": {"other rows": 30, "a crash": math.inf}, "C": {"other rows": 30}},
+            "unlimited for a crash and 30 s for other rows (but 12 s in [A](#a))",
+        ),
+    ],
 )
-def test_a_row_of_the_readme_prints_its_margin_only_if_it_is_wide(load, rounds, suffix):
-    readme, page, figure = load("readme"), load("page"), load("ratios").Figure.of
-    table = page.table(["crash"], [["zhit", "1 s"], ["rival", "2 s"]])
-    note = readme.margin_note("crash", {"zhit": figure(rounds), "rival": figure([2] * len(rounds))}, "zhit", "rival")
-    title, _, _ = readme.line(readme.Row("recovery", "Faults", "crash", "zhit", ("rival",)), {"Faults": f"{table}\n\n{note}"})
-    assert title == f"recovery{suffix}"
+def test_the_method_states_the_limits_that_the_rows_had(load, limits, expected):
+    assert load("page").time_limits(limits) == f"The time allowed was {expected}."
+
+
+def simulated_records(load, factor, noise=0.0, rounds=6):
+    """Returns records for the README's sections, in which zhit takes `factor` times as long as each peer."""
+    rpc, pool, jobs, shell = (load(f"{name}.measure") for name in ("rpc", "pool", "jobs", "shell"))
+    sizes, figure = load("rounds").Sizes(), load("ratios").Figure.of
+
+    def figures(subjects, power=1):
+        ours = [factor * (1 + noise) ** (-1) ** number / 1000 for number in range(rounds)]
+        return {name: figure([one**power for one in (ours if "zhit" in name else [1 / 1000] * rounds)]) for name in subjects}
+
+    results = {
+        "rpc": {language: {row: figures(rpc.SUBJECTS) for row in rpc.loads(sizes)} for language in rpc.CLIENTS},
+        "python": pool.Results(
+            {row: figures(pool.PEERS, -1 if row == "pdfium" else 1) for row in pool.TURN_SECONDS},
+            {kind: figures(pool.PAIR) for kind in ("rows", "frame", "dict")},
+            {peer: {"caller": sizes.large_bytes} for peer in pool.PEERS},
+        ),
+        "jobs": {batch: figures(jobs.PEERS, -1) for batch in jobs.BATCHES},
+        "shell": {
+            shell.CALL: figures(["zhit", shell.GEARMAN]),
+            shell.FROM_FILE: figures(["zhit", shell.SOCAT]),
+            shell.broadcast_title(sizes.broadcast_workers): figures(["zhit", shell.PDSH]),
+        },
+    }
+    record = load("records").Record
+    return {name: record(("today", "zhit 1"), ("peer 1",), False, {"other rows": 3}, sizes, one) for name, one in results.items()}
+
+
+def generated(load, records):
+    """Returns the page, the chart and the README's part."""
+    return [text for _, text in load("run").texts(records, Path("page.md"))]
+
+
+@pytest.mark.parametrize(
+    ("factor", "noise", "cell", "opening"),
+    [
+        (0.5, 0, "0.50 (0.50–0.50)", "zhit wins or ties against {}. The table"),
+        (2, 0, "2.00 (2.00–2.00)", "zhit loses or ties against {}. The table"),
+        (1.13, 0.4, "no clear difference", "There is no clear difference from {}. The table"),
+    ],
+)
+def test_the_page_the_chart_and_the_readme_give_the_same_verdict(load, factor, noise, cell, opening):
+    page, chart, costs = generated(load, simulated_records(load, factor, noise))
+    assert opening.format("Ice, gRPC, pinned pebble, pebble, ProcessPoolExecutor, gearman, socat and pdsh") in page.replace("\n", " ")
+    assert page.partition("## Method")[2].count(f"| {cell} ") == 76
+    assert chart.count(f">{cell}<") == 48
+    assert ('class="slower"' in chart) == (factor == 2)
+    assert [line.endswith(f"| {cell} |") for line in costs.splitlines() if line.startswith("|")][2:] == [True] * 7
+    assert len(costs.split()) <= 200
+
+
+def test_too_few_rounds_print_no_margin(load):
+    assert all("2.00 (no margin)" in text for text in generated(load, simulated_records(load, 2, rounds=1)))
+
+
+def test_the_readme_shows_the_rival_of_each_row_and_keeps_its_other_text(load):
+    readme = load("readme")
+    assert "| broadcast to 20 workers | 500 µs | pdsh 1.0 ms |" in readme.costs(simulated_records(load, 0.5))
+    assert readme.with_costs(f"a\n{readme.BEGIN}\nold\n\n## b\n", "new") == f"a\n{readme.BEGIN}\nnew\n\n## b\n"
+
+
+def test_saved_records_give_the_same_files(load, tmp_path):
+    records, saved = load("records"), simulated_records(load, 0.5, 0.25)
+    saved["jobs"] = dataclasses.replace(saved["jobs"], limits={"other rows": math.inf})
+    records.save(tmp_path / "results.json", saved)
+    assert generated(load, records.load(tmp_path / "results.json")) == generated(load, saved)
+
+
+def test_a_run_keeps_the_figures_and_versions_of_other_sections_and_survives_a_failure(load, tmp_path, monkeypatch):
+    run, records, sections, rounds = map(load, ("run", "records", "sections", "rounds"))
+    file, before = tmp_path / "page.md", simulated_records(load, 0.5)
+    records.save(run.results_of(file), before)
+    monkeypatch.setattr(run, "conditions_of", lambda _: ("tomorrow", "zhit 1"))
+
+    def fail(_):
+        raise SystemExit("cannot measure")
+
+    def succeed(plan):
+        plan.in_turns("", [], len)
+        return sections.Report(["peer 2"], simulated_records(load, 2)["jobs"].results, [])
+
+    chosen = {name: dataclasses.replace(sections.SECTIONS[name], measure=how) for name, how in (("rpc", fail), ("jobs", succeed))}
+    with pytest.raises(SystemExit, match="these sections: rpc;"):
+        run.run(rounds.Plan("", 1, 1, rounds.TINY), chosen, file)
+    old, new = (dict(part.split("\n", 1) for part in text.split("\n## ")[1:]) for text in (generated(load, before)[0], file.read_text()))
+    assert [heading for heading in old if old[heading] != new[heading]] == ["Method", "Jobs"]
+    assert "This section was measured separately: tomorrow. Its peers were peer 2." in new["Jobs"]
+    assert "3 s for other rows (but 30 s in [Jobs](#jobs))" in new["Method"].replace("\n", " ")
+
+
+def test_the_page_the_chart_and_the_readme_agree_with_the_saved_results(load):
+    run = load("run")
+    assert load("records").load(run.RESULTS).keys() == run.SECTIONS.keys(), "measure the missing sections with benches/run.py"
+    assert run.stale_files() == [], "run benches/run.py --render"
