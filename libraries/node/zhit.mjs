@@ -921,7 +921,8 @@ class PieceWriter {
 function piecesOf(source, message = EMPTY) {
   if (isUpload(source)) return new Upload(source, message);
   if (isWebBody(source)) return new WebUpload(source, message);
-  return message.length > 0 ? withStream(message, source) : source;
+  const pieces = isWebStream(source) ? readWebStream(source) : source;
+  return message.length > 0 ? withStream(message, pieces) : pieces;
 }
 
 /**
@@ -1084,17 +1085,43 @@ class Upload {
  * @returns {value is WebBody}
  */
 function isWebBody(value) {
-  const iterate = value[Symbol.asyncIterator];
-  if (!iterate) return ["Request", "Blob", "File"].includes(value[Symbol.toStringTag]);
-  // A wrapper with its own iteration may change the bytes.
-  const isStream = typeof value.getReader === "function";
-  return isStream && iterate === globalThis.ReadableStream?.prototype[Symbol.asyncIterator];
+  return !value[Symbol.asyncIterator] && ["Request", "Blob", "File"].includes(value[Symbol.toStringTag]);
 }
 
 /**
- * Reads a web stream through its reader, because Bun 1.3 cannot iterate over a body that has already arrived. A
- * call that fails before the first piece has arrived can be retried with the same stream.
+ * Excludes a wrapper with its own iteration, which may change the bytes.
+ *
+ * @param {any} value
  */
+function isWebStream(value) {
+  const iterate = globalThis.ReadableStream?.prototype[Symbol.asyncIterator];
+  return typeof value.getReader === "function" && value[Symbol.asyncIterator] === iterate;
+}
+
+/**
+ * Replaces the stream's own iterator, which fails in Bun 1.3 if the body has already arrived. Like that iterator, it
+ * cancels the stream only once the pending read has ended.
+ *
+ * Needed by: SvelteKit handlers that pass `request.body`. Cancelling it resets the connection before they can respond.
+ *
+ * @param {any} stream A `ReadableStream`.
+ * @returns {AsyncGenerator<Bytes, void, void>}
+ */
+async function* readWebStream(stream) {
+  checkUnconsumed(stream);
+  const reader = stream.getReader();
+  try {
+    for (let part; !(part = await reader.read()).done;) {
+      consumedUploads.add(stream);
+      yield part.value;
+    }
+  } finally {
+    const cancelled = reader.cancel().finally(() => reader.releaseLock());
+    cancelled.catch(ignore); // In Bun 1.3, `releaseLock` throws for such a body.
+  }
+}
+
+/** Reads a `Request`, `Blob` or `File`. */
 class WebUpload {
   /** @type {ReadableStreamDefaultReader<Bytes> | undefined} */
   #reader;
@@ -1102,8 +1129,6 @@ class WebUpload {
   #request;
   /** @type {ReadableStream<Bytes> | null} */
   #stream;
-  /** Whether the caller passed the stream itself, and it has not produced a piece yet. */
-  #mayRetry;
   #message;
 
   /**
@@ -1113,8 +1138,7 @@ class WebUpload {
   constructor(body, message) {
     const type = body[Symbol.toStringTag];
     this.#request = type === "Request" ? body : undefined;
-    this.#stream = type === "Request" ? body.body : type === "Blob" || type === "File" ? body.stream() : body;
-    this.#mayRetry = this.#stream === body;
+    this.#stream = type === "Request" ? body.body : body.stream();
     this.#message = message;
   }
 
@@ -1128,17 +1152,13 @@ class WebUpload {
     if (!this.#stream) return;
     const reader = this.#lock(this.#stream);
     for (let part; !(part = await reader.read()).done;) {
-      this.#mayRetry = false;
       consumedUploads.add(this.#stream);
       yield part.value;
     }
     this.#request?.signal.throwIfAborted(); // With HTTP/2, this may be the only sign that the visitor has left.
   }
 
-  /**
-   * Cancels the rest, or only unlocks a stream that can be retried. A `Request` is read to its end instead, because
-   * cancelling resets the visitor's connection.
-   */
+  /** Cancels the rest. A `Request` is read to its end instead, because cancelling resets the visitor's connection. */
   release() {
     if (this.#stream && (this.#reader || this.#request)) this.#discard(this.#stream).catch(ignore);
   }
@@ -1147,7 +1167,6 @@ class WebUpload {
   async #discard(stream) {
     const reader = this.#lock(stream);
     try {
-      if (this.#mayRetry) return;
       consumedUploads.add(stream);
       if (this.#request) while (!(await reader.read()).done);
       else await reader.cancel();

@@ -171,7 +171,9 @@ for (const [wayName, way] of Object.entries(ways)) {
         if (sourceName in spared && call.body === call.stream) {
           assert.equal(call.stream.listenerCount("readable"), 0, "no read is pending");
         }
-        call.visitor.end(REST);
+        // A web stream would queue the end before it is cancelled.
+        if (sourceName === "a web stream") call.visitor.write(REST);
+        else call.visitor.end(REST);
         const drained = finished(call.stream, { writable: false });
         await (sourceName in spared ? drained : assert.rejects(drained));
         await call.hit.close();
@@ -259,21 +261,32 @@ for (const [wayName, way] of Object.entries(ways)) {
     const endUnread = async (bodyOf) => {
       let source, pull;
       const isWaiting = new Promise((resolve) => (pull = resolve));
-      const stream = new ReadableStream({ start: (given) => (source = given), pull }, { highWaterMark: 0 });
+      const reasons = [];
+      const cancel = (reason) => reasons.push(reason);
+      const stream = new ReadableStream({ start: (given) => (source = given), pull, cancel }, { highWaterMark: 0 });
       const call = { ...(await connect()), controller: new AbortController() };
       const outcome = way(call, bodyOf(stream), { signal: call.controller.signal }).catch(() => {});
       await isWaiting;
       end(call);
       await outcome;
       await call.hit.close();
-      return { stream, source };
+      return { source, reasons };
     };
 
-    cases[`${wayName} retries a web stream that was still unread at ${ending}`] = async () => {
-      const { stream, source } = await endUnread((stream) => stream);
+    cases[`${wayName} cancels a web stream that was still unread at ${ending} once it produces a piece`] = async () => {
+      const { source, reasons } = await endUnread((stream) => stream);
       source.enqueue(Buffer.from(START));
-      source.close();
-      assert.equal(await sentBy(way, stream), START);
+      await setImmediate();
+      assert.equal(reasons.length, 1);
+    };
+
+    cases[`${wayName} leaves time to respond before it cancels a web stream at ${ending}`] = async () => {
+      const call = await stalledCall(destroyed["a web stream"], way);
+      end(call);
+      await call.outcome;
+      await call.hit.close();
+      await setImmediate();
+      assert.equal(call.stream.destroyed, false);
     };
 
     cases[`${wayName} discards a Request that was still unread at ${ending}`] = async () => {
