@@ -94,7 +94,7 @@ def _collect_all(states: list[Any]) -> int:
 
 
 def _resident_bytes() -> int | None:
-    """Returns None if /proc cannot be read, as in a sandbox."""
+    """Returns None if /proc cannot be read, as on macOS and Windows."""
     try:
         with open("/proc/self/statm", "rb", buffering=0) as file:
             return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
@@ -158,7 +158,7 @@ class _LargeStates:
     def _may_have_grown(self) -> bool:
         """Notices large buffers, each of which is only one block."""
         resident = _resident_bytes()
-        return resident is None or self._resident is None or resident - self._resident >= GARBAGE_BYTES
+        return resident is not None and self._resident is not None and resident - self._resident >= GARBAGE_BYTES
 
     def _collect(self, states: list[Any], has_cyclic_sample: bool) -> None:
         """Runs a speculative collection, and learns from its result."""
