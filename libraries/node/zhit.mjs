@@ -994,7 +994,9 @@ class Http2Arrival {
  */
 function checkWhole(stream, arrival) {
   if (stream.truncated === true) {
-    throw new Error("cannot send this upload: busboy cut it off at its size limit; refuse it or raise limits.fileSize");
+    // Needed by: Fastify handlers that check `truncated` after the call. Fastify and Express respond with this status.
+    const message = "cannot send this upload: busboy cut it off at its size limit; refuse it or raise limits.fileSize";
+    throw Object.assign(new Error(message), { statusCode: 413 });
   }
   if (arrival && !arrival.isWhole) {
     // The code is the same as for HTTP/1.1.

@@ -106,13 +106,14 @@ async function stalledCall(source, way) {
   const { stream, visitor, browser, body = stream } = await source();
   const connection = await connect();
   const controller = new AbortController();
-  const outcome = way(connection, body, { signal: controller.signal }).then(
+  const reply = way(connection, body, { signal: controller.signal });
+  const outcome = reply.then(
     () => "reply",
     (error) => error.name,
   );
   visitor.write(START);
   while (!connection.received().includes(START)) await once(connection.link, "data");
-  return { ...connection, stream, visitor, browser, body, controller, outcome };
+  return { ...connection, stream, visitor, browser, body, controller, reply, outcome };
 }
 
 /** Sends status 202 while the upload is still running. */
@@ -300,6 +301,7 @@ for (const [wayName, way] of Object.entries(ways)) {
     const call = await stalledCall(spared["a file like busboy's"], way);
     Object.assign(call.stream, { truncated: true }).end();
     await assertIncomplete(call, "Error");
+    await assert.rejects(call.reply, { statusCode: 413 });
   };
 
   cases[`${wayName} sends a truncated file through the caller's own stream`] = async () => {
