@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Reproduces the tables in docs/preload.md. Install zhit's wheel and requirements.txt first. It downloads two models of 90 MB each."""
+"""Reproduces the figures in docs/preload.md. Install zhit's wheel and requirements.txt first. It downloads two models of 90 MB each."""
 
 from __future__ import annotations
 
