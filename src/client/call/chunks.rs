@@ -12,8 +12,12 @@ use super::json::write_escaped;
 use super::printing::Stream;
 use super::{floats, integers};
 
-/// A chunk is passed on once it has this size, which is the default size of a pipe.
-const CHUNK_BYTES: usize = 64 * 1024;
+/// A chunk is passed on at the end of a line once it has this size. Each line is then written at once, so that several
+/// clients can append to one file.
+const CHUNK_BYTES: usize = 8 * 1024;
+
+/// A longer line is passed on in parts.
+const LINE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Bytes up to this size are copied into a chunk, so that many short items or pieces need few writes.
 const JOINED_BYTES_MAX: usize = 8 * 1024;
@@ -90,7 +94,8 @@ impl<'a> Chunks<'a> {
     }
 
     fn room_in(&mut self, stream: Stream) -> &mut Vec<u8> {
-        if self.stream != stream || self.chunk.len() >= CHUNK_BYTES {
+        let is_full = self.chunk.len() >= CHUNK_BYTES && (stream != Stream::Stdout || self.chunk.ends_with(b"\n"));
+        if self.stream != stream || is_full || self.chunk.len() >= LINE_BYTES_MAX {
             self.flush();
             self.stream = stream;
         }

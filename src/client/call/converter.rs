@@ -14,7 +14,7 @@ use super::printing::Stream;
 use crate::os::{Waker, signals};
 
 /// The thread waits for the client's output once it is this many chunks ahead.
-const EVENTS_AHEAD_MAX: usize = 8;
+const EVENTS_AHEAD_MAX: usize = 2;
 
 /// What comes of a part of a reply.
 pub(super) enum Event {

@@ -57,15 +57,23 @@ fn next_event(converter: &mut Converter) -> Event {
 
 #[test]
 fn a_large_result_is_printed_in_chunks_after_the_request_to_close() {
-    let array = r#"{"$":"ndarray","v":0,"dtype":"|b1","shape":[200000]}"#;
-    let mut converter = converting(array, &vec![0; 200_000]);
+    let array = r#"{"$":"ndarray","v":0,"dtype":"|b1","shape":[1000000]}"#;
+    let mut converter = converting(array, &vec![0; 1_000_000]);
     assert!(matches!(next_event(&mut converter), Event::Step(Step::Close(_))));
     let mut output = Vec::new();
     while let Event::Output(_, chunk) = next_event(&mut converter) {
-        assert!(chunk.len() < 100_000);
+        assert!(chunk.len() < 5_000_000);
         output.extend_from_slice(&chunk);
     }
-    assert!(output == format!("[{}false]\n", "false,".repeat(199_999)).as_bytes());
+    assert!(output == format!("[{}false]\n", "false,".repeat(999_999)).as_bytes());
+}
+
+#[test]
+fn a_line_is_printed_at_once_so_that_clients_can_share_a_file() {
+    let line = format!("[{}1]", "1,".repeat(100_000));
+    let mut converter = converting(&line, b"");
+    assert!(matches!(next_event(&mut converter), Event::Step(Step::Close(_))));
+    assert!(matches!(next_event(&mut converter), Event::Output(_, chunk) if chunk == format!("{line}\n")));
 }
 
 #[test]
