@@ -12,7 +12,7 @@ const QUICK: Duration = Duration::from_millis(50);
 
 /// Up to this much of the fastest round trip counts as the network's delay. Otherwise batches would never grow on a
 /// distant host.
-const DELAY_MAX: Duration = Duration::from_millis(300);
+const DELAY_MAX: Duration = Duration::from_millis(900);
 
 /// The batch that was requested last.
 #[derive(Clone, Copy, Debug)]

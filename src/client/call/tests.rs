@@ -365,7 +365,7 @@ fn batches_grow_only_while_they_are_quick() {
         });
         sizes.collect::<Vec<_>>()
     };
-    for delay_ms in [0, 200] {
+    for delay_ms in [0, 200, 400, 700] {
         assert_eq!(sizes(delay_ms, &|_| 0)[10..], [1024; 14]);
         assert!(sizes(delay_ms, &|_| 100).iter().all(|items| *items <= 2));
         assert_eq!(sizes(delay_ms, &|_| 1000), [1; 24]);
