@@ -78,8 +78,8 @@ pub struct Coprocess {
     /// When to give up on the start-up, unless a request is waiting for it then. It is set when the program is first
     /// left without one.
     start_limit_at: Option<Moment>,
-    /// Whether a request has given up while the program was starting, or has found it starting as a reload's candidate.
-    has_delayed_request: bool,
+    /// Whether a request has given up while the program was starting.
+    was_spared: bool,
     /// The last line on stdout, in quotes, if the program exited before its first mark.
     last_words: Option<String>,
     /// Whether the program exited before its first mark, so that no request can be to blame.
@@ -194,7 +194,7 @@ impl Coprocess {
             remarks: Remarks::default(),
             taken: 0,
             start_limit_at: None,
-            has_delayed_request: false,
+            was_spared: false,
             last_words: None,
             has_exited_at_start: false,
             start_reporter: None,

@@ -77,7 +77,6 @@ impl HandlerFactory {
         timeout_at: Option<Moment>,
     ) -> Result<Provided, String> {
         self.reused.turn(now);
-        self.reused.on_request_waiting(now);
         if self.makes_wait(timeout_at) {
             return Ok(Provided::Later);
         }

@@ -103,13 +103,6 @@ impl ReusedProgram {
         self.current.as_ref().is_some_and(|(program, _)| program.is_starting())
     }
 
-    /// Call this when a request needs the program.
-    pub(super) fn on_request_waiting(&mut self, now: Moment) {
-        if let Some((program, _)) = &mut self.current {
-            program.on_request_waiting(now);
-        }
-    }
-
     /// Whether a request with this deadline must wait before it takes the program.
     pub(super) fn makes_wait(&self, timeout_at: Option<Moment>) -> bool {
         let makes_wait = |program: &Coprocess| program.is_resetting() || program.may_fail_before(timeout_at);

@@ -32,7 +32,7 @@ impl Coprocess {
     /// the program alone until the start has ended, so that it gets a new program if this one is stuck.
     pub fn may_fail_before(&self, timeout_at: Option<Moment>) -> bool {
         let is_earlier = |limit_at| timeout_at.is_none_or(|timeout_at| limit_at < timeout_at);
-        self.has_delayed_request && self.is_starting() && self.start_limit_at.is_some_and(is_earlier)
+        self.was_spared && self.is_starting() && self.start_limit_at.is_some_and(is_earlier)
     }
 
     /// Fails the waiting request without stopping the program, if that is reused and still starting. Returns whether it
@@ -48,7 +48,7 @@ impl Coprocess {
         self.process.timeout_at = None;
         // The program has seen no request, so nothing that happened in this Hit can have harmed it.
         self.history = History::default();
-        self.has_delayed_request = true;
+        self.was_spared = true;
         self.phase = Phase::Sparing(self.interrupted_reply(why, outcome));
         true
     }
@@ -58,21 +58,13 @@ impl Coprocess {
         self.phase = Phase::Reusable;
         if !self.is_starting() {
             self.on_started(now);
-        } else if self.has_delayed_request || !self.is_candidate() {
+        } else if self.was_spared || !self.is_candidate() {
             self.start_limit_at.get_or_insert(now + UNATTENDED_START_MAX);
         }
     }
 
-    /// Limits the start-up of a reload's candidate, because a request needs the slot's program. Until then,
-    /// `zhit reload --wait` decides how long to wait for it.
-    pub fn on_request_waiting(&mut self, now: Moment) {
-        if self.is_candidate() {
-            self.has_delayed_request = true;
-            self.start_limit_at.get_or_insert(now + UNATTENDED_START_MAX);
-        }
-    }
-
-    /// Whether a reload is testing this program, and its start-up has not ended.
+    /// Whether a reload is testing this program's start-up. That has no limit, because `zhit reload --wait` decides how
+    /// long to wait for it.
     fn is_candidate(&self) -> bool {
         self.start_reporter.as_ref().is_some_and(StartReporter::is_candidate)
     }

@@ -171,7 +171,7 @@ fn a_start_without_a_request_has_a_time_limit() {
 }
 
 #[test]
-fn the_start_that_a_reload_tests_is_limited_only_once_a_request_waits() {
+fn the_start_that_a_reload_tests_may_take_longer() {
     use zhit_core::health::Availability;
 
     use crate::worker::start_test::SharedStartTest;
@@ -183,16 +183,6 @@ fn the_start_that_a_reload_tests_is_limited_only_once_a_request_waits() {
     hit.process.keep_unused(now());
     let later = now() + Duration::from_secs(600);
     assert_eq!(hit.process.check_reusable(later, Circumstances::default()), None);
-    hit.process.on_request_waiting(later);
-    let limit_at = later + Duration::from_secs(120);
-    assert_eq!(
-        [Some(limit_at), None].map(|at| hit.process.may_fail_before(at)),
-        [false, true]
-    );
-    assert_eq!(hit.process.check_reusable(later, Circumstances::default()), None);
-    assert!(hit.process.check_reusable(limit_at, Circumstances::default()).is_some());
-    let (_, cause) = test.lock().outcome();
-    assert!(cause.contains("did not finish starting within 2m"), "{cause}");
 }
 
 #[test]
