@@ -39,13 +39,16 @@ fn broker_and_worker_notify_the_service_manager_when_they_serve_and_when_they_st
     host.stop();
 }
 
-/// Starts a service whose watchdog is meant for the process `pid`, as the service's shell expands it.
-fn start_with_watchdog(host: &Host, arguments: &str, pid: &str) -> (Process, UnixDatagram) {
+/// The shell assignments with which a service feeds its watchdog.
+const FEEDS: &str = "ZHIT_WATCHDOG=1 WATCHDOG_PID=$$";
+
+/// Starts a service that has a watchdog. The service's shell expands `variables`.
+fn start_with_watchdog(host: &Host, arguments: &str, variables: &str) -> (Process, UnixDatagram) {
     let socket = host.room().join("manager");
     let _ = std::fs::remove_file(&socket);
     let manager = UnixDatagram::bind(&socket).expect("a socket");
     manager.set_nonblocking(true).expect("a mode");
-    let script = format!("cd \"$ROOM\" && WATCHDOG_PID={pid} exec \"$0\" {arguments}");
+    let script = format!("cd \"$ROOM\" && {variables} exec \"$0\" {arguments}");
     let service = host.run_program("sh", &["-c", &script, env!("CARGO_BIN_EXE_zhit")]);
     let service = service.env("NOTIFY_SOCKET", &socket).env("WATCHDOG_USEC", "200000");
     (service.start(), manager)
@@ -67,7 +70,7 @@ fn each_service_feeds_the_watchdog_even_while_its_server_starts() {
         "listen a.sock",
         "serve --listen b.sock -- sleep 3600",
     ] {
-        let (service, manager) = start_with_watchdog(&host, arguments, "$$");
+        let (service, manager) = start_with_watchdog(&host, arguments, FEEDS);
         // These messages span longer than a loop may be late.
         for _ in 0..5 {
             wait_for_message(&manager, "WATCHDOG=1");
@@ -80,7 +83,7 @@ fn each_service_feeds_the_watchdog_even_while_its_server_starts() {
 #[test]
 fn the_successor_of_a_listener_takes_over_the_watchdog() {
     let host = Host::new();
-    let (mut first, manager) = start_with_watchdog(&host, "listen a.sock", "$$");
+    let (mut first, manager) = start_with_watchdog(&host, "listen a.sock", FEEDS);
     wait_for_message(&manager, "READY=1");
     first.signal(Signal::HUP);
     let successor: u32 = wait_for_message(&manager, "MAINPID=").parse().expect("a pid");
@@ -93,12 +96,14 @@ fn the_successor_of_a_listener_takes_over_the_watchdog() {
 }
 
 #[test]
-fn a_watchdog_of_another_process_is_left_alone() {
+fn a_watchdog_of_another_process_or_of_a_wrapper_is_left_alone() {
     let host = Host::new();
-    let (service, manager) = start_with_watchdog(&host, "broker", "1");
-    assert_eq!(next_message(&manager), "READY=1\n");
-    let threads = zhit::os::heritage::other_threads(service.pid());
-    assert!(!threads.contains(&"watchdog".to_owned()), "{threads:?}");
-    service.end_by(Signal::TERM).code(0);
+    for variables in ["ZHIT_WATCHDOG=1 WATCHDOG_PID=1", "WATCHDOG_PID=$$"] {
+        let (service, manager) = start_with_watchdog(&host, "broker", variables);
+        assert_eq!(next_message(&manager), "READY=1\n");
+        let threads = zhit::os::heritage::other_threads(service.pid());
+        assert!(!threads.contains(&"watchdog".to_owned()), "{variables}: {threads:?}");
+        service.end_by(Signal::TERM).code(0);
+    }
     host.stop();
 }

@@ -20,6 +20,12 @@ use crate::os::{clock, signals};
 const TIMEOUT_VARIABLE: &str = "WATCHDOG_USEC";
 const PID_VARIABLE: &str = "WATCHDOG_PID";
 
+/// Must be 1 for zhit to feed the watchdog.
+///
+/// Needed by: wrappers that feed it from their own health check and then `exec` zhit. zhit's messages would hide a
+/// failed check.
+const SWITCH_VARIABLE: &str = "ZHIT_WATCHDOG";
+
 /// Twice what systemd recommends, so that a listener's successor has time to send its first message.
 const MESSAGES_PER_TIMEOUT: u32 = 4;
 
@@ -67,8 +73,9 @@ pub fn start() -> Result<(), String> {
     started.map_err(|error| format!("cannot start a thread: {error}; raise the limit of processes (ulimit -u)"))
 }
 
-/// The watchdog's timeout, if it is meant for this process.
+/// The watchdog's timeout, if it is meant for this process and the user wants zhit to feed it.
 fn timeout() -> Option<Duration> {
+    std::env::var_os(SWITCH_VARIABLE).filter(|value| value == "1")?;
     let micros: u64 = std::env::var(TIMEOUT_VARIABLE).ok()?.parse().ok()?;
     let is_ours = std::env::var_os(PID_VARIABLE).is_none_or(|pid| pid == std::process::id().to_string().as_str());
     (is_ours && micros > 0).then(|| Duration::from_micros(micros))
