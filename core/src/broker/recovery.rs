@@ -8,7 +8,8 @@ use super::lease::hits_of_slots;
 use super::queue::PendingOpen;
 use super::registry::SlotKey;
 use crate::protocol::limits::{TTL, WAITING_PER_BROKER_MAX};
-use crate::protocol::{HitId, HitKey, Moment, SlotId};
+use crate::protocol::message::LastHit;
+use crate::protocol::{Attach, HitId, HitKey, Moment, SlotId};
 use crate::state::{LeaseRecord, WorkerState};
 
 /// The content of the state files when a new broker starts.
@@ -30,7 +31,10 @@ pub(super) struct Recovery {
     unconfirmed: BTreeMap<HitKey, Unconfirmed>,
     /// The same Hits, sorted by slot.
     by_slot: BTreeSet<(SlotKey, HitKey)>,
-    /// OPENs for these Hits. The broker answers them when it knows what happened to the Hit.
+    /// The slots whose newest Hit ran nothing there and has since been leased another slot (rule O3), each with the
+    /// Hit's key and its attach number at the time.
+    superseded: BTreeMap<SlotKey, (HitKey, Attach)>,
+    /// OPENs for unconfirmed Hits. The broker answers them when it knows what happened to the Hit.
     postponed: BTreeMap<HitKey, PendingOpen>,
     /// Whether every live worker has a readable state file.
     is_complete: bool,
@@ -74,7 +78,7 @@ impl Recovery {
         let last_of_slot: BTreeMap<SlotKey, HitKey> = slots.collect();
         let last_of_hit: BTreeMap<HitKey, &LeaseRecord> = leases.map(|lease| (lease.key, lease)).collect();
         let mut ended = Vec::new();
-        for lease in last_of_hit.into_values() {
+        for lease in last_of_hit.values().copied() {
             // A revoked lease has no slot. The Hit then counts as new.
             let Some(slot) = lease.slot else { continue };
             if last_of_slot.get(&slot) == Some(&lease.key) {
@@ -84,14 +88,25 @@ impl Recovery {
                 ended.push(lease);
             }
         }
-        for worker in earlier.workers.iter().filter(|worker| worker.alive) {
-            for (number, slot) in (1..).zip(&worker.slots) {
-                if let Some(last) = slot.last.as_ref().filter(|last| last.over.is_none()) {
-                    self.add(last.key, (worker.member, number), true);
+        for worker in earlier.workers {
+            for (number, state) in (1..).zip(&worker.slots) {
+                let Some(last) = &state.last else { continue };
+                let slot = (worker.member, number);
+                let newest_slot = last_of_hit.get(&last.key).and_then(|lease| lease.slot);
+                if last.started == 0 && newest_slot.is_some_and(|newest| newest != slot) {
+                    self.superseded.insert(slot, (last.key, last.attach));
+                } else if worker.alive && last.over.is_none() {
+                    self.add(last.key, slot, true);
                 }
             }
         }
         ended
+    }
+
+    /// Whether an earlier broker moved this Hit away from this slot. The slot's report that nothing ran then says
+    /// nothing about the Hit, which may have run on its next slot.
+    pub(super) fn is_superseded(&self, slot: SlotKey, last: &LastHit) -> bool {
+        last.started == 0 && self.superseded.get(&slot) == Some(&(last.key, last.attach))
     }
 
     fn add(&mut self, hit: HitKey, slot: SlotKey, was_served: bool) {
@@ -115,11 +130,6 @@ impl Recovery {
     /// Whether the Hit may belong to a slot that has not registered yet.
     pub(super) fn may_be_served(&self, now: Moment, hit: HitKey) -> bool {
         self.unconfirmed.contains_key(&hit) || self.may_miss_workers(now)
-    }
-
-    /// The unregistered slot that this Hit may belong to.
-    pub(super) fn slot_of(&self, hit: HitKey) -> Option<SlotKey> {
-        self.unconfirmed.get(&hit).map(|unconfirmed| unconfirmed.slot)
     }
 
     /// Like [`may_be_served`](Self::may_be_served), but takes the Hit's public id.

@@ -97,8 +97,11 @@ impl Leasing {
     /// Finds out what happened to the Hits that may belong to this slot, and answers their clients. `last` is the
     /// slot's newest Hit, from REGISTER or from the state file of a dead worker.
     fn resolve_slot(&mut self, shared: &mut Shared, slot: SlotKey, last: Option<&LastHit>) {
-        // The client may have another slot by now (rule O3).
-        let is_current = |last: &&LastHit| self.newest_slot_of(last.key).is_none_or(|newest| newest == slot);
+        // The client may have another slot by now, from this broker or an earlier one (rule O3).
+        let is_current = |last: &&LastHit| match self.leases.get(last.key) {
+            Some(lease) => lease.slot() == slot,
+            None => !self.recovery.is_superseded(slot, last),
+        };
         if let Some(last) = last.filter(is_current)
             && let Some(reason) = last.over
         {
@@ -125,12 +128,6 @@ impl Leasing {
                 self.resolve_hit(shared, hit, end);
             }
         }
-    }
-
-    /// The slot that this broker or an earlier one last leased to a Hit, unless that lease is known to have ended.
-    fn newest_slot_of(&self, hit: HitKey) -> Option<SlotKey> {
-        let leased = self.leases.get(hit).map(Lease::slot);
-        leased.or_else(|| self.recovery.slot_of(hit))
     }
 
     /// Records how a Hit ended, then handles its postponed OPEN. `end` is `None` if the Hit never started.

@@ -1092,26 +1092,73 @@ fn a_late_report_of_the_first_slot_does_not_hide_what_the_next_one_ran() {
     }
 }
 
-/// Rules O3 and L19: the client had started over on a second slot before the earlier broker died.
-#[test]
-fn a_new_broker_does_not_end_a_hit_because_its_first_worker_has_died() {
-    let first = WorkerState {
-        member: Member::new(WorkerId(2), Incarnation(1)),
-        ..worker_state(false, Some(last_hit(key(1), None)))
+/// New brokers for a Hit 1 that ran nothing on its first worker, which died, and then started over on [`WORKER`] with
+/// attach number 2. Each has learnt of that death before the second slot registers, and has an idle slot.
+fn successors_after_a_restart(leases: &[LeaseRecord], second: &LastHit) -> Vec<Bench> {
+    let unused = LastHit {
+        started: 0,
+        answered: 0,
+        ..last_hit(key(1), None)
     };
+    let mut benches = Vec::new();
+    // Rule L21: a dead worker counts as alive until the processes of its handlers are gone.
+    for (has_handlers, is_read_first) in [(false, false), (false, true), (true, false), (true, true)] {
+        let first = WorkerState {
+            member: Member::new(WorkerId(2), Incarnation(1)),
+            ..worker_state(has_handlers, Some(unused.clone()))
+        };
+        let mut files = [worker_state(true, Some(second.clone())), first.clone()];
+        if is_read_first {
+            files.reverse();
+        }
+        let mut bench = successor(leases, &files);
+        if has_handlers {
+            bench.end_worker(&first);
+        }
+        add_worker(&mut bench, 3);
+        bench.sent();
+        benches.push(bench);
+    }
+    benches
+}
+
+/// Rules O3 and L19.
+#[test]
+fn a_new_broker_does_not_end_a_restarted_hit_because_its_first_worker_has_died() {
     let restarted = LastHit {
         attach: Attach(2),
         ..last_hit(key(1), None)
     };
-    let second = worker_state(true, Some(restarted.clone()));
-    let mut bench = successor(&[lease_record(1, 1, 0)], &[first, second]);
-    bench.route("client", Command::KeepAlive, 2);
-    assert_eq!(bench.sent(), [] as [&str; 0], "the second slot has not registered yet");
-    bench.receive("control", Message::Register(register(0, None)));
-    bench.register_with("slot", restarted);
-    bench.sent();
-    bench.route("client", Command::KeepAlive, 2);
-    assert_eq!(bench.sent(), ["KEEPALIVE to slot"]);
+    for mut bench in successors_after_a_restart(&[lease_record(1, 1, 0)], &restarted) {
+        bench.route("client", Command::KeepAlive, 2);
+        assert_eq!(bench.sent(), [] as [&str; 0], "the second slot has not registered yet");
+        bench.receive("control", Message::Register(register(0, None)));
+        bench.register_with("slot", restarted.clone());
+        bench.sent();
+        bench.route("client", Command::KeepAlive, 2);
+        assert_eq!(bench.sent(), ["KEEPALIVE to slot"]);
+    }
+}
+
+/// Rules O3 and O4: the Hit has ended on the second slot, but its client has received nothing and repeats its OPEN.
+#[test]
+fn a_new_broker_does_not_run_a_restarted_hit_again_because_its_first_worker_ran_nothing() {
+    let attach = Attach(2);
+    let ended = LastHit {
+        attach,
+        ..last_hit(key(1), Some(ClosedReason::HandlerEnded))
+    };
+    let leases = [lease_record(1, 1, 0), lease_record(2, 1, 1)];
+    let slot_is_idle = (&leases[..1], ended, "CLOSED (HandlerEnded) to client");
+    let slot_has_next_hit = (&leases[..], last_hit(key(2), None), "CLOSED (Done) to client");
+    for (leases, last, answer) in [slot_is_idle, slot_has_next_hit] {
+        for mut bench in successors_after_a_restart(leases, &last) {
+            bench.open("client", Open { attach, ..open(1, 3) });
+            bench.receive("control", Message::Register(register(0, None)));
+            bench.register_with("slot", last.clone());
+            assert_eq!(bench.sent(), [answer]);
+        }
+    }
 }
 
 /// The connection of a client ends with its process.
