@@ -61,7 +61,7 @@ for name in $KEEP; do mkdir tmp/$name; mount --bind /tmp/$name tmp/$name; done
 mount -o "remount,$2" tmp
 mount --rbind tmp /tmp
 mount -t tmpfs -o "mode=$3" none /dev/shm
-[ -n "$TMPDIR" ] || { unset TMPDIR; mount -t tmpfs -o ro none /var/tmp; }
+[ -n "$TMPDIR" ] || { unset TMPDIR; mount --rbind /var/tmp /var/tmp; mount -o remount,bind,ro /var/tmp; }
 shift 3
 exec env -u ZHIT_RUNTIME_DIR "$@"
 """
