@@ -112,6 +112,11 @@ impl Judge {
         true
     }
 
+    /// Allows this client to have overtaken others. Call this only for the exceptions that rule Q2 names.
+    pub(super) fn excuse(&mut self, overtaker: Ticket) {
+        self.debts.retain(|debt| debt.overtaker != overtaker);
+    }
+
     /// Records that the slot chosen for this client has meanwhile taken another client. Later clients may overtake this
     /// one only if they are already on their way to other slots.
     pub(super) fn on_slot_missed(&mut self, now: Moment, client: Ticket) {
@@ -131,6 +136,15 @@ impl Judge {
         match since {
             Some(since) => _ = self.idle.entry(slot).or_insert(since),
             None => _ = self.idle.remove(&slot),
+        }
+    }
+
+    /// Records that a slot got a client. If the brokers need not have noticed that slot yet, this client was meant for
+    /// another idle one, which may now stay unnoticed instead.
+    pub(super) fn on_slot_taken(&mut self, now: Moment, slot: usize) {
+        let known_at = self.idle.remove(&slot).filter(|known_at| *known_at > now);
+        if let Some((known_at, longest_idle)) = known_at.zip(self.idle.values_mut().min()) {
+            *longest_idle = known_at.max(*longest_idle);
         }
     }
 

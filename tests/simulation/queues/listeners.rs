@@ -1,6 +1,8 @@
 //! The loop of a listener. Its [`Backlog`] decides whether a caller takes an offer, enters the backlog, or asks the
 //! broker.
 
+use std::time::Duration;
+
 use zhit_core::backlog::{Backlog, Standing, Turn};
 use zhit_core::protocol::limits::OFFER_MAX;
 use zhit_core::protocol::message::Opened;
@@ -8,14 +10,20 @@ use zhit_core::protocol::time::milliseconds;
 use zhit_core::protocol::{Message, Moment};
 
 use super::judge::Ticket;
+use super::plan::DELAY_US;
 use super::world::{Event, Node, World};
 use crate::seeds::Verdict;
+
+/// The longest time that a lease and an offer can take together.
+const ROUND_TRIP_MAX: Duration = Duration::from_micros(DELAY_US.end * 2);
 
 #[derive(Default)]
 pub(super) struct Listener {
     backlog: Backlog<Ticket>,
     /// The slots' offers with their arrival times, newest last.
     offers: Vec<(Moment, Opened)>,
+    /// When the latest permit arrived.
+    permitted_at: Moment,
 }
 
 impl Listener {
@@ -58,6 +66,7 @@ impl World {
                     let is_permit = matches!(&message, Message::Placement(placement) if placement.has_permit);
                     if is_permit && self.clients[caller].session.is_some() {
                         node.backlog.on_permit(self.now);
+                        node.permitted_at = self.now;
                     }
                     self.turn_session(caller, Some((from, message)))?;
                 }
@@ -84,9 +93,13 @@ impl World {
 
     fn take_turn(&mut self, listener: usize, caller: usize, turn: Turn) -> Verdict {
         while turn == Turn::Offer
-            && let Some((_, offer)) = self.listeners[listener].offers.pop()
+            && let Some((offered_at, offer)) = self.listeners[listener].offers.pop()
         {
             if self.pass(listener, caller, offer.slot, offer.hit) {
+                // A permit means that all slots are leased, so this offer has crossed its slot's lease.
+                if offered_at <= self.listeners[listener].permitted_at + ROUND_TRIP_MAX {
+                    self.judge.excuse(self.ticket(caller));
+                }
                 self.after_session(listener, caller);
                 return Ok(());
             }

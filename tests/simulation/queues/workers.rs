@@ -84,6 +84,7 @@ impl World {
             && let Some(&client) = self.hits.get(&open.hit)
         {
             self.on_served(client, "leases of frozen slots");
+            self.judge.excuse(self.ticket(client));
         }
     }
 
@@ -118,6 +119,9 @@ impl World {
         let held_ms = self.clients[client].held_ms.filter(|_| is_offered).unwrap_or(0);
         (node.inbox, node.listener) = (Some((key, client, held_ms)), listener);
         self.on_served(client, "offers taken");
+        if self.frozen_until(Node::Slot(slot)).is_some() {
+            self.judge.excuse(self.ticket(client));
+        }
         self.clients[client].session = None;
         self.judge.set_idle(slot, None);
         let at = self.arrival(Node::Listener(listener), Node::Slot(slot));
@@ -136,6 +140,7 @@ impl World {
         if let Some((key, _)) = node.machine.serving().filter(|_| served.is_none()) {
             (node.offering, node.offered) = (Offering::No, None);
             self.on_served(self.hits[&key], "leases");
+            self.judge.on_slot_taken(now, slot);
         }
         self.end_work(slot, &mut out);
         self.slots[slot].machine.on_tick(now, &mut out);
