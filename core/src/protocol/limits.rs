@@ -104,6 +104,10 @@ pub const SETTLE_WITHIN: Duration = Duration::from_millis(250);
 /// server to end a Hit.
 pub const GRACE: Duration = Duration::from_secs(10);
 
+/// The time from SIGTERM to SIGKILL for a request's program or a broadcast's command that is still running when the
+/// worker's grace period expires. It is enough to remove a lock file.
+pub const LAST_GRACE: Duration = Duration::from_millis(500);
+
 /// After a missed deadline, a socket caller has at least this many intervals, however short the grace is (rule D1). Its
 /// listener reports once per interval, and one report may be out of date.
 pub const SLOW_CALLER_INTERVALS_MIN: u32 = 2;
@@ -201,9 +205,13 @@ pub const LISTENERS_MAX: usize = 4096;
 /// verdict.
 pub const PONG_LISTENERS_MAX: usize = 32;
 
-/// How many reload orders a process remembers. It is unlikely that more operators than this reload one host at the same
-/// time.
+/// How many reload orders fit into `LayoutState::reloads`. Do not raise it. Needed by: brokers of 0.12.0 or older, which
+/// reject a heartbeat with a longer list.
 pub const RELOADS_KEPT: usize = 8;
+
+/// How many reload orders a process remembers, so that it applies none twice. This is far more than can overlap in
+/// practice, and adds at most 9 KB to a heartbeat.
+pub const RELOADS_REMEMBERED_MAX: usize = 1024;
 
 /// How many answers to ENDHIT a broker remembers. A command repeats its order only for a few seconds.
 pub const END_ORDERS_KEPT: usize = 1024;
@@ -259,11 +267,11 @@ pub const BROADCASTS_PENDING_MAX: usize = 256;
 /// into the header frame.
 pub const BROADCASTS_LISTED_MAX: usize = 16_384;
 
-/// The maximum number of broadcasts that a worker remembers, so that it runs none twice. Beyond that, it evicts the
-/// oldest answered one.
+/// How many confirmed broadcasts a worker remembers, and separately how many unconfirmed ones, so that it runs none
+/// twice. Beyond that, it forgets the oldest of the same kind.
 pub const BROADCASTS_REMEMBERED_MAX: usize = 4096;
 
-/// How long a worker keeps an answer if the issuer does not confirm it: two ttls (rule B2).
+/// How long a worker keeps an answer's output if the issuer does not confirm it: two ttls (rule B2).
 pub const ANSWER_KEPT_FOR: Duration = Duration::from_secs(30);
 
 /// If nothing changes, a broker sends this many NEWS messages per interval in total. The larger the cluster, the less

@@ -56,6 +56,8 @@ pub enum Rule {
     FeedsFailing,
     /// Q6: a client is held even if its wait ends first.
     HoldOutlastsWait,
+    /// Q6: a short wait ends a hold even beside a worker that lacks its program or disk space.
+    SettlesForBroken,
     /// Q6: a guest's hold starts over whenever it repeats OPEN.
     RestartedHold,
     /// Q6: a client whose wait is about to end is not sent to a failing host.
@@ -114,6 +116,12 @@ pub enum Rule {
     B1,
     /// A repeated ASK runs the broadcast again.
     B2,
+    /// B2: a broadcast whose answer was not fetched in time fails, even if no output is missing.
+    ForgottenStatus,
+    /// B2: such a broadcast succeeds, even if its output is gone.
+    UntoldDrop,
+    /// B2: confirmed broadcasts make a worker forget unconfirmed ones.
+    CrowdedOut,
     /// Each answer of a worker counts.
     B4,
     /// B4: the workers of an unreachable host count again when the host comes back.
@@ -122,6 +130,8 @@ pub enum Rule {
     B6,
     /// A worker ignores the cancellation of a broadcast that it has not received yet.
     B7,
+    /// B7: an issuer cancels only on the workers that have no verdict.
+    UncancelledHung,
     /// An issuer accepts a repeated part of the output.
     B8,
     /// B8: a worker answers before the issuer has all of its output.

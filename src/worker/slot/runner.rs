@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use humantime::format_duration;
 use tracing::warn;
+use zhit_core::protocol::limits::LAST_GRACE;
 use zhit_core::protocol::message::{Channel, Readiness, State, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
@@ -32,9 +33,6 @@ use crate::worker::scratch::Scratch;
 use crate::worker::server::loan::Terms;
 use crate::worker::server::{Loan, ServerConnection};
 use crate::worker::shared::{ShutdownOrder, Worker};
-
-/// The time from SIGTERM to SIGKILL for a handler that is still running when the worker's grace period expires.
-const LAST_GRACE: Duration = Duration::from_millis(500);
 
 /// While more requests are queued for a co-process, the slot collects replies for this long and sends them together.
 /// One message per reply would wake three more threads, which costs more than a small query.
