@@ -773,7 +773,7 @@ public sealed class Zhit : System.IDisposable
         return _asked == 1 ? AskFirstAsync(transfer) : new Exchange(this, transfer).RunAsync();
     }
 
-    // After Busy, nothing ran. So another listener gets the request.
+    // After this Hit's own Busy, nothing ran, so another listener gets the request. A callback or stream can also throw another Hit's Busy.
     private async System.Threading.Tasks.Task<Failed> AskFirstAsync(Transfer transfer)
     {
         while (true)
@@ -785,10 +785,10 @@ public sealed class Zhit : System.IDisposable
             {
                 return await exchange.RunAsync().ConfigureAwait(false);
             }
-            catch (Busy)
+            catch (Busy busy)
             {
                 _connection.Dispose();
-                if (_addresses.Count == 0 || exchange.HasReplyBegun)
+                if (busy != _over || _addresses.Count == 0 || exchange.HasReplyBegun)
                 {
                     throw;
                 }

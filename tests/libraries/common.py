@@ -147,6 +147,7 @@ def passes_with_mock(site: Site, *command: Word) -> None:
 
     - `options`: the options of the Hit, without empty lines at their start.
     - `cut N`: the first N of the 14 bytes of a reply in two frames. Then the connection ends.
+    - `progress`: a progress report, and then the reply.
     - `signal PID`: sends SIGUSR1, and then a reply whose bytes look like a frame.
     - `invalid`: a frame with an invalid length, and then a reply."""
     listener = socket.create_server(("127.0.0.1", 0))
@@ -176,6 +177,8 @@ def _answer(connection: socket.socket) -> None:
             if word == b"cut":
                 connection.sendall((frame(b"D", b"ab") + frame(b"E", b"cd"))[: int(number)])
                 return
+            if word == b"progress":
+                connection.sendall(frame(b"P", bytes(16)))
             if word == b"signal":
                 os.kill(int(number), signal.SIGUSR1)
             if word == b"invalid":

@@ -237,7 +237,7 @@ class Caller(_Caller):
         super().__init__(served, link, progress, observer)
         self.link: Link | None = link
         self._waiting: list[int] = []  # Threads that are waiting for a reply. They may run callbacks in the meantime.
-        self.has_not_run = False  # Set if the Hit was lost and zhit proved that the last request did not run.
+        self.has_not_run = False  # Set if this Hit's own `Busy` or `Lost` proved that the last request did not run.
         self._is_plain = served.name == functions.NAME and not self._guard  # Cleared by this Hit's first job that isn't plain.
 
     def can_ask(self) -> bool:
@@ -343,8 +343,8 @@ class Caller(_Caller):
                 source = link.exchange(request, self.progress, notes)
         except BaseException as error:
             self._note_failure(error)
-            if isinstance(link, Hit) and not transfer:
-                self.has_not_run = isinstance(error, Lost) and error is link.over and error.may_have_run < link.asked
+            if isinstance(link, Hit) and error is link.over and not transfer:
+                self.has_not_run = isinstance(error, Busy) or (isinstance(error, Lost) and error.may_have_run < link.asked)
             raise
         finally:
             self._waiting.remove(thread)

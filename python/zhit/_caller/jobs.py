@@ -396,7 +396,9 @@ class Runner:
             except BaseException as error:
                 if caller:
                     caller.end_spans(error)
-                cause = _cause_of(error) if isinstance(error, Busy) else None  # If there is a cause, nothing ran.
+                # The error's class proves nothing: a callback, stream or log handler can raise another Hit's `Busy` while the job runs.
+                has_not_run = caller is None or caller.has_not_run
+                cause = _cause_of(error) if has_not_run and isinstance(error, Busy) else None
                 if job.is_stopped and (cause or (isinstance(error, Lost) and caller and caller.has_not_run)):
                     raise _stopped() from None
                 if isinstance(error, Lost):

@@ -1,7 +1,8 @@
-// Options are clean, and each call gets its own reply: Basics ADDRESS_OF_THE_MOCK.
+// Options are clean, each call gets its own reply, and no request is repeated: Basics ADDRESS_OF_THE_MOCK.
 
 using System;
 using System.Globalization;
+using System.IO;
 using System.Linq;
 using System.Text;
 using System.Threading;
@@ -14,6 +15,8 @@ internal static class Basics
         OptionsAreClean(words[0]);
         ThreadsGetTheirOwnReplies(words[0]);
         BrokenRepliesEndTheHit(words[0]);
+        AnotherHitsErrorCausesNoRetry(words[0], new Zhit.Busy("another pool is full"));
+        AnotherHitsErrorCausesNoRetry(words[0], new Zhit.Lost(6, "another Hit has ended", 0, 0));
         Console.WriteLine("done");
     }
 
@@ -58,6 +61,27 @@ internal static class Basics
         }
     }
 
+    private static void AnotherHitsErrorCausesNoRetry<T>(string address, T foreign)
+        where T : Exception
+    {
+        var request = Encoding.UTF8.GetBytes("progress");
+        var calls = new Action<Zhit, Thrower>[]
+        {
+            (hit, progress) => hit.AskWith(request, progress),
+            (hit, upload) => hit.AskStream(upload, Stream.Null),
+            (hit, download) => hit.AskStream(new MemoryStream(request), download),
+        };
+        foreach (var call in calls)
+        {
+            using (var hit = new Zhit(address + "," + address))
+            using (var thrower = new Thrower(foreign))
+            {
+                Check(Fails<T>(() => call(hit, thrower)) == foreign && thrower.Calls == 1);
+                Check(Fails<Zhit.Lost>(() => Ask(hit, "next")).MayHaveRun == 1);
+            }
+        }
+    }
+
     private static void Sends(Func<Zhit> open, string options)
     {
         using (var hit = open())
@@ -79,18 +103,48 @@ internal static class Basics
         }
     }
 
-    private static void Fails<T>(Action call)
+    private static T Fails<T>(Action call)
         where T : Exception
     {
         try
         {
             call();
         }
-        catch (T)
+        catch (T error)
         {
-            return;
+            return error;
         }
 
         throw new InvalidOperationException("expected " + typeof(T));
+    }
+
+    private sealed class Thrower : MemoryStream, IProgress<Zhit.Progress>
+    {
+        private readonly Exception _error;
+
+        public Thrower(Exception error)
+        {
+            _error = error;
+        }
+
+        public int Calls { get; private set; }
+
+        public void Report(Zhit.Progress value)
+        {
+            Calls++;
+            throw _error;
+        }
+
+        public override int Read(byte[] buffer, int offset, int count)
+        {
+            Calls++;
+            throw _error;
+        }
+
+        public override void Write(byte[] buffer, int offset, int count)
+        {
+            Calls++;
+            throw _error;
+        }
     }
 }

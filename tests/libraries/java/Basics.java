@@ -1,15 +1,24 @@
+import java.io.ByteArrayInputStream;
 import java.io.IOException;
+import java.io.InputStream;
+import java.io.OutputStream;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.Executors;
+import java.util.concurrent.atomic.AtomicInteger;
 
-/** Options are clean, and each thread gets its own reply: java -ea Basics ADDRESS_OF_THE_MOCK. */
+/** Options are clean, each thread gets its own reply, and no request is repeated: java -ea Basics ADDRESS_OF_THE_MOCK. */
 final class Basics {
     public static void main(String[] words) throws Exception {
         optionsAreClean(words[0]);
         threadsGetTheirOwnReplies(words[0]);
+        for (String place : List.of("progress", "upload", "download")) {
+            anotherHitsErrorCausesNoRetry(words[0], place, new Zhit.Busy("another pool is full"));
+            anotherHitsErrorCausesNoRetry(words[0], place, new Zhit.Lost("another Hit has ended", 0, 0));
+        }
         System.out.println("done");
     }
 
@@ -41,6 +50,50 @@ final class Basics {
             }
         } finally {
             threads.shutdown();
+        }
+    }
+
+    private static void anotherHitsErrorCausesNoRetry(String address, String place, IOException foreign) throws IOException {
+        var calls = new AtomicInteger();
+        try (var hit = Zhit.connect(address + "," + address)) {
+            try {
+                askAndThrow(hit, place, foreign, calls);
+                throw new AssertionError(place + ": the error was swallowed");
+            } catch (IOException error) {
+                assert error == foreign && calls.get() == 1 : place + ": " + error + " after " + calls + " calls";
+            }
+            try {
+                ask(hit, "next");
+                throw new AssertionError(place + ": the Hit is still open");
+            } catch (Zhit.Lost lost) {
+                assert lost.mayHaveRun == 1 : place + ": " + lost;
+            }
+        }
+    }
+
+    private static void askAndThrow(Zhit hit, String place, IOException error, AtomicInteger calls) throws IOException {
+        byte[] request = place.getBytes(StandardCharsets.UTF_8);
+        if (place.equals("progress")) {
+            hit.ask(request, new Zhit.Control().onProgress((done, total, text) -> {
+                calls.incrementAndGet();
+                throw error;
+            }));
+        } else if (place.equals("upload")) {
+            hit.ask(new InputStream() {
+                @Override
+                public int read() throws IOException {
+                    calls.incrementAndGet();
+                    throw error;
+                }
+            }, OutputStream.nullOutputStream());
+        } else {
+            hit.ask(new ByteArrayInputStream(request), new OutputStream() {
+                @Override
+                public void write(int value) throws IOException {
+                    calls.incrementAndGet();
+                    throw error;
+                }
+            });
         }
     }
 

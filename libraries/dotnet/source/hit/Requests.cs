@@ -85,7 +85,7 @@ private Task<Failed> AskAnyListenerAsync(Transfer transfer)
     return _asked == 1 ? AskFirstAsync(transfer) : new Exchange(this, transfer).RunAsync();
 }
 
-// After Busy, nothing ran. So another listener gets the request.
+// After this Hit's own Busy, nothing ran, so another listener gets the request. A callback or stream can also throw another Hit's Busy.
 private async Task<Failed> AskFirstAsync(Transfer transfer)
 {
     while (true)
@@ -97,10 +97,10 @@ private async Task<Failed> AskFirstAsync(Transfer transfer)
         {
             return await exchange.RunAsync().ConfigureAwait(false);
         }
-        catch (Busy)
+        catch (Busy busy)
         {
             _connection.Dispose();
-            if (_addresses.Count == 0 || exchange.HasReplyBegun)
+            if (busy != _over || _addresses.Count == 0 || exchange.HasReplyBegun)
             {
                 throw;
             }

@@ -111,7 +111,9 @@ private Failed askAnyListener(Request request, OutputStream reply) throws IOExce
         try {
             return exchange.run();
         } catch (Busy busy) {
-            over = busy;
+            if (busy != over) { // The caller's callback or stream threw it for another Hit, so this request may be running.
+                throw busy;
+            }
             connection.close();
             if (asked > 1 || addresses.isEmpty() || exchange.hasReplyBegun) {
                 throw busy;
