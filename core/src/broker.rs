@@ -25,6 +25,7 @@ mod clusters;
 mod end_orders;
 mod ended_hits;
 mod guests;
+mod invariants;
 mod lease;
 mod leasing;
 mod listeners;
@@ -142,6 +143,8 @@ impl Machine {
             self.on_pool_turned(&pool);
         }
         std::mem::swap(&mut self.shared.actions, out);
+        #[cfg(test)]
+        self.check_invariants_if_small();
         result
     }
 

@@ -31,4 +31,7 @@ pub mod protocol;
 
 pub mod text;
 
+#[cfg(test)]
+mod corruption;
+
 pub use exit::Exit;

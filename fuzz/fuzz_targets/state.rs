@@ -74,5 +74,6 @@ fuzz_target!(
         let (mut machine, mut out) = (Machine::new(NOW, config), Vec::new());
         machine.recover(NOW, &found, &mut out);
         machine.on_tick(NOW + INTERVAL, &mut out);
+        machine.check_invariants();
     }
 );

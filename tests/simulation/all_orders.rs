@@ -267,6 +267,7 @@ impl World {
         if let Some(broker) = &mut self.broker {
             let mut out = Vec::new();
             act(&mut broker.machine, &mut out);
+            broker.machine.check_invariants();
             broker.todo.extend(out);
         }
         self.perform_harmless_actions();

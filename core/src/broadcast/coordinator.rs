@@ -5,6 +5,7 @@
 //! workers through the next broker, and none of them runs the request twice (rule B2). If a host cannot list its
 //! workers, the host itself goes on the list. The counts always add up (rule B4).
 
+mod invariants;
 mod roster;
 mod streams;
 

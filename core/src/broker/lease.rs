@@ -1,5 +1,7 @@
 //! A lease: the slot of a Hit, the clients that use the Hit, and what the slot has answered.
 
+mod invariants;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -14,6 +14,7 @@
 //! healthy worker.
 
 mod holds;
+mod invariants;
 mod opening;
 mod routing;
 mod slots;

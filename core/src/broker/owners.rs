@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 /// Number of Hits for each guest. Hits without an owner are not counted.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Owners(BTreeMap<String, usize>);
 
 impl Owners {

@@ -3,6 +3,8 @@
 //! The clients of each host and each guest form a line, and a pool's lines take turns, so a thousand requests from one
 //! host do not hold up a caller on another. Within a line, the client that has waited longest goes first.
 
+mod invariants;
+
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -261,16 +263,23 @@ impl Queue {
 
     /// Replaces a queued OPEN with its repeat. The client keeps its place and its pool.
     pub(super) fn refresh(&mut self, pending: PendingOpen) {
-        if let Some(old) = self.opens.get_mut(&pending.open.hit) {
-            let mut pending = pending.with_ticket_of(old);
-            // Keep the original names, because they determine which line the OPEN is in.
-            std::mem::swap(&mut pending.open.pool, &mut old.open.pool);
-            std::mem::swap(&mut pending.open.owner, &mut old.open.owner);
-            std::mem::swap(&mut pending.open.host, &mut old.open.host);
-            pending.open.listener = old.open.listener;
-            pending.open.queue |= old.open.queue;
-            pending.open.was_queued |= old.open.was_queued;
+        let Some(old) = self.opens.get_mut(&pending.open.hit) else {
+            return;
+        };
+        let mut pending = pending.with_ticket_of(old);
+        // Keep the original names, because they determine which line the OPEN is in.
+        pending.open.pool.clone_from(&old.open.pool);
+        pending.open.owner.clone_from(&old.open.owner);
+        pending.open.host.clone_from(&old.open.host);
+        pending.open.listener = old.open.listener;
+        pending.open.queue |= old.open.queue;
+        pending.open.was_queued |= old.open.was_queued;
+        if pending.origin() == old.origin() {
             *old = pending;
+        } else {
+            // The repeat arrived on the broker's other socket, whose clients wait in another line.
+            self.remove(pending.open.hit);
+            self.enqueue(pending, false);
         }
     }
 
@@ -472,6 +481,7 @@ mod tests {
 
     /// Each waiting client knows how many others get a slot before it.
     fn order(queue: &mut Queue) -> Vec<u8> {
+        queue.check_invariants();
         let mut expected: Vec<(u32, u8)> = queue
             .iter()
             .map(|pending| (queue.ahead(pending), number(pending)))
@@ -547,6 +557,15 @@ mod tests {
     }
 
     #[test]
+    fn a_client_that_repeats_its_open_on_the_other_socket_does_not_block_the_queue() {
+        let mut queue = Queue::default();
+        queue.enqueue(open(1, "beta", 0), false);
+        queue.enqueue(open(2, "beta", 0), false);
+        queue.refresh(open(1, "", 0));
+        assert_eq!(order(&mut queue), [1, 2]);
+    }
+
+    #[test]
     fn declined_clients_keep_their_order() {
         let mut queue = Queue::default();
         (1..=4).for_each(|hit| queue.enqueue(open(hit, "", 0), false));
@@ -554,6 +573,19 @@ mod tests {
             queue.enqueue(declined, true);
         }
         assert_eq!(order(&mut queue), [1, 2, 3, 4]);
+    }
+
+    /// An exception to rule Q2.
+    #[test]
+    fn declined_clients_come_before_a_host_that_joined_after_their_leases() {
+        let mut queue = Queue::default();
+        (1..=5).for_each(|hit| queue.enqueue(open(hit, "", 0), false));
+        let leased = [(); 3].map(|()| queue.dequeue("").unwrap());
+        queue.enqueue(open(6, "beta", 0), false);
+        for declined in leased {
+            queue.enqueue(declined, true);
+        }
+        assert_eq!(order(&mut queue), [1, 2, 3, 4, 6, 5]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 mod demand;
 mod failing;
+mod invariants;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -36,7 +37,7 @@ pub(super) const fn slots_of(worker: Member) -> RangeInclusive<SlotKey> {
 type Load = (bool, u32, Moment);
 
 /// A pool on this host.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Pool {
     /// The number of workers that are [not about to exit](Worker::stays).
     staying: u32,

@@ -170,6 +170,11 @@ pub fn is_off(rule: Rule) -> bool {
     cfg!(debug_assertions) && OFF.get() == Some(rule)
 }
 
+/// Whether any rule is switched off in this thread.
+pub fn is_any_off() -> bool {
+    cfg!(debug_assertions) && OFF.get().is_some()
+}
+
 /// Switches off one rule in this thread. `None` switches on all rules again.
 pub fn switch_off(rule: Option<Rule>) {
     OFF.set(rule);

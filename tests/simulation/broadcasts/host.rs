@@ -195,6 +195,7 @@ impl Host {
     fn check_workers(&mut self, now: Moment) {
         self.checked_at = now;
         let Some(machine) = &mut self.machine else { return };
+        machine.check_invariants();
         for member in machine.workers().collect::<Vec<_>>() {
             let seen = self.workers.get(&member.worker);
             if let Some(worker) = seen.filter(|worker| worker.member == member) {

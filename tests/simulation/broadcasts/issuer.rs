@@ -228,6 +228,9 @@ impl Issuer {
 
     fn perform(&mut self, actions: &mut Vec<Action>, context: &mut IssuerContext<'_>) {
         context.checker.check_books(&self.coordinator);
+        if !actions.is_empty() {
+            self.coordinator.check_invariants();
+        }
         for action in std::mem::take(actions) {
             match action {
                 Action::Send(host, message) => {

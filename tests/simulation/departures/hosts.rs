@@ -215,6 +215,7 @@ impl Host {
         let now = world.now;
         self.with_broker(world, Machine::on_tick);
         if self.heartbeat_at <= now {
+            self.with_broker(world, |broker, _, _| broker.check_invariants());
             self.heartbeat_at = now + INTERVAL;
             world
                 .to_brokers

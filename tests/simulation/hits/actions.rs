@@ -30,6 +30,9 @@ impl World {
         };
         let mut out = Vec::new();
         act(&mut machine, self.now, &mut out);
+        if self.is_sample() {
+            machine.check_invariants();
+        }
         let (deadline, held) = (machine.next_deadline(), machine.counts());
         self.broker.machine = Some(machine);
         for action in out {

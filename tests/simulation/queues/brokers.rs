@@ -50,7 +50,10 @@ impl World {
                 }
             }
             Event::Answer(from, message) => self.brokers[host].on_host_message(now, HOSTS[from], *message, &mut out),
-            Event::Alarm => self.report_loop_turns(host),
+            Event::Alarm => {
+                self.brokers[host].check_invariants();
+                self.report_loop_turns(host);
+            }
         }
         self.brokers[host].on_tick(now, &mut out);
         for action in out {

@@ -33,12 +33,12 @@ impl Bench {
 
     fn tick(&mut self, millis: u64) {
         self.coordinator.on_tick(at(millis), &mut self.out);
-        assert!(self.coordinator.books().is_balanced(), "{:?}", self.coordinator.books());
+        self.coordinator.check_invariants();
     }
 
     fn receive(&mut self, millis: u64, message: Message) {
         self.coordinator.on_message(at(millis), 0, message, &mut self.out);
-        assert!(self.coordinator.books().is_balanced(), "{:?}", self.coordinator.books());
+        self.coordinator.check_invariants();
     }
 
     /// Advances the clock in steps of 100 ms. In each step, the broker sends this message.

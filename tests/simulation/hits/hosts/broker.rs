@@ -127,6 +127,7 @@ impl Broker {
         if self.machine.next_deadline() <= network.now {
             let mut out = Vec::new();
             self.machine.on_tick(network.now, &mut out);
+            self.machine.check_invariants();
             self.perform(network, out);
         }
     }

@@ -1,0 +1,70 @@
+//! Recomputes the coordinator's index and counters from its list of workers, for tests.
+
+use super::Coordinator;
+use crate::broadcast::member::Books;
+use crate::protocol::mutation::is_any_off;
+
+impl Coordinator {
+    /// Recomputes the index and the counters. Only tests call this.
+    ///
+    /// It does nothing while a rule is switched off, because a mutation test must fail on a broken promise.
+    ///
+    /// # Panics
+    ///
+    /// If a stored value differs from the recomputed one.
+    pub fn check_invariants(&self) {
+        if is_any_off() {
+            return;
+        }
+        let mut books = Books {
+            expected: self.members.len(),
+            outstanding: self.members.len(),
+            ..Books::default()
+        };
+        let mut under_way = 0;
+        for (index, member) in self.members.iter().enumerate() {
+            let indexed_at = self.places.get(&(member.host_index, member.id));
+            assert_eq!(indexed_at, Some(&index), "Coordinator::places");
+            if let Some(verdict) = &member.verdict {
+                books.settle(verdict);
+            } else {
+                let was_asked = member.first_asked_at.is_some();
+                assert_eq!(index < self.next, was_asked, "Coordinator::next, at worker {index}");
+                under_way += usize::from(was_asked);
+            }
+        }
+        assert_eq!(self.places.len(), self.members.len(), "Coordinator::places");
+        assert_eq!(self.under_way, under_way, "Coordinator::under_way");
+        assert_eq!(self.books, books, "Coordinator::books");
+        assert!(books.is_balanced(), "{books:?}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::broadcast::testing::{answer, at, config, roster};
+    use crate::corruption::{Corruption, assert_noticed};
+    use crate::protocol::Status;
+
+    fn partly_answered() -> Coordinator {
+        let mut coordinator = Coordinator::new(at(0), config(&["alpha"]));
+        coordinator.on_message(at(1), 0, roster(3), &mut Vec::new());
+        coordinator.on_message(at(2), 0, answer(1, Status::Ok, "", ""), &mut Vec::new());
+        coordinator
+    }
+
+    #[test]
+    fn corruption_is_noticed() {
+        let corruptions: &[Corruption<Coordinator>] = &[
+            ("Coordinator::under_way", |coordinator| coordinator.under_way -= 1),
+            ("Coordinator::next", |coordinator| coordinator.next -= 1),
+            ("Coordinator::places", |coordinator| coordinator.members.swap(0, 1)),
+            ("Coordinator::books", |coordinator| {
+                coordinator.books.ok -= 1;
+                coordinator.books.failed += 1;
+            }),
+        ];
+        assert_noticed(partly_answered, Coordinator::check_invariants, corruptions);
+    }
+}
