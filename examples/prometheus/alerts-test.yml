@@ -182,6 +182,25 @@ tests:
       - {eval_time: 72m, alertname: ZhitWaitsAreLong}
       - {eval_time: 72m, alertname: ZhitServerGrows}
 
+  - name: One missed scrape of one host causes no alert
+    interval: 1m
+    input_series:
+      - {series: 'up{job="zhit", instance="alpha"}', values: 1x19 0 1x70}
+      - {series: 'zhit_up{job="zhit", instance="beta"}', values: 1x90}
+      - {series: 'zhit_up{job="zhit", instance="alpha"}', values: 1x19 stale 1x70}
+      - {series: 'zhit_healthy{job="zhit", instance="alpha"}', values: 1x19 stale 1x70}
+      - {series: 'zhit_turned_away_total{job="zhit", instance="alpha", pool="pages"}', values: 3x19 stale 3x70}
+      - {series: 'zhit_server_crashes_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 3x19 stale 3x70}
+      - {series: 'zhit_server_hangs_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 3x19 stale 3x70}
+      - {series: 'zhit_memory_kills_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 3x19 stale 3x70}
+      - {series: 'zhit_hits_lost_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 3x19 stale 3x70}
+      - {series: 'zhit_requests_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 3x19 stale 3x70}
+      - {series: 'zhit_requests_failed_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 3x19 stale 3x70}
+      - {series: 'zhit_deadlines_total{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 3x19 stale 3x70}
+      - {series: 'zhit_server_memory_bytes{job="zhit", instance="alpha", pool="pages", worker="w1"}', values: 2000000000x19 stale 2000000000x70}
+    promql_expr_test:
+      - {eval_time: 90m, expr: 'count_over_time(ALERTS{alertstate="firing"}[90m])', exp_samples: []}
+
   - name: One client without a slot, one crash, one hang, and a pool that is slow and grows
     interval: 30s
     input_series:

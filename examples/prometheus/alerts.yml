@@ -77,12 +77,15 @@ groups:
           summary: "The certificate of pool {{ $labels.pool }} on {{ $labels.instance }} expires within two weeks"
           description: Replace its file. The listener rereads it automatically.
 
-      # A pool without a worker gets its series with the first client, and increase() misses that one.
+      # A pool without a worker gets its series with the first client, and increase() misses that one. A series is new only if
+      # its own host answered five minutes ago.
       - alert: ZhitClientsTurnedAway
         expr: >-
           sum by (job, pool) (increase(zhit_turned_away_total[5m])) > 0
-          or sum by (job, pool) (zhit_turned_away_total unless zhit_turned_away_total offset 5m) > 0
-          and on (job) zhit_up offset 5m == 1
+          or sum by (job, pool) (
+            (zhit_turned_away_total unless zhit_turned_away_total offset 5m)
+            and on (job, instance) zhit_up offset 5m == 1
+          ) > 0
         labels: {severity: critical}
         annotations:
           summary: "Clients get no slot of pool {{ $labels.pool }}"
