@@ -164,7 +164,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__broadcast)
-            opts="-S -h -V --cluster --host --key --layout --pool --all --to --except --dry-run --expect --strict --stream --cancel --batch --stop-after --allow-none --timeout --fold --format --json --progress --joblog --interval --liveness --patience --help --version"
+            opts="-S -N -q -h -V --cluster --host --key --layout --pool --all --to --except --dry-run --expect --strict --stream --cancel --batch --stop-after --allow-none --timeout --fold --no-names --quiet --format --json --progress --joblog --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -250,7 +250,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__broker)
-            opts="-h -V --cluster --host --key --layout --takeover --force --stop --elected --grace --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --takeover --force --stop --grace --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -330,7 +330,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__client)
-            opts="-h -V --cluster --host --key --layout --lines --replay --pool --on --wait --timeout --ttl --label --route --format --json --exit-status --progress --wide-pipes --local --builtin --handler --framing --kill-memory --request-end --reply-end --fail-on-stderr --init --interrupt --exit-wait --add-newline --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --methods --call --new --object --last --into --no-empty --hold --open --hit --close --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --lines --fail-fast --replay --pool --on --wait --timeout --ttl --label --route --format --json --exit-status --progress --wide-pipes --local --builtin --handler --framing --kill-memory --request-end --reply-end --fail-on-stderr --init --interrupt --exit-wait --add-newline --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --methods --call --new --object --last --into --no-empty --hold --open --hit --close --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -437,14 +437,6 @@ _zhit() {
                     return 0
                     ;;
                 --allow-env)
-                    COMPREPLY=()
-                    return 0
-                    ;;
-                --allow-list)
-                    COMPREPLY=()
-                    return 0
-                    ;;
-                --keeper-socket)
                     COMPREPLY=()
                     return 0
                     ;;
@@ -1102,7 +1094,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__serve)
-            opts="-h -V --cluster --host --key --layout --listen --pool --per-request --reload --watch --connect --framing --kept --replay-with --start-wait --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --listen --pool --per-request --reload --watch --connect --framing --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1142,14 +1134,6 @@ _zhit() {
                     ;;
                 --framing)
                     COMPREPLY=($(compgen -W "lines netstring u32 zhit raw" -- "${cur}"))
-                    return 0
-                    ;;
-                --replay-with)
-                    COMPREPLY=()
-                    return 0
-                    ;;
-                --start-wait)
-                    COMPREPLY=()
                     return 0
                     ;;
                 --wait)
@@ -1296,14 +1280,6 @@ _zhit() {
                     COMPREPLY=()
                     return 0
                     ;;
-                --allow-list)
-                    COMPREPLY=()
-                    return 0
-                    ;;
-                --keeper-socket)
-                    COMPREPLY=()
-                    return 0
-                    ;;
                 --interval)
                     COMPREPLY=()
                     return 0
@@ -1370,7 +1346,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__worker)
-            opts="-h -V --cluster --host --key --layout --pool --server --connect --builtin --framing --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --allow-list --keeper-socket --interval --liveness --patience --help --version"
+            opts="-h -V --cluster --host --key --layout --pool --server --connect --builtin --framing --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1505,14 +1481,6 @@ _zhit() {
                     return 0
                     ;;
                 --allow-env)
-                    COMPREPLY=()
-                    return 0
-                    ;;
-                --allow-list)
-                    COMPREPLY=()
-                    return 0
-                    ;;
-                --keeper-socket)
                     COMPREPLY=()
                     return 0
                     ;;

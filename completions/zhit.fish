@@ -60,7 +60,6 @@ complete -c zhit -n "__fish_zhit_using_subcommand broker" -l patience -d 'How lo
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l takeover -d 'Replace the running broker even if it was started by hand'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l force -d 'With --takeover: kill the running broker instead of asking it to exit'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l stop -d 'Ask the running broker to exit, and wait for it'
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l elected -d 'Workers start their broker with this flag'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
@@ -105,8 +104,6 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-read -d 'Let 
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-home -d 'Make this path in your home directory readable at the same place in the sandbox\'s HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-list -d 'For the keeper of a `zhit.Pool`: a directory that imports may list' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l keeper-socket -d 'For the same keeper: each server inherits a connection to this socket' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
@@ -164,8 +161,6 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-read -d 'Let 
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-home -d 'Make this path in your home directory readable at the same place in the sandbox\'s HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-list -d 'For the keeper of a `zhit.Pool`: a directory that imports may list' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l keeper-socket -d 'For the same keeper: each server inherits a connection to this socket' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l call -d 'Call a method with name=TEXT, name:=JSON or name@FILE' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l new -d 'Pass an argument to a Python class\'s constructor, in a Hit\'s first command; repeatable' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l object -d 'Call the handle with this number, which an earlier call in the same Hit printed' -r
@@ -176,6 +171,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l interval -d 'Time b
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each line of stdin as a request'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l fail-fast -d 'Send no more requests after one has failed'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l exit-status -d 'Exit with the program\'s code from the first failed request, and with 255 if zhit itself fails'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l wide-pipes -d 'Enlarge the pipes on stdin and stdout to 1 MiB if a body is large'
@@ -222,6 +218,8 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stream -d 'Print
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l allow-none -d 'Succeed even if no worker matches'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s S -d 'Exit with the largest exit code of the workers\' commands instead of 1'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l fold -d 'Print each distinct reply or failure once, with the names of its workers'
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s N -l no-names -d 'Print the replies without the workers\' names'
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s q -l quiet -d 'Write only failures, warnings and the workers\' own stderr to stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s V -l version -d 'Print version'
@@ -235,7 +233,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand ping" -l wait -d 'How long to 
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l wait-ready -d 'Before the first ping, wait up to this long until a worker is ready' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l workers -d 'With --wait-ready: wait for N workers, across all hosts or on TARGET' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l request -d 'With --hops: also send this request to the slot\'s program in each round' -r
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l pool -d 'With --hops: pool of the slot [default: the layout\'s, or default]. With --hits or --wait-ready: only this pool [default: any]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand ping" -l pool -d 'Show only this pool [default: all]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
 json\t''
 prometheus\t'metrics of this host'"
@@ -255,7 +253,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand status" -l wait -d 'How long t
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l wait-ready -d 'Before the first ping, wait up to this long until a worker is ready' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l workers -d 'With --wait-ready: wait for N workers, across all hosts or on TARGET' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l request -d 'With --hops: also send this request to the slot\'s program in each round' -r
-complete -c zhit -n "__fish_zhit_using_subcommand status" -l pool -d 'With --hops: pool of the slot [default: the layout\'s, or default]. With --hits or --wait-ready: only this pool [default: any]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l pool -d 'Show only this pool [default: all]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
 json\t''
 prometheus\t'metrics of this host'"
@@ -278,8 +276,6 @@ netstring\t'netstrings, such as 5:hello,'
 u32\t'the length as 4 bytes (big endian), then the bytes'
 zhit\t'for sockets: the frames of docs/sockets.md'
 raw\t'for sockets: unchanged bytes'"
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l replay-with -d 'For the same keeper: the command that crash reports name before the path of a record' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l start-wait -d 'For the same keeper: how long a caller waits for a server to wake when none is running' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l timeout -d 'Deadline for each request on this socket [default: the layout\'s, or 30s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
@@ -316,14 +312,11 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-read -d 'Let t
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-home -d 'Make this path in your home directory readable at the same place in the sandbox\'s HOME' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-env -d 'Pass this variable to the sandbox, besides PATH, LANG, LC_* and TZ' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-list -d 'For the keeper of a `zhit.Pool`: a directory that imports may list' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l keeper-socket -d 'For the same keeper: each server inherits a connection to this socket' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l per-request -d 'Run CMD anew for each request'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reload -d 'Restart the server when a file in CMD changes'
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kept -d 'For the keeper of a `zhit.Pool`: finish when stdin ends, and stay apart from a cluster'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l insecure -d 'Let other machines connect without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'

@@ -8,6 +8,7 @@ mod meter;
 mod mode;
 mod options;
 mod output;
+mod pace;
 mod printer;
 mod replay;
 mod report;

@@ -15,7 +15,7 @@ use crate::term::Folder;
 const NAMES_CHECKED_MAX: usize = 1000;
 
 /// Returns the notes to print once the broadcast has finished.
-pub(super) fn notes(all: &Coordinator, folder: &Folder) -> Vec<String> {
+pub(super) fn notes(all: &Coordinator, folder: &Folder, is_quiet: bool) -> Vec<String> {
     let mut notes = Vec::new();
     let targets = &all.config().targets;
     let of_pool = targets.pool.as_ref().map(|pool| format!(" of pool {pool}"));
@@ -25,10 +25,15 @@ pub(super) fn notes(all: &Coordinator, folder: &Folder) -> Vec<String> {
     if all.books().expected > 0 {
         empty.extend(all.empty_hosts().cloned());
     }
-    if !empty.is_empty() {
+    let mut mentioned = empty.clone();
+    if is_quiet {
+        // It is normal for a pool to run on only some hosts, unless the user asked for one of the others by name.
+        mentioned.retain(|host| targets.globs.iter().any(|glob| names_host(glob, host)));
+    }
+    if !mentioned.is_empty() {
         notes.push(format!(
             "not asked: {}, where no worker{of_pool} runs",
-            folder.fold(&empty)
+            folder.fold(&mentioned)
         ));
     }
     let late = all.late().map(|(host, member)| format!("{host}/{}", member.worker));
@@ -53,6 +58,12 @@ pub(super) fn notes(all: &Coordinator, folder: &Folder) -> Vec<String> {
         ));
     }
     notes
+}
+
+/// Whether the pattern selects this host without a wildcard.
+fn names_host(glob: &Glob, host: &str) -> bool {
+    let spelled = glob.text().split('/').next().unwrap_or_default();
+    !spelled.contains(['*', '?']) && glob.matches_host(host)
 }
 
 /// Returns the names and patterns in `--to` that match no worker. The `empty` hosts and the `late` workers are covered

@@ -58,6 +58,10 @@ pub struct BroadcastOptions {
     pub largest_code: bool,
     /// Print identical replies once.
     pub fold: bool,
+    /// Begin each line of a reply with its worker's name.
+    pub shows_names: bool,
+    /// Omit routine notes from stderr.
+    pub is_quiet: bool,
     /// Format of the output.
     pub format: ReportFormat,
     /// Whether to draw a progress bar.

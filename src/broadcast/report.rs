@@ -26,12 +26,15 @@ pub(super) struct ReportText {
 
 /// Turns results into text, according to the options.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(super) struct Report<'a> {
     pub(super) format: ReportFormat,
     /// Whether to print identical replies and failures once, at the end.
     pub(super) folded: bool,
     /// Whether to list the workers instead of their results.
     pub(super) is_dry_run: bool,
+    pub(super) shows_names: bool,
+    pub(super) is_quiet: bool,
     pub(super) folder: &'a Folder,
     /// How stdout shows control characters and colours.
     pub(super) out: Screen,
@@ -45,7 +48,12 @@ impl Report<'_> {
         match self.format {
             ReportFormat::Jsonl => text.out.extend(json::line(&object(now, member)).into_bytes()),
             ReportFormat::Text if !self.folded && !self.is_dry_run => {
-                add_lines(self.out, &format!("{}: ", member.name()), &member.reply, &mut text.out);
+                add_lines(
+                    self.out,
+                    &self.prefix(member, Output::Stdout),
+                    &member.reply,
+                    &mut text.out,
+                );
                 text.err += &warning(&member.name(), &member.warning);
                 if let Some(failure) = self.failure(member) {
                     let _ = writeln!(text.err, "{} {failure}", member.name());
@@ -90,14 +98,16 @@ impl Report<'_> {
             let _ = writeln!(text.err, "outstanding: {}", self.folder.fold(&waiting));
         }
         if self.is_dry_run {
-            let found = count(books.skipped as u64, "matching worker");
-            let _ = writeln!(text.err, "dry run: found {found}, and ran nothing");
+            if !self.is_quiet {
+                let found = count(books.skipped as u64, "matching worker");
+                let _ = writeln!(text.err, "dry run: found {found}, and ran nothing");
+            }
             return;
         }
         let hundredths = took.as_millis() / 10;
         let (seconds, hundredths) = (hundredths / 100, hundredths % 100);
         let asleep = members.iter().filter_map(|member| member.asleep).map(u64::from).sum();
-        if asleep > 0 {
+        if asleep > 0 && !self.is_quiet {
             let _ = writeln!(text.err, "{} asleep, and not asked", count(asleep, "server"));
         }
         if without_command > 0 {
@@ -112,7 +122,18 @@ impl Report<'_> {
                 "{workers} had no command, and did not run the request{advice}"
             );
         }
-        let _ = writeln!(text.err, "{} in {seconds}.{hundredths:02}s", self.balance(books));
+        if !self.is_quiet || books.ok < books.expected || all.timed_out() {
+            let _ = writeln!(text.err, "{} in {seconds}.{hundredths:02}s", self.balance(books));
+        }
+    }
+
+    /// The text before each line that a worker wrote to this stream.
+    fn prefix(&self, member: &Member, output: Output) -> String {
+        if self.shows_names || output == Output::Stderr {
+            format!("{}: ", member.name())
+        } else {
+            String::new()
+        }
     }
 
     /// Formats streamed lines, and returns them with the stream to print them on.
@@ -124,7 +145,7 @@ impl Report<'_> {
         let name = member.name();
         let mut out = Vec::new();
         if self.format == ReportFormat::Text {
-            add_lines(screen, &format!("{name}: "), lines, &mut out);
+            add_lines(screen, &self.prefix(member, output), lines, &mut out);
             return (output, out);
         }
         for text in String::from_utf8_lossy(lines).split_terminator('\n') {

@@ -175,6 +175,8 @@ impl<'a> Runner<'a> {
             report: Report {
                 format: options.format,
                 folded: options.fold,
+                shows_names: options.shows_names,
+                is_quiet: options.is_quiet,
                 is_dry_run: config.mode == Mode::DryRun,
                 folder,
                 out: Screen::stdout(),
@@ -359,8 +361,11 @@ impl<'a> Runner<'a> {
     /// Prints the pending text. Some of it may stay buffered, but only while a streamed broadcast is running.
     fn print_pending(&mut self) {
         let ReportText { out, mut err } = std::mem::take(&mut self.pending);
-        self.blockers
-            .report(clock::now(), &self.coordinator, self.report.folder, &mut err);
+        // Waiting is routine, but a worker that is still blocked at the end explains a failure.
+        if !self.options.is_quiet || self.coordinator.phase() == Phase::Closed {
+            self.blockers
+                .report(clock::now(), &self.coordinator, self.report.folder, &mut err);
+        }
         self.queue(Output::Stdout, out);
         self.queue(Output::Stderr, err.into_bytes());
         let may_block = self.options.config.mode != Mode::Stream || self.coordinator.phase() == Phase::Closed;
@@ -416,7 +421,7 @@ impl<'a> Runner<'a> {
         self.bar.finish();
         let folder = self.report.folder;
         if !self.is_pointless() {
-            let notes = omitted::notes(&self.coordinator, folder).into_iter();
+            let notes = omitted::notes(&self.coordinator, folder, self.options.is_quiet).into_iter();
             let notes = notes.chain(self.unknown_hosts());
             notes.for_each(|text| note(&format_args!("broadcast: {text}")));
         } else if self.options.config.mode == Mode::Stream

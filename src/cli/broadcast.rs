@@ -86,7 +86,7 @@ pub(super) struct BroadcastArgs {
     #[arg(long)]
     allow_none: bool,
     /// Exit with the largest exit code of the workers' commands instead of 1
-    #[arg(short = 'S')]
+    #[arg(hide_short_help = true, short = 'S')]
     largest: bool,
     /// Deadline for the whole broadcast [default: none]
     #[arg(long, value_name = "TIME", value_parser = Span::read)]
@@ -96,16 +96,27 @@ pub(super) struct BroadcastArgs {
     /// You can pass each list of names to --to, for example to retry on the workers that failed.
     #[arg(long)]
     fold: bool,
+    /// Print the replies without the workers' names
+    ///
+    /// Lines on stderr still name their worker.
+    #[arg(short = 'N', long, conflicts_with = "fold")]
+    no_names: bool,
+    /// Write only failures, warnings and the workers' own stderr to stderr
+    ///
+    /// The totals appear only after a failure, and progress only with --progress always. A host without workers of the
+    /// pool is mentioned only if --to names it.
+    #[arg(short, long)]
+    quiet: bool,
     /// How to print the replies [default: text]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<ReportFormat>())]
     format: ReportFormat,
     #[command(flatten)]
     json: JsonArgs,
     /// When to show a progress bar on stderr [default: auto]
-    #[arg(long, value_name = "WHEN", default_value = "auto", hide_default_value = true, value_parser = choice::<Progress>())]
+    #[arg(hide_short_help = true, long, value_name = "WHEN", default_value = "auto", hide_default_value = true, value_parser = choice::<Progress>())]
     progress: Progress,
     /// Write a log with the same columns as GNU parallel's --joblog
-    #[arg(long, value_name = "FILE")]
+    #[arg(hide_short_help = true, long, value_name = "FILE")]
     joblog: Option<PathBuf>,
     #[command(flatten)]
     pub(super) timing: TimingArgs,
@@ -133,6 +144,17 @@ fn mode(args: &BroadcastArgs) -> Result<Mode, String> {
     Ok(Mode::Stream)
 }
 
+fn format(args: &BroadcastArgs) -> Result<ReportFormat, &'static str> {
+    let format = args.json.choose(ReportFormat::Json, args.format);
+    if format != ReportFormat::Text && args.fold {
+        Err("--fold works only with --format text, because json and jsonl list every worker: omit one of them")
+    } else if format != ReportFormat::Text && args.no_names {
+        Err("--no-names works only with --format text, because json and jsonl name every worker: omit one of them")
+    } else {
+        Ok(format)
+    }
+}
+
 pub(super) fn options(
     place: Place,
     args: BroadcastArgs,
@@ -152,10 +174,7 @@ pub(super) fn options(
             "there is no REQUEST, and stdin is a terminal: add a REQUEST, or redirect stdin from a file or a pipe";
         return Err(text.to_owned());
     }
-    if args.fold && args.json.choose(ReportFormat::Json, args.format) != ReportFormat::Text {
-        let text = "--fold works only with --format text, because json and jsonl list every worker: omit one of them";
-        return Err(text.to_owned());
-    }
+    let format = format(&args)?;
     let all = args.all || (mode == Mode::Cancel && args.pool.is_none());
     let socket = local_socket(args.pool.as_deref(), [], &place)?;
     let pool = args.pool.unwrap_or_else(|| default_pool(layout));
@@ -207,8 +226,13 @@ pub(super) fn options(
         unlisted_pool,
         largest_code: args.largest,
         fold: args.fold,
-        format: args.json.choose(ReportFormat::Json, args.format),
-        progress: args.progress,
+        shows_names: !args.no_names,
+        is_quiet: args.quiet,
+        format,
+        progress: match args.progress {
+            Progress::Auto if args.quiet => Progress::Never,
+            chosen => chosen,
+        },
         joblog: if args.dry_run { None } else { args.joblog },
     })
 }

@@ -55,6 +55,12 @@ pub(super) struct ClientArgs {
     /// The newline is not part of the request.
     #[arg(long, conflicts_with = "requests")]
     lines: bool,
+    /// Send no more requests after one has failed
+    ///
+    /// Each request waits for the previous reply, instead of being sent ahead. zhit reports which requests never ran,
+    /// and leaves the Hit as usual. With --hold or --open, give this flag to the clients that send the requests.
+    #[arg(long, conflicts_with_all = ["replay", "hold", "open", "close", "call", "methods"])]
+    fail_fast: bool,
     /// Replay a Hit recorded by zhit worker --record and compare the replies
     ///
     /// The exit code is 1 if a reply differs, or if the recording is incomplete. The requests run again, so use a
@@ -73,7 +79,7 @@ pub(super) struct ClientArgs {
     ///
     /// The client waits for a slot there, even if other hosts are idle. A drained host still accepts --on from the user
     /// who runs it, other hosts, and guests with `operator: true`.
-    #[arg(hide_short_help = true, long, value_name = "HOST", value_parser = Name::read, conflicts_with_all = ["local", "hit", "close"])]
+    #[arg(long, value_name = "HOST", value_parser = Name::read, conflicts_with_all = ["local", "hit", "close"])]
     on: Option<String>,
     #[command(flatten)]
     hits: HitArgs,
@@ -106,7 +112,7 @@ pub(super) struct ClientArgs {
     #[arg(long, help_heading = LOCAL)]
     local: bool,
     /// With --local: the builtin that serves the requests [default: hello]
-    #[arg(hide_short_help = true, long, value_name = "NAME", value_parser = choice::<Builtin>(), requires = "local", conflicts_with = "handler", conflicts_with_all = NOT_LOCAL, help_heading = LOCAL)]
+    #[arg(long, value_name = "NAME", value_parser = choice::<Builtin>(), requires = "local", conflicts_with = "handler", conflicts_with_all = NOT_LOCAL, help_heading = LOCAL)]
     builtin: Option<Builtin>,
     /// With --local: the shell command that serves each request
     #[arg(long, value_name = "TEXT", value_parser = shell_text(), requires = "local", conflicts_with_all = NOT_LOCAL, help_heading = LOCAL)]
@@ -285,6 +291,7 @@ pub(super) fn options(
         hit,
         socket,
         passes_status: args.exit_status,
+        fails_fast: args.fail_fast,
         input,
         local: args.local.then_some(handler),
         kill_memory: args.kill_memory,

@@ -242,7 +242,7 @@ impl Rules<'_> {
         self.ignore(&["request"], "without --hops");
         match task {
             Task::Ping if options.interval != INTERVAL => self.rounds(options.count),
-            Task::Votes => self.ignore(&["wait"], "with --vote, which reads the votes from files"),
+            Task::Votes => self.ignore(&["wait", "pool"], "with --vote, which reads the votes from files"),
             Task::Top if Screen::stdout().is_terminal() => self.ignore(&["count"], "in a terminal; press q to quit"),
             _ => {}
         }

@@ -84,6 +84,8 @@ pub(super) fn with_short_values(mut error: clap::Error) -> clap::Error {
     error
 }
 
+const STOP_TIP: &str = "stop a worker or zhit serve with Ctrl-C or SIGTERM, and a broker with zhit broker --stop";
+
 const CALL_TIP: &str = "write a method's arguments as name=TEXT or name:=JSON, or without a name, as in :=-5";
 
 /// Replaces clap's advice on unknown arguments. Clap always suggests putting them after `--`, but
@@ -99,7 +101,19 @@ pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Erro
         }
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
-    error
+    if let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand)
+        && name == "stop"
+    {
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![STOP_TIP.into()]));
+    }
+    pointing_to_short_help(error)
+}
+
+/// Makes the error suggest `-h`, which fits on a screen. Clap does so only for a command without `--help`.
+fn pointing_to_short_help(error: clap::Error) -> clap::Error {
+    let help = clap::Arg::new("help").short('h').action(clap::ArgAction::Help);
+    error.with_cmd(&clap::Command::new("zhit").disable_help_flag(true).arg(help))
 }
 
 /// Advice about the first unknown word, if it is a familiar mistake.
@@ -121,6 +135,16 @@ fn tip(words: &[OsString]) -> Option<String> {
         Some(CommandArgs::Client(_)) if is_call => CALL_TIP,
         _ if is_long_flag && name == "--config" => "zhit's configuration file is the layout: use --layout FILE",
         _ if is_long_flag && name == "--threads" && has_slots => "a worker's threads are called slots: use --slots N",
+        Some(CommandArgs::Broker(_)) if name == "stop" => "to stop the broker, run zhit broker --stop",
+        Some(CommandArgs::Broker(_)) if name == "--port" => {
+            "a broker takes its port from its host's address in the layout; see zhit help layout"
+        }
+        Some(CommandArgs::Worker(_)) if name == "--timeout" => {
+            "give --timeout to the client or listener, or set the pool's limits.timeout in the layout"
+        }
+        Some(CommandArgs::Worker(_)) if name == "--handler" => {
+            "put the program after --, as in zhit worker -- sh -c 'TEXT'"
+        }
         _ if is_long_flag => return None,
         None if words[at - 1] == "--to" => "--to does not exclude workers; use --except",
         Some(CommandArgs::Broadcast(args)) if args.request.is_some() => {

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 use std::time::Duration;
 
-use clap::{ArgGroup, Args};
+use clap::Args;
 use zhit_core::protocol::{Timing, limits};
 
 use super::find::DEFAULT;
@@ -22,7 +22,6 @@ use crate::term::shell::zhit;
 const HOPS_ROUNDS: u32 = 100;
 
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("of a pool").args(["hops", "wait_ready", "hits"]))]
 #[command(after_help = texts::after_help("ping"), after_long_help = texts::after_long_help("ping"))]
 pub(super) struct PingArgs {
     /// HOST, HOST/wN for the slots of a worker, or HOST/wN/SLOT [default: this host, and a table of the others]
@@ -61,11 +60,16 @@ pub(super) struct PingArgs {
     /// With --hops: also send this request to the slot's program in each round
     #[arg(long, value_name = "TEXT", requires = "hops", conflicts_with_all = ["target", "vote", "wait_ready"])]
     request: Option<OsString>,
-    /// With --hops: pool of the slot [default: the layout's, or default]. With --hits or --wait-ready: only this
-    /// pool [default: any]
+    /// Show only this pool [default: all]
+    ///
+    /// The exit code is 3 if the pool has no worker. Unreachable hosts and problems that a broker reports still count,
+    /// even if they concern another pool.
+    ///
+    /// With --wait-ready, zhit waits for this pool, and then shows all pools. With --hops, it measures a slot of this
+    /// pool instead of the default one.
     ///
     /// A NAME with a slash, such as ./app.sock, means the private pool of the zhit serve at that socket.
-    #[arg(long, value_name = "NAME", value_parser = values::pool_or_socket, requires = "of a pool")]
+    #[arg(long, value_name = "NAME", value_parser = values::pool_or_socket)]
     pool: Option<String>,
     /// How to print the answers [default: text]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<PingFormat>())]
@@ -76,8 +80,9 @@ pub(super) struct PingArgs {
 
 pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
     let is_single = args.count.is_none() && args.interval.is_none() && args.wait_ready.is_none();
+    let is_whole_host = args.target.is_none() && args.pool.is_none();
     let (format, task) = match args.json.choose(PingFormat::Json, args.format) {
-        PingFormat::Prometheus if args.target.is_some() || args.vote || args.hops || args.hits || !is_single => {
+        PingFormat::Prometheus if !is_whole_host || args.vote || args.hops || args.hits || !is_single => {
             let text = "--format prometheus prints one snapshot of this host and accepts no other option except --wait";
             return Err(text.to_owned());
         }
@@ -109,7 +114,19 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
             format,
         }));
     }
-    let defaults = defaults(place, timing, layout);
+    let mut defaults = defaults(place, timing, layout);
+    if let Some(pool) = &args.pool
+        && args.wait_ready.is_none()
+        && !args.hits
+        && !args.vote
+    {
+        if target.as_ref().is_some_and(|target| target.worker.is_some()) {
+            return Err("cannot use --pool with a single worker: omit --pool, or name only the host".to_owned());
+        }
+        if socket.is_none() {
+            defaults.worker_command = format!("{} worker --pool {pool}", zhit());
+        }
+    }
     let task = match task {
         _ if args.vote => Task::Votes,
         _ if args.hits => Task::Hits,

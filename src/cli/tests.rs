@@ -507,10 +507,8 @@ fn ping_hops_has_its_own_defaults() {
     assert_eq!((options.pool.as_str(), options.request), ("web", Some(b"x".to_vec())));
     let options = ping("zhit ping --wait-ready 1s --pool web");
     assert_eq!(options.pool.as_deref(), Some("web"));
-    for needs in ["--pool web", "--request x"] {
-        let error = error_of(&format!("zhit ping {needs}"));
-        assert!(error.contains("--hops"), "{error}");
-    }
+    let error = error_of("zhit ping --request x");
+    assert!(error.contains("--hops"), "{error}");
     for other in ["alpha/w1", "--vote", "--wait-ready 1s"] {
         let error = error_of(&format!("zhit ping --hops {other}"));
         assert!(error.contains("cannot be used with"), "{error}");

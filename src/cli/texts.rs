@@ -142,14 +142,14 @@ End a Hit that zhit ping --hits shows
 zhit client --close 1933f5b764407117
 
 broadcast
-Show the statistics of each worker
-zhit broadcast stats
-Reload four workers at a time, and stop after two failures
+List the workers that a broadcast would ask, and run nothing
+zhit broadcast --dry-run
+Run --on-broadcast on four workers at a time; stop after two failures
 zhit broadcast --pool web --batch 4 --stop-after 2 reload
 Compare versions, if each worker's --on-broadcast prints one
 zhit broadcast --fold version
-Print only the replies
-zhit broadcast --format jsonl stats | jq -r .reply
+Run each worker's --on-broadcast, and print only replies and problems
+zhit broadcast --pool web --quiet --no-names version
 
 ping
 Show the broker and the workers of this host

@@ -9,9 +9,10 @@ use rustix::buffer::spare_capacity;
 use rustix::io::retry_on_intr;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
-use zhit_core::session::Session;
+use zhit_core::session::{Session, describe};
 
 use super::meter::Meter;
+use super::pace::{NextRequest, Pace};
 use crate::client::Input;
 use crate::os::PipeWidener;
 
@@ -49,11 +50,12 @@ pub(super) struct Source {
     start: Vec<u8>,
     widener: PipeWidener,
     pub(super) meter: Meter,
+    pub(super) pace: Pace,
 }
 
 impl Source {
     /// Takes the requests from the input that was chosen on the command line.
-    pub(super) fn new(input: &mut Input, widens_pipe: bool) -> Self {
+    pub(super) fn new(input: &mut Input, pace: Pace, widens_pipe: bool) -> Self {
         let meter = Meter::new(input);
         let (arguments, stdin) = match input {
             Input::Arguments(requests) => (std::mem::take(requests), Stdin::Done),
@@ -68,6 +70,7 @@ impl Source {
             start: Vec::new(),
             widener: PipeWidener::new(widens_pipe),
             meter,
+            pace,
         }
     }
 
@@ -113,7 +116,9 @@ impl Source {
             session.complete();
         }
         let mut written = 0;
-        while let Some((bytes, is_last)) = self.parts.front_mut() {
+        while self.pace.next_request() == NextRequest::Send
+            && let Some((bytes, is_last)) = self.parts.front_mut()
+        {
             let before = bytes.len();
             let is_written = session.write_part(now, bytes, *is_last);
             let count = (before - bytes.len()) as u64;
@@ -122,12 +127,32 @@ impl Source {
             if !is_written {
                 break;
             }
+            if *is_last {
+                self.pace.on_sent();
+            }
             self.parts.pop_front();
         }
         if self.stdin == Stdin::Done && self.parts.is_empty() {
             session.complete();
         }
         written
+    }
+
+    /// Drops the remaining requests once `--fail-fast` has seen a failure. Returns a message that names them.
+    pub(super) fn stop_after_failure(&mut self, session: &mut Session) -> Option<String> {
+        let NextRequest::StopAfter(failed) = self.pace.next_request() else {
+            return None;
+        };
+        let unsent = if self.stdin == Stdin::Done {
+            let count = self.parts.iter().filter(|(_, is_last)| *is_last).count();
+            describe::requests(failed + 1, failed + count as u64, "never ran")?
+        } else {
+            format!("request {} and later never ran", failed + 1)
+        };
+        self.parts.clear();
+        self.stdin = Stdin::Done;
+        session.complete();
+        Some(format!("{unsent}, because request {failed} failed (--fail-fast)"))
     }
 
     /// Whether to read stdin now.

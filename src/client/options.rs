@@ -128,6 +128,8 @@ pub struct ClientOptions {
     pub socket: Option<PoolSocket>,
     /// Whether to exit with the program's code (`--exit-status`).
     pub passes_status: bool,
+    /// Whether to send no request after one has failed.
+    pub fails_fast: bool,
     /// The requests.
     pub input: Input,
     /// Which Hit the client uses.

@@ -15,6 +15,7 @@ use super::comparison::{Comparison, ComparisonResult};
 use super::input::Source;
 use super::mode::{Hold, Mode};
 use super::output::Sink;
+use super::pace::Pace;
 use super::{exit_status, report};
 use crate::client::{ClientOptions, HitUse, Input};
 use crate::driver::{Driver, WAIT_MIN};
@@ -95,7 +96,7 @@ impl Client {
             Input::Arguments(requests) => requests.len() == 1,
             Input::Lines | Input::Replay(_) | Input::Call(_) => false,
         };
-        let source = Source::new(&mut options.input, options.widens_pipes);
+        let source = Source::new(&mut options.input, Pace::new(options.fails_fast), options.widens_pipes);
         let mode = Mode::new(&options.hit_use, options.input, options.format, stop)?;
         let mut started_at = clock::now();
         let place = options.place;
@@ -202,7 +203,7 @@ impl Client {
             Some(ComparisonResult::Send) => {}
             // The client leaves cleanly, so that the next one can use the Hit.
             Some(ComparisonResult::Refuse(why)) => {
-                self.source = Source::new(&mut Input::Arguments(Vec::new()), false);
+                self.source = Source::new(&mut Input::Arguments(Vec::new()), Pace::default(), false);
                 self.mode = Mode::Refused(why);
             }
         }
@@ -264,7 +265,8 @@ impl Client {
             let length = piece.bytes.len() as u64;
             session.consumed(length, piece.end.is_some());
             self.sink.bar.received(length);
-            if piece.end.is_some() {
+            if let Some(status) = piece.end {
+                self.source.pace.on_answer(piece.seq, status);
                 self.source.meter.on_answer();
             }
             self.mode.on_piece(now, piece, session, &mut self.sink)?;
@@ -291,6 +293,9 @@ impl Client {
         }
         let written = self.mode.send(clock::now(), &mut self.source, &mut self.driver.session);
         self.sink.bar.sent(written);
+        if let Some(unsent) = self.source.stop_after_failure(&mut self.driver.session) {
+            self.say(&unsent);
+        }
     }
 
     fn say(&mut self, what: &str) {

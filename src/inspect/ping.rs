@@ -3,6 +3,7 @@
 //! | module | task |
 //! |---|---|
 //! | `report` | formats the pings to one host |
+//! | `pool` | reduces the answers to one pool |
 //! | `broadcasts` | lists the running and waiting broadcasts |
 //! | `rollout` | finds the processes and hosts that do not use the current layout |
 //! | `hits`, `hops`, `votes` | `--hits`, `--hops` and `--vote` |
@@ -10,6 +11,7 @@
 mod broadcasts;
 pub(super) mod hits;
 pub(super) mod hops;
+mod pool;
 mod report;
 mod rollout;
 pub(super) mod votes;
@@ -52,6 +54,8 @@ struct Series<'a> {
     has_answer_from_others: bool,
     /// Whether a worker, a slot or another host was missing, silent or hung.
     is_incomplete: bool,
+    /// Whether the last round found a worker of the [pool to show](Self::only_pool).
+    has_found_pool: bool,
     /// Why the target's host could not be reached last time.
     unreachable_reason: Option<String>,
     /// The last remote host whose broker was announced on stderr as the one in use.
@@ -79,6 +83,7 @@ pub(super) fn run(options: &PingOptions, mut inquirer: Inquirer<'_>) -> Result<E
         is_answered: false,
         has_answer_from_others: false,
         is_incomplete: false,
+        has_found_pool: false,
         unreachable_reason: None,
         announced_host: None,
     };
@@ -105,10 +110,12 @@ impl Series<'_> {
             if answer.is_none() && self.options.others.is_empty() {
                 return self.fail();
             }
+            self.has_found_pool = false;
             if self.is_without_broker {
                 self.ask_others(seq, false)?;
             } else {
-                let answer = answer.unwrap_or_else(|| Answer::Silent(clock::now().since(ping_sent_at)));
+                let mut answer = answer.unwrap_or_else(|| Answer::Silent(clock::now().since(ping_sent_at)));
+                self.narrow(&mut answer);
                 self.report_answer(seq, &answer)?;
             }
             let hosts = std::mem::take(&mut self.broadcasting);
@@ -141,9 +148,49 @@ impl Series<'_> {
         Ok(match signal {
             Some(number) => Exit::of_signal(number),
             None if !self.has_answer() => self.fail()?,
-            None if self.is_incomplete || self.report.is_incomplete() => Exit::Incomplete,
-            None => Exit::Success,
+            None => self.conclude(),
         })
+    }
+
+    /// Returns the exit code of a series that was answered, and reports a pool without workers.
+    fn conclude(&self) -> Exit {
+        if let Some(pool) = self.only_pool()
+            && !self.has_found_pool
+        {
+            let hosts = match &self.options.target {
+                Some(target) => &target.host,
+                None if self.options.others.is_empty() => "this host",
+                None => "any host that answered",
+            };
+            let zhit = shell::zhit();
+            error(&format_args!(
+                "ping: no worker serves pool {pool} on {hosts}; to see all pools, run {zhit} ping"
+            ));
+            return Exit::Incomplete;
+        }
+        if self.is_incomplete || self.report.is_incomplete() {
+            Exit::Incomplete
+        } else {
+            Exit::Success
+        }
+    }
+
+    /// The pool to show, or `None` for all.
+    fn only_pool(&self) -> Option<&str> {
+        // Needed by: scripts that read all pools from the output of `--wait-ready TIME --pool NAME`.
+        if self.options.wait_ready.is_some() {
+            return None;
+        }
+        self.options.pool.as_deref()
+    }
+
+    fn narrow(&mut self, answer: &mut Answer) {
+        if let Some(name) = self.only_pool()
+            && let Answer::Pong(pong, _) = answer
+        {
+            pool::keep_only(name, pong);
+            self.has_found_pool |= pong.workers_total > 0;
+        }
     }
 
     fn record(&mut self, pong: &Pong) {
@@ -222,9 +269,12 @@ impl Series<'_> {
             return Ok(());
         }
         let names: Vec<String> = self.options.others.keys().cloned().collect();
-        let answers = self
-            .inquirer
-            .ask_hosts(&Inquiry::of_hosts(&names, &[]), self.options.wait, uses_own_broker)?;
+        let mut answers =
+            self.inquirer
+                .ask_hosts(&Inquiry::of_hosts(&names, &[]), self.options.wait, uses_own_broker)?;
+        for answer in answers.answers_mut() {
+            self.narrow(answer);
+        }
         self.is_incomplete |= answers.is_incomplete();
         answers.pongs().for_each(|pong| self.record(pong));
         self.has_answer_from_others |= answers.has_answer();

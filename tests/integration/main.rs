@@ -48,6 +48,7 @@ mod ping;
 mod queues;
 mod requests;
 mod reused_programs;
+mod script_options;
 mod scripted;
 mod serve;
 mod service;

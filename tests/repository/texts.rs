@@ -70,7 +70,11 @@ fn completions() -> Vec<Generated> {
     let files = shells.into_iter().map(|(shell, file)| {
         let mut text = Vec::new();
         clap_complete::generate(shell, &mut cli::command(), "zhit", &mut text);
-        let mut text = with_names(shell, &String::from_utf8(text).expect("text"));
+        let mut script = String::from_utf8(text).expect("text");
+        for flag in hidden_flags() {
+            script = without_flag(&script, &flag);
+        }
+        let mut text = with_names(shell, &script);
         let start = match shell {
             // zsh looks for #compdef only in the first line.
             Shell::Zsh => text.find('\n').expect("a first line") + 1,
@@ -80,6 +84,34 @@ fn completions() -> Vec<Generated> {
         (format!("completions/{file}"), text.into_bytes())
     });
     files.collect()
+}
+
+/// The long names of the flags that only zhit's own processes pass.
+fn hidden_flags() -> BTreeSet<String> {
+    let mut zhit = cli::command();
+    zhit.build();
+    let arguments = zhit.get_subcommands().flat_map(Command::get_arguments);
+    let hidden = arguments.filter(|argument| argument.is_hide_set());
+    hidden.filter_map(Arg::get_long).map(str::to_owned).collect()
+}
+
+/// Removes a flag from a script for any shell. `clap_complete` offers even hidden flags, and clap cannot remove one.
+fn without_flag(script: &str, flag: &str) -> String {
+    let definitions = [format!("--{flag}["), format!("--{flag}=["), format!(" -l {flag} ")];
+    let mut kept = String::new();
+    let mut is_in_bash_case = false;
+    for line in script.split_inclusive('\n') {
+        if is_in_bash_case || line.trim() == format!("--{flag})") {
+            is_in_bash_case = line.trim() != ";;";
+        } else if !definitions.iter().any(|definition| line.contains(definition)) {
+            let line = line.replace(&format!(" --{flag} "), " ");
+            kept += &line.replace(&format!(" --{flag})"), ")");
+        }
+    }
+    for spelling in [format!("--{flag}"), format!("-l {flag}")] {
+        assert!(!kept.contains(&spelling), "the completions still mention {spelling}");
+    }
+    kept
 }
 
 /// Extends a completion script to offer names from the running cluster, which it gets from `zhit ping --complete`.

@@ -235,14 +235,18 @@ const CASES: &[Case] = &[
         WATCH_NEW_WORKER,
         "default: 1 host, 1 slot: 1 idle, 0 busy; 0 waiting\ndefault: 1 host, 3 slots: 3 idle, 0 busy; 0 waiting\n",
     ),
-    ends("zhit broadcast stats", WEB, "alpha/w"),
+    ends("zhit broadcast --dry-run", WEB, "alpha/w"),
     ends(
         "zhit broadcast --pool web --batch 4 --stop-after 2 reload",
         WEB,
         ": done\n",
     ),
     ends("zhit broadcast --fold version", WEB, " (1)\n"),
-    ends("zhit broadcast --format jsonl stats | jq -r .reply", WEB, "\"hits\":0"),
+    ends(
+        "zhit broadcast --pool web --quiet --no-names version",
+        WEB,
+        "done\ndone\ndone\n",
+    ),
     ends(
         "zhit ping --wait-ready 30s && zhit client Hello",
         "zhit worker &",

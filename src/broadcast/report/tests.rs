@@ -34,6 +34,8 @@ fn report(format: ReportFormat, folded: bool, out: Screen) -> Report<'static> {
         format,
         folded,
         is_dry_run: false,
+        shows_names: true,
+        is_quiet: false,
         folder: Box::leak(Box::default()),
         out,
         err: Screen::PLAIN,

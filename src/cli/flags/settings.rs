@@ -42,7 +42,7 @@ fn settings_of(role: Role) -> impl Iterator<Item = &'static Setting> {
 
 impl<C: HasSettings> Args for SettingArgs<C> {
     fn augment_args(command: Command) -> Command {
-        command.args(settings_of(C::ROLE).map(flag_of))
+        command.args(settings_of(C::ROLE).map(|setting| flag_of(setting, C::ROLE)))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -72,7 +72,7 @@ impl<C: HasSettings> FromArgMatches for SettingArgs<C> {
     }
 }
 
-fn flag_of(setting: &'static Setting) -> Arg {
+fn flag_of(setting: &'static Setting, role: Role) -> Arg {
     let flag = &setting.flag;
     let mut arg = Arg::new(setting.name).long(flag.long.as_str()).help(flag.help);
     if let Some(details) = flag.details {
@@ -88,8 +88,9 @@ fn flag_of(setting: &'static Setting) -> Arg {
         arg = arg.requires(id);
     }
     arg = match flag.listing {
-        Listing::Short => arg,
-        Listing::Long => arg.hide_short_help(true),
+        // A client needs these flags only with `--local --handler`.
+        Listing::Short if role != Role::Local => arg,
+        Listing::Short | Listing::Long => arg.hide_short_help(true),
         Listing::Hidden => arg.hide(true),
     };
     match setting.shape() {

@@ -281,6 +281,10 @@ impl Inquiry {
         })
     }
 
+    pub(crate) fn answers_mut(&mut self) -> impl Iterator<Item = &mut Answer> {
+        self.all.values_mut().flatten()
+    }
+
     /// All answers, sorted by recipient.
     pub(crate) fn answers(&self) -> impl Iterator<Item = (&Recipient, &Answer)> {
         self.all

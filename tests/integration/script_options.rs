@@ -1,0 +1,120 @@
+//! The options for unattended scripts: `client --fail-fast`, `broadcast --quiet` and `--no-names`, and `ping --pool`.
+
+use std::fs;
+
+use support::cluster::Cluster;
+use support::host::{Ended, Host};
+
+/// Logs the first three bytes of each request, and fails without reading the rest if they are `bad`.
+const LOGGER: &str = r#"word=$(head -c 3); echo "$word" >>"$ROOM/ran"; [ "$word" != bad ] || exit 9"#;
+
+fn sh(host: &Host, script: &str) -> Ended {
+    host.run_program("sh", &["-c", script]).run()
+}
+
+/// The requests that have run since the last call.
+fn take_log(host: &Host) -> String {
+    let file = host.room().join("ran");
+    let log = fs::read_to_string(&file).unwrap();
+    fs::remove_file(file).unwrap();
+    log.trim_end().replace('\n', " ")
+}
+
+#[test]
+fn fail_fast_sends_nothing_after_a_failure() {
+    let host = Host::with_script(1, &[], LOGGER);
+    for route in ["broker", "direct"] {
+        let client = format!("zhit client --wait 2m --fail-fast --route {route}");
+        sh(&host, &format!("{client} a bad c d"))
+            .code(1)
+            .says("requests 3 to 4 never ran, because request 2 failed (--fail-fast)\n");
+        assert_eq!(take_log(&host), "a bad");
+
+        // The input never ends, and the failure arrives before its request is complete.
+        let input = r"printf 'a\nbad'; head -c 9000000 /dev/zero; yes";
+        sh(&host, &format!("({input}) | {client} --lines --exit-status"))
+            .code(9)
+            .says("request 3 and later never ran");
+        assert_eq!(take_log(&host), "a bad");
+
+        sh(&host, &format!(r"printf 'a\nb\nc' | {client} --lines"))
+            .code(0)
+            .quiet();
+        assert_eq!(take_log(&host), "a b c");
+
+        let last = sh(&host, &format!("{client} a bad")).code(1);
+        assert!(!last.stderr.contains("never ran"), "{}", last.stderr);
+        assert_eq!(take_log(&host), "a bad");
+
+        let commands = format!("{client} a; {client} bad c || {client} d");
+        sh(&host, &format!("zhit client --wait 2m --hold -- sh -c '{commands}'"))
+            .code(0)
+            .says("request 3 never ran, because request 2 failed");
+        assert_eq!(take_log(&host), "a bad d");
+    }
+    host.patient_client(&["bad", "b"]).run().code(1);
+    assert_eq!(take_log(&host), "bad b");
+    host.stop();
+}
+
+/// Starts the pool `default` on alpha, and the pool `mail` on beta.
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::new(&["alpha", "beta"]);
+    for (host, pool) in cluster.hosts.iter_mut().zip(["default", "mail"]) {
+        host.start_broker(&[]);
+        host.start_worker(&["--pool", pool, "--on-broadcast", "sh", "--", "cat"]);
+    }
+    sh(&cluster.hosts[0], "zhit ping --wait-ready 2m --workers 2").code(0);
+    cluster
+}
+
+#[test]
+fn a_quiet_broadcast_reports_only_problems_and_names_are_optional() {
+    let cluster = cluster();
+    for mode in ["", "--stream"] {
+        let broadcast = |words: &str| sh(&cluster.hosts[0], &format!("zhit broadcast {mode} {words}"));
+        broadcast("-q 'echo a'").code(0).wrote("alpha/w1: a\n").strictly_quiet();
+        broadcast("-N --all 'printf a'")
+            .code(0)
+            .wrote("a\na\n")
+            .says("expected 2 = 2 ok");
+        assert_eq!(broadcast("-qN 'echo low >&2'").code(0).stderr, "alpha/w1: low\n");
+        broadcast("-qN 'exit 3'")
+            .code(1)
+            .says("alpha/w1 failed: exit 3")
+            .says("expected 1 = 0 ok + 1 failed");
+        broadcast("-q --to alpha,beta true").code(0).says("not asked: beta");
+    }
+    cluster.stop();
+}
+
+#[test]
+fn ping_shows_one_pool_on_all_hosts() {
+    let cluster = cluster();
+    let ping = |flags: &str| sh(&cluster.hosts[0], &format!("zhit ping {flags}"));
+    for (shown, hidden) in [("default", "mail"), ("mail", "default")] {
+        let text = ping(&format!("--json --pool {shown}")).code(0).text();
+        assert!(text.contains(shown) && !text.contains(hidden), "{text}");
+    }
+    ping("--pool typo").code(3).says("no worker serves pool typo");
+    ping("--pool mail alpha")
+        .code(3)
+        .says("no worker serves pool mail on alpha");
+    let after_waiting = ping("--json --pool default --wait-ready 2m").code(0).text();
+    assert!(after_waiting.contains("mail"), "{after_waiting}");
+    cluster.stop();
+}
+
+#[test]
+fn usage_errors_give_a_tip_and_point_to_the_short_help() {
+    let host = Host::new();
+    for (words, tip) in [
+        ("stop", "SIGTERM"),
+        ("broker stop", "run zhit broker --stop"),
+        ("broker --port 7000", "address in the layout"),
+        ("worker --timeout 5s", "limits.timeout"),
+        ("worker --handler sort", "put the program after --"),
+    ] {
+        sh(&host, &format!("zhit {words}")).code(2).says(tip).says("try '-h'");
+    }
+}
