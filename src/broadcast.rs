@@ -12,6 +12,7 @@ mod omitted;
 mod options;
 mod report;
 mod run;
+mod steps;
 mod unfinished;
 
 pub use options::{BroadcastOptions, ReportFormat};

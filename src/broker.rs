@@ -8,6 +8,7 @@
 //! | `connections` | the connections that this broker makes to other hosts |
 //! | `discovery` | the hosts that name servers list |
 //! | `notices` | log lines about other hosts |
+//! | `steps` | log lines about leases and queues, for `-v` |
 //! | `drain_store` | keeps a drain across restarts |
 //! | `worker_monitor` | detects hung and dead workers |
 //! | `worker_exits`, `final_messages`, `cleanup`, `groups` | the steps after a worker dies, in this order |
@@ -23,6 +24,7 @@ mod options;
 mod run;
 mod serve;
 mod sockets;
+mod steps;
 mod worker_exits;
 mod worker_monitor;
 

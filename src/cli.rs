@@ -13,6 +13,7 @@ mod completions;
 mod convert;
 mod find;
 mod flags;
+mod host_flag;
 mod hosts;
 mod ignored;
 mod keygen;
@@ -34,13 +35,14 @@ mod tests;
 mod texts;
 mod top;
 mod values;
+mod verbose;
 mod worker;
 
 use std::ffi::OsString;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use clap::{ArgAction, Args, CommandFactory as _, Parser, Subcommand};
 
 pub use complete::has_names;
 use roles::{CheckOptions, KeygenOptions};
@@ -146,6 +148,12 @@ const COMMON: &str = "Options for all commands";
 struct Cli {
     #[command(flatten)]
     place: PlaceArgs,
+    /// Show each step on stderr; -vv adds every protocol message
+    ///
+    /// Lines about a Hit carry its id, as in zhit ping --hits. They contain no requests, replies or secrets. Other
+    /// processes do not inherit this flag, so to watch a broker, start one with zhit broker -v.
+    #[arg(short, long, global = true, action = ArgAction::Count, hide_short_help = true, help_heading = COMMON)]
+    verbose: u8,
     #[command(subcommand)]
     role: CommandArgs,
 }
@@ -157,7 +165,9 @@ struct PlaceArgs {
     /// Name of the cluster [default: the layout's, or default]
     #[arg(long, global = true, hide_short_help = true, help_heading = COMMON, value_name = "NAME", value_parser = Name::read)]
     cluster: Option<String>,
-    #[arg(help = "Name of this host [default: $ZHIT_HOST, the layout's entry for this machine, or the hostname]")]
+    #[arg(
+        help = "Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout's entry for this machine, or the hostname]"
+    )]
     #[arg(long, global = true, hide_short_help = true, help_heading = COMMON, value_name = "NAME", env = "ZHIT_HOST", hide_env = true, value_parser = values::host)]
     host: Option<String>,
     #[arg(

@@ -1,14 +1,22 @@
 //! Connects a session to the network: sends its messages to the broker and the slot, and feeds it their answers and the
 //! current time.
 
+mod referrals;
+mod steps;
+
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
+use tracing::{Level, debug};
 use zhit_core::protocol::Message;
 use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
 use zhit_core::protocol::route::Route;
+use zhit_core::protocol::stream::Piece;
 use zhit_core::session::{Outbox, Session};
+use zhit_core::unreachable::UnreachableCause;
 
+use self::referrals::{Referrals, UnreachableHost};
+use self::steps::HitSteps;
 use crate::net::broker_client::BrokerClient;
 use crate::net::link::Link;
 use crate::net::{NetError, Poll, Ready, Sent};
@@ -62,15 +70,21 @@ pub(crate) struct Driver {
     slot: Option<(SlotAddress, Link)>,
     /// Set once the broker has been told, if necessary, that the client ended without a slot.
     has_reported: bool,
+    referrals: Referrals,
+    /// `None` unless the steps are logged.
+    steps: Option<Box<HitSteps>>,
 }
 
 impl Driver {
     pub(crate) fn new(session: Session) -> Self {
+        let steps = tracing::enabled!(Level::DEBUG).then(|| Box::new(HitSteps::new(session.key().id())));
         Self {
             session,
             outbox: Outbox::new(),
             slot: None,
             has_reported: false,
+            referrals: Referrals::default(),
+            steps,
         }
     }
 
@@ -89,11 +103,77 @@ impl Driver {
                 break;
             };
             on_broker_message(&message);
-            self.session
-                .on_message(clock::now(), Route::Broker, message, &mut self.outbox);
+            self.on_broker_message(message);
             // Send now, because the answer may move the session to another host, after which messages from the previous
             // host are ignored.
             self.send(broker)?;
+        }
+        Ok(())
+    }
+
+    /// Handles a message from the broker of the session's current host.
+    pub(crate) fn on_broker_message(&mut self, message: Message) {
+        self.referrals.on_message(self.session.host(), &message);
+        if let Some(steps) = &mut self.steps {
+            steps.on_broker_message(&self.session, &message);
+        }
+        self.deliver(Route::Broker, message);
+    }
+
+    fn deliver(&mut self, route: Route, message: Message) {
+        self.session.on_message(clock::now(), route, message, &mut self.outbox);
+        if let Some(steps) = &mut self.steps {
+            steps.log_progress(&self.session);
+        }
+    }
+
+    /// Takes the next piece of a reply from the session.
+    pub(crate) fn next_reply(&mut self) -> Option<Piece> {
+        let piece = self.session.next_reply()?;
+        if let Some(steps) = &mut self.steps {
+            steps.on_reply(&self.session, &piece);
+        }
+        Some(piece)
+    }
+
+    /// The hosts that might have served the Hit if this process could reach them.
+    pub(crate) fn unreachable_hosts(&self) -> impl Iterator<Item = &UnreachableHost> {
+        self.referrals.unreachable()
+    }
+
+    /// Records why the session gives up on this broker. `symptom` is all that the session itself has seen.
+    fn note_unreachable(&mut self, broker: &mut BrokerClient, symptom: UnreachableCause) {
+        let Some(name) = broker.other_host().map(str::to_owned) else {
+            return;
+        };
+        let cause = broker.unreachable_cause(&name).unwrap_or(symptom);
+        let Some(remote) = broker.others().get(&name) else {
+            return;
+        };
+        let host = UnreachableHost {
+            name: name.clone(),
+            address: remote.address.clone(),
+            cause: cause.clone(),
+        };
+        if self.referrals.on_unreachable(host) {
+            debug!(hit = %self.session.key().id(), "cannot reach {name}: {cause}");
+        }
+    }
+
+    /// Advances the session's clock, which may make it give up on another host.
+    fn tick(&mut self, brokers: &mut impl Brokers) -> Result<(), NetError> {
+        let waits_at = self.session.wait_reason().and(self.session.host()).map(str::to_owned);
+        let was_asked = waits_at.is_some() && self.session.asked_host().is_some();
+        self.session.on_tick(clock::now(), &mut self.outbox);
+        let Some(host) = waits_at else { return Ok(()) };
+        if was_asked && self.session.host() != Some(&host) {
+            self.note_unreachable(brokers.of(Some(&host))?, UnreachableCause::Silent);
+        } else if self.session.outcome().is_some() {
+            // A short --wait can end before the connection attempt does.
+            let broker = brokers.of(Some(&host))?;
+            if let Some(cause) = broker.unreachable_cause(&host) {
+                self.note_unreachable(broker, cause);
+            }
         }
         Ok(())
     }
@@ -103,8 +183,7 @@ impl Driver {
         for _ in 0..MESSAGES_PER_TURN_MAX {
             let received = self.slot.as_mut().map(|(_, slot)| slot.recv()).transpose()?;
             let Some(message) = received.flatten() else { break };
-            self.session
-                .on_message(clock::now(), Route::Direct, message, &mut self.outbox);
+            self.deliver(Route::Direct, message);
         }
         Ok(())
     }
@@ -115,7 +194,7 @@ impl Driver {
         if self.session.wants_hosts() {
             self.session.on_hosts(brokers.listed());
         }
-        self.session.on_tick(clock::now(), &mut self.outbox);
+        self.tick(brokers)?;
         if let Some(endpoint) = self.session.direct_endpoint() {
             // If the Hit has moved to another slot, this closes the connection to the old one.
             let host = self.session.host();
@@ -163,6 +242,9 @@ impl Driver {
             }
             let broker = brokers.of(self.session.host())?;
             if self.outbox.is_empty() {
+                if let Some(steps) = &mut self.steps {
+                    steps.on_turn(&self.session);
+                }
                 return Ok(());
             }
             let mut lacks_broker = false;
@@ -173,15 +255,22 @@ impl Driver {
                     (Route::Direct, None) => Sent::NoRoute,
                 };
                 if sent == Sent::Done {
+                    if let Some(steps) = &mut self.steps {
+                        steps.on_sent(&self.session, route, &message);
+                    }
                     continue;
                 }
                 let now = clock::now();
                 self.session.on_no_route(now, route, &message, &mut self.outbox);
                 lacks_broker |= route == Route::Broker;
             }
+            if lacks_broker && let Some(steps) = &mut self.steps {
+                steps.on_no_broker(&self.session);
+            }
             // Report this once for all these messages. A second call would blame the next host, and the session would
             // switch hosts forever.
             if lacks_broker && (broker.is_down() || broker.is_unreachable()) {
+                self.note_unreachable(broker, UnreachableCause::NoConnection(None));
                 self.session.on_unreachable(clock::now(), &mut self.outbox);
                 if self.session.host() != broker.other_host() {
                     brokers.on_failover();

@@ -21,14 +21,14 @@ mod remote;
 mod search;
 mod socket;
 mod srv;
+pub mod trace;
 
 pub use context::Context;
 pub use gate::KeyChecker;
 pub use here::{Places, is_own, usable};
 pub use keys::KeyPair;
-pub use monitor::Refusal;
 pub use names::Unresolved;
-pub use others::{HostsFile, Listing, Others, listed};
+pub use others::{HostsFile, Listing, Others, listed, listing_error};
 pub use poll::{AnySocket, Interest, Key, Poll, Ready};
 pub use remote::{Address, Remote};
 pub use socket::{

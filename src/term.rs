@@ -10,6 +10,7 @@ pub mod progress;
 pub mod shell;
 pub mod statistics;
 pub mod stdio;
+pub mod steps;
 pub mod style;
 pub mod table;
 pub mod wrap;

@@ -75,6 +75,7 @@ use crate::protocol::message::{
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attach, HitKey, Member, Moment, Peer, Term};
 use crate::state::WorkerState;
+use crate::unreachable::UnreachableCause;
 
 pub use mesh::Notice;
 pub use mesh::period_factor;
@@ -506,9 +507,15 @@ impl Machine {
         self.mesh.is_unreachable(&self.shared, host)
     }
 
-    /// Logs why other hosts refuse this broker. `refusal_of` returns a host's reason, if any.
-    pub fn check_refusals(&mut self, refusal_of: impl FnMut(&str) -> Option<String>, out: &mut Vec<Action>) {
-        self.mesh.check_refusals(refusal_of, out);
+    /// Records why other hosts cannot be reached, and logs their refusals. `cause_of` returns a host's cause, if known.
+    pub fn check_causes(&mut self, mut cause_of: impl FnMut(&str) -> Option<UnreachableCause>, out: &mut Vec<Action>) {
+        self.mesh.check_refusals(
+            |host| match cause_of(host)? {
+                UnreachableCause::Refused { refusal, own_key } => Some(refusal.explain(host, own_key)),
+                _ => None,
+            },
+            out,
+        );
     }
 
     /// Returns the connection to use and the message to send, wrapped in RELAY if the recipient is behind another

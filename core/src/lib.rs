@@ -24,6 +24,7 @@ pub mod session;
 pub mod frame;
 pub mod permissions;
 pub mod state;
+pub mod unreachable;
 
 mod exit;
 pub mod key;

@@ -28,6 +28,7 @@ mod registration;
 pub mod route;
 pub mod status;
 pub mod stream;
+pub mod summary;
 #[cfg(test)]
 pub(crate) mod tables;
 pub mod time;

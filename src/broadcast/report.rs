@@ -290,7 +290,7 @@ fn folded_warnings(members: &[Member], folder: &Folder) -> String {
 }
 
 /// The name of a result, and the reason for it.
-fn describe(verdict: Option<&BroadcastVerdict>) -> (&'static str, String) {
+pub(super) fn describe(verdict: Option<&BroadcastVerdict>) -> (&'static str, String) {
     match verdict {
         None => ("outstanding", String::new()),
         Some(BroadcastVerdict::Ok) => ("ok", String::new()),

@@ -18,8 +18,9 @@ use zhit_core::text::human::count;
 
 use super::backlog::Backlog;
 use super::report::{self, Report, ReportText};
-use super::unfinished::{Blockers, still_running, unread_output};
-use super::{BroadcastOptions, doubts, omitted};
+use super::steps::{BroadcastSteps, log_verdict};
+use super::unfinished::{Blockers, awaited, still_running, unread_output};
+use super::{BroadcastOptions, ReportFormat, doubts, omitted};
 use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE};
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
 use crate::os::signals::Stop;
@@ -128,6 +129,7 @@ struct Runner<'a> {
     pending: ReportText,
     backlog: Backlog,
     blockers: Blockers,
+    steps: BroadcastSteps,
     /// Why stdout cannot be written any more. With a job log, the broadcast continues.
     stdout_failure: Option<Failure>,
     coordinator: Coordinator,
@@ -171,6 +173,7 @@ impl<'a> Runner<'a> {
             pending: ReportText::default(),
             backlog: Backlog::default(),
             blockers: Blockers::default(),
+            steps: BroadcastSteps::default(),
             stdout_failure: None,
             report: Report {
                 format: options.format,
@@ -321,7 +324,10 @@ impl<'a> Runner<'a> {
         } else {
             advice_without_broker(self.home)
         };
-        let why = format!("no broker reached at {}{others}: {advice}", socket.display());
+        let mut why = format!("no broker reached at {}{others}: {advice}", socket.display());
+        for cause in self.brokers.explain_unreachable_hosts() {
+            why.extend(["; ", &cause]);
+        }
         Err(Ended::with(Exit::NoBroker, why))
     }
 
@@ -337,7 +343,9 @@ impl<'a> Runner<'a> {
                     let host = &self.options.config.hosts[place];
                     // If there is no connection, `wait` notices the next one, and the coordinator sends everything
                     // again.
-                    let (Sent::Done | Sent::NoRoute) = self.brokers.send_to_host(host, &message)?;
+                    if self.brokers.send_to_host(host, &message)? == Sent::Done {
+                        self.steps.on_sent(host, &message);
+                    }
                 }
                 Action::Lines(place, channel, lines) => {
                     let (output, text) = self.report.lines(&self.coordinator.members()[place], channel, &lines);
@@ -345,6 +353,7 @@ impl<'a> Runner<'a> {
                 }
                 Action::Settled(place) => {
                     let member = &self.coordinator.members()[place];
+                    log_verdict(member);
                     self.report.settled(clock::now(), member, &mut self.pending);
                 }
             }
@@ -382,6 +391,11 @@ impl<'a> Runner<'a> {
         let now = clock::now();
         if self.bar.next_deadline().is_none_or(|due| now < due) {
             return;
+        }
+        let is_plain_text = self.options.format == ReportFormat::Text && self.options.config.mode != Mode::Stream;
+        if self.bar.is_note() && is_plain_text && self.coordinator.phase() != Phase::Closed {
+            self.bar
+                .wait_for(|| Some(awaited(&self.coordinator, self.report.folder)));
         }
         let books = self.coordinator.books();
         let members = self.coordinator.members().iter();

@@ -46,6 +46,20 @@ impl Blockers {
     }
 }
 
+/// Names the workers that were asked and have no verdict yet.
+pub(super) fn awaited(all: &Coordinator, folder: &Folder) -> String {
+    let awaited = all
+        .members()
+        .iter()
+        .filter(|member| member.first_asked_at.is_some() && member.verdict.is_none());
+    let names: Vec<String> = awaited.map(Member::name).collect();
+    if names.is_empty() {
+        "waiting for the hosts to list their workers".to_owned()
+    } else {
+        format!("waiting for {}", folder.fold(&names))
+    }
+}
+
 /// The lines for stderr about workers that were asked but never finished: after a timeout or a signal, or because they
 /// hang.
 pub(super) fn still_running(all: &Coordinator, folder: &Folder) -> Option<String> {

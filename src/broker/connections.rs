@@ -12,6 +12,7 @@ use zhit_core::broker::period_factor;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::limits::{DIALLED_HOSTS_MAX, HOST_MESSAGES_PER_TURN_MAX, MESSAGES_PER_TURN_MAX};
+use zhit_core::unreachable::UnreachableCause;
 
 use super::sockets::{From, UNREAD_MESSAGES_MAX};
 use crate::net::{Context, Dealer, Interest, Key, NetError, Poll, Ready, Received, Remote, Sent};
@@ -254,9 +255,8 @@ impl Connections {
         broken
     }
 
-    /// Why `host` refuses connections from this host. `None` if it accepts them, or the reason is not known yet.
-    pub(super) fn refusal(&mut self, host: &str) -> Option<String> {
-        let refusal = self.open.get_mut(host)?.dealer.refusal()?;
-        Some(refusal.explain(host, self.main_context.public_key()))
+    /// Why `host` has not answered, or `None` if the reason is not known yet.
+    pub(super) fn unreachable_cause(&mut self, host: &str) -> Option<UnreachableCause> {
+        self.open.get_mut(host)?.dealer.unreachable_cause()
     }
 }

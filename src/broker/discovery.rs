@@ -1,6 +1,6 @@
 //! Tracks the hosts that name servers list in SRV records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tracing::{info, warn};
@@ -23,6 +23,8 @@ pub(super) struct Discovery {
     warn_unlisted_at: Option<Moment>,
     /// Publishes the hosts from SRV records to the other processes on this host.
     published: net::HostsFile,
+    /// The SRV names whose failure has been logged, and that have not resolved since.
+    failing: BTreeSet<String>,
 }
 
 impl Discovery {
@@ -31,6 +33,7 @@ impl Discovery {
             layout: Layout::default(),
             warn_unlisted_at: Some(clock::now() + LISTED_WITHIN),
             published: net::HostsFile::default(),
+            failing: BTreeSet::new(),
         }
     }
 
@@ -53,6 +56,16 @@ impl Discovery {
             if let Ok(listed) = net::listed(records, Duration::ZERO) {
                 next.set_listed(entry, &listed, |host| host == me || !machine.is_unreachable(host));
                 known.insert(records.to_owned(), next.listed_in(records));
+            }
+            if let Some(error) = net::listing_error(records) {
+                if self.failing.insert(records.to_owned()) {
+                    warn!(
+                        "cannot find the hosts of {entry}: {error}; check srv in the layout, and the name server. Known hosts stay in \
+                         use, and the broker keeps trying"
+                    );
+                }
+            } else if self.failing.remove(records) {
+                info!("found the hosts of {entry}: the SRV records of {records} resolve now");
             }
         }
         if !known.is_empty()

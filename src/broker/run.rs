@@ -17,6 +17,7 @@ use super::discovery::Discovery;
 use super::drain_store::DrainStore;
 use super::notices::log_notice;
 use super::sockets::{From, Sockets};
+use super::steps;
 use super::worker_monitor::WorkerMonitor;
 use crate::layout::Layout;
 use crate::net::{Context, Incoming, Interest, Poll, Received, Sent};
@@ -282,6 +283,7 @@ impl Loop {
                 return Ok(());
             }
         };
+        steps::log_received(&message);
         // Pulls skip the check: a stream sends one for every part, and checking all workers that often would be too
         // slow.
         if matches!(&message, Message::Ask(ask) if ask.pull.is_none())
@@ -307,7 +309,7 @@ impl Loop {
         self.perform()
     }
 
-    /// Checks the workers, and whether other hosts refuse this one, unless the last check was less than `pause` ago.
+    /// Checks the workers, and why other hosts are down, unless the last check was less than `pause` ago.
     fn check_workers(&mut self, pause: Duration) {
         let now = clock::now();
         if !self.workers.check(now, pause, &mut self.machine) {
@@ -316,11 +318,12 @@ impl Loop {
         flood::log_omitted(now);
         let sockets = &mut self.sockets;
         self.machine
-            .check_refusals(|host| sockets.others.refusal(host), &mut self.actions);
+            .check_causes(|host| sockets.others.unreachable_cause(host), &mut self.actions);
     }
 
     fn send(&mut self, to: Peer, message: Message) -> Result<(), Failure> {
         fault::at_sending(&message);
+        steps::log_sent(&message);
         if let Some((to, message)) = self.machine.wrap_for_relay(to, message)
             && self.sockets.send(to, message.encode())? == Sent::NoRoute
             && matches!(message, Message::Manage(_) | Message::Ping(_))
@@ -356,7 +359,10 @@ impl Loop {
                     Action::HangUp(host) => self.sockets.others.hang_up(&host),
                     Action::Log(host, notice) => log_notice(&host, &notice),
                     Action::Watch(worker, process) => self.workers.watch(worker, process, &mut self.machine),
-                    Action::Record(lease) => self.file.lease(&lease),
+                    Action::Record(lease) => {
+                        self.file.lease(&lease);
+                        steps::log_lease(&lease);
+                    }
                     Action::StoreDrain(operator, order) => {
                         let stored = self.drains.store(&order);
                         self.machine

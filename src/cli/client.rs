@@ -291,6 +291,7 @@ pub(super) fn options(
         hit,
         socket,
         passes_status: args.exit_status,
+        own_timeout: args.hits.timeout,
         fails_fast: args.fail_fast,
         input,
         local: args.local.then_some(handler),

@@ -8,13 +8,23 @@ use clap::FromArgMatches as _;
 use super::find::Location;
 use super::ignored::{self, Typed};
 use super::mistakes::{empty_layout, long_dash, usage_error, with_short_values, with_tip, without_keys};
+use super::verbose::Verbosity;
 use super::{
-    Cli, Command, CommandArgs, PlaceArgs, broadcast, broker, check, client, complete, keygen, listen, metrics, orders,
-    ping, serve, settings, spellings, top, worker,
+    Cli, Command, CommandArgs, PlaceArgs, broadcast, broker, check, client, complete, host_flag, keygen, listen,
+    metrics, orders, ping, serve, settings, spellings, top, worker,
 };
 use crate::layout::{self, Layout};
+use crate::os::clock;
 use crate::runtime::announce_start;
 use crate::term::shell::join;
+
+/// Everything that a command line asks for.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Invocation {
+    command: Command,
+    /// The number of `-v` flags.
+    verbose: u8,
+}
 
 /// Parses a command line that begins with the program's name. `is_reload` is set when a running process rereads its
 /// layout.
@@ -23,13 +33,15 @@ pub(super) fn parse(
     stdin_is_terminal: bool,
     is_reload: bool,
 ) -> Result<Command, clap::Error> {
-    let (command, warnings) = parse_quietly(words, stdin_is_terminal, is_reload)?;
+    let started_at = clock::now();
+    let (invocation, warnings) = parse_quietly(words, stdin_is_terminal, is_reload)?;
     if !is_reload {
+        Verbosity::set(invocation.verbose, started_at);
         for warning in &warnings {
             crate::term::note(warning);
         }
     }
-    Ok(command)
+    Ok(invocation.command)
 }
 
 /// Like `parse`, but returns the warnings about ineffective flags instead of printing them.
@@ -37,7 +49,7 @@ pub(super) fn parse_quietly(
     words: impl IntoIterator<Item = OsString>,
     stdin_is_terminal: bool,
     is_reload: bool,
-) -> Result<(Command, Vec<String>), clap::Error> {
+) -> Result<(Invocation, Vec<String>), clap::Error> {
     let words: Vec<OsString> = words.into_iter().collect();
     let command = match long_dash(&words) {
         Some(cause) => Err(usage_error(&cause)),
@@ -50,10 +62,10 @@ fn parse_words(
     words: Vec<OsString>,
     stdin_is_terminal: bool,
     is_reload: bool,
-) -> Result<(Command, Vec<String>), clap::Error> {
+) -> Result<(Invocation, Vec<String>), clap::Error> {
     if let Some(line) = complete::line(&words) {
         let command = complete::parse(line).map_err(|text| usage_error(&text))?;
-        return Ok((command, Vec::new()));
+        return Ok((Invocation { command, verbose: 0 }, Vec::new()));
     }
     let words = spellings::current(words).map_err(|text| usage_error(&text))?;
     let ends_in_dashes = words.last().is_some_and(|last| last == "--");
@@ -81,13 +93,22 @@ fn parse_words(
             "client: the words after -- are requests for the builtin hello; to run them as a program, use --handler {command}"
         ));
     }
-    let (command, layout) = convert(cli, stdin_is_terminal, is_reload).map_err(|text| usage_error(&text))?;
-    let warnings = ignored::warnings(&typed, &command, &layout);
-    Ok((command, warnings))
+    let verbose = cli.verbose;
+    let (mut command, layout) = convert(cli, stdin_is_terminal, is_reload).map_err(|text| usage_error(&text))?;
+    let mut warnings = ignored::warnings(&typed, &command, &layout);
+    if typed.has("host")
+        && let Some(hint) = host_flag::hint(&command, &layout)
+    {
+        match &mut command {
+            Command::Inspect(_, options) if options.wait_ready.is_some() => options.host_hint = Some(hint),
+            _ => warnings.push(hint),
+        }
+    }
+    Ok((Invocation { command, verbose }, warnings))
 }
 
 fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Command, Layout), String> {
-    let Cli { mut place, role } = cli;
+    let Cli { mut place, role, .. } = cli;
     place.host.take_if(|host| host.is_empty());
     for file in [&mut place.layout, &mut place.key] {
         file.take_if(|file| file.as_os_str().is_empty());

@@ -15,15 +15,16 @@ use zhit_core::protocol::route::Routing;
 
 use super::Command;
 use super::find::{APART, DEFAULT};
+use super::host_flag::is_own_host;
 use super::roles::KeygenOptions;
 use super::settings::{configured_timing, default_pool};
+use super::verbose::would_garble_screen;
 use crate::broadcast::BroadcastOptions;
 use crate::client::call::Download;
 use crate::client::{ClientOptions, HitUse, Input};
 use crate::inspect::{PingOptions, Task};
-use crate::layout::{self, Handler, Layout, Place};
+use crate::layout::{Handler, Layout, Place};
 use crate::manage::Operation;
-use crate::runtime::{RuntimePath, expects_broker};
 use crate::term::Screen;
 use crate::worker::WorkerOptions;
 
@@ -36,6 +37,10 @@ pub(super) struct Typed {
 }
 
 impl Typed {
+    pub(super) fn has(&self, flag: &str) -> bool {
+        self.flags.contains_key(flag)
+    }
+
     pub(super) fn new(zhit: &clap::Command, matches: &ArgMatches) -> Self {
         let found = matches.subcommand();
         let Some((command, matches)) = found.and_then(|(name, matches)| Some((zhit.find_subcommand(name)?, matches)))
@@ -110,6 +115,12 @@ pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec
                 rules.ignore(&["key"], "with --out, which names the new file");
             }
         }
+    }
+    if matches!(
+        command,
+        Command::Check(_) | Command::Completions(_) | Command::Keygen(_)
+    ) {
+        rules.ignore(&["verbose"], "here, because this command talks to no broker");
     }
     let all = rules.warnings.into_iter();
     all.map(|(flag, text)| format!("{}: --{flag} {text}", typed.command))
@@ -215,7 +226,7 @@ impl Rules<'_> {
         }
         let asks_others = config.hosts.iter().any(|host| *host != place.host);
         let has_target = self.typed.flags.contains_key("to");
-        if self.typed.flags.contains_key("host") && asks_others && !has_target && !self.is_own_host(place) {
+        if self.typed.flags.contains_key("host") && asks_others && !has_target && !is_own_host(place, self.layout) {
             let host = &place.host;
             self.warn("host", || {
                 format!(
@@ -225,19 +236,11 @@ impl Rules<'_> {
         }
     }
 
-    /// Whether `--host` refers to this machine. That is the case if the flag repeats the name that zhit would pick
-    /// anyway, or if it is needed to find the local broker.
-    fn is_own_host(&self, place: &Place) -> bool {
-        let variable = std::env::var("ZHIT_HOST").ok().filter(|host| !host.is_empty());
-        let usual = layout::identify(&place.cluster, variable, self.layout, false);
-        let runs = |dir: &str| {
-            RuntimePath::for_client(&place.cluster, dir).is_ok_and(|home| expects_broker(&home).unwrap_or(true))
-        };
-        usual.host == place.host || (runs(&place.dir) && !runs(&usual.dir))
-    }
-
     fn inspect(&mut self, task: &Task, options: &PingOptions) {
         self.place(&options.place);
+        if would_garble_screen(task) {
+            self.ignore(&["verbose"], "on the live screen; redirect stderr to a file");
+        }
         // Clap does not check that --hops is present if another flag conflicts with it.
         self.ignore(&["request"], "without --hops");
         match task {

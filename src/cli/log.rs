@@ -8,11 +8,13 @@ use tracing_subscriber::Layer as _;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
+use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FormatFields, MakeWriter};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use zhit_core::text::{one_line, quoted, value, without_secrets};
 
+use super::verbose::Verbosity;
 use crate::term;
 use crate::term::log::{FOREGROUND, Log, SERVER_OUTPUT};
 
@@ -48,14 +50,17 @@ fn start(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static, colour: bo
         _ => filter(&text),
     };
     let is_invalid = filter.is_none();
+    let mut filter = filter.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
+    if let Some(verbosity) = Verbosity::get() {
+        filter = raised(&filter, verbosity.level);
+    }
     let lines = tracing_subscriber::fmt::layer()
         .fmt_fields(Escaped)
         .with_writer(WithoutSecrets(writer))
         .with_target(false)
         .with_ansi(colour)
-        .with_filter(with_servers(
-            filter.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO)),
-        ));
+        .with_timer(Timestamp)
+        .with_filter(with_servers(filter));
     // This fails only if logging is already set up.
     let _ = tracing_subscriber::registry().with(lines).try_init();
     if is_invalid {
@@ -105,12 +110,32 @@ fn filter(text: &str) -> Option<Targets> {
     Some(filter)
 }
 
+/// Raises every level of a filter to at least `least`, because `-v` overrides the variable.
+fn raised(filter: &Targets, least: LevelFilter) -> Targets {
+    let default = filter.default_level().unwrap_or(least).max(least);
+    let modules = filter.iter().map(|(module, level)| (module, level.max(least)));
+    Targets::new().with_default(default).with_targets(modules)
+}
+
 /// Adds the servers' output to a filter, unless the filter turns logging off.
 fn with_servers(filter: Targets) -> Targets {
     if filter.default_level() == Some(LevelFilter::OFF) {
         return filter;
     }
     filter.with_target(SERVER_OUTPUT, LevelFilter::INFO)
+}
+
+/// The time of day, followed with `-v` by the time since the process started.
+struct Timestamp;
+
+impl FormatTime for Timestamp {
+    fn format_time(&self, writer: &mut Writer<'_>) -> fmt::Result {
+        SystemTime.format_time(writer)?;
+        match Verbosity::get() {
+            Some(verbosity) => write!(writer, " {}", verbosity.elapsed()),
+            None => Ok(()),
+        }
+    }
 }
 
 /// Escapes control characters in each message. Messages contain text from handlers and clients, which could otherwise

@@ -162,6 +162,7 @@ pub(super) fn defaults(place: Place, timing: Timing, layout: &Layout) -> PingOpt
         wait: limits::PATIENCE,
         worker_command: worker_command(layout),
         wait_ready: None,
+        host_hint: None,
         workers: None,
         pool: None,
         socket: None,

@@ -4,18 +4,18 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tracing::info;
+use tracing::{debug, info};
 use zhit_core::Exit;
 use zhit_core::text::without_secrets;
 
 use super::log::{log, log_quietly, log_to};
-use super::{Command, local, parse_again};
+use super::{Command, local, parse_again, verbose};
 use crate::broadcast::{self, BroadcastOptions};
 use crate::broker::{self, BrokerOptions, Origin};
 use crate::client::ClientOptions;
 use crate::inspect::HopsOptions;
 use crate::inspect::{self, PingOptions, Task};
-use crate::layout::{self, Layout, Place, Settings};
+use crate::layout::{Layout, Place, Settings};
 use crate::leadership::takeover;
 use crate::listener::ListenOptions;
 use crate::manage::{self, Operation};
@@ -84,6 +84,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
     }
     let passes_status = matches!(&command, Command::Client(options, _) if options.passes_status);
     run_role(role, hangup, move |stop| {
+        verbose::start(&command);
         let result = match command {
             Command::Serve(options) => serve(*options, &stop),
             Command::Broker(options) => broker(&options, &stop),
@@ -100,6 +101,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
             Command::Completions(script) => term::print(&mut Output::Stdout, script).map(|()| Exit::Success),
         };
         let exit = result.unwrap_or_else(|failure| report(role, &failure));
+        verbose::finish(exit, &stop);
         if passes_status {
             client::exit_status::of_client(exit)
         } else {
@@ -112,7 +114,7 @@ fn serve(options: ServeOptions, stop: &Arc<Stop>) -> Result<Exit, Failure> {
     net::return_free_memory();
     term::log::mark_own_lines(options.worker.reloadable.handler.upkeep().has_plain_output);
     log_quietly();
-    info!("{}", layout_in_force(&options.worker.fixed.place));
+    info!("{}", options.worker.fixed.place.describe_layout());
     let reread = || match parse_again()? {
         Command::Serve(options) => Ok(*options),
         _ => Err("the command line does not start zhit serve".to_owned()),
@@ -131,7 +133,7 @@ fn broker(options: &BrokerOptions, stop: &Stop) -> Result<Exit, Failure> {
         // The broker outlives the worker that started it, and that worker's terminal.
         Origin::Elected => log_to(Mutex::new(HostLog::open(&dir)?), false),
     }
-    info!("{}", layout_in_force(&options.place));
+    info!("{}", options.place.describe_layout());
     let reread = || match parse_again()? {
         Command::Broker(options) => Ok(options),
         _ => Err("the command line does not start a broker".to_owned()),
@@ -145,6 +147,7 @@ fn stop_broker(place: &Place, stop: &Stop) -> Result<Exit, Failure> {
     // Like `zhit broker`, this never falls back to the machine's system services.
     let home = runtime::RuntimePath::from_env(&place.cluster, &place.dir)?;
     if let Some(dir) = RuntimeDir::open_existing(&home)? {
+        debug!("stopping any broker in {}", dir.path().display());
         takeover::stop_broker(&dir, stop)?;
         if runtime::has_workers(&home).unwrap_or(false) {
             term::note(&"broker: this host still has workers, which will start another broker; stop them first");
@@ -161,7 +164,7 @@ fn worker(options: &WorkerOptions, stop: &Stop) -> Result<Exit, Failure> {
     net::return_free_memory();
     term::log::mark_own_lines(options.reloadable.handler.upkeep().has_plain_output);
     log();
-    info!("{}", layout_in_force(&options.fixed.place));
+    info!("{}", options.fixed.place.describe_layout());
     let reread = || match parse_again()? {
         Command::Worker(options) => Ok(*options),
         _ => Err("the command line does not start a worker".to_owned()),
@@ -187,6 +190,7 @@ fn listen(options: &ListenOptions, stop: &Stop) -> Result<Exit, Failure> {
     // A command may feed the watchdog itself, and the listener's messages would then hide that it hangs.
     let _watched = options.command.is_empty().then(feed_watchdog).transpose()?;
     log();
+    debug!("{}", options.place.describe_layout());
     let dir = open(&options.place)?;
     let context = Context::new()?.with_key(key_of(&options.place));
     let reread = || match parse_again()? {
@@ -226,8 +230,13 @@ fn inspect(task: &Task, mut options: PingOptions, stop: &Stop) -> Result<Exit, F
     };
     resolve_socket(&mut options, missing, &home, stop)?;
     let result = inspect::run(task, &options, &context, &home, stop);
+    if let Some(hint) = &options.host_hint
+        && !runtime::expects_broker(&home).unwrap_or(true)
+    {
+        term::note(hint);
+    }
     if options.format == Format::Text && options.target.is_none() && *task == Task::Ping {
-        print(&layout_in_force(&options.place))?;
+        print(&options.place.describe_layout())?;
     }
     result
 }
@@ -317,14 +326,6 @@ fn exit_of(stop: &Stop) -> Exit {
 /// The key for connections to other hosts.
 fn key_of(place: &Place) -> Option<KeyPair> {
     place.key.as_ref().map(|(_, pair)| pair.clone())
-}
-
-/// Describes the layout that a process uses.
-fn layout_in_force(place: &Place) -> String {
-    match &place.layout {
-        Some(file) => format!("layout {}, cluster {}", layout::name_of(file), place.cluster),
-        None => format!("no layout, cluster {}", place.cluster),
-    }
 }
 
 /// Opens the host's runtime directory, or creates it.

@@ -139,8 +139,11 @@ pub(super) fn warn_if_unreachable(place: &Place, layout: &Layout) {
     };
     let known: Vec<&str> = layout.hosts.keys().map(String::as_str).collect();
     let advice = match nearest(&place.host, &known) {
-        Some(nearest) => format!("did you mean {nearest}?"),
-        None => format!("there are: {}", names(&entries)),
+        Some(nearest) => format!("did you mean {nearest}? Name this machine with --host or ZHIT_HOST"),
+        None => format!(
+            "there are: {}; if this machine is one of them, name it with --host or ZHIT_HOST",
+            names(&entries)
+        ),
     };
     crate::term::note(&format_args!(
         "worker: the layout of {} has no host {}{or_key}, so other hosts cannot reach this worker; {advice}",

@@ -15,6 +15,7 @@ use super::printer::Printer;
 use super::replay::Replay;
 use super::report::explain_end;
 use super::{HitUse, Input};
+use crate::driver::Driver;
 use crate::net::broker_client::BrokerClient;
 use crate::os::command::Command;
 use crate::os::signals::Stop;
@@ -127,28 +128,28 @@ impl Mode {
     }
 
     /// Prints the result once the session is over, and returns the exit code.
-    pub(super) fn finish(&mut self, session: &Session, broker: &mut BrokerClient) -> Result<Exit, Failure> {
+    pub(super) fn finish(&mut self, driver: &Driver, broker: &mut BrokerClient) -> Result<Exit, Failure> {
         match self {
-            Self::Requests(printer) => Ok(explain_end(session, broker).unwrap_or(printer.exit)),
+            Self::Requests(printer) => Ok(explain_end(driver, broker).unwrap_or(printer.exit)),
             Self::Replay(replay, _) => {
                 if let Some(text) = replay.unanswered() {
                     term::note(&format_args!("client: {text}"));
                 }
-                Ok(explain_end(session, broker).unwrap_or_else(|| {
+                Ok(explain_end(driver, broker).unwrap_or_else(|| {
                     let (result, exit) = replay.result();
                     term::note(&format_args!("client: {result}"));
                     exit
                 }))
             }
-            Self::Call(caller, printer) => caller.finish(explain_end(session, broker).unwrap_or(printer.exit)),
+            Self::Call(caller, printer) => caller.finish(explain_end(driver, broker).unwrap_or(printer.exit)),
             Self::Open => {
-                let exit = explain_end(session, broker).unwrap_or(Exit::Success);
+                let exit = explain_end(driver, broker).unwrap_or(Exit::Success);
                 if exit == Exit::Success {
-                    print_name(session, broker)?;
+                    print_name(&driver.session, broker)?;
                 }
                 Ok(exit)
             }
-            Self::Hold(_) => Ok(explain_end(session, broker).unwrap_or(Exit::Success)),
+            Self::Hold(_) => Ok(explain_end(driver, broker).unwrap_or(Exit::Success)),
             Self::Refused(why) => Err(Ended::with(Exit::Usage, why.clone())),
         }
     }
@@ -158,7 +159,7 @@ impl Mode {
         self.printer()?.first_failure
     }
 
-    const fn printer(&mut self) -> Option<&mut Printer> {
+    pub(super) const fn printer(&mut self) -> Option<&mut Printer> {
         match self {
             Self::Requests(printer) | Self::Replay(_, printer) | Self::Call(_, printer) => Some(printer),
             Self::Open | Self::Hold(_) | Self::Refused(_) => None,

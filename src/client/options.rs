@@ -130,6 +130,8 @@ pub struct ClientOptions {
     pub passes_status: bool,
     /// Whether to send no request after one has failed.
     pub fails_fast: bool,
+    /// The value of `--timeout`, as opposed to a default from the layout.
+    pub own_timeout: Option<Duration>,
     /// The requests.
     pub input: Input,
     /// Which Hit the client uses.

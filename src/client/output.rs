@@ -8,13 +8,14 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::os::{PipeWidener, Waker, signals};
 use crate::term::exit::{Ended, Failure};
-use crate::term::log::{AT_ONCE_BYTES_MAX, takes_at_once};
-use crate::term::{Bar, Output};
+use crate::term::log::{self, AT_ONCE_BYTES_MAX, takes_at_once};
+use crate::term::{Bar, Output, steps};
 
 /// The client stops accepting replies when this much output is unwritten.
 const UNWRITTEN_BYTES_MAX: usize = 1024 * 1024;
@@ -148,6 +149,10 @@ fn start(waker: Waker, widens_pipe: bool) -> io::Result<(Sender<Job>, Receiver<W
         for (target, bytes) in queue {
             if matches!(target, Target::Standard(Output::Stdout)) {
                 widener.on_transfer(rustix::stdio::stdout(), bytes.len());
+            }
+            if matches!(target, Target::Standard(Output::Stderr)) && steps::are_shown() {
+                // Stderr has a queue now, which would drop text instead of slowing the handler down.
+                log::flush(Duration::MAX);
             }
             let result = target.write(&bytes).map(|()| bytes.len());
             let has_failed = result.is_err();

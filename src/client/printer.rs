@@ -21,6 +21,13 @@ const GATHER_BYTES_MAX: usize = 8 * 1024;
 /// The largest reply that a JSON object contains. For larger ones, it only gives the length.
 const JSON_BODY_BYTES_MAX: usize = 1024 * 1024;
 
+/// Explains a deadline if the command has no `--timeout`.
+const DEFAULT_DEADLINE: &str = "this command set no --timeout, so the deadline comes from zhit serve --timeout, or from \
+                                client.timeout or limits.timeout in the layout; pass --timeout to override all but the last";
+
+/// Explains a deadline that came sooner than `--timeout`.
+const LIMITED_DEADLINE: &str = "--timeout cannot exceed the pool's limits.timeout in the layout";
+
 /// A reply as `--format json` prints it.
 #[derive(Debug, Serialize)]
 struct JsonReply<'a> {
@@ -61,6 +68,8 @@ pub(super) struct Printer {
     /// The hint appears once per command.
     has_hinted: bool,
     gathered: BytesMut,
+    /// The earliest time at which `--timeout` can end a request, or `None` without that flag.
+    pub(super) own_deadline_from: Option<Moment>,
     /// The last byte of the current reply.
     last: Option<u8>,
     bytes: u64,
@@ -103,8 +112,15 @@ impl Printer {
             Channel::Note => self.note.extend_from_slice(&piece.bytes),
         }
         if let Some(status) = piece.end {
-            let note = String::from_utf8_lossy(&std::mem::take(&mut self.note)).into_owned();
+            let mut note = String::from_utf8_lossy(&std::mem::take(&mut self.note)).into_owned();
             self.end_reply(now, piece.seq, status, &note, session);
+            if status == Status::Deadline && !note.is_empty() {
+                match self.own_deadline_from {
+                    None => note.extend(["; ", DEFAULT_DEADLINE]),
+                    Some(earliest) if now < earliest => note.extend(["; ", LIMITED_DEADLINE]),
+                    Some(_) => {}
+                }
+            }
             let may_have_missed_request = piece.channel == Channel::Note;
             self.explain(piece.seq, status, note, may_have_missed_request, sink);
             if self.gathered.len() > GATHER_BYTES_MAX {

@@ -9,25 +9,23 @@ use zhit_core::Exit;
 use zhit_core::frame::Busy;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::message::{Left, Ping, RefusalReason};
-use zhit_core::session::{NoSlot, Outcome, Session, describe};
+use zhit_core::session::{Lost, NoSlot, Outcome, Session, describe};
 use zhit_core::text::choice::nearest;
 use zhit_core::text::one_line;
 
-use crate::driver::WAIT_MIN;
-use crate::net::broker_client::BrokerClient;
+use crate::driver::{Driver, WAIT_MIN};
+use crate::net::broker_client::{BrokerClient, HOSTS_EXPLAINED_MAX};
 use crate::net::{NetError, Remote, Sent, dial};
 use crate::os::clock;
 use crate::runtime::{START_WORKER, expects_broker, other_brokers};
 use crate::term::{shell, style};
 
-/// The maximum number of hosts to check if no broker was reached.
-const HOSTS_CHECKED_MAX: usize = 3;
-
 /// The maximum number of pools that an error lists.
 const POOLS_NAMED_MAX: usize = 20;
 
 /// If the Hit ended before the client finished, explains why and returns the exit code.
-pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Option<Exit> {
+pub(super) fn explain_end(driver: &Driver, broker: &mut BrokerClient) -> Option<Exit> {
+    let session = &driver.session;
     let (mut exit, mut text) = describe::ending(session, &broker.home().broker_socket(), START_WORKER, shell::zhit())?;
     if exit == Exit::Success {
         style::note(&format_args!("client: {text}"));
@@ -71,6 +69,17 @@ pub(super) fn explain_end(session: &Session, broker: &mut BrokerClient) -> Optio
             text.extend(socket_hint(&session.config.pool));
         }
     }
+    if matches!(
+        session.outcome(),
+        Some(Outcome::NoSlot(_) | Outcome::Lost(Lost::Unconfirmed))
+    ) {
+        for host in driver.unreachable_hosts() {
+            let cause = host.explain();
+            if !refusals.contains(&cause) {
+                text.extend(["; ", &cause]);
+            }
+        }
+    }
     // The causes come first, then the consequence.
     for line in refusals
         .iter()
@@ -106,6 +115,13 @@ pub(super) fn wait_reason(session: &Session) -> Option<String> {
     })
 }
 
+/// Names a host that the waiting client cannot reach, if there is one.
+pub(super) fn wait_obstacle(driver: &Driver) -> Option<String> {
+    driver.session.wait_reason()?;
+    let host = driver.unreachable_hosts().next()?;
+    Some(format!("cannot reach {}: {}", host.name, host.cause))
+}
+
 /// Lists the pools that exist, to be added to an error about the pool `asked`.
 fn other_pools(asked: &str, known: &[&str]) -> String {
     let named = known[..known.len().min(POOLS_NAMED_MAX)].join(", ");
@@ -126,7 +142,7 @@ fn socket_hint(asked: &str) -> Option<String> {
 
 /// Why the brokers of other hosts cannot be reached. Asks the first few hosts at the same time.
 fn unreachable_hosts(others: &BTreeMap<String, Remote>) -> Vec<String> {
-    let checks: Vec<_> = others.iter().take(HOSTS_CHECKED_MAX).collect();
+    let checks: Vec<_> = others.iter().take(HOSTS_EXPLAINED_MAX).collect();
     let check = |(host, remote): &(&String, &Remote)| dial::explain(host, &remote.address);
     thread::scope(|scope| {
         let checks: Vec<_> = checks.iter().map(|one| scope.spawn(|| check(one))).collect();

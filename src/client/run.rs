@@ -19,6 +19,7 @@ use super::pace::Pace;
 use super::{exit_status, report};
 use crate::client::{ClientOptions, HitUse, Input};
 use crate::driver::{Driver, WAIT_MIN};
+use crate::layout::DURATION_MIN;
 use crate::net::broker_client::BrokerClient;
 use crate::net::{Dealer, Interest, Poll};
 use crate::os::command::Command;
@@ -97,8 +98,14 @@ impl Client {
             Input::Lines | Input::Replay(_) | Input::Call(_) => false,
         };
         let source = Source::new(&mut options.input, Pace::new(options.fails_fast), options.widens_pipes);
-        let mode = Mode::new(&options.hit_use, options.input, options.format, stop)?;
+        let mut mode = Mode::new(&options.hit_use, options.input, options.format, stop)?;
         let mut started_at = clock::now();
+        if let Some(printer) = mode.printer() {
+            // Slots receive the timeout in whole milliseconds.
+            printer.own_deadline_from = options
+                .own_timeout
+                .map(|timeout| (started_at + timeout).before(DURATION_MIN));
+        }
         let place = options.place;
         let timing = options.timing;
         let mut hit = options.hit;
@@ -220,7 +227,7 @@ impl Client {
                 command.end();
             }
             let exit = command.turn(stop);
-            let exit = exit.map(|exit| report::explain_end(session, &mut self.broker).unwrap_or(exit));
+            let exit = exit.map(|exit| report::explain_end(&self.driver, &mut self.broker).unwrap_or(exit));
             let exit = exit.or_else(|| (stop.stage() > 1).then(|| Exit::of_signal(stop.signal())));
             if exit.is_some() {
                 self.driver.abandon(&mut self.broker)?;
@@ -249,19 +256,19 @@ impl Client {
             self.mode = Mode::Hold(Hold::Running(started?));
             return Ok(None);
         }
-        self.mode.finish(session, &mut self.broker).map(Some)
+        self.mode.finish(&self.driver, &mut self.broker).map(Some)
     }
 
     /// Passes replies to the writer for as long as it has room.
     fn print_replies(&mut self) -> Result<(), Failure> {
         let now = clock::now();
-        let session = &mut self.driver.session;
         self.sink.check_written()?;
-        self.mode.resume(now, session, &mut self.sink)?;
+        self.mode.resume(now, &self.driver.session, &mut self.sink)?;
         while self.sink.has_room()
             && !self.mode.is_busy()
-            && let Some(piece) = session.next_reply()
+            && let Some(piece) = self.driver.next_reply()
         {
+            let session = &mut self.driver.session;
             let length = piece.bytes.len() as u64;
             session.consumed(length, piece.end.is_some());
             self.sink.bar.received(length);
@@ -282,6 +289,7 @@ impl Client {
         self.sink.bar.work(progress);
         self.sink.bar.extent(self.source.meter.extent(session));
         self.sink.bar.wait_for(|| report::wait_reason(session));
+        self.sink.bar.set_obstacle(report::wait_obstacle(&self.driver));
         if !session.is_holder() {
             self.sink.bar.tick(clock::now());
         }

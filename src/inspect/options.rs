@@ -127,6 +127,8 @@ pub struct PingOptions {
     pub wait: Duration,
     /// How long to wait for a worker to become ready before the first ping.
     pub wait_ready: Option<Duration>,
+    /// The hint about `--host`, held back because the broker that `--wait-ready` waits for may still be starting.
+    pub host_hint: Option<String>,
     /// If set, wait for this many workers instead of one, counted across all hosts or on the target's host.
     pub workers: Option<u32>,
     /// The pool to wait for, to list or watch the Hits of, or to reload. `None` means any pool.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `inquirer`, `cluster` | send questions to brokers and slots, and wait for the answers |
 //! | `inquiry` | records which question has which answer |
+//! | `steps` | logs the questions and answers, for `-v` |
 //! | `failure` | explains why no broker has answered |
 //! | `failed_starts` | finds the Python pools that cannot start |
 //! | `ready` | checks whether workers can serve, or waits until they can |
@@ -18,5 +19,6 @@ pub(crate) mod inquirer;
 pub(crate) mod inquiry;
 pub(crate) mod ready;
 pub(super) mod slots;
+mod steps;
 pub(super) mod streak;
 pub(crate) mod troubles;

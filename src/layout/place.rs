@@ -74,6 +74,14 @@ impl Place {
             .filter(|path| files::directory_of(path).is_some())
     }
 
+    /// Names the layout and the cluster that this process uses.
+    pub fn describe_layout(&self) -> String {
+        match &self.layout {
+            Some(file) => format!("layout {}, cluster {}", files::name_of(file), self.cluster),
+            None => format!("no layout, cluster {}", self.cluster),
+        }
+    }
+
     /// Explains that a command did not ask these `hosts`, which the broker on the host `broker` knows. `home` is this
     /// host's runtime directory.
     pub fn explain_unknown_hosts(&self, hosts: &str, broker: &str, home: &runtime::RuntimePath) -> String {

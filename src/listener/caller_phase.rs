@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rustix::net::{SendFlags, send};
-use tracing::warn;
+use tracing::{debug, warn};
 use zhit_core::backlog::{Standing, Turn};
 use zhit_core::frame::Over;
 use zhit_core::passed_connection::{Action, Event};
@@ -180,6 +180,7 @@ impl CallerPhase {
             Start::Asks(_) => {}
             Start::InBacklog => {
                 session.on_backlog();
+                debug!(hit = %session.key().id(), "the caller waits in the listener for a slot of pool {pool}");
                 // Leave the backlog shortly before the wait expires, so that the broker can explain why no slot is
                 // available.
                 let wait = session.config.wait;
@@ -213,6 +214,7 @@ impl CallerPhase {
         if turn == Turn::Offer
             && let Some((opened, worker)) = shared.pass_by_offer(now, caller.connection.as_fd(), config, waited)
         {
+            debug!(hit = %caller.driver.session.key().id(), "the caller takes a slot's offer, and continues as Hit {}", opened.hit.id());
             shared.backlogs.add_wait(&config.pool, waited);
             let config = caller.driver.session.config;
             let slot = (&opened, worker);
@@ -268,6 +270,7 @@ impl CallerPhase {
                 Self::Passed(passed)
             }
             Some(Action::End(loss)) => {
+                debug!(hit = %passed.machine.key().id(), "the Hit ended");
                 if let Some(why) = loss {
                     log_failure(now, Some(passed.machine.key()), &passed.config.label, &why);
                 }
@@ -277,6 +280,7 @@ impl CallerPhase {
                 let Some(returned) = handed_back.or_else(|| Some((passed.connection.take()?, Bytes::new()))) else {
                     return Self::Closed(None);
                 };
+                debug!(hit = %passed.machine.key().id(), "the slot cannot serve the caller, which gets a new Hit");
                 handover::set_begun(&returned.0, false);
                 if !returned.1.is_empty() {
                     // The listener will proxy this connection, so the slot should make no offer afterwards.
@@ -468,6 +472,7 @@ impl Waiting {
         if session.config.leave == Leave::Keep && !self.send_key(now, shared) {
             return CallerPhase::close(self.give_up(shared));
         }
+        debug!(hit = %self.driver.session.key().id(), "relaying the caller's requests");
         self.driver.session.raise_reply_credit(now);
         let proxied = Proxied::new(
             now,
@@ -492,11 +497,14 @@ impl Waiting {
     /// Tells the caller why its Hit ended without a slot, and logs the reason.
     fn refuse(self, now: Moment, shared: &mut Shared<'_>) -> CallerPhase {
         let session = &self.driver.session;
-        let over = ending(session, &shared.brokers.home_socket());
+        let mut over = ending(session, &shared.brokers.home_socket());
         if session.outcome() == Some(&Outcome::NoBroker) {
             shared.brokers.log_others();
         }
-        if let Some(over) = &over {
+        if let Some(over) = &mut over {
+            for host in self.driver.unreachable_hosts() {
+                over.text.extend(["; ", &host.explain()]);
+            }
             log_loss(now, session, &over.text);
         }
         CallerPhase::refuse(now, self.connection, over.as_ref(), shared)

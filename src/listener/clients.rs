@@ -9,7 +9,6 @@ use rustix::event::epoll::EventFlags;
 use zhit_core::backlog::Standing;
 use zhit_core::passed_connection::Event;
 use zhit_core::protocol::message::ClosedReason;
-use zhit_core::protocol::route::Route;
 use zhit_core::protocol::{HitKey, Message, Moment};
 
 use super::backlogs;
@@ -205,13 +204,13 @@ impl<'a> Clients<'a> {
         if let Some(driver) = id.and_then(|id| self.table.get_mut(id)?.driver()) {
             // The session may have left this host in the meantime.
             if driver.session.host() == host {
-                let session = &mut driver.session;
-                let outbox = &mut driver.outbox;
                 if host.is_none() && matches!(&message, Message::Placement(placement) if placement.has_permit) {
-                    self.shared.backlogs.on_permit(clock::now(), &session.config.pool);
+                    self.shared
+                        .backlogs
+                        .on_permit(clock::now(), &driver.session.config.pool);
                     self.shared.brokers.knows_backlog = true;
                 }
-                session.on_message(clock::now(), Route::Broker, message, outbox);
+                driver.on_broker_message(message);
             }
             return id;
         }

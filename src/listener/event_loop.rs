@@ -24,7 +24,7 @@ use super::socket::open_socket;
 use super::table::Id;
 use super::tcp::TcpClients;
 use crate::layout::ServerAddress;
-use crate::net::{Context, Interest, NetError, Poll};
+use crate::net::{Context, Interest, NetError, Poll, trace};
 use crate::os::{Waker, clock, flood, notify};
 use crate::runtime::RuntimeDir;
 use crate::sockets::handover::ListenerInbox;
@@ -282,6 +282,9 @@ impl<'a> Listener<'a> {
             if let Ok(message @ (Message::Opened(_) | Message::Closed(_) | Message::Released(_))) =
                 Message::decode(&header, None)
             {
+                if trace::is_enabled() {
+                    trace::message(format_args!("from a slot"), &message);
+                }
                 changed.extend(self.on_message(None, message));
             }
         }

@@ -4,6 +4,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use rustix::net::{Shutdown, shutdown};
+use tracing::debug;
 use zhit_core::Exit;
 use zhit_core::frame::Over;
 use zhit_core::passed_connection::{Action, Event, Look, PassedConnection};
@@ -58,6 +59,7 @@ impl Passed {
         guest: Counted,
         options: &ListenOptions,
     ) -> Box<Self> {
+        debug!(hit = %opened.hit.id(), "passed the caller's connection to slot {}/{}", opened.host, opened.slot);
         Box::new(Self {
             machine: PassedConnection::new(now, opened, worker, options.framing, config.timeout, &options.timing),
             connection: Some(connection),

@@ -2,19 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
+use tracing::debug;
 use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, CONNECT_TIMEOUT};
 use zhit_core::protocol::mesh::Relay;
 use zhit_core::protocol::message::{Disconnect, ListHosts, Ping, Pong, RefusalReason};
 use zhit_core::protocol::{Message, Moment};
+use zhit_core::unreachable::{Refusal, UnreachableCause};
 
 use crate::net::cluster_check::ClusterCheck;
 use crate::net::link::Link;
 use crate::net::search::Search;
 use crate::net::{
-    Dealer, Interest, Key, NetError, Others, Poll, Ready, Refusal, Remote, Sent, dial, endpoint_address, endpoint_path,
-    loss,
+    Dealer, Interest, Key, NetError, Others, Poll, Ready, Remote, Sent, Unresolved, dial, endpoint_address,
+    endpoint_path, loss,
 };
 use crate::os::clock;
 use crate::runtime::{Identity, RuntimeDir, RuntimePath, expects_broker, has_workers};
@@ -25,8 +28,19 @@ const NAME_CHECK_PAUSE: Duration = Duration::from_millis(500);
 /// Interval between checks of a handshake, because a poll reports neither its progress nor its failure.
 pub const HANDSHAKE_CHECK_PAUSE: Duration = Duration::from_millis(10);
 
+/// The maximum number of unreachable hosts that one message explains.
+pub const HOSTS_EXPLAINED_MAX: usize = 3;
+
 /// A host, and a message from its broker, or the reason why the host cannot be reached.
 pub type HostMessage = (String, Result<Message, String>);
+
+/// How far the conversation with a broker has come.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Contact {
+    None,
+    Asked,
+    Answered,
+}
 
 /// The connection to a broker.
 pub struct BrokerClient {
@@ -40,8 +54,7 @@ pub struct BrokerClient {
     other_host: Option<String>,
     link: Link,
     is_connected: bool,
-    /// Set once a message has been sent to this broker.
-    was_reached: bool,
+    contact: Contact,
     /// When sending started to fail for lack of a connection.
     unreachable_since: Option<Moment>,
     /// Why hosts have refused the connection or a message, and what to do about it.
@@ -77,7 +90,7 @@ impl BrokerClient {
             other_host: None,
             link: Link::new(dealer),
             is_connected: false,
-            was_reached: false,
+            contact: Contact::None,
             unreachable_since: None,
             refusals: BTreeSet::new(),
             check_name_at: None,
@@ -188,6 +201,45 @@ impl BrokerClient {
         Some(refusal.explain(self.other_host()?, self.link.dealer.context().public_key()))
     }
 
+    /// The last known reason why this client could not reach `host` itself; `None` if the host was never tried, or has
+    /// answered since.
+    pub fn unreachable_cause(&mut self, host: &str) -> Option<UnreachableCause> {
+        if self.other_host() == Some(host) {
+            self.note_cause();
+        }
+        self.search.causes.get(host).cloned()
+    }
+
+    /// Explains the first few hosts that this client has tried and could not reach.
+    pub fn explain_unreachable_hosts(&mut self) -> Vec<String> {
+        self.note_cause();
+        let mut texts = Vec::new();
+        for (host, cause) in self.search.causes.iter().take(HOSTS_EXPLAINED_MAX) {
+            if let Some(remote) = self.others.get(host) {
+                texts.push(cause.explain(host, &remote.address));
+            }
+        }
+        texts
+    }
+
+    /// Whether the first lookup of this host's name is still running.
+    pub fn is_resolving(&self, host: &str) -> bool {
+        let Some(remote) = self.others.get(host) else {
+            return false;
+        };
+        remote.address.nearest().is_none() && !matches!(remote.address.unresolved(), Some(Unresolved::Failed(_)))
+    }
+
+    fn note_cause(&mut self) {
+        let Some(host) = &self.other_host else { return };
+        if self.contact == Contact::Answered && self.link.dealer.has_route() {
+            return;
+        }
+        if let Some(cause) = self.link.dealer.unreachable_cause() {
+            self.search.causes.insert(host.clone(), cause);
+        }
+    }
+
     fn note_refusal(&mut self) {
         if let Some(host) = &self.other_host
             && let Some(refusal) = self.link.dealer.refusal()
@@ -202,12 +254,13 @@ impl BrokerClient {
     pub fn connect_to_host(&mut self, host: Option<&str>) -> Result<(), NetError> {
         if self.other_host.as_deref() != host {
             self.note_refusal();
+            self.note_cause();
             if self.is_connected {
                 self.link = Link::new(Dealer::new(self.link.dealer.context())?);
             }
             self.other_host = host.map(str::to_owned);
             self.is_connected = false;
-            self.was_reached = false;
+            self.contact = Contact::None;
             self.search.on_dial();
             self.unreachable_since = None;
         }
@@ -220,10 +273,10 @@ impl BrokerClient {
         }
         match &self.other_host {
             None => match self.runtime_dir.socket_for_member() {
-                Some(socket) => self.link.dealer.connect(&socket)?,
+                Some(socket) => self.connect_to_socket(&socket)?,
                 // A client does not create the runtime directory.
                 None if RuntimeDir::open_existing(&self.runtime_dir)?.is_none() => return Ok(()),
-                None => self.link.dealer.connect(&self.runtime_dir.broker_socket())?,
+                None => self.connect_to_socket(&self.runtime_dir.broker_socket())?,
             },
             // Dialling hundreds of dead hosts in a row would use up the file descriptors, because sockets close in the
             // background.
@@ -235,11 +288,17 @@ impl BrokerClient {
                 let Some(remote) = self.others.get(host) else {
                     return Ok(());
                 };
+                debug!("connecting to the broker of {host} at {}", remote.address);
                 self.link.dealer.connect_to(remote, self.silence_max)?;
             }
         }
         self.is_connected = true;
         Ok(())
+    }
+
+    fn connect_to_socket(&mut self, socket: &Path) -> Result<(), NetError> {
+        debug!("connecting to {}", socket.display());
+        self.link.dealer.connect(socket)
     }
 
     /// Makes [`connect_to_next_host`](Self::connect_to_next_host) try these hosts first, because the user named them.
@@ -263,6 +322,11 @@ impl BrokerClient {
         self.search.begin();
         if self.link.dealer.refusal().is_some() {
             self.search.choice.stop_preferring();
+        }
+        if let Some(host) = self.other_host.clone()
+            && let Some(cause) = self.unreachable_cause(&host)
+        {
+            debug!("cannot reach {host}: {cause}");
         }
         let current = self.other_host.as_deref();
         let next = self.search.choice.next(clock::now(), current, &self.others).cloned();
@@ -289,7 +353,7 @@ impl BrokerClient {
         let sent = self.link.send(named.as_ref().unwrap_or(message))?;
         match sent {
             Sent::Done => {
-                self.was_reached = true;
+                self.contact = self.contact.max(Contact::Asked);
                 self.unreachable_since = None;
             }
             Sent::NoRoute => _ = self.unreachable_since.get_or_insert_with(clock::now),
@@ -305,7 +369,7 @@ impl BrokerClient {
         };
         let absent = clock::now().since(since);
         match self.other_host {
-            Some(_) if !self.was_reached => absent >= CONNECT_TIMEOUT && !self.is_promising(),
+            Some(_) if self.contact == Contact::None => absent >= CONNECT_TIMEOUT && !self.is_promising(),
             // If the check fails, assume that a broker may still start.
             None if !expects_broker(&self.runtime_dir).unwrap_or(true) => true,
             _ => absent >= BROKER_ABSENCE_MAX,
@@ -395,6 +459,10 @@ impl BrokerClient {
         }
         if message.is_some() {
             self.search.end();
+            self.contact = Contact::Answered;
+            if let Some(host) = &self.other_host {
+                self.search.causes.remove(host);
+            }
         }
         if let Some(Message::Placement(placement)) = &message
             && placement.refusal == Some(RefusalReason::Leaving)

@@ -9,6 +9,7 @@ use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::CONNECT_TIMEOUT;
+use zhit_core::unreachable::UnreachableCause;
 
 use super::{Address, dial};
 
@@ -34,27 +35,34 @@ struct ConnectionAttempt {
 }
 
 impl ConnectionAttempt {
-    /// Returns whether the host's broker greets, once that is known.
-    fn turn(&mut self, now: Moment) -> Option<bool> {
-        if self.sockets.is_none()
-            && let Ok(addresses) = self.address.addresses()
-        {
+    /// Returns `Ok` once the host's broker greets, or the cause once the attempt has failed.
+    fn turn(&mut self, now: Moment) -> Option<Result<(), UnreachableCause>> {
+        if self.sockets.is_none() {
+            let addresses = match self.address.addresses() {
+                Ok(addresses) => addresses,
+                Err(_) if now < self.until => return None,
+                Err(unresolved) => return Some(Err(unresolved.into())),
+            };
             let addresses = dial::in_turn(&addresses).into_iter().take(ADDRESSES_PER_HOST);
             self.sockets = Some(addresses.filter_map(|address| dial::begin(address).ok()).collect());
             // The connection takes one round trip, and the greeting another.
             self.until = now + 2 * CONNECT_TIMEOUT;
         }
-        if let Some(sockets) = &mut self.sockets {
-            for socket in std::mem::take(sockets) {
-                match has_greeted(&socket) {
-                    Some(true) => return Some(true),
-                    Some(false) => {}
-                    None => sockets.push(socket),
-                }
+        let sockets = self.sockets.as_mut()?;
+        for socket in std::mem::take(sockets) {
+            match has_greeted(&socket) {
+                Some(true) => return Some(Ok(())),
+                Some(false) => {}
+                None => sockets.push(socket),
             }
         }
-        let has_failed = self.sockets.as_ref().is_some_and(Vec::is_empty) || now >= self.until;
-        has_failed.then_some(false)
+        if !sockets.is_empty() && now < self.until {
+            None
+        } else if sockets.iter().any(|socket| rustix::net::getpeername(socket).is_ok()) {
+            Some(Err(UnreachableCause::Silent))
+        } else {
+            Some(Err(UnreachableCause::NoConnection(None)))
+        }
     }
 }
 
@@ -90,12 +98,12 @@ impl ConnectionAttempts {
         });
     }
 
-    /// Returns the hosts whose connection attempts have finished, and whether each has greeted.
-    pub(super) fn turn(&mut self, now: Moment) -> Vec<(String, bool)> {
+    /// Returns the hosts whose connection attempts have finished, each with its result.
+    pub(super) fn turn(&mut self, now: Moment) -> Vec<(String, Result<(), UnreachableCause>)> {
         let mut results = Vec::new();
         for mut attempt in std::mem::take(&mut self.0) {
             match attempt.turn(now) {
-                Some(accepts) => results.push((attempt.host, accepts)),
+                Some(result) => results.push((attempt.host, result)),
                 None => self.0.push(attempt),
             }
         }

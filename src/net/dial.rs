@@ -13,6 +13,7 @@ use rustix::net::sockopt::{set_tcp_nodelay, socket_error};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::CONNECT_TIMEOUT;
+use zhit_core::unreachable::UnreachableCause;
 
 use super::{Address, Interest, Poll, Unresolved};
 use crate::os::clock;
@@ -106,14 +107,19 @@ pub fn check(address: &Address) -> Result<Vec<SocketAddr>, Unreachable> {
     Err(Unreachable::Tried(race.failed.into_iter().chain(silent).collect()))
 }
 
-/// Explains why no broker of `host` answers at its address.
+/// Explains why no broker of `host` answers at its address, and what to do. This blocks while it connects again, to
+/// learn the system's error.
 pub fn explain(host: &str, address: &Address) -> String {
-    match (check(address), address) {
-        (Ok(_), _) => format!("cannot reach {host} at {address}: it accepts connections, but no broker answers"),
-        // The error text already starts with the address, so do not repeat it.
-        (Err(error @ Unreachable::Tried(_)), Address::Ip(_)) => format!("cannot reach {host} at {error}"),
-        (Err(error), _) => format!("cannot reach {host} at {address}: {error}"),
-    }
+    let cause = match (check(address), address) {
+        (Ok(_), _) => UnreachableCause::Silent,
+        (Err(Unreachable::NoAddress(unresolved)), _) => unresolved.into(),
+        // The message already names the only address, so do not repeat it.
+        (Err(Unreachable::Tried(tried)), Address::Ip(_)) => {
+            UnreachableCause::NoConnection(tried.first().map(|(_, error)| without_number(error)))
+        }
+        (Err(error), Address::Name { .. }) => UnreachableCause::NoConnection(Some(error.to_string())),
+    };
+    cause.explain(host, address)
 }
 
 /// Attempts to connect to the addresses of one host.

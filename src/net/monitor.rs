@@ -4,8 +4,8 @@ use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use zhit_core::key::PublicKey;
 use zhit_core::protocol::limits::CONNECT_TIMEOUT;
+use zhit_core::unreachable::Refusal;
 use zmq::{DONTWAIT, Socket, SocketEvent};
 
 use super::{Context, NetError};
@@ -17,40 +17,6 @@ const EARLY_MONITORS_MAX: usize = 16;
 
 /// A counter that gives each of this process's monitors a unique endpoint.
 static MONITORS: AtomicU64 = AtomicU64::new(0);
-
-/// Why another host refuses the connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// The host does not know the key of this process.
-    UnknownKey,
-    /// The handshake was aborted. The host has no key or a different one, or a tunnel accepted the connection and found
-    /// nothing behind it.
-    OtherKey,
-    /// The host requires a key, but the layout has none for it.
-    WantsKey,
-}
-
-impl Refusal {
-    /// The reason, and what to do about it. `key` is the key of this process.
-    pub fn explain(self, host: &str, key: Option<PublicKey>) -> String {
-        let key = key.map_or_else(String::new, |key| format!(" {key}"));
-        match self {
-            Self::UnknownKey => {
-                format!(
-                    "{host} does not know your key{key}; add it to the layout on {host} (a guest's key under access, a host's under hosts), \
-                     and run zhit reload there"
-                )
-            }
-            Self::OtherKey => format!(
-                "{host} answers, but not with the key in your layout; compare it with the output of zhit keygen -y on {host}. If \
-                 they match, the address leads to another host or to a tunnel with no broker behind it, or the layout on {host} has no keys"
-            ),
-            Self::WantsKey => {
-                format!("{host} wants a key, and your layout has none for it; copy the layout from {host}")
-            }
-        }
-    }
-}
 
 /// Receives the handshake events of a socket. Call [`zmq_ext::stop_monitor`] before you drop it.
 pub(super) struct Monitor {
@@ -69,6 +35,8 @@ struct Attempt {
     /// The connections that the host has accepted and not closed.
     open: Vec<RawFd>,
     failure: Option<Refusal>,
+    /// Whether the previous attempt ended with an open connection whose handshake had stalled.
+    follows_stall: bool,
 }
 
 impl Monitor {
@@ -114,6 +82,7 @@ impl Monitor {
         }
         self.attempt = Attempt {
             expected,
+            follows_stall: !self.attempt.open.is_empty(),
             ..Attempt::default()
         };
     }
@@ -130,6 +99,16 @@ impl Monitor {
         self.read_events();
         let mut silences = self.attempt.open.iter().copied().filter_map(tcp::silence_of);
         silences.any(|silence| silence < CONNECT_TIMEOUT)
+    }
+
+    /// Whether the host accepts connections, but does not answer the handshake.
+    pub(super) fn is_stalled(&mut self) -> bool {
+        let sees_progress = self.sees_progress();
+        let attempt = &self.attempt;
+        if attempt.open.is_empty() {
+            return attempt.follows_stall && attempt.expected > 0;
+        }
+        attempt.follows_stall || !sees_progress
     }
 
     fn read_events(&mut self) {

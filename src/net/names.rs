@@ -9,6 +9,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use zhit_core::protocol::Moment;
+use zhit_core::unreachable::UnreachableCause;
 
 use super::dial;
 use super::srv::{self, Listed};
@@ -22,6 +23,14 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// The standard library begins its errors with this text.
 const PREFIX: &str = "failed to lookup address information: ";
+
+/// The texts of `EAI_NONAME` and `EAI_NODATA` in glibc and musl. The standard library does not expose the code.
+const UNKNOWN_NAME: [&str; 4] = [
+    "Name or service not known",
+    "No address associated with hostname",
+    "Name does not resolve",
+    "Name has no usable address",
+];
 
 /// All addresses of each `HOST:PORT` that this process has used.
 pub(super) static ADDRESSES: Lookups<Vec<SocketAddr>> = Lookups::new(resolve);
@@ -41,6 +50,16 @@ pub enum Unresolved {
     /// The last lookup failed for this reason.
     #[error("{0}")]
     Failed(String),
+}
+
+impl From<Unresolved> for UnreachableCause {
+    fn from(unresolved: Unresolved) -> Self {
+        match unresolved {
+            Unresolved::Pending => Self::LookupPending,
+            Unresolved::Failed(error) if UNKNOWN_NAME.contains(&error.as_str()) => Self::UnknownName,
+            Unresolved::Failed(error) => Self::LookupFailed(error),
+        }
+    }
 }
 
 /// What is known about a name.
@@ -81,12 +100,7 @@ impl<T: Clone + Send> Lookups<T> {
     pub(super) fn get(&'static self, name: &str) -> Result<T, Unresolved> {
         let now = clock::now();
         let mut all = self.all();
-        let known = all.entry(name.to_owned()).or_insert(Known {
-            found: None,
-            error: None,
-            started_at: Moment::ZERO,
-            is_running: false,
-        });
+        let known = all.entry(name.to_owned()).or_insert_with(Known::new);
         let pause = if known.found.is_some() {
             REFRESH_AFTER
         } else {
@@ -113,6 +127,21 @@ impl<T: Clone + Send> Lookups<T> {
         all.get(name).map_or(known, Known::result)
     }
 
+    /// Whether any lookup of this name has succeeded. This starts no lookup.
+    pub(super) fn has_found(&self, name: &str) -> bool {
+        self.all().get(name).is_some_and(|known| known.found.is_some())
+    }
+
+    /// Why the latest lookup failed, even if an earlier result is still in use. This starts no lookup.
+    pub(super) fn last_error(&self, name: &str) -> Option<String> {
+        self.all().get(name)?.error.clone()
+    }
+
+    /// Stores a result that another kind of lookup has found along the way.
+    fn add(&self, name: &str, found: T) {
+        self.all().entry(name.to_owned()).or_insert_with(Known::new).found = Some(found);
+    }
+
     fn look_up(&self, name: &str) {
         let found = (self.ask)(name);
         if let Some(known) = self.all().get_mut(name) {
@@ -130,6 +159,15 @@ impl<T: Clone + Send> Lookups<T> {
 }
 
 impl<T: Clone> Known<T> {
+    const fn new() -> Self {
+        Self {
+            found: None,
+            error: None,
+            started_at: Moment::ZERO,
+            is_running: false,
+        }
+    }
+
     fn result(&self) -> Result<T, Unresolved> {
         let error = || self.error.clone().map_or(Unresolved::Pending, Unresolved::Failed);
         self.found.clone().ok_or_else(error)
@@ -146,6 +184,8 @@ fn resolve(name: &str) -> Result<Vec<SocketAddr>, String> {
 
 fn find_nearest(name: &str) -> Result<SocketAddr, String> {
     let addresses = resolve(name)?;
+    // From here on, a delay is no longer the fault of the name server.
+    ADDRESSES.add(name, addresses.clone());
     let answering = (addresses.len() > 1).then(|| dial::first_to_answer(&addresses));
     let nearest = answering.flatten().or(addresses.first().copied());
     nearest.ok_or_else(|| "the name has no address".to_owned())

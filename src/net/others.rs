@@ -49,6 +49,11 @@ pub fn listed(records: &str, timeout: Duration) -> Result<Listed, Unresolved> {
     HOSTS.get_within(records, timeout)
 }
 
+/// Why the latest lookup of these records failed, or `None` if it succeeded or none has finished.
+pub fn listing_error(records: &str) -> Option<String> {
+    HOSTS.last_error(records)
+}
+
 impl Listing {
     /// The hosts known to this host's broker. Without a broker, queries the name server and waits up to `timeout`.
     pub fn hosts(&self, home: &RuntimePath, timeout: Duration) -> Result<Listed, Unresolved> {

@@ -62,6 +62,19 @@ impl Address {
         }
     }
 
+    /// Why [`nearest`](Self::nearest) has found no address for the name so far. This starts no lookup.
+    pub(super) fn unresolved(&self) -> Option<Unresolved> {
+        let name = self.to_string();
+        if matches!(self, Self::Ip(_)) || ADDRESSES.has_found(&name) {
+            return None;
+        }
+        Some(
+            NEAREST
+                .last_error(&name)
+                .map_or(Unresolved::Pending, Unresolved::Failed),
+        )
+    }
+
     /// The port.
     pub const fn port(&self) -> u16 {
         match self {

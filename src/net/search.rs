@@ -1,7 +1,10 @@
 //! The search for a living host: runs the connection attempts that a [`RelayChoice`] asks for.
 
+use std::collections::BTreeMap;
+
 use zhit_core::protocol::Moment;
 use zhit_core::relay::RelayChoice;
+use zhit_core::unreachable::UnreachableCause;
 
 use super::Others;
 use super::connection_attempts::ConnectionAttempts;
@@ -9,6 +12,8 @@ use crate::os::clock;
 
 pub(super) struct Search {
     pub(super) choice: RelayChoice,
+    /// The last known cause for each host that was tried, and has not answered since.
+    pub(super) causes: BTreeMap<String, UnreachableCause>,
     attempts: ConnectionAttempts,
     /// Set while the command would accept any host. Otherwise it needs the one that it dialled, and trying others is
     /// pointless.
@@ -21,6 +26,7 @@ impl Search {
     pub(super) fn new(own_host: &str) -> Self {
         Self {
             choice: RelayChoice::new(own_host),
+            causes: BTreeMap::new(),
             attempts: ConnectionAttempts::default(),
             is_active: false,
             dialled_at: Moment::ZERO,
@@ -69,8 +75,11 @@ impl Search {
             let address = others[&host].address.clone();
             self.attempts.begin(now, host, address);
         }
-        for (host, accepts) in self.attempts.turn(now) {
-            self.choice.on_attempt(now, host, accepts);
+        for (host, result) in self.attempts.turn(now) {
+            self.choice.on_attempt(now, host.clone(), result.is_ok());
+            if let Err(cause) = result {
+                self.causes.insert(host, cause);
+            }
         }
         self.choice.should_skip(now, host)
     }

@@ -19,12 +19,14 @@ use zhit_core::protocol::limits::{
     CONNECT_TIMEOUT, FRAME_BYTES_MAX, LINGER, RECEIVE_MESSAGES_MAX, SOCKET_PATH_BYTES_MAX,
 };
 use zhit_core::protocol::{Moment, Peer};
+use zhit_core::relay::HEAD_START;
+use zhit_core::unreachable::{Refusal, UnreachableCause};
 use zmq::{DONTWAIT, Error, Message, SNDMORE, Socket};
 
 use super::gate::Keyring;
-use super::monitor::{Monitor, Refusal};
+use super::monitor::Monitor;
 use super::poll::Polled;
-use super::{Context, NetError, Remote};
+use super::{Context, NetError, Remote, trace};
 use crate::os::clock;
 use crate::runtime::PlacedFile;
 
@@ -80,6 +82,16 @@ pub enum Sent {
     NoRoute,
 }
 
+impl Sent {
+    /// The words before the recipient in the log.
+    const fn preposition(self) -> &'static str {
+        match self {
+            Self::Done => "to",
+            Self::NoRoute => "not sent to",
+        }
+    }
+}
+
 /// A received message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Received {
@@ -112,6 +124,8 @@ pub struct Dealer {
     pub(super) zmq: Polled,
     context: Context,
     target: Option<Target>,
+    /// The name of the other side in the log; empty unless messages are logged.
+    peer_name: String,
 }
 
 /// The other host to which a DEALER connects.
@@ -151,6 +165,7 @@ impl Dealer {
             zmq,
             context: context.clone(),
             target: None,
+            peer_name: String::new(),
         })
     }
 
@@ -176,6 +191,9 @@ impl Dealer {
     /// Connects to the ROUTER at `path`, as soon as there is one, and again if the connection breaks. Use only one
     /// path: libzmq would distribute messages over several.
     pub fn connect(&mut self, path: &Path) -> Result<(), NetError> {
+        if trace::is_enabled() {
+            self.peer_name = path.file_name().unwrap_or_default().display().to_string();
+        }
         Ok(self.zmq.connect(&endpoint(path)?)?)
     }
 
@@ -198,6 +216,9 @@ impl Dealer {
 
     fn set_target(&mut self, remote: &Remote, silence_max: Duration, wants_monitor: bool) -> Result<(), NetError> {
         self.stop_monitor();
+        if trace::is_enabled() {
+            self.peer_name = remote.address.to_string();
+        }
         self.target = Some(Target {
             remote: remote.clone(),
             silence_max,
@@ -308,12 +329,41 @@ impl Dealer {
         Some(if wants_key { Refusal::WantsKey } else { refusal })
     }
 
+    /// Why the other host has not answered, as far as this socket can see; `None` while it is too early to tell. Ask
+    /// only about a host whose answer is missing, because an established connection counts as silence.
+    pub fn unreachable_cause(&mut self) -> Option<UnreachableCause> {
+        if let Some(refusal) = self.refusal() {
+            let own_key = self.context.public_key();
+            return Some(UnreachableCause::Refused { refusal, own_key });
+        }
+        let has_route = self.has_route();
+        let target = self.target.as_mut()?;
+        let now = clock::now();
+        if now.since(target.began_at) < HEAD_START {
+            None
+        } else if let Some(unresolved) = target.remote.address.unresolved() {
+            Some(unresolved.into())
+        } else if has_route || target.monitor.as_mut().is_some_and(Monitor::is_stalled) {
+            Some(UnreachableCause::Silent)
+        } else if target.makes_progress(now) {
+            None
+        } else {
+            Some(UnreachableCause::NoConnection(None))
+        }
+    }
+
     /// Sends a message without waiting.
     ///
     /// # Errors
     /// [`NetError::Zmq`]. Without a connection, the result is [`Sent::NoRoute`], not an error.
     pub fn send(&mut self, frames: Encoded) -> Result<Sent, NetError> {
-        let sent = send_frames(&self.zmq, frames)?;
+        let sent = if trace::is_enabled() {
+            let sent = send_frames(&self.zmq, frames.clone())?;
+            trace::frames(format_args!("{} {}", sent.preposition(), self.peer_name), &frames);
+            sent
+        } else {
+            send_frames(&self.zmq, frames)?
+        };
         if sent == Sent::NoRoute {
             self.dial()?;
         } else if let Some(target) = &mut self.target {
@@ -328,9 +378,16 @@ impl Dealer {
 
     /// Returns the next message, if any, without waiting.
     pub fn recv(&mut self) -> Result<Option<Received>, NetError> {
-        recv_frame(&self.zmq)?
-            .map(|first| recv_frames(&self.zmq, first))
-            .transpose()
+        let Some(first) = recv_frame(&self.zmq)? else {
+            return Ok(None);
+        };
+        let received = recv_frames(&self.zmq, first)?;
+        if trace::is_enabled()
+            && let Received::Encoded(frames) = &received
+        {
+            trace::frames(format_args!("from {}", self.peer_name), frames);
+        }
+        Ok(Some(received))
     }
 
     /// Whether the socket is connected. The connection can break before the next message.
@@ -482,6 +539,18 @@ impl Router {
     /// # Errors
     /// [`NetError::Zmq`]. If the peer has disconnected, the result is [`Sent::NoRoute`], not an error.
     pub fn send(&mut self, to: Peer, frames: Encoded) -> Result<Sent, NetError> {
+        if !trace::is_enabled() {
+            return self.send_unlogged(to, frames);
+        }
+        let sent = self.send_unlogged(to, frames.clone())?;
+        trace::frames(
+            format_args!("{} {}", sent.preposition(), connection_name(to.routing_id())),
+            &frames,
+        );
+        Ok(sent)
+    }
+
+    fn send_unlogged(&self, to: Peer, frames: Encoded) -> Result<Sent, NetError> {
         match try_send(|| self.zmq.send(to.routing_id(), DONTWAIT | SNDMORE))? {
             Sent::Done => send_frames(&self.zmq, frames),
             Sent::NoRoute => Ok(Sent::NoRoute),
@@ -511,6 +580,11 @@ impl Router {
             let keyring = self.keyring.as_ref();
             let key = keyring.and_then(|_| id.gets(KEY_PROPERTY)?.parse().ok());
             if key.is_none_or(|key| keyring.is_some_and(|keyring| keyring.admits(key))) {
+                if trace::is_enabled()
+                    && let Received::Encoded(frames) = &received
+                {
+                    trace::frames(format_args!("from {}", connection_name(&id)), frames);
+                }
                 return Ok(Some(Incoming {
                     peer,
                     key,
@@ -527,6 +601,11 @@ impl Drop for Router {
     fn drop(&mut self) {
         self.unbind();
     }
+}
+
+/// The name of one of a ROUTER's connections in the log.
+fn connection_name(routing_id: &[u8]) -> String {
+    format!("peer {:x}", Bytes::copy_from_slice(routing_id))
 }
 
 /// The endpoint for a Unix socket path: `ipc:///tmp/…`.

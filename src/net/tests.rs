@@ -16,6 +16,7 @@ use zhit_core::key::PublicKey;
 use zhit_core::protocol::Peer;
 use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, FRAME_BYTES_MAX};
+use zhit_core::unreachable::Refusal;
 
 use super::socket::MONITOR_AFTER;
 use super::*;

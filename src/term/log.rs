@@ -12,7 +12,7 @@ use std::time::Duration;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use self::queue::{Author, Queue};
-use super::stdio::Output;
+use super::stdio::{Output, UnqueuedStderr};
 
 /// The log target for a server's output. These lines appear at every log level, because they can explain a crash.
 pub const SERVER_OUTPUT: &str = "server";
@@ -59,6 +59,21 @@ impl Write for Log {
 /// Writes output of a server to stderr, unchanged. It never blocks or fails.
 pub fn pass_on(output: &[u8]) {
     add(Author::Server, output);
+}
+
+/// Writes one of zhit's own lines. It never blocks or fails.
+pub(super) fn add_line(line: &[u8]) {
+    add(Author::Zhit, line);
+}
+
+/// Sets whether other output has left the cursor in the middle of a line.
+pub(super) fn set_within_line(is_within_line: bool) {
+    lock().queue.is_within_line = is_within_line;
+}
+
+/// Whether lines are waiting for the reader.
+pub(super) fn is_behind() -> bool {
+    lock().has_writer
 }
 
 /// Sets whether zhit's own lines begin with `zhit: `, to distinguish them from those of [`pass_on`].
@@ -114,7 +129,7 @@ fn write_queue() {
 
 fn write(lines: &[u8]) {
     // If stderr cannot be written, there is no other place for the error.
-    let _ = Output::Stderr.write_all(lines);
+    let _ = UnqueuedStderr.write_all(lines);
 }
 
 #[cfg(test)]

@@ -5,13 +5,15 @@
 //! Only [`Bar::tick`] draws. All other output to the same terminal must go through [`Bar::with_hidden`].
 
 use std::io::{self, Write as _};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle, WeakProgressBar};
 use rustix::fs::{FileType, fstat};
 use zhit_core::protocol::Moment;
 use zhit_core::text::{Choice, human, one_line};
 
+use super::log;
 use super::stdio::Output;
 use super::style::{Screen, is_dumb, note};
 
@@ -40,6 +42,9 @@ const WORKING: &str = "{prefix}  [{bar:30}] {percent:>3}%  {eta} left  {elapsed}
 
 /// The columns of [`TRANSFERRING`] before its text, in a client.
 const TRANSFERRING_COLUMNS: usize = "client  [==========] ".len();
+
+/// The newest bar, which the steps of `-v` must hide from wherever they are logged.
+static CURRENT_BAR: Mutex<Option<WeakProgressBar>> = Mutex::new(None);
 
 /// When to show a progress bar on stderr.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -130,6 +135,8 @@ pub struct Bar {
     received: u64,
     /// Why nothing is transferred yet.
     wait_reason: Option<String>,
+    /// A fault that prolongs the wait, such as an unreachable host.
+    obstacle: Option<String>,
     /// Progress that the handler has reported: done, total (0: unknown), and a text.
     work: Option<(u64, u64, String)>,
     next_draw_at: Moment,
@@ -176,6 +183,7 @@ impl Bar {
             sent: 0,
             received: 0,
             wait_reason: None,
+            obstacle: None,
             work: None,
             next_draw_at: now + appears_after,
             wait_appears_at: now + WAIT_APPEARS_AFTER,
@@ -212,6 +220,16 @@ impl Bar {
         }
     }
 
+    /// Sets a fault to mention along with the reason for the wait.
+    pub fn set_obstacle(&mut self, obstacle: Option<String>) {
+        self.obstacle = obstacle;
+    }
+
+    /// Whether there is no bar, but only a single line after a long wait.
+    pub const fn is_note(&self) -> bool {
+        matches!(self.place, Place::Note(_))
+    }
+
     /// When to call [`tick`](Self::tick) next; `None` if the bar never appears.
     pub fn next_deadline(&self) -> Option<Moment> {
         self.is_shown().then_some(self.next_draw_at)
@@ -230,7 +248,8 @@ impl Bar {
         match &self.place {
             Place::Screen(bar) => {
                 self.next_draw_at = now + DRAW_EVERY;
-                if (self.is_in_foreground)() {
+                // Queued lines would be written into the bar.
+                if (self.is_in_foreground)() && !log::is_behind() {
                     let (done, total) = match &self.work {
                         Some((done, total, _)) if *total > 0 => (*done, *total),
                         // If no total is known, show the number of bytes sent or received, whichever is larger.
@@ -251,10 +270,8 @@ impl Bar {
             }
             Place::Note(label) => {
                 if let Some(reason) = &self.wait_reason {
-                    note(&format_args!(
-                        "{label}: still {reason} after {}",
-                        human::span(WAIT_NOTED_AFTER)
-                    ));
+                    let waiting = format!("{label}: still {reason} after {}", human::span(WAIT_NOTED_AFTER));
+                    note(&self.with_obstacle(&waiting));
                 }
                 self.place = Place::Nowhere;
             }
@@ -265,7 +282,7 @@ impl Bar {
     /// The template for the bar, and its text.
     fn text(&self, now: Moment) -> (&'static str, String) {
         match (&self.wait_reason, &self.work) {
-            (Some(reason), _) => (WAITING, reason.clone()),
+            (Some(reason), _) => (WAITING, self.with_obstacle(reason)),
             _ if self.extent.is_idle && self.progress == Progress::Auto => (HIDDEN, String::new()),
             (None, Some((done, total, text))) if *total > 0 => {
                 // The time left cannot be estimated until something is done.
@@ -295,6 +312,15 @@ impl Bar {
         }
     }
 
+    fn with_obstacle(&self, waiting: &str) -> String {
+        match (&self.obstacle, &self.place) {
+            (None, _) => waiting.to_owned(),
+            // The bar is cut off at the edge of the screen.
+            (Some(obstacle), Place::Screen(_)) => format!("{obstacle}; {waiting}"),
+            (Some(obstacle), _) => format!("{waiting}; {obstacle}"),
+        }
+    }
+
     /// The bytes sent per second since the wait for a slot ended.
     fn rate(&self, now: Moment) -> u64 {
         let millis = now.since(self.began_at).as_millis() as u64;
@@ -308,8 +334,7 @@ impl Bar {
             && (output == Output::Stderr || self.shares_stdout)
         {
             if let Place::Screen(bar) = &self.place {
-                bar.set_style(style(HIDDEN));
-                bar.force_draw();
+                hide(bar);
             }
             self.is_line_open = *last != b'\n';
         }
@@ -327,10 +352,25 @@ impl Bar {
 }
 
 fn new_bar(label: &str, target: ProgressDrawTarget) -> ProgressBar {
-    ProgressBar::with_draw_target(None, target)
+    let bar = ProgressBar::with_draw_target(None, target)
         .with_style(style(HIDDEN))
         .with_prefix(one_line(label).into_owned())
-        .with_finish(ProgressFinish::AndClear)
+        .with_finish(ProgressFinish::AndClear);
+    *CURRENT_BAR.lock().unwrap_or_else(PoisonError::into_inner) = Some(bar.downgrade());
+    bar
+}
+
+/// Hides the bar, if there is one, until its next tick.
+pub(super) fn hide_current_bar() {
+    let current = CURRENT_BAR.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(bar) = current.as_ref().and_then(WeakProgressBar::upgrade) {
+        hide(&bar);
+    }
+}
+
+fn hide(bar: &ProgressBar) {
+    bar.set_style(style(HIDDEN));
+    bar.force_draw();
 }
 
 fn style(template: &str) -> ProgressStyle {

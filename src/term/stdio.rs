@@ -8,6 +8,8 @@ use std::os::fd::{AsFd, BorrowedFd};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, retry_on_intr};
 
+use super::steps;
+
 /// Standard input.
 #[derive(Clone, Copy, Debug)]
 pub struct Stdin;
@@ -39,7 +41,29 @@ impl AsFd for Output {
 
 impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Stderr if steps::are_shown() => {
+                steps::pass_on(bytes);
+                return Ok(bytes.len());
+            }
+            Self::Stderr => {}
+            Self::Stdout => steps::on_stdout(bytes),
+        }
         let stream = self.as_fd();
+        patiently(stream, PollFlags::OUT, || rustix::io::write(stream, bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Stderr for the writer of the log's queue. With `-v`, [`Output::Stderr`] would lead back into that queue.
+pub(super) struct UnqueuedStderr;
+
+impl Write for UnqueuedStderr {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let stream = rustix::stdio::stderr();
         patiently(stream, PollFlags::OUT, || rustix::io::write(stream, bytes))
     }
 

@@ -230,6 +230,21 @@ wire_enum! {
     }
 }
 
+impl RefusalReason {
+    /// The reason, for the steps that `-v` shows.
+    pub const fn describe(self) -> &'static str {
+        match self {
+            Self::Busy => "no slot is available",
+            Self::NoWorker => "no worker serves the pool",
+            Self::Leaving => "the broker is exiting",
+            Self::QueueFull => "the queue is full",
+            Self::Forbidden => "the key may not use the pool",
+            Self::Limit => "the key has reached its limit of Hits",
+            Self::Withdrawn => "the client has left the queue",
+        }
+    }
+}
+
 /// A host with idle slots.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Hint {
@@ -329,6 +344,20 @@ wire_enum! {
         StaleTerm = 5,
         /// The slot cannot start its program, and the lease [needs one](Open::needs_program).
         NoProgram = 6,
+    }
+}
+
+impl DeclineReason {
+    /// The reason, for the steps that `-v` shows.
+    pub const fn describe(self) -> &'static str {
+        match self {
+            Self::Busy => "it serves another Hit",
+            Self::Draining => "it accepts no Hits at the moment",
+            Self::Ended => "the Hit has already ended",
+            Self::Unknown => "it does not know the Hit",
+            Self::StaleTerm => "an earlier broker granted it",
+            Self::NoProgram => "it cannot start its program",
+        }
     }
 }
 

@@ -7,7 +7,8 @@ use std::fs;
 
 use zhit_core::frame::{OPTIONS, head_of_body};
 
-use crate::cli::{Command, command, convert};
+use crate::cli::command;
+use crate::cli::convert::{self, Invocation};
 use crate::net::KeyPair;
 use crate::net::keys::file as keys;
 
@@ -130,14 +131,14 @@ fn enter_directory() -> tempfile::TempDir {
 }
 
 /// Returns `None` if zhit rejects the command line.
-fn parse(command: &str, parts: &[&str]) -> Option<(Command, Vec<String>)> {
+fn parse(command: &str, parts: &[&str]) -> Option<(Invocation, Vec<String>)> {
     let words = parts.iter().flat_map(|part| part.split(' '));
     let words = ["zhit", command].into_iter().chain(words).map(OsString::from);
     convert::parse_quietly(words, false, false).ok()
 }
 
 /// What a flag does in a command line: `None` if zhit rejects it, and `Harmless` if it does nothing.
-fn observe(command: &str, line: &[&str], parsed: Option<&(Command, Vec<String>)>, sample: &str) -> Option<Outcome> {
+fn observe(command: &str, line: &[&str], parsed: Option<&(Invocation, Vec<String>)>, sample: &str) -> Option<Outcome> {
     let name = name_of(sample);
     let without: Vec<&str> = line.iter().copied().filter(|part| name_of(part) != name).collect();
     let other;

@@ -304,8 +304,8 @@ impl Hops<'_> {
             Message::State(state) => self.answered = state.nonce,
             _ => {}
         })?;
-        let session = &mut self.driver.session;
-        while let Some(piece) = session.next_reply() {
+        while let Some(piece) = self.driver.next_reply() {
+            let session = &mut self.driver.session;
             session.consumed(piece.bytes.len() as u64, piece.end.is_some());
             if let Some(status) = piece.end.filter(|status| *status != Status::Ok) {
                 self.failed.0 += 1;

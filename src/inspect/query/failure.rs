@@ -32,8 +32,7 @@ impl Inquirer<'_> {
             let address = remote.map(|remote| format!(" (address {})", remote.address));
             format!("cannot reach {host}: {reason}{}", address.unwrap_or_default())
         } else if let Some(remote) = remote {
-            let why = dial::explain(host, &remote.address);
-            format!("{why}; start a worker there, open the port, or correct the address in the layout")
+            dial::explain(host, &remote.address)
         } else if broker_of(self.home())?.is_none() {
             return Err(self.no_broker("no broker is running there", has_answer_from_others));
         } else if remote_target.is_some() {

@@ -50,7 +50,7 @@ pub(crate) fn object(seq: u32, host: &str, answer: &Answer) -> Value {
         "kind": "probe", "seq": seq, "host": host, "answered": false, "evidence": answer.silence_reason(),
         "drained": matches!(answer, Answer::Off),
     });
-    if let Answer::Silent(waited) = answer {
+    if let Answer::Silent(waited) | Answer::Unconnected(waited, _) = answer {
         object["waited_ms"] = json!(json::millis(*waited));
     }
     object

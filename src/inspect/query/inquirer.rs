@@ -8,9 +8,11 @@ use nix::unistd::{Uid, User};
 use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, CONNECT_TIMEOUT};
 use zhit_core::protocol::message::State;
 use zhit_core::protocol::{Message, Moment};
+use zhit_core::unreachable::UnreachableCause;
 
 use super::failed_starts;
 use super::inquiry::{Answer, Inquiry};
+use super::steps::InquirySteps;
 use crate::inspect::PingOptions;
 use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE};
 use crate::net::{Context, Dealer, Interest, NetError, Poll, Sent};
@@ -24,6 +26,9 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// Pause between two checks for the runtime directory. The first worker creates it.
 const DIRECTORY_CHECK_PAUSE: Duration = Duration::from_millis(50);
+
+/// The maximum number of slow lookups that a command waits for. Each needs a thread.
+const LOOKUPS_AWAITED_MAX: usize = 32;
 
 /// Why answers are missing, if the reason is known.
 pub(crate) enum Obstacle {
@@ -50,6 +55,7 @@ pub(crate) struct Inquirer<'a> {
     pub(crate) shows_all_hosts: bool,
     /// False for shell completions, which must print nothing but names.
     pub(crate) warns_of_cluster: bool,
+    steps: InquirySteps,
 }
 
 impl<'a> Inquirer<'a> {
@@ -81,6 +87,7 @@ impl<'a> Inquirer<'a> {
             is_outside: options.is_outside,
             shows_all_hosts: false,
             warns_of_cluster: true,
+            steps: InquirySteps::default(),
         })
     }
 
@@ -122,6 +129,20 @@ impl<'a> Inquirer<'a> {
         wait: Duration,
         uses_own_broker: bool,
     ) -> Result<Inquiry, NetError> {
+        let began_at = clock::now();
+        let mut answers = self.ask_each_broker(hosts, wait, uses_own_broker)?;
+        if !answers.has_answer()
+            && let Some(late) = self.ask_after_lookups(hosts, began_at, wait)?
+        {
+            answers = late;
+        }
+        answers.excuse(&self.brokers.drained_hosts());
+        answers.add_causes(|host| self.brokers.unreachable_cause(host));
+        answers.add_addresses(|host| Some(self.brokers.others().get(host)?.address.to_string()));
+        Ok(answers)
+    }
+
+    fn ask_each_broker(&mut self, hosts: &Inquiry, wait: Duration, uses_own_broker: bool) -> Result<Inquiry, NetError> {
         self.brokers.begin_round();
         // Keep using a broker that has just answered, because another one may not have noticed yet that a host is back.
         if !uses_own_broker && self.brokers.other_host().is_none() {
@@ -132,11 +153,41 @@ impl<'a> Inquirer<'a> {
             let mut hosts = hosts.clone();
             self.ask(&mut hosts, wait, true)?;
             if hosts.has_answer() || self.signal().is_some() || !self.try_next_broker(&mut tried, uses_own_broker)? {
-                hosts.excuse(&self.brokers.drained_hosts());
-                hosts.add_addresses(|host| Some(self.brokers.others().get(host)?.address.to_string()));
                 return Ok(hosts);
             }
         }
+    }
+
+    /// Retries the hosts that were passed over because of a slow name server, each as soon as its lookup finishes, until
+    /// `wait` after `began_at`. Returns `None` if there are no such hosts.
+    fn ask_after_lookups(
+        &mut self,
+        hosts: &Inquiry,
+        began_at: Moment,
+        wait: Duration,
+    ) -> Result<Option<Inquiry>, NetError> {
+        let mut pending: Vec<String> = self.brokers.others().keys().cloned().collect();
+        pending.retain(|host| self.brokers.unreachable_cause(host) == Some(UnreachableCause::LookupPending));
+        pending.truncate(LOOKUPS_AWAITED_MAX);
+        if pending.is_empty() {
+            return Ok(None);
+        }
+        let ends_at = began_at + wait;
+        while !pending.is_empty() && clock::now() < ends_at && self.signal().is_none() {
+            let Some(index) = pending.iter().position(|host| !self.brokers.is_resolving(host)) else {
+                self.pause_until(ends_at.min(clock::now() + HANDSHAKE_CHECK_PAUSE))?;
+                continue;
+            };
+            self.brokers.connect_to_host(Some(&pending.remove(index)))?;
+            let mut answers = hosts.clone();
+            self.ask(&mut answers, wait, true)?;
+            if answers.has_answer() {
+                return Ok(Some(answers));
+            }
+        }
+        let mut unanswered = hosts.clone();
+        unanswered.give_up(clock::now().since(began_at));
+        Ok(Some(unanswered))
     }
 
     /// Connects to the next broker. Returns `false` if the round is complete, because that broker is among those
@@ -207,6 +258,7 @@ impl<'a> Inquirer<'a> {
                 ends_at = ends_at.min(now + ASK_AGAIN_AFTER);
             }
             if now >= ask_at && self.send(&questions)? {
+                self.steps.log_questions(inquiry);
                 self.nonce += 1;
                 sent_at.insert(self.nonce, now);
                 ask_at = now + ASK_AGAIN_AFTER;
@@ -237,6 +289,7 @@ impl<'a> Inquirer<'a> {
             }
         };
         inquiry.give_up(clock::now().since(began_at));
+        self.steps.log_answers(inquiry);
         Ok(obstacle)
     }
 

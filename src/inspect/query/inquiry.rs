@@ -9,6 +9,7 @@ use zhit_core::protocol::message::{
     EndHit, EndResult, ListUsage, Manage, Managed, Ping, Pong, Probe, State, Usage, WorkState,
 };
 use zhit_core::text::human::span;
+use zhit_core::unreachable::UnreachableCause;
 
 use super::hosts::problem;
 
@@ -52,6 +53,8 @@ pub(crate) enum Answer {
     Unreachable(String),
     /// No answer within this time.
     Silent(Duration),
+    /// No broker answered within this time, and the command's own connection to the host showed why.
+    Unconnected(Duration, UnreachableCause),
 }
 
 impl Answer {
@@ -67,6 +70,7 @@ impl Answer {
             Self::Unsupported => Some("it has an older release of zhit".to_owned()),
             Self::Unreachable(reason) => Some(reason.clone()),
             Self::Silent(waited) => Some(format!("no answer within {}", span(*waited))),
+Self::Unconnected(waited, cause) => Some(cause.after(&Self::Silent(*waited).silence_reason()?)),
         }
     }
 
@@ -81,7 +85,7 @@ impl Answer {
             Self::Pong(pong, _) => problem(pong).is_some(),
             Self::State(state, _) => matches!(state.state, WorkState::Stopped | WorkState::Stalled),
             Self::Usage(_) | Self::End(_) | Self::Managed(_) | Self::Off | Self::Unsupported => false,
-            Self::Unreachable(_) | Self::Silent(_) => true,
+            Self::Unreachable(_) | Self::Silent(_) | Self::Unconnected(..) => true,
         }
     }
 }
@@ -137,6 +141,17 @@ impl Inquiry {
         let silent = self.answers().filter(|(_, answer)| answer.silence_reason().is_some());
         let known = silent.filter_map(|((host, _), _)| Some((host.clone(), address_of(host)?)));
         self.addresses = known.collect();
+    }
+
+    /// Looks up why each silent host could not be reached.
+    pub(crate) fn add_causes(&mut self, mut cause_of: impl FnMut(&str) -> Option<UnreachableCause>) {
+        for ((host, _), answer) in &mut self.all {
+            if let Some(Answer::Silent(waited)) = answer
+                && let Some(cause) = cause_of(host)
+            {
+                *answer = Some(Answer::Unconnected(*waited, cause));
+            }
+        }
     }
 
     /// The state of a host that gave this answer instead of PONG.
@@ -285,6 +300,10 @@ impl Inquiry {
         self.all.values_mut().flatten()
     }
 
+    pub(crate) fn recipients(&self) -> impl Iterator<Item = &Recipient> {
+        self.all.keys()
+    }
+
     /// All answers, sorted by recipient.
     pub(crate) fn answers(&self) -> impl Iterator<Item = (&Recipient, &Answer)> {
         self.all
@@ -301,6 +320,7 @@ impl Inquiry {
 
     /// Whether there is any answer, even if it only reports an unreachable host.
     pub(crate) fn has_answer(&self) -> bool {
-        self.answers().any(|(_, answer)| !matches!(answer, Answer::Silent(_)))
+        self.answers()
+            .any(|(_, answer)| !matches!(answer, Answer::Silent(_) | Answer::Unconnected(..)))
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct Queue {
     /// Number of lines that were dropped since the last note.
     dropped: u64,
     /// Whether the most recent text ended without a newline.
-    is_within_line: bool,
+    pub(super) is_within_line: bool,
     pub(super) marks_own_lines: bool,
 }
 
