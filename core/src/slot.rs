@@ -17,13 +17,12 @@ use crate::protocol::time::{earliest, milliseconds};
 use crate::protocol::{Attach, HitKey, Message, Moment, Peer, SlotId};
 use crate::state::Step;
 
+pub mod admission;
 pub mod connection;
 mod hit;
-mod offering;
 mod registration;
 
 pub use hit::{End, Hit, Next, PassedClient, Reply, Resume, Running};
-pub use offering::Offering;
 use registration::Registration;
 
 /// The maximum time for which the broker may believe that a slot is idle after a client took the slot's offer. Most
@@ -151,6 +150,8 @@ impl Slot {
             timeout_ms: last.map_or(0, |hit| hit.lease().timeout_ms),
             server_speaks_first: last.is_some_and(|hit| hit.lease().server_speaks_first),
             is_socket_caller: true,
+            // Only the broker can waive this (rule Q4).
+            needs_program: true,
             listener: last.map_or(0, |hit| hit.lease().listener),
             ..Open::default()
         };
@@ -280,9 +281,8 @@ impl Slot {
         }
     }
 
-    /// Whether the slot would accept this lease. If so, its thread connects to the server first. If that fails, it
-    /// calls [`decline`](Self::decline) instead of [`on_message`](Self::on_message).
-    pub fn would_accept(&self, open: &Open) -> bool {
+    /// Whether the slot would accept this lease, given the [resources](admission::Resources) for it.
+    fn would_accept(&self, open: &Open) -> bool {
         let is_free = self.hit.is_none() && self.registration.broker.is_some();
         is_free && self.decline_reason(open).is_none() && !self.is_forbidden(open)
     }
@@ -309,7 +309,7 @@ impl Slot {
 
     /// Declines a lease, so that the broker gives the Hit to another slot. If this slot is not serving a Hit, it
     /// receives no further leases until it registers again.
-    pub fn decline(&mut self, now: Moment, open: &Open, reason: DeclineReason, out: &mut Vec<Action>) {
+    fn decline(&mut self, now: Moment, open: &Open, reason: DeclineReason, out: &mut Vec<Action>) {
         if self
             .hit
             .as_ref()
@@ -329,7 +329,7 @@ impl Slot {
     /// Handles a CLOSE that arrives while a lease is waiting for the slot to [be able to accept
     /// it](Self::would_accept). If the CLOSE ends that Hit, the slot takes the lease and reports the end. Otherwise it
     /// would later wait for a client that has already left.
-    pub fn close_waiting(&mut self, now: Moment, waiting: &mut Option<Open>, close: &Close, out: &mut Vec<Action>) {
+    fn close_waiting(&mut self, now: Moment, waiting: &mut Option<Open>, close: &Close, out: &mut Vec<Action>) {
         // The broker sends attach number 0.
         let is_end = matches!(close.reason, CloseReason::Done | CloseReason::Abandoned);
         let is_ended =
@@ -341,7 +341,7 @@ impl Slot {
 
     /// Ends a Hit that the slot [would accept](Self::would_accept), and tells its client why. Unlike after
     /// [`decline`](Self::decline), the client does not wait for another slot.
-    pub fn refuse(&mut self, now: Moment, open: Open, why: String, out: &mut Vec<Action>) {
+    fn refuse(&mut self, now: Moment, open: Open, why: String, out: &mut Vec<Action>) {
         if let Some(opened) = self.opened(&open) {
             // The Hit has not begun, so there is nothing to record.
             let mut hit = Box::new(Hit::new(now, open, opened, &mut Vec::new()));
@@ -400,6 +400,11 @@ impl Slot {
             server_speaks_first: open.server_speaks_first,
             ..Opened::default()
         })
+    }
+
+    /// Whether the worker has other slots, among which the broker can choose the readiest.
+    pub const fn has_siblings(&self) -> bool {
+        self.registration.me.slots > 1
     }
 
     /// What the slot last said about its program.

@@ -1,7 +1,7 @@
 //! The thread of a slot. All requests of a Hit run on it, and only it uses the slot's sockets.
 //!
-//! The decisions are made in `zhit_core::slot`: by `Slot` and `Hit` for the protocol, and by `CallerConnection` for a
-//! caller's connection. The files here carry them out.
+//! The decisions are made in `zhit_core::slot`: by `Slot` and `Hit` for the protocol, by `Admission` for leases and
+//! offers, and by `CallerConnection` for a caller's connection. The files here carry them out.
 
 mod broker_link;
 mod caller_io;
@@ -12,6 +12,7 @@ mod hit_handler;
 mod leaving;
 mod listener_link;
 mod remains;
+mod resources;
 mod reused_program;
 mod runner;
 mod served;

@@ -17,6 +17,7 @@ mod departures;
 mod hits;
 mod leadership;
 mod queues;
+mod resources;
 mod scale;
 mod seeds;
 mod streams;

@@ -80,8 +80,9 @@ pub trait Io {
     /// The Hit of a connection, and its client.
     fn describe(connection: &Self::Connection) -> (HitKey, PassedClient<'_>);
 
-    /// Connects to a server, if the Hit needs one and has none.
-    fn reserve_server(&mut self) -> Reserved;
+    /// Connects to a server, if the Hit needs one and has none. Returns [`Reserved::NoProgram`] only if the Hit
+    /// `needs_program`.
+    fn reserve_server(&mut self, needs_program: bool) -> Reserved;
 
     /// Lends the connection to the server. Gives it back if the server does not accept loans.
     fn lend(&mut self, hit: &Hit, connection: Self::Connection) -> Result<Self::Loan, Self::Connection>;
@@ -148,7 +149,7 @@ impl<I: Io> CallerConnection<I> {
             io.turn_away(connection);
             return false;
         };
-        match io.reserve_server() {
+        match io.reserve_server(hit.lease().needs_program) {
             Reserved::Server => hit.on_handler_ready(),
             Reserved::NotNeeded => {}
             Reserved::Later => {

@@ -10,6 +10,7 @@ use crate::protocol::message::{
 use crate::protocol::tables::{Table, cell};
 use crate::protocol::{Attempt, DirId, Incarnation, Status, Term, TraceId, WorkerId};
 
+mod admission;
 mod direct;
 mod offers;
 mod reattach;

@@ -19,8 +19,6 @@ pub(super) struct BrokerLink {
     reconnect_at: Option<Moment>,
     /// The worker's registration count as of the last turn.
     registrations_seen: u64,
-    /// Whether the slot declined a Hit because it had no server, or no room for the caller.
-    has_declined: bool,
 }
 
 impl BrokerLink {
@@ -29,18 +27,11 @@ impl BrokerLink {
             link: Link::to(&worker.context, &worker.broker_socket)?,
             reconnect_at: None,
             registrations_seen: 0,
-            has_declined: false,
         })
     }
 
-    /// Reconnects if it is time to. Returns whether the slot must register again, either because the broker is new or
-    /// because the slot declined a Hit and `can_serve` now.
-    pub(super) fn turn(
-        &mut self,
-        now: Moment,
-        worker: &Worker,
-        can_serve: impl FnOnce() -> bool,
-    ) -> Result<bool, NetError> {
+    /// Reconnects if it is time to. Returns whether the slot must register again, because the broker is new.
+    pub(super) fn turn(&mut self, now: Moment, worker: &Worker) -> Result<bool, NetError> {
         if self.reconnect_at.take_if(|at| *at <= now).is_some() {
             self.link.reconnect(&worker.broker_socket)?;
         }
@@ -50,14 +41,7 @@ impl BrokerLink {
             // This may be another broker, with more room.
             self.reconnect_at = self.reconnect_at.map(|_| Moment::ZERO);
         }
-        let has_recovered = self.has_declined && can_serve();
-        self.has_declined &= !has_recovered;
-        Ok(is_new || has_recovered)
-    }
-
-    /// Records that the slot declined a Hit. The broker sends no more until the slot registers again.
-    pub(super) const fn on_declined(&mut self) {
-        self.has_declined = true;
+        Ok(is_new)
     }
 
     /// Disconnects from a broker that has no free file descriptor for this slot.

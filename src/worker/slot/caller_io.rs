@@ -92,8 +92,8 @@ impl Io for CallerIo {
         (handover.hit, client)
     }
 
-    fn reserve_server(&mut self) -> Reserved {
-        self.runner.reserve()
+    fn reserve_server(&mut self, needs_program: bool) -> Reserved {
+        self.runner.reserve(needs_program)
     }
 
     fn lend(&mut self, hit: &Hit, (connection, handover): Self::Connection) -> Result<Self::Loan, Self::Connection> {

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use zhit_core::protocol::message::{ClosedReason, Opened, ProcessIdentity, Released};
 use zhit_core::protocol::{HitKey, Message, Moment};
-use zhit_core::slot::{Offering, Slot};
+use zhit_core::slot::Slot;
+use zhit_core::slot::admission::Admission;
 
 use crate::net::{Interest, Poll};
 use crate::os::{WatchedProcess, clock, random_key};
@@ -25,8 +26,6 @@ pub(super) struct ListenerLink {
     /// The process that opened the last Hit or passed the current caller's connection. It is cached because its next
     /// Hit may come soon, and opening a pidfd takes longer than a small request.
     process: Option<WatchedProcess>,
-    /// The next offer to this process.
-    pub(super) offering: Offering,
     /// The last leased Hit, and the process that opened it. Its connection may have to be handed back before that
     /// process is [remembered](Self::remember).
     pub(super) leased: Option<(HitKey, u32)>,
@@ -46,7 +45,6 @@ impl ListenerLink {
     pub(super) fn beside(socket: &Path) -> Self {
         Self {
             process: None,
-            offering: Offering::No,
             leased: None,
             members: socket.parent().unwrap_or(socket).to_owned(),
             sender: ListenerSender::default(),
@@ -69,17 +67,15 @@ impl ListenerLink {
     }
 
     /// Offers the slot if an offer is due and it `has_room` for another caller, and reports the Hits that have ended.
-    pub(super) fn turn(&mut self, now: Moment, slot: &mut Slot, has_room: bool) {
-        let mut offering = self.offering;
+    pub(super) fn turn(&mut self, now: Moment, slot: &mut Slot, admission: &mut Admission, has_room: bool) {
         let pid = self.process.as_ref().map(WatchedProcess::pid);
         let send = |offer| pid.is_none_or(|pid| self.offer(pid, offer));
-        let is_made = !has_room || offering.make(now, slot, || random_key().ok(), send);
+        let is_made = admission.offer(now, slot, has_room, || random_key().ok(), send);
         self.ends_wait_until
-            .take_if(|until| *until <= now || offering != Offering::Due);
+            .take_if(|until| *until <= now || !admission.is_offer_due());
         if is_made && self.ends_wait_until.is_none() {
             self.tell_ends();
         }
-        self.offering = offering;
     }
 
     /// When the next turn is due if no event arrives.

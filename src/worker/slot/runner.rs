@@ -57,8 +57,6 @@ pub(super) struct Runner {
     scratch: Option<Arc<Scratch>>,
     /// When the exiting worker's grace period expired.
     abandoned_at: Option<Moment>,
-    /// Whether the next Hit must go to another slot if the program cannot start. Only a lease can waive this (rule Q4).
-    pub(super) needs_program: bool,
     /// The journal of the current Hit.
     pub(super) journal: Option<Journal>,
 }
@@ -77,7 +75,6 @@ impl Runner {
             hang_check: HangCheck::new(worker.fixed.timing),
             scratch: None,
             abandoned_at: None,
-            needs_program: true,
             journal: None,
             worker,
         }
@@ -104,7 +101,6 @@ impl Runner {
                 // A Hit without requests never used the connection that was reserved for it.
                 self.scratch = None;
                 self.handler = HitHandler::None;
-                self.needs_program = true;
                 let mut journal = self.journal.take()?;
                 journal.on_last_handler_end();
                 return Some(journal);
@@ -139,14 +135,15 @@ impl Runner {
     }
 
     /// Connects to a server, if the Hit needs one and has none. Call this again if the answer is [`Reserved::Later`].
-    pub(super) fn reserve(&mut self) -> Reserved {
+    /// A Hit that `needs_program` must go to another slot if the program cannot start (rule Q4).
+    pub(super) fn reserve(&mut self, needs_program: bool) -> Reserved {
         let connecting = match std::mem::take(&mut self.handler) {
             HitHandler::Connecting(connecting) => Some(connecting),
             HitHandler::None => {
                 self.options = self.worker.reloadable();
                 if !matches!(self.options.handler, Handler::Server(_)) {
                     let can_start = self.worker.check_program(&self.options);
-                    return if self.needs_program && !can_start {
+                    return if needs_program && !can_start {
                         Reserved::NoProgram
                     } else {
                         Reserved::NotNeeded

@@ -9,12 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tracing::debug;
 use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, MESSAGES_PER_TURN_MAX, WINDOW_BYTES};
-use zhit_core::protocol::message::{
-    Close, DeclineReason, Disconnect, Open, Probe, ProcessIdentity, Readiness, Register,
-};
+use zhit_core::protocol::message::{Close, Disconnect, Open, Probe, ProcessIdentity, Register};
 use zhit_core::protocol::{Message, Moment, Peer};
-use zhit_core::slot::connection::{CallerConnection, Reserved, TakeBack};
-use zhit_core::slot::{Action, End, Hit, Next, Offering, Slot};
+use zhit_core::slot::admission::{Admission, LeaseDecision, WorkerCondition};
+use zhit_core::slot::connection::{CallerConnection, TakeBack};
+use zhit_core::slot::{Action, End, Hit, Next, Slot};
 use zhit_core::state::Step;
 
 use super::broker_link::BrokerLink;
@@ -22,6 +21,7 @@ use super::caller_io::{CallerIo, client_of};
 use super::direct::DirectSockets;
 use super::leaving::LeavingClients;
 use super::listener_link::ListenerLink;
+use super::resources::SlotResources;
 use super::runner::Runner;
 use super::served::Served;
 use crate::net::{Interest, Key, NetError, Poll, Ready, Sent};
@@ -70,6 +70,7 @@ enum Membership {
 pub(in crate::worker) struct SlotThread {
     worker: Arc<Worker>,
     slot: Slot,
+    admission: Admission,
     /// Actions that the state machines requested and that have not been performed yet.
     actions: Vec<Action>,
     connection: CallerConnection<CallerIo>,
@@ -78,8 +79,6 @@ pub(in crate::worker) struct SlotThread {
     direct: DirectSockets,
     /// The process that opened the Hit, until the Hit ends or its caller's connection arrives.
     opener: Option<WatchedProcess>,
-    /// A lease that is waiting for the connection to the server.
-    waiting_open: Option<Open>,
     waker: Waker,
     membership: Membership,
 }
@@ -107,7 +106,7 @@ impl SlotThread {
             direct: DirectSockets::new(me.slot, socket, worker.presence.member().incarnation.0 as u16),
             slot: Slot::new(me, timing.interval, timing.liveness),
             opener: None,
-            waiting_open: None,
+            admission: Admission::default(),
             waker,
             membership: Membership::Counted { _ticket: ticket },
             worker,
@@ -125,10 +124,10 @@ impl SlotThread {
             self.io.runner.file.record_turn(now);
             // Orders come first, so that a draining slot neither accepts the waiting lease nor offers itself.
             self.apply_orders(now)?;
-            let may_offer = self.follow_host(now)?;
+            self.follow_host(now)?;
             // A lease or a caller may be waiting for a server connection. If it is now established, the steps below
             // serve the Hit in this turn.
-            if let Some(open) = self.waiting_open.take() {
+            if let Some(open) = self.admission.take_postponed() {
                 self.on_open(open)?;
             }
             self.connect_caller()?;
@@ -148,19 +147,19 @@ impl SlotThread {
             // The offer below must know whether a reset has finished, and `is_finished` whether a reused program is
             // still exiting.
             self.io.runner.turn_unused_programs();
-            let may_offer = self.follow_program(now) && may_offer;
+            self.follow_program(now);
             // Check for silence only now that the steps above have recorded any activity of the handler, the caller and
             // the loan.
             self.check_hang(false);
             self.act(Slot::on_tick)?;
             // The steps above may have ended the Hit. Tell the listener before waiting, and offer it the free slot if
             // possible.
-            if self.io.listener.offering.is_over(now, &self.slot) {
+            if self.admission.has_offer_expired(now, &self.slot) {
                 self.withdraw_offer()?;
             }
             self.io
                 .listener
-                .turn(now, &mut self.slot, may_offer && !self.io.leaving.is_full());
+                .turn(now, &mut self.slot, &mut self.admission, !self.io.leaving.is_full());
             // Send the last replies to callers of finished Hits. `is_finished` must see which of them remain.
             self.io.leaving.turn(now);
             if self.is_finished(now) {
@@ -182,10 +181,11 @@ impl SlotThread {
     }
 
     fn apply_orders(&mut self, now: Moment) -> Result<(), NetError> {
-        let can_serve = || self.worker.servers.can_serve() && !self.io.leaving.is_full();
-        if self.broker.turn(now, &self.worker, can_serve)? {
+        if self.broker.turn(now, &self.worker)? {
             self.slot.register_again(now);
         }
+        let resources = SlotResources::new(&self.worker, &self.connection, &mut self.io);
+        self.admission.register_if_recovered(now, &mut self.slot, &resources);
         if self.worker.has_order(ShutdownOrder::Drain) {
             self.withdraw_offer()?;
             self.act(Slot::drain)?;
@@ -201,42 +201,34 @@ impl SlotThread {
         Ok(())
     }
 
-    /// Returns whether the slot may offer itself. If the host is drained, the program cannot start or the worker steps
-    /// back, the broker must choose the slots (rules Q4 to Q6).
-    fn follow_host(&mut self, now: Moment) -> Result<bool, NetError> {
+    /// Withdraws the offer if the broker must choose the slots (rules Q4 to Q6), and reports a drain's progress.
+    fn follow_host(&mut self, now: Moment) -> Result<(), NetError> {
         let is_drained = self.worker.host_drain.is_drained();
-        let may_offer = !is_drained && self.worker.may_offer(now);
-        if !may_offer {
+        let condition = if is_drained {
+            WorkerCondition::Drained
+        } else if self.worker.may_offer(now) {
+            WorkerCondition::Healthy
+        } else {
+            WorkerCondition::Failing
+        };
+        self.admission.follow_worker(condition);
+        if self.admission.forbids_offers() {
             self.withdraw_offer()?;
         }
         let is_idle = self.slot.serving().is_none() && !self.slot.has_offered();
         self.worker.host_drain.set_quiet(self.slot.id(), is_drained && is_idle);
-        Ok(may_offer)
+        Ok(())
     }
 
-    /// Returns whether a reused program lets the slot offer itself. The slot offers itself after a reset. If it has no
-    /// ready program, it leaves the choice to the broker, which knows the slots that have one.
-    fn follow_program(&mut self, now: Moment) -> bool {
+    fn follow_program(&mut self, now: Moment) {
         self.report_readiness(now);
-        let is_due = self.io.listener.offering == Offering::Due && self.slot.serving().is_none();
-        if !is_due || !self.has_sibling_slots() || !self.io.runner.reuses_programs() {
-            return true;
-        }
-        if matches!(self.slot.readiness(), Readiness::Usual | Readiness::Starting) {
-            self.io.listener.offering = Offering::No;
-            // This makes the broker recall any callers that are waiting for the offer.
-            self.slot.register_again(now);
-        }
-        self.slot.readiness() == Readiness::Ready
+        self.admission
+            .follow_program(now, &mut self.slot, self.io.runner.reuses_programs());
     }
 
     /// With only one slot, the broker has nothing to choose from, so reporting its readiness would only cost time.
-    fn has_sibling_slots(&self) -> bool {
-        self.worker.fixed.slots > 1
-    }
-
     fn report_readiness(&mut self, now: Moment) {
-        if self.has_sibling_slots()
+        if self.slot.has_siblings()
             && let Some(readiness) = self.io.runner.readiness()
         {
             self.slot.set_readiness(now, readiness);
@@ -454,7 +446,7 @@ impl SlotThread {
             // From now on, the connection shows whether the caller is alive. The opener is only the listener that
             // accepted it.
             self.io.listener.remember(self.opener.take());
-            self.io.listener.offering = Offering::Due;
+            self.admission.on_caller_connected();
             self.record_client();
         }
         self.perform()
@@ -549,7 +541,7 @@ impl SlotThread {
                     self.broker.make_room(clock::now(), &self.worker, self.slot.id())?;
                 }
                 Message::Open(open) => self.on_open(open)?,
-                Message::Close(close) if self.waiting_open.is_some() => self.on_early_close(close)?,
+                Message::Close(close) if self.admission.has_postponed() => self.on_early_close(close)?,
                 message => {
                     self.end_loan_for(&message)?;
                     self.act(|slot, now, out| slot.on_message(now, message, out))?;
@@ -583,66 +575,37 @@ impl SlotThread {
         Ok(())
     }
 
-    /// Accepts a new Hit only if a server takes it. Otherwise the broker can still give the Hit to another slot.
     fn on_open(&mut self, open: Open) -> Result<(), NetError> {
         // OPENED announces the slot's own sockets, so the slot must listen before it answers OPEN.
         if self.direct.listen(&self.worker) {
             self.slot.set_endpoints(self.direct.endpoints());
         }
-        if !open.resume {
+        if Admission::displaces_offer(&open) {
             self.withdraw_offer()?;
         }
         let key = open.hit;
-        let is_new = self.slot.would_accept(&open);
-        let reserved = match is_new {
-            false => Reserved::NotNeeded,
-            true if self.io.leaving.is_full() => Reserved::No,
-            true => {
-                self.io.runner.needs_program = open.needs_program;
-                self.io.runner.reserve()
-            }
-        };
-        if is_new {
-            self.io.listener.offering = Offering::No;
-        } else if self.connection.is_none() {
-            self.io.runner.cancel_reservation();
+        let mut resources = SlotResources::new(&self.worker, &self.connection, &mut self.io);
+        let decision = self
+            .admission
+            .on_open(clock::now(), open, &mut self.slot, &mut resources, &mut self.actions);
+        self.perform()?;
+        if decision == LeaseDecision::AcceptedWithServer
+            && let Some(hit) = self.slot.hit()
+        {
+            hit.on_handler_ready();
         }
-        match reserved {
-            Reserved::Later => self.waiting_open = Some(open),
-            Reserved::No => {
-                if let Some(why) = self.worker.servers.failure() {
-                    return self.act(|slot, now, out| slot.refuse(now, open, why, out));
-                }
-                self.broker.on_declined();
-                self.act(|slot, now, out| slot.decline(now, &open, DeclineReason::Draining, out))?;
-            }
-            Reserved::NoProgram => {
-                self.act(|slot, now, out| slot.decline(now, &open, DeclineReason::NoProgram, out))?;
-            }
-            Reserved::Server | Reserved::NotNeeded => {
-                self.act(|slot, now, out| slot.on_message(now, Message::Open(open), out))?;
-                if let Some(hit) = self.slot.hit()
-                    && reserved == Reserved::Server
-                {
-                    hit.on_handler_ready();
-                }
-                // The slot may have declined this lease because it is still serving another Hit.
-                if self.slot.open_hit(key).is_some() {
-                    self.record_client();
-                }
-            }
+        if self.slot.open_hit(key).is_some() {
+            self.record_client();
         }
         Ok(())
     }
 
     /// Handles a client that gives up while the slot is connecting to the server.
     fn on_early_close(&mut self, close: Close) -> Result<(), NetError> {
-        self.slot
-            .close_waiting(clock::now(), &mut self.waiting_open, &close, &mut self.actions);
-        if self.waiting_open.is_none() {
-            self.io.runner.cancel_reservation();
-        }
-        self.act(|slot, now, out| slot.on_message(now, Message::Close(close), out))
+        let mut resources = SlotResources::new(&self.worker, &self.connection, &mut self.io);
+        self.admission
+            .on_close(clock::now(), close, &mut self.slot, &mut resources, &mut self.actions);
+        self.perform()
     }
 
     /// Answers a query about what the slot is doing.

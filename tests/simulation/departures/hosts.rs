@@ -5,14 +5,16 @@ use std::time::Duration;
 use zhit_core::broker::{Action, Config, EarlierState, Machine};
 use zhit_core::health::{Crash, Health, HitResults};
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, PATIENCE};
-use zhit_core::protocol::message::{DeclineReason, Drain, Register, ServerState};
+use zhit_core::protocol::message::{Drain, Register, ServerState};
 use zhit_core::protocol::time::milliseconds;
 use zhit_core::protocol::{DirId, Incarnation, Message, Moment, SlotId, Status, Term, WorkerId};
+use zhit_core::slot::admission::{Admission, LeaseDecision};
 use zhit_core::slot::{self, End, Slot};
 use zhit_core::state::Step;
 
 use super::failing::GRACE;
 use super::world::{HOSTS, POOL, Party, START, World, number_of};
+use crate::resources::HandlerCondition;
 
 /// How long an idle worker takes to exit, which is the time for a few messages.
 const EXIT_TAKES: Duration = Duration::from_millis(12);
@@ -34,6 +36,7 @@ pub(super) enum Departure {
 
 struct Thread {
     slot: Slot,
+    admission: Admission,
     out: Vec<slot::Action>,
     works_until: Option<Moment>,
     results: HitResults,
@@ -84,6 +87,7 @@ impl Host {
         };
         let thread = |number| Thread {
             slot: Slot::new(registration(number), INTERVAL, LIVENESS),
+            admission: Admission::default(),
             out: Vec::new(),
             works_until: None,
             results: HitResults::default(),
@@ -195,13 +199,18 @@ impl Host {
     pub(super) fn on_slot_message(&mut self, now: Moment, number: usize, message: Message) {
         if let Some(index) = number.checked_sub(1) {
             let thread = &mut self.threads[index];
-            let lacks_program = self.heartbeat.server == ServerState::NoProgram;
+            let mut handler = match self.heartbeat.server {
+                ServerState::NoProgram => HandlerCondition::ProgramIsMissing,
+                _ => HandlerCondition::Works,
+            };
             match message {
-                Message::Open(open) if lacks_program && open.needs_program && thread.slot.would_accept(&open) => {
-                    thread
-                        .slot
-                        .decline(now, &open, DeclineReason::NoProgram, &mut thread.out);
-                    self.heartbeat_at = now;
+                Message::Open(open) => {
+                    let decision = thread
+                        .admission
+                        .on_open(now, open, &mut thread.slot, &mut handler, &mut thread.out);
+                    if decision == LeaseDecision::Declined {
+                        self.heartbeat_at = now;
+                    }
                 }
                 message => thread.slot.on_message(now, message, &mut thread.out),
             }

@@ -6,10 +6,11 @@ use support::rng::Rng;
 use zhit_core::broker;
 use zhit_core::broker::EarlierState;
 use zhit_core::protocol::limits::{INTERVAL, MESSAGE_COST_BYTES, WINDOW_BYTES};
-use zhit_core::protocol::message::{DeclineReason, Declined, Open};
+use zhit_core::protocol::message::{DeclineReason, Open};
 use zhit_core::protocol::route::Route;
 use zhit_core::protocol::{Message, Moment, Peer, Status};
 use zhit_core::session::{Outbox, Outcome, Session};
+use zhit_core::slot::admission::{Admission, LeaseDecision};
 use zhit_core::slot::{Action, End, Slot};
 
 use super::handler::{Handler, Scale, Step};
@@ -17,6 +18,7 @@ use super::nodes::{SlotNode, WorkerNode};
 use super::plan::{Freeze, Node, Process};
 use super::trace::hit_index;
 use super::world::{Event, World};
+use crate::resources::HandlerCondition;
 use crate::seeds::{BrokenPromise, Verdict, require};
 
 impl World {
@@ -350,10 +352,10 @@ impl World {
             Event::WorkerDrains(index) => self.worker_drains(index)?,
             Event::ServerWorks(index) => {
                 for slot in self.workers[index].slots.clone() {
-                    self.with_slot(slot, |machine, now, out| {
-                        machine.register_again(now);
-                        machine.flush(now, out);
-                    })?;
+                    let node = &mut self.slots[slot];
+                    node.admission
+                        .register_if_recovered(self.now, &mut node.machine, &HandlerCondition::Works);
+                    self.with_slot(slot, Slot::flush)?;
                 }
             }
             Event::GraceOver(index) => {
@@ -526,20 +528,30 @@ impl World {
         self.with_broker(|machine, now, out| machine.on_worker_died(now, member, state.as_ref(), out))
     }
 
-    /// Returns DECLINED if the slot's server cannot serve this new Hit.
-    pub(crate) fn decline(&self, index: usize, open: &Open) -> Option<Message> {
-        let slot = &self.slots[index];
-        let (from, until) = self.workers[slot.worker].plan.server_fails?;
-        let is_new = self.books.hits[hit_index(open.hit)].attached.is_empty() && !open.resume;
-        let fails = from <= self.now && self.now < until;
-        (fails && is_new && slot.is_alive && slot.machine.serving().is_none()).then(|| {
-            Message::Declined(Declined {
-                hit: open.hit,
-                attempt: open.attempt,
-                reason: DeclineReason::Busy,
-                serving: None,
-            })
-        })
+    pub(crate) fn handler_condition(&self, slot: usize) -> HandlerCondition {
+        match self.workers[self.slots[slot].worker].plan.server_fails {
+            Some((from, until)) if (from..until).contains(&self.now) => HandlerCondition::ServerIsDown,
+            _ => HandlerCondition::Works,
+        }
+    }
+
+    pub(crate) fn slot_receives_open(&mut self, index: usize, open: Open) -> Verdict {
+        if Admission::displaces_offer(&open) {
+            self.withdraw_offer(index)?;
+        }
+        let mut handler = self.handler_condition(index);
+        let slot = &mut self.slots[index];
+        if !slot.is_alive {
+            return Ok(());
+        }
+        let mut actions = Vec::new();
+        let decision = slot
+            .admission
+            .on_open(self.now, open, &mut slot.machine, &mut handler, &mut actions);
+        if decision == LeaseDecision::Accepted {
+            slot.has_declined = false;
+        }
+        self.with_slot(index, |_, _, out| out.append(&mut actions))
     }
 
     fn worker_drains(&mut self, index: usize) -> Verdict {

@@ -2,7 +2,7 @@
 //! offered, and passes the caller's connection to the slot (rule O7). From then on, the caller's state machine runs on
 //! the slot's thread.
 //!
-//! The real [`Backlog`], [`CallerConnection`](zhit_core::slot::connection::CallerConnection) and [`Offering`] make the
+//! The real [`Backlog`], [`CallerConnection`](zhit_core::slot::connection::CallerConnection) and `Admission` make the
 //! decisions. The simulated handlers never borrow a connection; `lending.rs` covers that.
 
 use std::collections::BTreeMap;
@@ -19,13 +19,14 @@ use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::{HitKey, Moment, Peer};
 use zhit_core::session::{Config, NoSlot, Session};
 use zhit_core::slot::connection::{Io, Reserved, TakeBack};
-use zhit_core::slot::{Hit, Offering, PassedClient, Resume};
+use zhit_core::slot::{Hit, PassedClient, Resume};
 
 use super::invariants::HitBook;
 use super::nodes::pool_name;
 use super::plan::Node;
 use super::trace::{hit_index, message_text};
 use super::world::{Event, World, decode};
+use crate::resources::HandlerCondition;
 use crate::seeds::{BrokenPromise, Verdict, require};
 
 /// A caller in the backlog asks the broker this long before its wait expires.
@@ -67,7 +68,7 @@ impl Io for Connections {
         (*key, PassedClient::default())
     }
 
-    fn reserve_server(&mut self) -> Reserved {
+    fn reserve_server(&mut self, _: bool) -> Reserved {
         if self.has_server {
             Reserved::NotNeeded
         } else {
@@ -254,12 +255,6 @@ impl World {
         )
     }
 
-    /// Records that the broker has leased this slot.
-    pub(crate) fn on_slot_leased(&mut self, slot: usize) {
-        self.slots[slot].offering = Offering::No;
-        self.slots[slot].has_declined = false;
-    }
-
     /// Passes a client to the slot that has answered its OPEN.
     pub(crate) fn pass_if_open(&mut self, client: usize) {
         let node = &self.clients[client];
@@ -292,7 +287,7 @@ impl World {
     pub(crate) fn take_clients(&mut self, slot: usize) -> Verdict {
         for client in std::mem::take(&mut self.slots[slot].inbox) {
             let (now, key) = (self.now, self.clients[client].key);
-            let fails = self.workers[self.slots[slot].worker].plan.server_fails;
+            let handler = self.handler_condition(slot);
             let node = &mut self.slots[slot];
             if !node.is_alive {
                 self.disconnect(client);
@@ -300,7 +295,7 @@ impl World {
             }
             // Only an offered Hit can lack a server. After OPEN, the slot is already connected to one.
             let is_offered = node.offered.take_if(|offered| *offered == key).is_some();
-            let has_server = !is_offered || fails.is_none_or(|(from, until)| !(from..until).contains(&now));
+            let has_server = !is_offered || handler == HandlerCondition::Works;
             let (mut io, mut out) = (
                 Connections {
                     has_server,
@@ -313,7 +308,7 @@ impl World {
             node.connection
                 .on_connection(now, (client, key), &mut node.machine, &mut io, &mut out);
             if node.connection.connect(now, &mut node.machine, &mut io, &mut out) {
-                node.offering = Offering::Due;
+                node.admission.on_caller_connected();
             }
             if io.is_turned_away {
                 self.disconnect(client);
@@ -385,9 +380,10 @@ impl World {
         key[14..].copy_from_slice(&(hit as u16).to_be_bytes());
         let key = HitKey::from_bytes(key);
         let mut is_made = false;
-        node.offering.make(
+        node.admission.offer(
             now,
             &mut node.machine,
+            true,
             || Some(key),
             |_| {
                 is_made = true;

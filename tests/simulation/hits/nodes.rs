@@ -11,8 +11,9 @@ use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Message, Register};
 use zhit_core::protocol::{HitKey, Incarnation, Moment, SlotId, Term, WorkerId};
 use zhit_core::session::{Config, Leave, Outcome, Session};
+use zhit_core::slot::Slot;
+use zhit_core::slot::admission::Admission;
 use zhit_core::slot::connection::CallerConnection;
-use zhit_core::slot::{Offering, Slot};
 use zhit_core::state::{LeaseRecord, WorkerState};
 
 use super::callers::Connections;
@@ -134,7 +135,7 @@ pub(crate) struct SlotNode {
     /// Clients whose connections the listener has passed to the slot, but that the slot has not taken yet.
     pub(crate) inbox: Vec<usize>,
     pub(crate) connection: CallerConnection<Connections>,
-    pub(crate) offering: Offering,
+    pub(crate) admission: Admission,
     /// The offered Hit for which the slot's socket accepts a connection.
     pub(crate) offered: Option<HitKey>,
     /// Whether the slot declined a lease because it was busy, and the broker has not yet learnt that its Hit has ended.
@@ -164,7 +165,7 @@ impl SlotNode {
             step_at: None,
             inbox: Vec::new(),
             connection: CallerConnection::None,
-            offering: Offering::No,
+            admission: Admission::default(),
             offered: None,
             has_declined: false,
         }

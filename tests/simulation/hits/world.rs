@@ -442,7 +442,11 @@ impl World {
                 self.peer_receives(to, &frames)
             }
             Event::ClientsPassed(slot) => self.take_clients(slot),
-            Event::OfferEnds(slot) if self.slots[slot].offering.is_over(self.now, &self.slots[slot].machine) => {
+            Event::OfferEnds(slot)
+                if self.slots[slot]
+                    .admission
+                    .has_offer_expired(self.now, &self.slots[slot].machine) =>
+            {
                 self.withdraw_offer(slot)
             }
             Event::OfferEnds(..) | Event::ListenerWakes => Ok(()),
@@ -706,18 +710,7 @@ impl World {
         });
         let message = decode(frames)?;
         self.credit.on_received(&message);
-        if let (Node::Slot(index), Message::Open(open)) = (node, &message)
-            && let Some(declined) = self.decline(index, open)
-        {
-            return self.send_to_broker(node, &declined).map(|_| ());
-        }
         match (node, &message) {
-            (Node::Slot(index), Message::Open(open)) if !open.resume => {
-                self.withdraw_offer(index)?;
-                if self.slots[index].machine.would_accept(open) {
-                    self.on_slot_leased(index);
-                }
-            }
             (Node::Slot(index), Message::Released(_)) => self.slots[index].has_declined = false,
             (Node::Client(index), _) => self.listener_receives(index, &message)?,
             _ => {}
@@ -725,7 +718,10 @@ impl World {
         match node {
             Node::Broker => Ok(()),
             Node::Control(index) => self.control_receives(index, &message),
-            Node::Slot(index) => self.with_slot(index, |machine, now, out| machine.on_message(now, message, out)),
+            Node::Slot(index) => match message {
+                Message::Open(open) => self.slot_receives_open(index, open),
+                message => self.with_slot(index, |machine, now, out| machine.on_message(now, message, out)),
+            },
             Node::Client(index) => {
                 if let Message::Closed(closed) = &message {
                     self.books.check_closed(hit_index(closed.hit), closed)?;

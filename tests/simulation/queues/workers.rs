@@ -2,17 +2,19 @@
 //! modelled as a loan to the server, so it sends no messages.
 
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
-use zhit_core::protocol::message::Register;
+use zhit_core::protocol::message::{Open, Register};
 use zhit_core::protocol::{HitKey, Incarnation, Member, Message, Moment, SlotId, Status, WorkerId};
-use zhit_core::slot::{Action, End, Offering, PassedClient, Slot};
+use zhit_core::slot::admission::{Admission, LeaseDecision};
+use zhit_core::slot::{Action, End, PassedClient, Slot};
 
 use super::plan::{KNOWN_WITHIN, POOL, Plan};
 use super::world::{Event, Node, World};
+use crate::resources::HandlerCondition;
 
 pub(super) struct SlotNode {
     machine: Slot,
     pub(super) worker: usize,
-    offering: Offering,
+    admission: Admission,
     /// The listener of the last caller.
     listener: usize,
     /// The Hit for which the slot's socket accepts a connection without a lease.
@@ -22,6 +24,13 @@ pub(super) struct SlotNode {
     inbox: Option<(HitKey, usize, u32)>,
     /// When the handler ends, and the caller that it serves.
     work: Option<(Moment, Option<usize>)>,
+}
+
+impl SlotNode {
+    fn withdraw_offer(&mut self) {
+        self.machine.withdraw_offer();
+        self.offered = None;
+    }
 }
 
 fn member(worker: usize) -> Member {
@@ -44,7 +53,7 @@ pub(super) fn slots(plan: &Plan) -> Vec<SlotNode> {
         (1..=plan.workers[worker].slots).map(move |number| SlotNode {
             machine: Slot::new(registration(plan, worker, number), INTERVAL, LIVENESS),
             worker,
-            offering: Offering::No,
+            admission: Admission::default(),
             listener: 0,
             offered: None,
             inbox: None,
@@ -132,15 +141,11 @@ impl World {
     pub(super) fn turn_slot(&mut self, slot: usize, event: Event) {
         let (now, mut out) = (self.now, Vec::new());
         self.take_caller(slot, &mut out);
-        let node = &mut self.slots[slot];
-        let served = node.machine.serving();
         if let Event::Message(_, message) = event {
-            node.machine.on_message(now, *message, &mut out);
-        }
-        if let Some((key, _)) = node.machine.serving().filter(|_| served.is_none()) {
-            (node.offering, node.offered) = (Offering::No, None);
-            self.on_served(self.hits[&key], "leases");
-            self.judge.on_slot_taken(now, slot);
+            match *message {
+                Message::Open(open) => self.on_open(slot, open, &mut out),
+                message => self.slots[slot].machine.on_message(now, message, &mut out),
+            }
         }
         self.end_work(slot, &mut out);
         self.slots[slot].machine.on_tick(now, &mut out);
@@ -164,6 +169,21 @@ impl World {
         );
     }
 
+    fn on_open(&mut self, slot: usize, open: Open, out: &mut Vec<Action>) {
+        let node = &mut self.slots[slot];
+        if Admission::displaces_offer(&open) {
+            node.withdraw_offer();
+        }
+        let key = open.hit;
+        let decision = node
+            .admission
+            .on_open(self.now, open, &mut node.machine, &mut HandlerCondition::Works, out);
+        if decision == LeaseDecision::Accepted {
+            self.on_served(self.hits[&key], "leases");
+            self.judge.on_slot_taken(self.now, slot);
+        }
+    }
+
     fn take_caller(&mut self, slot: usize, out: &mut Vec<Action>) {
         let node = &mut self.slots[slot];
         let Some((key, client, waited_ms)) = node.inbox.take() else {
@@ -175,7 +195,7 @@ impl World {
             ..PassedClient::default()
         });
         node.work = Some((self.now + self.rng.micros(self.plan.work_us.clone()), Some(client)));
-        node.offering = Offering::Due;
+        node.admission.on_caller_connected();
     }
 
     fn end_work(&mut self, slot: usize, out: &mut Vec<Action>) {
@@ -217,13 +237,12 @@ impl World {
 
     fn offer(&mut self, slot: usize) {
         let (node, mut offer) = (&mut self.slots[slot], None);
-        if node.offering.is_over(self.now, &node.machine) {
-            node.machine.withdraw_offer();
-            node.offered = None;
+        if node.admission.has_offer_expired(self.now, &node.machine) {
+            node.withdraw_offer();
         }
         let key = || Some(super::clients::new_key(&mut self.rng));
         let send = |message| offer.replace(message).is_none();
-        node.offering.make(self.now, &mut node.machine, key, send);
+        node.admission.offer(self.now, &mut node.machine, true, key, send);
         if let Some(offer) = offer {
             node.offered = Some(offer.head().hit);
             let listener = Node::Listener(node.listener);

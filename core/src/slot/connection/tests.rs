@@ -48,7 +48,7 @@ impl Io for Script {
         )
     }
 
-    fn reserve_server(&mut self) -> Reserved {
+    fn reserve_server(&mut self, _: bool) -> Reserved {
         self.reserved
     }
 
