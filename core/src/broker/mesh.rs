@@ -30,6 +30,10 @@ const NEWS_PER_GREETING: u32 = 10;
 /// How many times per interval a new host is greeted until it answers.
 const GREETINGS_PER_INTERVAL: u32 = 4;
 
+/// For how many silence limits a host must keep reporting that it cannot connect to this one before the broker warns.
+/// If this host was only suspended for a while, the other one reconnects sooner.
+const SILENCES_BEFORE_WARNING: u32 = 2;
+
 /// The maximum number of unreachable hosts whose refusal the broker investigates, because each takes two sockets.
 const REFUSALS_MAX: usize = 16;
 
@@ -106,6 +110,8 @@ struct Link {
     has_told: bool,
     /// When the host started reporting that it cannot connect to this one.
     cannot_connect_since: Option<Moment>,
+    /// When its last GREET arrived.
+    greeted_at: Moment,
     /// Set once that failure has been logged.
     cannot_connect: bool,
     /// Whether the host was drained at its last NEWS. This is kept if the host becomes unreachable.
@@ -167,12 +173,28 @@ impl Link {
         !self.is_up && now.since(self.last_message_at) >= config.silence_max().max(config.patience)
     }
 
-    /// Checks whether the other host is unable to connect to this one, and returns true if that is a new finding. If
-    /// this host was only suspended for a while, the other one will reconnect soon.
-    fn check_connection(&mut self, now: Moment, silence_max: Duration) -> bool {
-        let since = if self.is_up { self.cannot_connect_since } else { None };
-        // A host that has been silent for half this time counts as down, and its report is then ignored.
-        let cannot_connect = since.is_some_and(|at| now.since(at) >= silence_max * 2);
+    /// Records whether the host's GREET says that it cannot connect to this one, and schedules the next GREET.
+    fn on_greeting(&mut self, now: Moment, greeting: &Greeting, config: &Config) {
+        self.greeted_at = now;
+        self.greet_at = now + self.news_period(config.interval) * NEWS_PER_GREETING;
+        if !greeting.cannot_connect {
+            self.cannot_connect_since = None;
+            return;
+        }
+        let since = *self.cannot_connect_since.get_or_insert(now);
+        let confirm_at = since + config.silence_max() * SILENCES_BEFORE_WARNING;
+        if now < confirm_at {
+            self.greet_at = self.greet_at.min(confirm_at);
+        }
+    }
+
+    /// Checks whether the other host is unable to connect to this one, and returns true if that is a new finding. A
+    /// later GREET must confirm the first report, because the one that retracted it may have been lost.
+    fn check_connection(&mut self, silence_max: Duration) -> bool {
+        let cannot_connect = match self.cannot_connect_since {
+            Some(since) => self.greeted_at.since(since) >= silence_max * SILENCES_BEFORE_WARNING,
+            None => false,
+        };
         let could_not = std::mem::replace(&mut self.cannot_connect, cannot_connect);
         cannot_connect && !could_not
     }
@@ -188,6 +210,7 @@ impl Link {
         }
         self.is_up = false;
         self.unanswered_since = None;
+        self.cannot_connect_since = None;
         Some(silent)
     }
 
@@ -510,12 +533,10 @@ impl Mesh {
             Message::Greet(greeting) if greeting.host == host && (greeting.term >= link.term() || !link.is_up) => {
                 let (term, incarnation) = (greeting.term, greeting.incarnation);
                 let before = link.greeting.replace(greeting.clone());
-                let since = link.cannot_connect_since.unwrap_or(now);
-                link.cannot_connect_since = greeting.cannot_connect.then_some(since);
+                link.on_greeting(now, &greeting, &shared.config);
                 let joined = link.mark_up(now);
                 let is_other = before.is_some_and(|before| (before.term, before.incarnation) != (term, incarnation));
                 shared.log(host, if is_other { Some(Notice::Replaced(term)) } else { joined });
-                link.greet_at = now + link.news_period(shared.config.interval) * NEWS_PER_GREETING;
                 self.compare_layout(shared, &greeting);
             }
             Message::Greet(greeting) if greeting.host != host => link.answers_as = Some((greeting.host, now)),
@@ -560,7 +581,7 @@ impl Mesh {
         for (host, link) in &mut self.links {
             link.answers_as
                 .take_if(|(_, at)| shared.now.since(*at) >= shared.config.silence_max());
-            if link.check_connection(shared.now, shared.config.silence_max()) {
+            if link.check_connection(shared.config.silence_max()) {
                 shared.log(host, Some(Notice::CannotConnect));
             }
             if let Some(silent) = link.expire(shared.now, &shared.config) {

@@ -16,12 +16,20 @@ use super::world::{INTERVAL, NAMES, STEP, index_of};
 /// The connection number of the client with which the checker asks brokers for hints.
 const CLIENT: u64 = 5000;
 
+/// The longest time that a broker's message can take: it waits out a cut, arrives late from the broken connection, and
+/// then finds its receiver briefly stopped.
+const MESSAGE_AGE_MAX: Duration = Duration::from_millis(1600);
+
 /// A broker's view of another host.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct View {
     /// The highest term that the broker has accepted from that host.
     term: u64,
     pub(crate) is_up: bool,
+    /// When that host last came up.
+    joined_at: Moment,
+    /// When that host's last report arrived that it cannot connect to this one.
+    complained_at: Option<Moment>,
     /// When the last valid message from that host arrived. This is also reset when the broker starts or resumes after a
     /// long stop (rule A3).
     last_message_at: Moment,
@@ -69,6 +77,9 @@ impl Checker {
         if is_valid {
             view.last_message_at = now;
         }
+        if matches!(message, Message::Greet(greeting) if greeting.cannot_connect) {
+            view.complained_at = Some(now);
+        }
         if let (true, Message::News(news)) = (is_valid, message) {
             let pool = news.pools.iter().find(|one| one.pool == NAMES[between.1]);
             view.idle = pool.map_or(0, |pool| pool.idle);
@@ -77,14 +88,19 @@ impl Checker {
 
     /// Checks what a broker reports about another host. It must never accept an older term after a newer one.
     pub(crate) fn check_notice(&mut self, now: Moment, net: &Network, between: (usize, usize), notice: &Notice) {
+        // A host may reconnect while its report is in flight.
+        let reverse = self.views[&(between.1, between.0)];
+        let looks_up = reverse.is_up && now.since(reverse.joined_at) > MESSAGE_AGE_MAX;
         // A late message from a broken connection can make a host look up although the network is cut.
-        let looks_up = self.views.get(&(between.1, between.0)).is_some_and(|view| view.is_up);
         let is_heard = looks_up && !net.is_cut(between.0, between.1);
         let view = self.views.get_mut(&between).expect("there is no such host");
         let what = format!("{}: {} {notice:?}", NAMES[between.0], NAMES[between.1]);
         match notice {
             Notice::Joined(Term(term)) | Notice::Replaced(Term(term)) => {
                 assert!(*term >= view.term, "{what}, after term {}", view.term);
+                if !view.is_up {
+                    view.joined_at = now;
+                }
                 (view.term, view.is_up) = (*term, true);
             }
             Notice::Expired(_) => {
@@ -96,7 +112,10 @@ impl Checker {
                 );
                 (view.is_up, view.idle) = (false, 0);
             }
-            Notice::CannotConnect => assert!(!is_heard, "{what}, but that host hears this one"),
+            Notice::CannotConnect => {
+                assert_eq!(view.complained_at, Some(now), "{what}, without a fresh report");
+                assert!(!is_heard, "{what}, but that host hears this one");
+            }
             Notice::OtherLayout
             | Notice::OtherCluster { .. }
             | Notice::Refuses(_)
@@ -131,7 +150,7 @@ impl Checker {
                 let hints = hints(now, machine, NAMES[*of]);
                 let silent = now.since(view.last_message_at.max(view.resumed_at));
                 let is_fresh = view.is_up && silent <= Self::silence_limit() + STEP * 2;
-                let what = format!("{} offers {hints:?}, silent for {silent:?}, {view:?}", NAMES[by]);
+                let what = format_args!("{} offers {hints:?}, silent for {silent:?}, {view:?}", NAMES[by]);
                 assert!(hints.is_empty() || is_fresh, "{what}");
                 let idle = hints.iter().map(|hint| hint.idle).sum::<u32>();
                 assert!(hints.iter().all(|hint| hint.host == NAMES[*of]), "{what}");

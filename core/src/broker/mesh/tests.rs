@@ -520,3 +520,45 @@ fn a_broker_that_was_stopped_does_not_report_its_port() {
     let logged = bench.logged();
     assert!(!logged.iter().any(|line| line.contains("CannotConnect")), "{logged:?}");
 }
+
+/// Closes alpha's port for gamma, until gamma has told alpha so for the first time.
+fn after_first_report() -> Bench {
+    let mut bench = Bench::new();
+    // The report must follow soon after one of alpha's regular GREETs, or the next one would correct it in time.
+    bench.advance((INTERVAL * (NEWS_PER_GREETING + 2)).saturating_sub(PATIENCE));
+    bench.cut.insert((2, 0));
+    bench.advance(PATIENCE + INTERVAL / 4);
+    assert!(bench.machines[0].mesh.links["gamma"].cannot_connect_since.is_some());
+    bench
+}
+
+#[test]
+fn a_host_that_has_reconnected_is_not_reported_if_its_retraction_is_lost() {
+    let mut bench = after_first_report();
+    bench.cut = [(0, 2)].into();
+    bench.machines[2].mesh.links.get_mut("alpha").unwrap().greet_at = bench.now;
+    // Gamma reconnects in its first turn, and retracts the report in its second.
+    for _ in 0..2 {
+        let mut out = Vec::new();
+        bench.machines[2].on_tick(bench.now, &mut out);
+        bench.perform(2, out);
+    }
+    bench.cut.clear();
+    bench.advance(PATIENCE * 3);
+    let logged = bench.logged();
+    assert!(!logged.iter().any(|line| line.contains("CannotConnect")), "{logged:?}");
+}
+
+#[test]
+fn a_report_from_before_an_outage_does_not_count_after_it() {
+    let mut bench = after_first_report();
+    bench.cut.insert((0, 2));
+    bench.advance(PATIENCE * 3);
+    // The two connections recover one after the other.
+    bench.cut.remove(&(0, 2));
+    bench.advance(INTERVAL * 2);
+    bench.cut.clear();
+    bench.advance(PATIENCE * 3);
+    let logged = bench.logged();
+    assert!(!logged.iter().any(|line| line.contains("CannotConnect")), "{logged:?}");
+}
