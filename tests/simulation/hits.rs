@@ -13,6 +13,7 @@ mod invariants;
 mod network;
 mod nodes;
 mod plan;
+mod scenarios;
 mod slow_links;
 mod trace;
 mod world;

@@ -364,6 +364,11 @@ impl World {
                 }
             }
             Event::ClientStarts(index) if self.clients[index].plan.is_caller => self.caller_comes(index)?,
+            Event::ClientStarts(index) if self.awaits_key(index) => {
+                let at = self.now + INTERVAL / 4;
+                self.clients[index].plan.starts_at = at;
+                self.push(at, Event::ClientStarts(index));
+            }
             Event::ClientStarts(index) => {
                 self.clients[index].address = self.connect(Node::Client(index));
                 self.clients[index].start(self.now);
@@ -384,6 +389,20 @@ impl World {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Whether this client is to take over a Hit that another one is still trying to open. It cannot know the key yet,
+    /// because a client reveals its key only once the Hit is open.
+    fn awaits_key(&self, index: usize) -> bool {
+        let plan = &self.clients[index].plan;
+        let opener = self
+            .clients
+            .iter()
+            .find(|client| client.plan.hit == plan.hit && !client.plan.attaches);
+        match opener {
+            Some(opener) if plan.attaches => !opener.was_served && !opener.is_finished(),
+            _ => false,
+        }
     }
 
     fn reconnect(&mut self, node: Node) -> Verdict {
