@@ -4,11 +4,13 @@
 //!
 //! The brokers, slots, sessions and backlogs are zhit's real state machines.
 
+mod agenda;
 mod brokers;
 mod clients;
 mod judge;
 mod listeners;
 mod plan;
+mod scenarios;
 mod workers;
 mod world;
 

@@ -17,7 +17,7 @@ pub(super) struct Client {
     /// When the client arrived, or `None` if it has not yet.
     came_at: Option<Moment>,
     /// `None` while the client does not need a broker.
-    pub(super) session: Option<Session>,
+    pub(super) session: Option<Box<Session>>,
     /// How long the client spent in its listener's backlog.
     pub(super) held_ms: Option<u32>,
 }
@@ -93,7 +93,7 @@ impl World {
         if self.clients[client].held_ms.is_some() {
             session.on_backlog();
         }
-        self.clients[client].session = Some(session);
+        self.clients[client].session = Some(Box::new(session));
     }
 
     pub(super) fn turn_session(&mut self, client: usize, message: Option<(Node, Message)>) -> Verdict {

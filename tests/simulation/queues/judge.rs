@@ -16,6 +16,12 @@ pub(super) const TURNS: &str = "Q2: hosts take turns";
 /// How many message delays both rules tolerate, in addition to one round trip per slot.
 const DELAYS: u64 = 12;
 
+/// How many slots in a row a host can get while the other one waits: the last of one round, and the first of the next.
+const TURNS_IN_A_ROW_MAX: u32 = 2;
+
+/// Leases that reach their slots within this time of each other may have left the broker in either order.
+const LEASE_DELAY_MAX: Duration = Duration::from_micros(DELAY_US.end);
+
 /// A client's arrival time and index.
 pub(super) type Ticket = (Moment, usize);
 
@@ -41,6 +47,12 @@ pub(super) struct Judge {
     idle: BTreeMap<usize, Moment>,
     /// For each host, how many slots have gone to the other host since its own last turn.
     missed_turns: [u32; 2],
+    /// When each host last got a slot.
+    served_at: [Moment; 2],
+    /// The waiting clients whose lease a slot has declined.
+    declined: BTreeSet<Ticket>,
+    /// When each waiting client last joined the other host's queue.
+    invited_at: BTreeMap<Ticket, Moment>,
     debts: VecDeque<Debt>,
     /// When each client last found that its slot was already taken.
     missed_at: BTreeMap<Ticket, Moment>,
@@ -59,6 +71,9 @@ impl Judge {
             waiting: Default::default(),
             idle: BTreeMap::new(),
             missed_turns: [0; 2],
+            served_at: [Moment::ZERO; 2],
+            declined: BTreeSet::new(),
+            invited_at: BTreeMap::new(),
             debts: VecDeque::new(),
             missed_at: BTreeMap::new(),
             invited: BTreeSet::new(),
@@ -82,34 +97,60 @@ impl Judge {
             self.missed_turns = [0; 2];
             return true;
         }
-        let (bound, other) = (self.bound, 1 - host);
-        let mut owe = |host, earlier: &Ticket, promise| {
-            self.debts.push_back(Debt {
-                due_at: now + bound,
-                host,
-                client: *earlier,
-                promise,
-                overtaker: client,
-            });
-        };
-        let earlier = self.waiting[host].range(..(client.0.before(bound), 0));
-        for earlier in earlier.filter(|earlier| !self.invited.contains(earlier)) {
-            owe(host, earlier, IN_ORDER);
-        }
-        self.missed_turns[host] = 0;
-        let first = self.waiting[other].first();
-        let shares_queue = |first: &&Ticket| self.has_one_queue || self.invited.contains(first);
-        if let Some(first) = first
-            .filter(shares_queue)
-            .filter(|(since, _)| now.since(*since) > bound)
-        {
-            self.missed_turns[other] += 1;
-            // Two leases can arrive in the wrong order.
-            if self.missed_turns[other] > 2 {
-                owe(other, first, TURNS);
+        self.check_order(now, host, client);
+        self.count_turn(now, host, client);
+        true
+    }
+
+    /// Adds a debt for each client of the same host that this one has overtaken.
+    fn check_order(&mut self, now: Moment, host: usize, client: Ticket) {
+        let invited_at = self.invited_at.remove(&client);
+        for earlier in self.waiting[host].range(..(client.0.before(self.bound), 0)) {
+            // Order holds only within a queue. Even so, the other host's invitation must have gone to the earlier
+            // client, unless that one was away.
+            let missed_invitation = match (invited_at, self.missed_at.get(earlier)) {
+                (Some(invited_at), Some(missed_at)) => invited_at.since(*missed_at) <= self.bound,
+                _ => false,
+            };
+            if !self.invited.contains(earlier) && !missed_invitation {
+                self.debts.push_back(Debt {
+                    due_at: now + self.bound,
+                    host,
+                    client: *earlier,
+                    promise: IN_ORDER,
+                    overtaker: client,
+                });
             }
         }
-        true
+    }
+
+    /// Counts this client's slot as its host's turn, and adds a debt if the other host has missed too many.
+    fn count_turn(&mut self, now: Moment, host: usize, client: Ticket) {
+        let other = 1 - host;
+        self.missed_turns[host] = 0;
+        self.served_at[host] = now;
+        self.debts.retain(|debt| debt.host != host || debt.promise != TURNS);
+        // A declined client keeps the turn that it already had.
+        if self.declined.remove(&client) || now.since(self.served_at[other]) <= LEASE_DELAY_MAX {
+            return;
+        }
+        let Some(&first) = self.waiting[other].first() else {
+            return;
+        };
+        let shares_queue = self.has_one_queue || self.invited.contains(&first);
+        if !shares_queue || now.since(first.0) <= self.bound {
+            return;
+        }
+        self.missed_turns[other] += 1;
+        if self.missed_turns[other] > TURNS_IN_A_ROW_MAX {
+            self.debts.push_back(Debt {
+                due_at: now + self.bound,
+                host: other,
+                client: first,
+                promise: TURNS,
+                overtaker: client,
+            });
+        }
     }
 
     /// Allows this client to have overtaken others. Call this only for the exceptions that rule Q2 names.
@@ -124,9 +165,16 @@ impl Judge {
         self.invited.remove(&client);
     }
 
+    /// Records that a slot has declined this client's lease.
+    pub(super) fn on_declined(&mut self, now: Moment, client: Ticket) {
+        self.declined.insert(client);
+        self.on_slot_missed(now, client);
+    }
+
     /// Records that the other host has queued this client.
     pub(super) fn on_queued_elsewhere(&mut self, now: Moment, client: Ticket) {
         if !self.has_one_queue && self.invited.insert(client) {
+            self.invited_at.insert(client, now);
             self.missed_at.insert(client, now);
         }
     }

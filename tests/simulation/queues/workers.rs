@@ -222,7 +222,7 @@ impl World {
                     if let Message::Declined(declined) = &message
                         && let Some(&client) = self.hits.get(&declined.hit)
                     {
-                        self.judge.on_slot_missed(self.now, self.ticket(client));
+                        self.judge.on_declined(self.now, self.ticket(client));
                         self.note(client, "leases declined");
                     }
                     self.send(Node::Slot(slot), broker, message);

@@ -7,6 +7,7 @@ use support::rng::{Rng, mix};
 use zhit_core::broker::Machine;
 use zhit_core::protocol::{HitKey, Message, Moment, Peer};
 
+use super::agenda::{Agenda, Entry};
 use super::clients::Client;
 use super::judge::Judge;
 use super::listeners::Listener;
@@ -28,15 +29,22 @@ pub(super) enum Node {
 }
 
 impl Node {
-    /// Returns the address by which a broker knows this node.
-    pub(super) fn peer(self) -> Peer {
-        let (kind, number) = match self {
+    pub(super) const KINDS: usize = 5;
+
+    /// Returns the node's kind, and its number among the nodes of that kind.
+    pub(super) const fn kind_and_number(self) -> (u8, usize) {
+        match self {
             Self::Broker(number) => (0, number),
             Self::Worker(number) => (1, number),
             Self::Slot(number) => (2, number),
             Self::Listener(number) => (3, number),
             Self::Client(number) => (4, number),
-        };
+        }
+    }
+
+    /// Returns the address by which a broker knows this node.
+    pub(super) fn peer(self) -> Peer {
+        let (kind, number) = self.kind_and_number();
         Peer::from_routing_id(&[kind, (number >> 8) as u8, number as u8]).expect("a short id")
     }
 
@@ -71,22 +79,6 @@ pub(super) struct World {
     is_traced: bool,
 }
 
-#[derive(Default)]
-struct Agenda {
-    events: BTreeMap<(Moment, u64), (Node, Event)>,
-    count: u64,
-    alarms: BTreeMap<Node, Moment>,
-    /// When the latest message between two nodes will arrive.
-    arrivals: BTreeMap<(Node, Node), Moment>,
-}
-
-impl Agenda {
-    fn push(&mut self, at: Moment, node: Node, event: Event) {
-        self.count += 1;
-        self.events.insert((at, self.count), (node, event));
-    }
-}
-
 impl World {
     pub(super) fn new(plan: Plan, is_traced: bool) -> Self {
         Self {
@@ -113,7 +105,12 @@ impl World {
             self.plan_visit(user, at);
         }
         let mut hash = 0;
-        while let Some(((at, number), (node, event))) = self.agenda.events.pop_first()
+        while let Some(Entry {
+            at,
+            number,
+            node,
+            event,
+        }) = self.agenda.pop()
             && at < END
         {
             self.judge.check(at)?;
@@ -129,7 +126,7 @@ impl World {
         if let Some(thaws_at) = self.frozen_until(node) {
             self.on_frozen(node, &event);
             if matches!(event, Event::Alarm) {
-                self.agenda.alarms.remove(&node);
+                *self.agenda.alarm(node) = None;
                 self.wake(node, thaws_at);
             } else {
                 self.agenda.push(thaws_at, node, event);
@@ -137,10 +134,10 @@ impl World {
             return Ok(());
         }
         if matches!(event, Event::Alarm) {
-            if self.agenda.alarms.get(&node) != Some(&self.now) {
+            if *self.agenda.alarm(node) != Some(self.now) {
                 return Ok(());
             }
-            self.agenda.alarms.remove(&node);
+            *self.agenda.alarm(node) = None;
         } else if self.is_traced {
             println!("{:?} {node:?}: {event:?}", self.now);
         }
@@ -156,9 +153,7 @@ impl World {
 
     /// Returns the arrival time of a message that is sent now.
     pub(super) fn arrival(&mut self, from: Node, to: Node) -> Moment {
-        let last = self.agenda.arrivals.entry((from, to)).or_default();
-        *last = (self.now + self.rng.micros(DELAY_US)).max(*last);
-        *last
+        self.agenda.arrival(self.now, from, to, self.rng.micros(DELAY_US))
     }
 
     pub(super) fn post(&mut self, from: Node, to: Node, event: Event) {
@@ -173,8 +168,8 @@ impl World {
     /// Gives a node a turn at this time, unless it has an earlier one.
     pub(super) fn wake(&mut self, node: Node, at: Moment) {
         let at = at.max(self.now + Duration::from_micros(1));
-        if self.agenda.alarms.get(&node).is_none_or(|earlier| at < *earlier) {
-            self.agenda.alarms.insert(node, at);
+        if self.agenda.alarm(node).is_none_or(|earlier| at < earlier) {
+            *self.agenda.alarm(node) = Some(at);
             self.agenda.push(at, node, Event::Alarm);
         }
     }
