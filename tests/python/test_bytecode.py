@@ -96,6 +96,17 @@ def test_a_rollback_runs_the_earlier_code_if_releases_share_their_bytecode(site)
     equal([release(second), release(first)], ["2", "1"])
 
 
+def test_precompiled_code_is_compiled_once_under_a_prefix(site, monkeypatch):
+    site.env["PYTHONPYCACHEPREFIX"] = str(site.folder / "cache")
+    monkeypatch.setattr(sys, "pycache_prefix", site.env["PYTHONPYCACHEPREFIX"])
+    source = deploy(site, PycInvalidationMode.TIMESTAMP)
+    source.chmod(0o600)
+    equal([start(site, "read-only"), start(site, "writable"), start(site, "writable")], ["1 compiled", "1 compiled", "1 cached"])
+    equal(Path(cache_from_source(str(source))).stat().st_mode & 0o777, 0o600)
+    edit_unnoticeably(source)
+    equal([start(site, "writable"), start(site, "writable")], ["2 compiled", "2 cached"])
+
+
 @pytest.mark.parametrize(("upgrade", "seconds"), [("VALUE = 2", 1), ("VALUE = 2  # Longer.", 0)])
 def test_an_upgraded_package_is_compiled_once_under_a_prefix(site, upgrade, seconds):
     site.write("start.py", SERVER.replace('"app"', '"site-packages"'))

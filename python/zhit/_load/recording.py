@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import _imp
 import contextlib
+import marshal
 import os
+import stat
 import sys
 import sysconfig
 import threading
 import time
 from collections.abc import Callable
 from importlib.machinery import ExtensionFileLoader, ModuleSpec, SourceFileLoader
-from importlib.util import cache_from_source
+from importlib.util import MAGIC_NUMBER, cache_from_source, source_hash
 from types import CodeType, FrameType, ModuleType
 from typing import TYPE_CHECKING, Any
 
@@ -98,7 +100,7 @@ class Recorder:
         def get_current_code(loader: SourceFileLoader, fullname: str) -> CodeType | None:
             self._add_module(loader.path, "." in fullname)
             if not self._may_use_cache(loader.path):
-                return loader.source_to_code(loader.get_data(loader.path), loader.path)
+                return _compile(loader)
             return get_code(loader, fullname)
 
         def create_recorded_module(loader: ExtensionFileLoader, spec: ModuleSpec) -> ModuleType:
@@ -169,6 +171,20 @@ class Recorder:
                 os.unlink(cache)
                 return True
         return False
+
+
+def _compile(loader: SourceFileLoader) -> CodeType:
+    """Compiles a module whose bytecode is in doubt. Under a prefix, stores it with a hash, which is safe even if releases share the file."""
+    source = loader.get_data(loader.path)
+    code = loader.source_to_code(source, loader.path)
+    may_store = sys.pycache_prefix is not None and not sys.dont_write_bytecode and _imp.check_hash_based_pycs != "never"
+    # A subclass may instrument the code, which then does not belong in the ordinary cache.
+    if may_store and type(loader) is SourceFileLoader:
+        header = MAGIC_NUMBER + _CHECKED_HASH.to_bytes(4, "little") + source_hash(source)
+        with contextlib.suppress(OSError):
+            mode = os.stat(loader.path).st_mode | stat.S_IWUSR
+            loader.set_data(cache_from_source(loader.path), header + marshal.dumps(code), _mode=mode)
+    return code
 
 
 def _describes(header: bytes, source: os.stat_result) -> bool:
