@@ -28,6 +28,8 @@ const KEEPALIVE_MS = 15000; // After this silence, the kernel checks whether the
 const DEADLINE_MS = 2 ** 31 - 1; // Node has no longer timers.
 const LABEL_BYTES = 256; // The listener keeps no more of a label.
 const PATH_BYTES = process.platform === "linux" ? 107 : 103; // Node would cut a longer path of a socket.
+const DNS_NAME_LENGTH = 253;
+const DNS_LABEL = /^\w([\w-]{0,61}\w)?$/;
 const UNREAD_BYTES = 1 << 20; // If so much waits for the caller, the client stops reading.
 const BURST_BYTES = 1 << 20; // After sending so much, the client lets the event loop run.
 
@@ -1725,7 +1727,7 @@ class Connection {
     const { isTls, ...target } = parseAddress(address);
     /** @type {net.Socket} */
     this.socket = isTls
-      ? tls.connect({ ...files, ...target })
+      ? tls.connect({ ...files, ...target, servername: serverName(target.host) })
       : net.connect(/** @type {net.NetConnectOpts} */ (target));
     this.socket.setNoDelay(true).setKeepAlive(true, KEEPALIVE_MS);
     this.socket.on("data", (bytes) => this.#receive(bytes));
@@ -2072,6 +2074,18 @@ function parseAddress(address) {
     throw new TypeError(`cannot connect to ${address || "an empty address"}: write tcp://HOST:PORT or tls://HOST:PORT`);
   }
   return { isTls: scheme === "tls", host, port, autoSelectFamily: true };
+}
+
+/**
+ * The name by which a TLS router chooses the listener (SNI). Servers may refuse an IP address or an invalid name.
+ *
+ * @param {string} [host]
+ */
+function serverName(host = "") {
+  const name = host.replace(/\.$/, "");
+  const endsInNumber = /(^|\.)\d+$/.test(name);
+  if (endsInNumber || name.length > DNS_NAME_LENGTH) return undefined;
+  return name.split(".").every((label) => DNS_LABEL.test(label)) ? name : undefined;
 }
 
 /** @param {HitOptions} options */

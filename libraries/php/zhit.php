@@ -1367,8 +1367,15 @@ final class Address
 
     private static function readable(string $name, ?string $path): ?string
     {
-        // With open_basedir, OpenSSL can read files that PHP cannot see.
-        if ($path && !ini_get('open_basedir') && !is_readable($path)) {
+        // With open_basedir, OpenSSL can read files that PHP cannot see, and PHP caches no paths.
+        if (!$path || ini_get('open_basedir')) {
+            return $path;
+        }
+        // PHP remembers a link's target for two minutes, even if a renewal has deleted that file.
+        if (!is_readable($path) || !file_exists((string) realpath($path))) {
+            clearstatcache(true);
+        }
+        if (!is_readable($path)) {
             throw new InvalidArgumentException("cannot use the option $name: cannot read the file $path");
         }
         return $path;

@@ -11,6 +11,10 @@ private static final class Pem {
     private static KeyManager[] keys(String path) throws IOException, GeneralSecurityException {
         Certificate[] chain = certificates(path);
         List<byte[]> keys = blocks(path, "PRIVATE KEY");
+        if (keys.isEmpty() && !blocks(path, "(?:RSA|EC) PRIVATE KEY").isEmpty()) {
+            throw new IOException("cannot use the key in " + path + ": Java reads only PKCS #8, not PKCS #1 or SEC 1; "
+                + "replace the key with the output of: openssl pkcs8 -topk8 -nocrypt -in " + path);
+        }
         if (chain.length == 0 || keys.isEmpty()) {
             throw new IOException(path + " must have a certificate, and a key that begins with -----BEGIN PRIVATE KEY-----");
         }
