@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `files` | finds and reads the file |
 //! | `read`, `extensions` | turn its YAML into a [`Layout`], and skip the `x-` keys |
+//! | `anchors` | renames repeated anchors, which `serde_yaml` would misread |
 //! | `entries`, `pools`, `handler`, `listen`, `marks` | read hosts, pools and guests |
 //! | `settings` | declares the settings of a pool, each with its flag and its key |
 //! | `kind`, `scalars`, `addresses`, `commands` | read single values, also for the command line |
@@ -16,6 +17,7 @@
 //! | `cluster`, `changes`, `digest` | answer questions about a layout |
 
 mod addresses;
+mod anchors;
 mod changes;
 mod check;
 mod cluster;

@@ -1,8 +1,8 @@
 //! The operating system: processes, signals, the clock, and the user's configuration. It knows nothing of the runtime
 //! directory.
 //!
-//! All unsafe code of this crate is in `confinement`, `mapped`, `memory`, `spawn`, `tcp`, `vfork` and `exec`. Each
-//! block says why it is sound.
+//! All unsafe code of this crate is in `confinement`, `libyaml`, `mapped`, `memory`, `spawn`, `tcp`, `vfork` and
+//! `exec`. Each block says why it is sound.
 
 mod about;
 mod archive;
@@ -19,6 +19,8 @@ pub mod flood;
 mod group;
 pub mod heritage;
 pub mod kernel;
+#[expect(unsafe_code, reason = "serde_yaml does not expose its scanner")]
+pub(crate) mod libyaml;
 #[expect(unsafe_code, reason = "mapping a file and reading it as numbers needs unsafe code")]
 pub(crate) mod mapped;
 pub mod memory;

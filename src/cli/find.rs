@@ -160,7 +160,7 @@ impl Location {
 /// clusters.
 fn read(file: &Path, args: &PlaceArgs, notes: &mut Vec<String>) -> Result<Option<Layout>, String> {
     let name = layout::name_of(file);
-    let (mut layouts, doubt) =
+    let (mut layouts, warnings) =
         layout::parse_stored(&name, &layout::read_file(file, "check --layout or $ZHIT_LAYOUT")?)?;
     let layout = match args.cluster.as_deref() {
         Some(cluster) if args.layout.is_none() => {
@@ -172,7 +172,7 @@ fn read(file: &Path, args: &PlaceArgs, notes: &mut Vec<String>) -> Result<Option
         cluster => Some(layout::choose(&name, layouts, cluster)?),
     };
     if layout.is_some() {
-        notes.extend(doubt.map(|doubt| format!("{doubt}. The old meaning applies until you correct it")));
+        notes.extend(warnings);
     }
     Ok(layout)
 }

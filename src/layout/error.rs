@@ -5,6 +5,7 @@ use std::net::SocketAddrV6;
 use zhit_core::text::choice::nearest;
 use zhit_core::text::{end_of, misleading, misleading_in_name, quoted, shortened};
 
+use super::anchors::{Suffix, original_column};
 use super::settings::{Key, Setting};
 
 /// The text of a layout, and the name of its file in messages.
@@ -12,6 +13,8 @@ use super::settings::{Key, Setting};
 pub(super) struct Source<'a> {
     pub(super) file: &'a str,
     pub(super) text: &'a str,
+    /// What `text` has in addition to the file.
+    pub(super) suffixes: &'a [Suffix],
 }
 
 impl Source<'_> {
@@ -19,7 +22,10 @@ impl Source<'_> {
     pub(super) fn error(self, place: Option<(usize, usize)>, cause: &str) -> String {
         let file = self.file;
         match place.map(|place| self.named_character(place, cause).unwrap_or(place)) {
-            Some((line, column)) => format!("{file}:{line}:{column}: {cause}"),
+            Some((line, column)) => format!(
+                "{file}:{line}:{}: {cause}",
+                original_column(self.suffixes, line, column)
+            ),
             None => format!("{file}: {cause}"),
         }
     }
@@ -281,6 +287,12 @@ fn unknown_key(key: &str, known: &[&str]) -> String {
         return format!(
             "unknown key \"{key}\": it belongs under \"handler\"; write handler: {{server: [CMD], {key}: VALUE}}{instead}"
         );
+    }
+    if known.contains(&"handler") && key == "command" {
+        return "unknown key \"command\"; did you mean \"handler\"?".to_owned();
+    }
+    if known.contains(&"slots") && key == "workers" {
+        return "unknown key \"workers\"; did you mean \"slots\"?".to_owned();
     }
     if key.starts_with('.') || key == "extends" {
         return format!(

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize as _;
+use zhit_core::text::shortened;
 
 use super::check::{Misplaced, check};
 use super::error::Source;
 use super::extensions::Document;
-use super::{LAYOUT_BYTES_MAX, Layout, kind, position, weight};
+use super::{LAYOUT_BYTES_MAX, Layout, anchors, kind, position, weight};
 
 /// The maximum number of times that the parser may revisit an open bracket. At this limit, parsing takes less than a
 /// second.
@@ -48,19 +49,49 @@ pub fn parse_all(file: &str, text: &str) -> Result<Layouts, String> {
     parse_checked(file, text, |_| Ok(Vec::new())).map(|(layouts, _)| layouts)
 }
 
-/// Reads all layouts in a text and also runs `check_more` on each. Returns that function's warnings with their line and
-/// column.
+/// Reads all layouts in a text and also runs `check_more` on each. Returns the warnings with their line and column.
 pub fn parse_checked(
     file: &str,
     text: &str,
     check_more: impl Fn(&Layout) -> Result<Vec<Misplaced>, Misplaced>,
 ) -> Result<(Layouts, Vec<String>), String> {
-    let source = Source { file, text };
-    let mut layouts = Layouts::new();
-    let mut doubts = Vec::new();
+    let source = Source {
+        file,
+        text,
+        suffixes: &[],
+    };
     if has_deep_brackets(text) {
         return Err(source.error(None, "the brackets are nested too deeply: close each of them"));
     }
+    let Some(renamed) = anchors::rename_repeated(text) else {
+        return parse_documents(source, check_more);
+    };
+    let corrected = Source {
+        file,
+        text: &renamed.text,
+        suffixes: &renamed.suffixes,
+    };
+    let (layouts, mut warnings) = parse_documents(corrected, check_more)?;
+    // Needed by: clusters in which hosts of releases up to 0.12.0 read the same file.
+    let is_unchanged = parse_documents(source, |_| Ok(Vec::new())).is_ok_and(|(earlier, _)| earlier == layouts);
+    if !is_unchanged {
+        let alias = &renamed.misread;
+        let name = shortened(anchors::name_of(text, alias));
+        let cause = format!(
+            "&{name} occurs more than once, so hosts with zhit 0.12.0 or earlier still misread this *{name}; give each anchor its own name"
+        );
+        warnings.push(source.error(Some((alias.line, alias.column)), &cause));
+    }
+    Ok((layouts, warnings))
+}
+
+fn parse_documents(
+    source: Source<'_>,
+    check_more: impl Fn(&Layout) -> Result<Vec<Misplaced>, Misplaced>,
+) -> Result<(Layouts, Vec<String>), String> {
+    let text = source.text;
+    let mut layouts = Layouts::new();
+    let mut doubts = Vec::new();
     // Only aliases can make a layout much larger than its text.
     if text.contains('*') {
         weight::check(source)?;
@@ -117,15 +148,19 @@ fn has_deep_brackets(text: &str) -> bool {
     })
 }
 
-/// Reads all layouts in a stored text the way earlier releases did. The second result describes an ambiguous value:
-/// those releases accepted it, but it may not mean what its author intended.
+/// Reads all layouts in a stored text, and returns them with warnings. An ambiguous value keeps the meaning that
+/// earlier releases gave it, although its author may have intended another.
 ///
 /// # Errors
-/// If earlier releases also rejected the text.
+/// If the text is invalid even with those meanings.
 /// Needed by: each host that has stored a layout with an earlier release, until that layout changes.
-pub fn parse_stored(file: &str, text: &str) -> Result<(Layouts, Option<String>), String> {
-    match parse_all(file, text) {
-        Ok(layouts) => Ok((layouts, None)),
-        Err(doubt) => kind::as_stored(|| parse_all(file, text)).map(|layouts| (layouts, Some(doubt))),
+pub fn parse_stored(file: &str, text: &str) -> Result<(Layouts, Vec<String>), String> {
+    match parse_checked(file, text, |_| Ok(Vec::new())) {
+        Ok(parsed) => Ok(parsed),
+        Err(doubt) => {
+            let (layouts, mut warnings) = kind::as_stored(|| parse_checked(file, text, |_| Ok(Vec::new())))?;
+            warnings.push(format!("{doubt}. The old meaning applies until you correct it"));
+            Ok((layouts, warnings))
+        }
     }
 }

@@ -226,8 +226,8 @@ fn doubtful_values_are_errors_only_in_new_layouts() {
     let text = "cluster: a\npools:\n  p: {handler: {connect: 'http://localhost:80'}, grace: 5M}\n";
     let error = parse("l", text, None).unwrap_err();
     assert!(error.starts_with("l:3:26: pools.p.handler.connect: "), "{error}");
-    let (layouts, doubt) = parse_stored("l", text).unwrap();
-    assert_eq!(doubt, Some(error));
+    let (layouts, warnings) = parse_stored("l", text).unwrap();
+    assert_eq!(warnings, [error + ". The old meaning applies until you correct it"]);
     let pool = &layouts["a"].pools["p"];
     let path = ServerAddress::Path("http://localhost:80".into());
     assert_eq!(pool.handler, Handler::connected(path));
@@ -323,6 +323,14 @@ fn a_server_can_be_stopped_before_the_next_one_starts() {
             .stops_first
     };
     assert!(stops_first(", stop_first: true") && !stops_first(""));
+}
+
+#[test]
+fn the_keys_of_other_tools_get_a_suggestion() {
+    for (key, meant) in [("command", "handler"), ("workers", "slots")] {
+        let error = parse("l", &format!("cluster: a\npools: {{p: {{{key}: 2}}}}"), None).unwrap_err();
+        assert!(error.ends_with(&format!("did you mean \"{meant}\"?")), "{error}");
+    }
 }
 
 /// Hosts of different releases compare their digests.
