@@ -58,6 +58,7 @@ impl Current {
         }
         let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(clients), Arc::clone(&provider));
         let clients = clients.build().map_err(|error| error.to_string())?;
+        let has_crl = text_of(&files.clients)?.contains("-----BEGIN X509 CRL-----");
         let own = certificates(&files.certificate)?;
         if let Some(Err(webpki::Error::UnsupportedCertVersion)) = own.first().map(EndEntityCert::try_from) {
             let path = files.certificate.display();
@@ -82,6 +83,13 @@ impl Current {
             })?;
         if let Some(trouble) = trouble {
             warn!("the certificate {} {trouble}", files.certificate.display());
+        }
+        if has_crl {
+            warn!(
+                "ignoring the revocation list (CRL) in {}, so revoked certificates still work; to lock a client out, delete its entry \
+                 under access in the layout, or replace the CA",
+                files.clients.display()
+            );
         }
         Ok(Self {
             config: Arc::new(config),
@@ -110,7 +118,20 @@ impl Current {
             error => format!("cannot read your certificate: {error}"),
         })?;
         let checked = self.clients.verify_client_cert(own, others, UnixTime::now());
+        let is_self_signed = certificate.issuer() == certificate.subject();
         checked.map_err(|error| match error {
+            // By default, `openssl req -x509` marks a certificate as a CA's.
+            Error::InvalidCertificate(CertificateError::Other(cause))
+                if matches!(cause.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) =>
+            {
+                let kind = if is_self_signed { "self-signed and marked" } else { "marked" };
+                format!(
+                    "your certificate is {kind} as a CA: use one with basicConstraints=CA:FALSE, signed by this listener's CA"
+                )
+            }
+            Error::InvalidCertificate(CertificateError::UnknownIssuer) if is_self_signed => {
+                "your certificate is self-signed: use one signed by this listener's CA".to_owned()
+            }
             // A bad signature means that the certificate was issued by a different CA with the same name.
             Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
                 "your certificate was signed by another CA than this listener's".to_owned()
