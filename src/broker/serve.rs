@@ -235,7 +235,11 @@ impl RunningBroker<'_> {
         }
         let hits = self.broker.machine().hits();
         let grace = self.options.grace;
-        if hits == 0 || self.broker.machine().is_replaceable() {
+        if self.broker.machine().is_replaceable() {
+            info!("exiting; if workers keep running, they start a new broker in the background");
+            return Ok(());
+        }
+        if hits == 0 {
             info!("exiting");
             return Ok(());
         }

@@ -39,7 +39,14 @@ pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) 
     if !handler.is_started_server()
         && let Some(setting) = flags.given().find(|setting| setting.key == Key::Server)
     {
-        return Err(format!("--{} works only with --server -- CMD", setting.flag.long));
+        let instead = match flags.upkeep.processes {
+            Some(count) if setting.name == "processes" => format!("; for a program, use --slots {count}"),
+            _ => String::new(),
+        };
+        return Err(format!(
+            "--{} works only with --server -- CMD{instead}",
+            setting.flag.long
+        ));
     }
     let settings = merge(flags, keys);
     // The pool's key is harmless if the command line names another kind of handler.

@@ -90,7 +90,7 @@ impl BrokerWatcher {
             .take_if(|broker| broker.as_ref().is_ok_and(WatchedProcess::has_ended))
             .and_then(|broker| Some(broker.ok()?.pid()));
         if let Some(pid) = ended {
-            log_exit(pid);
+            log_exit(&host.dir, pid);
         }
         if has_failed && self.is_starting() {
             let dir = self.host.dir.path().display();
@@ -125,7 +125,7 @@ impl Host for ThisHost {
     fn open_broker(&mut self, broker: Option<u32>) {
         // A check can notice the previous broker's exit before `on_process_end` does.
         if let Some(Ok(last)) = &self.broker {
-            log_exit(last.pid());
+            log_exit(&self.dir, last.pid());
         }
         self.broker = broker.map(|pid| match pid {
             0 => Err(io::Error::other("it runs in another container")),
@@ -245,8 +245,25 @@ impl Host for ThisHost {
     }
 }
 
-fn log_exit(pid: u32) {
-    warn!("the broker has exited (pid {pid})");
+fn log_exit(dir: &RuntimeDir, pid: u32) {
+    if has_left_cleanly(dir, pid) {
+        info!("the broker has exited (pid {pid})");
+    } else {
+        warn!("the broker has exited (pid {pid})");
+    }
+}
+
+/// Whether this broker stopped serving before it exited, or a manually started one has already taken its place.
+fn has_left_cleanly(dir: &RuntimeDir, pid: u32) -> bool {
+    let Ok(Some(file)) = BrokerFile::find(dir) else {
+        return false;
+    };
+    let latest = file.state();
+    if latest.pid == pid {
+        !latest.serves
+    } else {
+        !latest.elected
+    }
 }
 
 /// The votes of all living workers (rule L13).

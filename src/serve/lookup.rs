@@ -71,10 +71,16 @@ pub fn wait_for_private_pool(
             return Ok((pool, waited));
         }
         if waited >= longest {
-            let path = path.display();
+            let fix = match named_pool(path, home) {
+                Some(pool) => format!("it belongs to pool {pool}, so use --pool {pool}"),
+                None => format!(
+                    "start zhit serve --listen {}, or name a pool that zhit ping shows",
+                    path.display()
+                ),
+            };
             let why = format!(
-                "cannot use --pool {path}: no private pool serves this socket; start zhit serve --listen {path}, \
-                 or name a pool that zhit ping shows"
+                "cannot use --pool {}: no private pool serves this socket; {fix}",
+                path.display()
             );
             return Err(Ended::with(missing, why));
         }
@@ -82,6 +88,16 @@ pub fn wait_for_private_pool(
         waited = Duration::from_millis(clock::now().since(started_at).as_millis() as u64);
     }
     Err(Ended::with(Exit::of_signal(stop.signal()), ""))
+}
+
+/// The pool of the `zhit serve --pool` that listens on this socket.
+fn named_pool(path: &Path, home: &RuntimePath) -> Option<String> {
+    let dir = RuntimeDir::open_existing(home).ok()??;
+    let Listener::Process(pid) = listener_of(path) else {
+        return None;
+    };
+    let (_, state) = living_workers(&dir).find(|(file, state)| state.pid == pid && file.is_in_this_container())?;
+    Some(state.pool)
 }
 
 fn serving_pool(socket: &PoolSocket, dir: &RuntimeDir) -> Option<String> {

@@ -32,7 +32,7 @@ use zhit_core::protocol::limits::SEQ_UNKNOWN;
 use zhit_core::protocol::{HitId, Moment, SlotId, WorkerId};
 use zhit_core::text::one_line;
 
-pub(crate) use self::head::{cause_of_kill, signal_name};
+pub(crate) use self::head::{cause_of_kill, describe_end, signal_name};
 use self::head::{describe, is_crash, why_no_stacks};
 use self::stacks::Subject;
 use crate::os::spawn::Outfit;

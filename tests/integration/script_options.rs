@@ -2,8 +2,9 @@
 
 use std::fs;
 
+use rustix::process::Signal;
 use support::cluster::Cluster;
-use support::host::{Ended, Host};
+use support::host::{Ended, Host, eventually};
 
 /// Logs the first three bytes of each request, and fails without reading the rest if they are `bad`.
 const LOGGER: &str = r#"word=$(head -c 3); echo "$word" >>"$ROOM/ran"; [ "$word" != bad ] || exit 9"#;
@@ -103,6 +104,43 @@ fn ping_shows_one_pool_on_all_hosts() {
     let after_waiting = ping("--json --pool default --wait-ready 2m").code(0).text();
     assert!(after_waiting.contains("mail"), "{after_waiting}");
     cluster.stop();
+}
+
+#[test]
+fn the_socket_of_a_named_pool_leads_to_its_name() {
+    let host = Host::new();
+    let socket = host.room().join("dice.sock").display().to_string();
+    let serve = host
+        .zhit(&[
+            "serve",
+            "--pool",
+            "dice",
+            "--listen",
+            &socket,
+            "--per-request",
+            "--",
+            "cat",
+        ])
+        .start();
+    sh(&host, "zhit ping --wait-ready 2m").code(0);
+    eventually("the socket", || fs::metadata(&socket).ok());
+    host.zhit(&["client", "--wait", "0s", "--pool", &socket, "x"])
+        .run()
+        .code(5)
+        .says("use --pool dice\n");
+    serve.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+#[test]
+fn a_worker_warns_only_if_its_broker_dies() {
+    for (signal, level) in [(Signal::TERM, "INFO"), (Signal::KILL, "WARN")] {
+        let mut host = Host::serving(1, &[]);
+        host.worker().wait_for_stderr("serves pool");
+        host.take_broker().end_by(signal);
+        host.worker().wait_for_stderr(&format!("{level} the broker has exited"));
+        host.stop();
+    }
 }
 
 #[test]

@@ -72,7 +72,7 @@ fn top_prints_plain_text_without_a_terminal() {
     );
     assert!(text.contains("\npages      2     2     0        0  "), "{text}");
     assert!(
-        text.contains("no request has run for a second") && text.contains("no client waits"),
+        text.contains("no slow requests") && text.contains("no clients waiting"),
         "{text}"
     );
     Host::new()

@@ -40,6 +40,8 @@ pub struct Arguments {
     names: BTreeSet<String>,
     buffers: Vec<Bytes>,
     buffer_bytes: usize,
+    /// The `:=` spelling of each text argument that looks like a number or a boolean.
+    pub(super) as_json: Vec<String>,
     /// Whether an argument is `@-`.
     pub has_stream: bool,
     /// Whether an argument reads the file `-` or `/dev/stdin`.
@@ -71,6 +73,9 @@ impl Arguments {
             }
         } else {
             let text = str::from_utf8(content).map_err(|_| "it is not UTF-8; pass bytes as name@FILE")?;
+            if matches!(text, "true" | "false") || text.parse::<serde_json::Number>().is_ok() {
+                self.as_json.push(format!("{name}:={text}"));
+            }
             (name, Json::text(text))
         };
         if name.is_empty() {

@@ -99,6 +99,10 @@ impl Conversation {
         } else if matches!(phase, Phase::List) && format == Format::Text {
             keys.push(("accept", Json::Array(vec![Json::text("types")])));
         }
+        let mut printing = Printing::new(format, call.download.as_ref());
+        for arguments in call.constructor.iter().chain([&call.arguments]) {
+            printing.as_json.extend_from_slice(&arguments.as_json);
+        }
         let mut first = call.arguments.into_request(keys);
         if let Some(arguments) = call.constructor {
             let request = replace(&mut first, arguments.into_request(action("open")));
@@ -108,7 +112,7 @@ impl Conversation {
         let conversation = Self {
             phase,
             reader: Reader::default(),
-            printing: Printing::new(format, call.download.as_ref()),
+            printing,
             closes: call.closes,
             has_raised: false,
         };

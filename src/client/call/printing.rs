@@ -1,6 +1,7 @@
 //! Queues the output of a call: its results, exceptions and pieces.
 
 use bytes::Bytes;
+use zhit_core::text::{one_line, shortened};
 
 use super::Download;
 use super::chunks::{Chunks, Token};
@@ -34,6 +35,8 @@ enum Queued {
 pub(super) struct Printing {
     pub(super) results: Results,
     queue: Vec<Queued>,
+    /// The spellings to suggest after a `TypeError`, such as `sides:=6`.
+    pub(super) as_json: Vec<String>,
 }
 
 impl Printing {
@@ -41,6 +44,7 @@ impl Printing {
         Self {
             results: Results::new(format, download),
             queue: Vec::new(),
+            as_json: Vec::new(),
         }
     }
 
@@ -103,6 +107,10 @@ impl Printing {
         // A traceback without frames only repeats the summary.
         if !traceback.is_empty() && traceback.trim_ascii_end().strip_prefix(&start[..]) != Some(&message[..]) {
             self.end_stderr_line(traceback.clone());
+        }
+        if class == b"TypeError" && !self.as_json.is_empty() {
+            let words = shortened(&one_line(&self.as_json.join(" ")));
+            self.end_stderr_line(format!("zhit: client: = passes text; for a number or boolean, write {words}").into());
         }
         let mut fields = vec![
             ("class", Json::text(class)),

@@ -70,6 +70,23 @@ fn talk(call: Call, format: Format, replies: &[impl AsRef<[u8]>]) -> Result<Tran
     Ok(all)
 }
 
+#[test]
+fn a_type_error_suggests_json_for_text_that_looks_like_a_number() {
+    let type_error = ERROR.replace("m:Bad", "builtins:TypeError");
+    for (word, reply, has_hint) in [
+        ("sides=6", type_error.as_str(), true),
+        ("sides=six", &type_error, false),
+        ("sides:=6", &type_error, false),
+        ("sides=6", ERROR, false),
+    ] {
+        let arguments = arguments(&[word]).unwrap();
+        let stderr = talk(Call { arguments, ..call() }, Format::Text, &[reply])
+            .unwrap()
+            .stderr;
+        assert_eq!(stderr.contains("write sides:="), has_hint, "{stderr}");
+    }
+}
+
 fn printed(value: &str, buffer: &[u8]) -> Result<String, String> {
     let line = format!("{{\"value\":{value},\"buffers\":[{}]}}\n", buffer.len());
     Ok(talk(call(), Format::Text, &[[line.as_bytes(), buffer].concat()])?.stdout)

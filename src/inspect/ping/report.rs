@@ -157,10 +157,13 @@ impl Report {
         }
         troubles.extend(drain_of(pong));
         text.extend(troubles.iter().map(|line| paragraph(line, self.screen)));
+        // Needed by: scripts that find the rows by their line numbers.
+        let gap = if self.screen.is_terminal() { "\n" } else { "" };
         if !pong.workers.is_empty() || dead_pools(pong).next().is_some() {
             text += &pools(pong, self.screen);
         }
         if !pong.workers.is_empty() {
+            text += gap;
             text += &table(pong).render(self.screen);
         }
         if pong
@@ -168,6 +171,7 @@ impl Report {
             .iter()
             .any(|worker| worker.processes.list.iter().any(|process| process.number > 1))
         {
+            text += gap;
             text += &process_table(pong).render(self.screen);
         }
         // The broker of a very large host lists only some of its workers.

@@ -89,12 +89,12 @@ pub(super) fn sections(facts: &Facts, order: SortOrder, text: &str) -> [Section;
         Section {
             headings: vec![">RUNS FOR", "POOL", "SLOT", "CLIENT", "PROGRESS", "HIT"],
             rows: matching(requests(facts), &filter),
-            empty: unknown("no request has run for a second"),
+            empty: unknown("no slow requests"),
         },
         Section {
             headings: vec![">WAITS FOR", "POOL", "HOST", "CLIENT"],
             rows: matching(waiting(facts), &filter),
-            empty: unknown("no client waits"),
+            empty: unknown("no clients waiting"),
         },
     ];
     let loads = || facts.hosts.values().flat_map(|host| host.pools.values());

@@ -31,6 +31,14 @@ pub(crate) fn signal_name(status: Status) -> Option<&'static str> {
     Signal::try_from(i32::from(number)).ok().map(Signal::as_str)
 }
 
+/// A phrase such as `has ended (signal 8): SIGFPE`.
+pub(crate) fn describe_end(status: Status) -> String {
+    match signal_name(status) {
+        Some(name) => format!("has ended ({status}): {name}"),
+        None => format!("has ended ({status})"),
+    }
+}
+
 /// Describes the usual cause of a SIGKILL that zhit did not send. `bytes` is the server's last measured size, or 0 if
 /// unknown.
 pub(crate) fn cause_of_kill(bytes: u64) -> String {
@@ -73,10 +81,9 @@ pub(super) fn describe(
     records: Option<&Recorder>,
 ) -> String {
     let now = format_rfc3339_seconds(clock::system_time());
-    let signal = end.and_then(signal_name).map(|name| format!(": {name}"));
     let what = match (end, excess) {
         (_, Some(excess)) => excess.to_string(),
-        (Some(status), _) => format!("has ended ({status}){}", signal.unwrap_or_default()),
+        (Some(status), _) => describe_end(status),
         (None, _) => "hangs".to_owned(),
     };
     let mut text = format!("{now}: the server (pid {pid}) {what}\n");

@@ -26,7 +26,7 @@ fn a_crash_after_the_last_request_is_traced_to_its_caller() {
     let mut caller = site.connect();
     caller.ask(b"K");
     drop(caller);
-    let ended = format!("the server (pid {pid}) has ended (signal 6); see the report");
+    let ended = format!("the server (pid {pid}) has ended (signal 6): SIGABRT; see the report");
     site.host.worker().wait_for_stderr(&ended);
     let report = site.host.runtime_dir().join(format!("crashes/w1-{pid}.zhit.txt"));
     // The list of Hits ends with an empty line.

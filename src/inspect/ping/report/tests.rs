@@ -197,6 +197,7 @@ POOL  SLOTS  IDLE  BUSY  STATE   LAST CRASH
 cad       2     0     0  broken  SIGSEGV 1m 2s ago
 app       2     0     2  full    -
 crash report of cad: /crashes/2
+
 WORKER ";
     let shown = answered(&mut report, 1, &pong, RTT);
     assert!(shown.contains(wanted) && !shown.contains("SERVER"), "{shown}");

@@ -10,7 +10,7 @@ use zhit_core::dialogue::with_report;
 use super::process::SupervisedProcess;
 use crate::os::{Debugged, clock, is_dumping_core};
 use crate::sandbox::explain;
-use crate::worker::crashes::{Ending, cause_of_kill, signal_name};
+use crate::worker::crashes::{Ending, cause_of_kill, describe_end, signal_name};
 use crate::worker::handler::{self, Exit};
 use crate::worker::server::shared::{Exited, Servers};
 
@@ -82,8 +82,8 @@ pub(super) fn conclude(process: &mut SupervisedProcess, exit: Exit, servers: &Se
         _ if is_killed_for_client => {
             format!("the server (pid {pid}) was killed, because a client has stopped its request")
         }
-        (_, Some(cause)) => format!("the server (pid {pid}) has ended ({}): {cause}", exit.status),
-        (_, None) => format!("the server (pid {pid}) has ended ({})", exit.status),
+        (_, Some(cause)) => format!("the server (pid {pid}) {}; {cause}", describe_end(exit.status)),
+        (_, None) => format!("the server (pid {pid}) {}", describe_end(exit.status)),
     };
     // If this was the only attempt to start, a separate message reports the failure.
     let is_only_attempt = process.start_lines.is_some();

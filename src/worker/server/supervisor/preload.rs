@@ -14,7 +14,7 @@ use super::template::{ForkRequest, Template};
 use super::watched::{LoadingTemplate, OrderedCopy, Watched};
 use crate::net::{Interest, Poll};
 use crate::os::{Debugged, clock};
-use crate::worker::crashes::Ending;
+use crate::worker::crashes::{Ending, describe_end};
 use crate::worker::server::shared::{Context, Launch, News, Origin, Servers};
 
 #[derive(Default)]
@@ -84,7 +84,7 @@ impl Templates {
             let report = servers.reports().on_end(info, exit, program, process.ending, None);
             let how = match exit.excess(info.guard.as_deref()) {
                 Some(excess) => format!("the template (pid {}) {excess}", info.pid),
-                None => format!("the template (pid {}) has ended ({})", info.pid, exit.status),
+                None => format!("the template (pid {}) {}", info.pid, describe_end(exit.status)),
             };
             let pipe = process.output.outlet.fd();
             process.leader.kill_group_and_reap(pipe.as_slice());
