@@ -10,7 +10,7 @@ use zhit_core::text::human::{count, span};
 use zhit_core::text::one_line;
 
 use super::DrainOptions;
-use super::orders::{Host, error_text};
+use super::orders::{Host, OrderError, error_text};
 use crate::inspect::PingOptions;
 use crate::inspect::query::cluster::{busy_slots, pool_of};
 use crate::inspect::query::hosts::unstored_drain;
@@ -82,7 +82,7 @@ fn drain_and_wait(
     let mut host = Host::connect(name, "drain", options, inquirer)?;
     if host.state()?.drain.is_none() {
         known.is_drained = Some(false);
-        begin(&mut host, drain.is_forced)?;
+        begin(&mut host, drain.is_forced, known)?;
     }
     known.is_drained = Some(true);
     say(
@@ -136,19 +136,57 @@ fn drain_and_wait(
 }
 
 /// Drains the host, unless a pool would have no slots left.
-fn begin(host: &mut Host<'_, '_>, is_forced: bool) -> Result<(), Failure> {
-    let (drain, resume) = (host.order(OperatorOrder::Drain)?, host.order(OperatorOrder::Resume)?);
+fn begin(host: &mut Host<'_, '_>, is_forced: bool, known: &mut Known) -> Result<(), Failure> {
     if is_forced {
-        return host.send(&drain).map(drop);
+        return give_order(host, OperatorOrder::Drain, known);
     }
     let pong = host.ping()?;
     let public = pong.workers.iter().filter(|worker| !worker.is_private);
     let pools: BTreeSet<&str> = public.map(|worker| worker.pool.as_str()).collect();
     let pools: Vec<&str> = pools.into_iter().filter(|pool| has_slot(&pong, Some(pool))).collect();
     require_other_slots(host, &pools)?;
-    host.send(&drain)?;
+    give_order(host, OperatorOrder::Drain, known)?;
     // Another operator may have drained the last other host at the same time.
-    require_other_slots(host, &pools).or_else(|refusal| host.send(&resume).and(Err(refusal)))
+    let second_check = require_other_slots(host, &pools);
+    if second_check.is_err() {
+        give_order(host, OperatorOrder::Resume, known)?;
+    }
+    second_check
+}
+
+/// Orders the drain or takes it back, and records what is known afterwards.
+fn give_order(host: &mut Host<'_, '_>, order: OperatorOrder, known: &mut Known) -> Result<(), Failure> {
+    let is_drain = order == OperatorOrder::Drain;
+    let manage = host.order(order)?;
+    match host.try_to_send(&manage) {
+        Ok(_) => {
+            known.is_drained = Some(is_drain);
+            Ok(())
+        }
+        Err(OrderError::Refused(failure)) => Err(failure),
+        Err(OrderError::Unconfirmed(failure)) => {
+            known.is_drained = None;
+            let doubt = if is_drain {
+                "the order was sent, and may still take effect"
+            } else {
+                "the order to undo the drain was not confirmed, so the host may still be drained"
+            };
+            let advice = format!("{doubt}; check with {} ping {}", shell::zhit(), host.name);
+            Err(with_advice(failure, &advice))
+        }
+    }
+}
+
+/// Appends `advice` to a failure, and keeps its exit code. After a signal, which has no text, prints it instead.
+fn with_advice(failure: Failure, advice: &str) -> Failure {
+    match failure.downcast_ref::<Ended>() {
+        Some(ended) if ended.why.is_empty() => {
+            note(&format_args!("drain: {advice}"));
+            failure
+        }
+        Some(ended) => Ended::with(ended.exit, format!("{failure}; {advice}")),
+        None => format!("{failure}; {advice}").into(),
+    }
 }
 
 /// Asks the other hosts, and fails unless they can serve each of these pools.

@@ -36,6 +36,14 @@ pub(super) fn error_text(failure: &Failure) -> String {
     }
 }
 
+/// Why an order has failed.
+pub(super) enum OrderError {
+    /// The broker did not carry it out.
+    Refused(Failure),
+    /// No answer arrived, so the broker may have carried it out, or may do so later.
+    Unconfirmed(Failure),
+}
+
 /// The connection to the broker of a host.
 pub(super) struct Host<'a, 'b> {
     pub(super) name: &'a str,
@@ -162,12 +170,27 @@ impl<'a, 'b> Host<'a, 'b> {
         })
     }
 
-    /// Sends or repeats an order. Fails if the broker refuses it.
+    /// Sends or repeats an order. Fails unless the broker confirms it.
     pub(super) fn send(&mut self, order: &Manage) -> Result<Managed, Failure> {
-        match self.ask(&Inquiry::of_order(order.clone()))? {
-            Answer::Managed(managed) if managed.refusal.is_empty() => Ok(managed),
-            Answer::Managed(managed) => Err(self.error(Exit::Incomplete, &managed.refusal)),
-            _ => Err(self.silence()?),
+        match self.try_to_send(order) {
+            Ok(managed) => Ok(managed),
+            Err(OrderError::Refused(failure) | OrderError::Unconfirmed(failure)) => Err(failure),
+        }
+    }
+
+    /// Like [`send`](Self::send), but tells a refusal from a missing answer.
+    pub(super) fn try_to_send(&mut self, order: &Manage) -> Result<Managed, OrderError> {
+        let failure = match self.ask(&Inquiry::of_order(order.clone())) {
+            Ok(Answer::Managed(managed)) if managed.refusal.is_empty() => return Ok(managed),
+            Ok(Answer::Managed(managed)) => {
+                return Err(OrderError::Refused(self.error(Exit::Incomplete, &managed.refusal)));
+            }
+            Ok(_) => self.silence().map_err(OrderError::Unconfirmed)?,
+            Err(failure) => failure,
+        };
+        match failure.downcast_ref::<Ended>() {
+            Some(ended) if ended.exit == Exit::Refused => Err(OrderError::Refused(failure)),
+            _ => Err(OrderError::Unconfirmed(failure)),
         }
     }
 

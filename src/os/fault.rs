@@ -23,6 +23,8 @@ pub enum Point {
     Running,
     /// A broker is about to forward the answer of a worker.
     Answer,
+    /// A broker is about to answer the order of an operator.
+    Managed,
     /// A broker has locked its role, but not updated its state file.
     Locked,
     /// An exiting broker has removed its socket, but still has its role.
@@ -73,6 +75,7 @@ pub fn at_sending(message: &Message) {
         Message::Ask(_) | Message::PullOutput(_) => at(Point::Ask),
         Message::Answer(answer) if answer.status.is_none() => at(Point::Running),
         Message::Answer(_) => at(Point::Answer),
+        Message::Managed(_) => at(Point::Managed),
         _ => {}
     }
 }
