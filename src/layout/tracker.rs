@@ -57,6 +57,11 @@ impl Tracker {
         }
     }
 
+    /// Whether this reload request is a repeat.
+    pub fn has_accepted(&self, order: &Manage) -> bool {
+        self.state.has_accepted(order.id)
+    }
+
     /// Returns whether this reload request is new. A new request is logged, and the calling code must then reload.
     pub fn accept(&mut self, order: &Manage) -> bool {
         let is_new = self.state.accept(order.id);

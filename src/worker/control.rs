@@ -11,7 +11,7 @@ use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::health;
 use zhit_core::protocol::limits::{LIVENESS_MIN, MESSAGES_PER_TURN_MAX};
 use zhit_core::protocol::message::{
-    Answer, Demand, Disconnect, LayoutState, Manage, Ping, Register, Registered, ServerState, Setback,
+    Answer, Demand, Disconnect, LayoutState, Manage, OperatorOrder, Ping, Register, Registered, ServerState, Setback,
 };
 use zhit_core::protocol::time::milliseconds;
 use zhit_core::protocol::{Message, Moment, Term, Timing};
@@ -278,7 +278,8 @@ impl Control {
             Message::Manage(manage) => {
                 // When a drain starts or ends, the answer to this heartbeat carries the new state.
                 self.heartbeats.register_at = Moment::ZERO;
-                if manage.order == zhit_core::protocol::message::OperatorOrder::Reload {
+                // A repeat must not displace a new order that arrived in the same turn.
+                if manage.order == OperatorOrder::Reload && !self.reloads.layout.has_accepted(&manage) {
                     self.reload_order = Some(manage);
                     self.waker.wake();
                 }

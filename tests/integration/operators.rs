@@ -1,5 +1,6 @@
 //! Everyday operations: missing programs, `zhit reload`, `zhit drain`, `zhit resume` and `zhit client --on`.
 
+mod orders;
 mod reaching;
 mod releases;
 mod rollouts;

@@ -43,7 +43,7 @@ impl Reader<'_> {
 
     /// This process's progress with the reload.
     fn progress(&self, manage: &Manage) -> Reloaded {
-        let (outcome, detail) = match self.layout.filter(|layout| layout.reloads.contains(&manage.id)) {
+        let (outcome, detail) = match self.layout.filter(|layout| layout.has_accepted(manage.id)) {
             None if self.is_too_old() || self.would_misread(manage) => (Outcome::TooOld, String::new()),
             None => (Outcome::Pending, "it has not answered".to_owned()),
             Some(layout) => {
@@ -178,7 +178,7 @@ impl Operations {
                 continue;
             }
             processes.push(reader.progress(manage));
-            if !would_misread && reader.layout.is_some_and(|layout| !layout.reloads.contains(&manage.id)) {
+            if !would_misread && reader.layout.is_some_and(|layout| !layout.has_accepted(manage.id)) {
                 actions.push(match reader.peer {
                     Some(peer) => Action::Send(peer, Message::Manage(manage.clone())),
                     None => Action::Reload(manage.clone()),

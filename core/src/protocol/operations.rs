@@ -4,7 +4,8 @@ use minicbor::{Decode, Encode};
 
 use super::fields::{self, wire_enum};
 use super::limits::{
-    NAME_BYTES_MAX, PONG_HOSTS_MAX, PONG_LISTENERS_MAX, RELOADED_LISTED_MAX, RELOADS_KEPT, REMARKS_MAX,
+    NAME_BYTES_MAX, PONG_HOSTS_MAX, PONG_LISTENERS_MAX, RELOADED_LISTED_MAX, RELOADS_KEPT, RELOADS_REMEMBERED_MAX,
+    REMARKS_MAX,
 };
 use super::mesh::LayoutDigest;
 
@@ -142,18 +143,33 @@ pub struct LayoutState {
     /// 0.10.0.
     #[cbor(n(8), with = "fields::note", skip_if = "fields::is_default")]
     pub note: String,
+    /// The ids that no longer fit into `reloads`, oldest first. Brokers up to release 0.12.0 ignore them.
+    #[cbor(
+        n(9),
+        skip_if = "fields::is_default",
+        decode_with = "fields::list::<RELOADS_REMEMBERED_MAX, _, _>"
+    )]
+    pub earlier_reloads: Vec<u64>,
 }
 
 impl LayoutState {
+    /// Whether the process has already received this reload order.
+    pub fn has_accepted(&self, id: u64) -> bool {
+        self.reloads.contains(&id) || self.earlier_reloads.contains(&id)
+    }
+
     /// Remembers a reload order. Returns whether it is new.
     pub fn accept(&mut self, id: u64) -> bool {
-        if self.reloads.contains(&id) {
+        if self.has_accepted(id) {
             return false;
         }
-        if self.reloads.len() >= RELOADS_KEPT {
-            self.reloads.remove(0);
-        }
         self.reloads.push(id);
+        if self.reloads.len() > RELOADS_KEPT {
+            self.earlier_reloads.push(self.reloads.remove(0));
+        }
+        if self.earlier_reloads.len() > RELOADS_REMEMBERED_MAX - RELOADS_KEPT {
+            self.earlier_reloads.remove(0);
+        }
         true
     }
 }

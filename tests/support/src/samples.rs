@@ -606,6 +606,7 @@ fn layout_state() -> LayoutState {
         is_outdated: true,
         restart: "slots 4 (now 2)".into(),
         reloads: vec![1, u64::MAX],
+        earlier_reloads: vec![2, 3],
         outcome: Outcome::Refused,
         cause: "the server exited".into(),
         knows_layout_only: true,

@@ -1,6 +1,7 @@
 use super::super::testing::{INTERVAL, config, peer, receive, register};
 use super::*;
 use crate::broker::Machine;
+use crate::protocol::limits::RELOADS_REMEMBERED_MAX;
 use crate::protocol::mesh::{News, PoolNews, Want};
 use crate::protocol::message::{Demand, Disconnect, Listens, Open, Ping, RefusalReason, Register, ServerState};
 use crate::protocol::{Attach, Attempt, HitKey, Moment};
@@ -331,4 +332,29 @@ fn failing_slots_are_not_promised_to_a_host_whose_servers_are_waking() {
         let has_room = matches!(shared.actions.pop(), Some(Action::Send(_, Message::Room(_))));
         assert_eq!(has_room, !wakes_enough);
     }
+}
+
+#[test]
+fn overlapping_reloads_are_accepted_once_and_each_learns_its_result() {
+    let count = RELOADS_REMEMBERED_MAX as u64;
+    let mut state = LayoutState::default();
+    assert!((0..count).all(|id| state.accept(id)));
+    assert!((0..count).all(|id| !state.accept(id)));
+    assert_eq!(state.reloads.len(), 8, "a broker of 0.12.0 rejects a longer list");
+
+    let mut broker = Broker::new();
+    broker.machine.set_layout_state(state.clone());
+    broker.add_worker(1, |worker| worker.layout = Some(Box::new(state.clone())));
+    for id in [0, count / 2, count - 1] {
+        let (managed, forwarded) = broker.manage(Manage {
+            id,
+            ..manage(OperatorOrder::Reload)
+        });
+        let outcomes: Vec<Outcome> = managed.processes.iter().map(|process| process.outcome).collect();
+        assert_eq!(outcomes, [Outcome::Done; 2]);
+        assert_eq!(forwarded, []);
+    }
+
+    assert!(state.accept(count));
+    assert!(!state.has_accepted(0) && state.has_accepted(1));
 }

@@ -333,6 +333,10 @@ impl Process {
         self.stderr.text().contains(text)
     }
 
+    pub fn times_said(&self, text: &str) -> usize {
+        self.stderr.text().matches(text).count()
+    }
+
     /// Waits until stderr contains this text.
     #[track_caller]
     pub fn wait_for_stderr(&mut self, text: &str) {
