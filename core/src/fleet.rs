@@ -394,6 +394,16 @@ impl Fleet {
         self.all().all(Position::is_empty) && self.templates.is_empty()
     }
 
+    /// Whether free slots must wait for the trial: the old servers have retired or are busy, and no template can
+    /// replace them. Once none is left, the new version gets all Hits anyway.
+    pub fn is_blocked_by_trial(&self) -> bool {
+        if self.trial.is_none_or(|trial| trial.old != Old::Servers) {
+            return false;
+        }
+        let mut all = self.positions.iter().zip(&self.renewed);
+        !all.any(|(position, first)| position.has_room_before(first.unwrap_or(ServerId::MAX)))
+    }
+
     /// What a Hit that begins on this server must show.
     pub fn proof_for(&self, id: ServerId) -> Proof {
         let trial = self.trial.filter(|_| self.renewed_as(id).is_some());

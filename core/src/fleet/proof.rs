@@ -8,6 +8,7 @@
 //! | the Hit ends | it passes, whatever the server does while it frees the Hit's state |
 //! | the fifth request succeeds | it passes |
 //! | some seconds have passed since the first success | it passes, so that a long Hit cannot hold up a rollout |
+//! | one second has passed, and no old server can take another Hit | it passes, because callers may be waiting beside free slots |
 //! | a deadline passes | that timer stops until the next success, because the server may be hung |
 //! | the server loses a request, hangs or dies | it can no longer pass |
 
@@ -25,6 +26,9 @@ pub(super) const PASS_AFTER: Duration = Duration::from_secs(5);
 /// The same for a pool that cannot grow during the trial, so that callers may be queuing.
 pub(super) const PASS_SOON_AFTER: Duration = Duration::from_secs(1);
 
+/// How often a Hit that is older than that checks whether the old servers still have room.
+const ROOM_CHECK_PAUSE: Duration = Duration::from_millis(100);
+
 /// What happens in a Hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HitEvent {
@@ -40,6 +44,8 @@ pub enum HitEvent {
     End,
     /// Time has passed.
     Tick,
+    /// Time has passed, and the trial [keeps free slots from serving](super::Fleet::is_blocked_by_trial).
+    BlockingTick,
 }
 
 /// The evidence that one Hit has gathered. The default is for a server that is not on trial, and passes with the first
@@ -48,8 +54,16 @@ pub enum HitEvent {
 pub struct Proof {
     pass_after: Duration,
     successes: u64,
-    pass_at: Option<Moment>,
+    timer: Option<Timer>,
     is_decided: bool,
+}
+
+/// Runs from a Hit's first success.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Timer {
+    pass_at: Moment,
+    /// When the Hit next has a chance to pass early.
+    check_at: Moment,
 }
 
 impl Proof {
@@ -71,23 +85,38 @@ impl Proof {
             HitEvent::Successes(0) | HitEvent::Fault => false,
             HitEvent::Successes(count) => {
                 self.successes = self.successes.saturating_add(count);
-                let pass_at = *self.pass_at.get_or_insert(now + self.pass_after);
-                self.successes >= SUCCESSES_NEEDED || pass_at <= now
+                let timer = self.timer.get_or_insert(Timer {
+                    pass_at: now + self.pass_after,
+                    check_at: now + PASS_SOON_AFTER,
+                });
+                self.successes >= SUCCESSES_NEEDED || timer.pass_at <= now
             }
             HitEvent::RawOutput => true,
             HitEvent::MissedDeadline => {
-                self.pass_at = None;
+                self.timer = None;
                 false
             }
             HitEvent::End => self.successes > 0,
-            HitEvent::Tick => self.pass_at.is_some_and(|at| at <= now),
+            HitEvent::Tick => self.on_tick(now),
+            HitEvent::BlockingTick => self.next_deadline().is_some_and(|at| at <= now),
         };
         self.is_decided = passes || event == HitEvent::Fault;
         passes
     }
 
+    fn on_tick(&mut self, now: Moment) -> bool {
+        let Some(timer) = &mut self.timer else { return false };
+        if timer.check_at <= now {
+            timer.check_at = now + ROOM_CHECK_PAUSE;
+        }
+        timer.pass_at <= now
+    }
+
     /// When the next [`Tick`](HitEvent::Tick) is due.
     pub fn next_deadline(&self) -> Option<Moment> {
-        self.pass_at.filter(|_| !self.is_decided)
+        match self.timer {
+            Some(timer) if !self.is_decided => Some(timer.pass_at.min(timer.check_at)),
+            _ => None,
+        }
     }
 }

@@ -80,6 +80,12 @@ impl Position {
         older.any(|(_, server)| matches!(server.state, State::Serving { .. }))
     }
 
+    /// Whether a server older than this one can take another Hit.
+    pub(in crate::fleet) fn has_room_before(&self, id: ServerId) -> bool {
+        let mut older = self.servers.range(..id);
+        older.any(|(_, server)| server.takes_hits() && server.open + server.unended + self.stuck < self.policy.slots)
+    }
+
     /// Whether this server or a newer one has taken over all new Hits or passed its trial.
     pub(in crate::fleet) fn has_served_since(&self, first: ServerId) -> bool {
         self.served >= Some(first)

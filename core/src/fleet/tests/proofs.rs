@@ -2,7 +2,7 @@
 
 use super::world::{Release, World};
 use super::*;
-use crate::fleet::HitEvent::{End, Fault, MissedDeadline, RawOutput, Successes, Tick};
+use crate::fleet::HitEvent::{BlockingTick, End, Fault, MissedDeadline, RawOutput, Successes, Tick};
 
 const SUCCESS: HitEvent = Successes(1);
 
@@ -23,6 +23,16 @@ fn proofs(policy: Policy) -> [Proof; 2] {
 fn passes(mut proof: Proof, events: &[(u64, HitEvent)]) -> Vec<u64> {
     let passing = events.iter().filter(|(now, event)| proof.on(at(*now), *event));
     passing.map(|(now, _)| *now).collect()
+}
+
+/// When a Hit passes if it gets only the ticks that it asks for.
+fn passes_at(mut proof: Proof) -> Moment {
+    loop {
+        let now = proof.next_deadline().unwrap();
+        if proof.on(now, Tick) {
+            return now;
+        }
+    }
 }
 
 #[test]
@@ -70,8 +80,55 @@ fn the_timer_is_short_only_if_the_pool_cannot_grow_during_the_trial() {
             ..POLICY
         });
         assert!(!tried.on(at(0), SUCCESS));
-        assert_eq!(tried.next_deadline(), Some(at(milliseconds)));
+        assert_eq!(passes_at(tried), at(milliseconds));
         assert!(!tried.on(at(1), Fault));
         assert_eq!(tried.next_deadline(), None);
+    }
+}
+
+#[test]
+fn a_running_proof_passes_after_a_second_once_its_trial_blocks_the_pool() {
+    let [_, mut tried] = proofs(POLICY);
+    assert!(!tried.on(at(0), BlockingTick) && !tried.on(at(0), SUCCESS));
+    assert_eq!(tried.next_deadline(), Some(at(1000)));
+    assert_eq!(passes(tried, &[(999, BlockingTick), (1000, BlockingTick)]), [1000]);
+    assert_eq!(
+        passes(tried, &[(999, BlockingTick), (2000, Tick), (2100, BlockingTick)]),
+        [2100]
+    );
+    for trouble in [MissedDeadline, Fault] {
+        assert!(passes(tried, &[(1, trouble), (2000, BlockingTick)]).is_empty());
+    }
+}
+
+#[test]
+fn a_trial_blocks_the_pool_only_while_no_old_server_has_room_and_none_can_be_forked() {
+    for preload in [None, Some(PRELOAD)] {
+        let policy = Policy {
+            slots: 1,
+            belongs_to_hit: true,
+            max_hits: Some(3),
+            preload,
+            ..POLICY
+        };
+        let mut world = World::new(0, 2);
+        for _ in 0..2 {
+            world.reload(Release::Good, policy);
+            world.run(3000);
+        }
+        let now = at(world.now);
+        let fleet = &mut world.fleet;
+        let out = &mut Vec::new();
+        let tried = fleet.claim(now, None, out).unwrap();
+        assert!(fleet.renewed_as(tried).is_some());
+        let busy = fleet.claim(now, None, out).unwrap();
+        for _ in 0..3 {
+            assert!(!fleet.is_blocked_by_trial());
+            let retiring = fleet.claim(now, None, out).unwrap();
+            fleet.on(now, retiring, Event::Released, out);
+        }
+        assert_eq!(fleet.is_blocked_by_trial(), preload.is_none());
+        fleet.on(now, busy, Event::Released, out);
+        assert!(!fleet.is_blocked_by_trial());
     }
 }

@@ -363,7 +363,7 @@ impl Claim {
         let passes = proof.on(clock::now(), event);
         self.proof.set(proof);
         // Replies are evidence even if they are read after the server's death, but silence is not.
-        let is_void = matches!(event, HitEvent::End | HitEvent::Tick) && self.has_died();
+        let is_void = matches!(event, HitEvent::End | HitEvent::Tick | HitEvent::BlockingTick) && self.has_died();
         if passes
             && !is_void
             && let Some(servers) = self.of_hit()
@@ -372,7 +372,16 @@ impl Claim {
         }
     }
 
-    /// When [`judge`](Self::judge) needs a tick.
+    /// Tells the Hit's [`Proof`] that time has passed.
+    pub fn tick_proof(&self) {
+        if self.of_hit().is_some_and(Servers::is_blocked_by_trial) {
+            self.judge(HitEvent::BlockingTick);
+        } else {
+            self.judge(HitEvent::Tick);
+        }
+    }
+
+    /// When [`tick_proof`](Self::tick_proof) is due.
     pub fn proof_deadline(&self) -> Option<Moment> {
         self.proof.get().next_deadline()
     }

@@ -91,7 +91,7 @@ impl SocketLine {
     /// Ends a turn of the slot's loop. Once the line has ended, only the end of the Hit can decide a trial.
     pub(crate) fn end_turn(&self) {
         if self.claim.proof_deadline().is_some() && !self.stream.has_ended() {
-            self.claim.judge(HitEvent::Tick);
+            self.claim.tick_proof();
         }
     }
 

@@ -138,6 +138,11 @@ impl Servers {
         self.update(|state| state.on_event(id, Event::HeldUp { has_replied }));
     }
 
+    /// See [`Fleet::is_blocked_by_trial`].
+    pub(crate) fn is_blocked_by_trial(&self) -> bool {
+        self.read(|state| state.fleet().is_blocked_by_trial())
+    }
+
     /// A Hit has shown that its server works.
     pub(crate) fn on_succeeded(&self, id: ServerId) {
         self.update(|state| state.on_event(id, Event::Succeeded));
