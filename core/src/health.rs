@@ -102,6 +102,7 @@ impl Health {
     /// Handles an event, and returns its effect if it has one.
     pub fn on(&mut self, now: Moment, event: Event) -> Option<Change> {
         let (setback, pause) = (self.setback(), self.test_hit_pause());
+        let code = self.results.cannot_run_code();
         match event {
             Event::FileChecked(problem) => return self.program.on_file_checked(problem),
             Event::FailureOutdated => return self.program.forget_failure(),
@@ -118,7 +119,8 @@ impl Health {
         }
         self.test_hits.follow(now, self.setback().is_some());
         if self.setback() == setback {
-            return (self.test_hit_pause() != pause).then_some(Change::Detail);
+            let has_changed = self.test_hit_pause() != pause || self.results.cannot_run_code() != code;
+            return has_changed.then_some(Change::Detail);
         }
         Some(match &self.shortages.full_directory {
             Some(directory) => Change::OutOfSpace(directory.clone()),
@@ -199,6 +201,7 @@ impl Health {
             },
             trouble: trouble.to_owned(),
             setback: self.setback(),
+            cannot_run_code: self.results.cannot_run_code(),
             test_hit_pause: self.test_hit_pause().or(servers.test_hit_pause),
             reload: self.reload_report(surroundings),
         }

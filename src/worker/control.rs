@@ -89,6 +89,7 @@ struct Report {
     unstarted: u32,
     is_exiting: bool,
     setback: Option<Setback>,
+    cannot_run_code: Option<u8>,
     test_hit_pause: Option<Duration>,
     layout: LayoutState,
     is_quiet: bool,
@@ -352,6 +353,7 @@ impl Control {
             server,
             trouble,
             setback,
+            cannot_run_code,
             test_hit_pause,
             reload,
         } = self.reloads.report();
@@ -361,6 +363,7 @@ impl Control {
             unstarted: servers.unstarted,
             is_exiting: servers.is_exiting,
             setback,
+            cannot_run_code,
             test_hit_pause,
             layout: self.reloads.state(reload),
             is_quiet: self.worker.host_drain.is_quiet(),
@@ -386,6 +389,7 @@ impl Control {
         }
         let mut processes = self.servers.describe();
         processes.setback = self.report.setback;
+        processes.cannot_run_code = self.report.cannot_run_code;
         processes.test_hit_pause_ms = self.report.test_hit_pause.map(milliseconds);
         Register {
             server: self.report.server,

@@ -41,6 +41,9 @@ pub(super) struct Hold {
     /// Whether a client's interval ends early if it has no more time to [spare](Open::spare_ms). Not beside a refused
     /// release, which is known to be at fault, whereas crashes may be due to bad input.
     heeds_waits: bool,
+    /// Set beside a worker whose program exits with 126 or 127, or whose disk is full. The same clients are held, but
+    /// never for less than the interval, because their requests would almost certainly fail.
+    is_beside_broken: bool,
 }
 
 impl Hold {
@@ -53,7 +56,8 @@ impl Hold {
     pub(super) fn applies_to(self, open: &Open, waited: Duration, is_urgent: bool) -> bool {
         // Needed by: clients up to 0.11.0, which do not tell their wait. A new hold could outlast it.
         let is_heeded = self.heeds_waits && open.spare_ms.is_some();
-        let settles = is_heeded && is_urgent && self.here != Healthy::Asleep && !is_off(Rule::HoldOutlastsWait);
+        let may_end_early = self.here != Healthy::Asleep && !self.is_beside_broken;
+        let settles = is_heeded && is_urgent && may_end_early && !is_off(Rule::HoldOutlastsWait);
         !open.is_pinned && !settles && self.lasts(open.moves, is_heeded, waited)
     }
 
@@ -88,6 +92,7 @@ impl Shared {
             here,
             is_healthy_elsewhere: self.is_new() || self.other_hosts.have_healthy(pool),
             heeds_waits: !self.registry.has_refused(pool),
+            is_beside_broken: self.registry.has_broken(pool),
         }
     }
 

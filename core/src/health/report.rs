@@ -38,6 +38,8 @@ pub struct Report {
     pub trouble: String,
     /// Why the worker steps back, unless the reason is a refused version.
     pub setback: Option<Setback>,
+    /// The exit code, 126 or 127, if that is why the worker steps back.
+    pub cannot_run_code: Option<u8>,
     /// Set while the worker steps back for any reason.
     pub test_hit_pause: Option<Duration>,
     /// Whether the handler of the last reload works.

@@ -47,6 +47,8 @@ struct Streak {
 pub(super) struct Results {
     streak: Option<Streak>,
     crashed_hits: u64,
+    /// How the last crash ended its request. `None` if the reply was lost.
+    last_crash: Option<Status>,
 }
 
 impl Results {
@@ -57,6 +59,7 @@ impl Results {
             RequestResult::Crashed { status, is_repeat } => {
                 self.add_failures(now, count, status);
                 self.crashed_hits += u64::from(!is_repeat);
+                self.last_crash = status;
             }
             RequestResult::NotRun(status) => self.add_failures(now, count, Some(status)),
         }
@@ -78,6 +81,14 @@ impl Results {
 
     pub(super) const fn keeps_crashing(&self) -> bool {
         self.crashed_hits >= IN_A_ROW
+    }
+
+    /// The exit code, if the program keeps crashing and last did so with 126 or 127.
+    pub(super) const fn cannot_run_code(&self) -> Option<u8> {
+        match self.last_crash {
+            Some(status) if self.keeps_crashing() => status.cannot_run_code(),
+            _ => None,
+        }
     }
 
     pub(super) fn failures(&self, now: Moment) -> Option<Failures> {

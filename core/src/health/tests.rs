@@ -259,3 +259,26 @@ fn a_reload_is_refused_for_faults_of_the_program_but_not_of_the_host() {
         assert!(reload.has_passed);
     }
 }
+
+#[test]
+fn a_worker_that_steps_back_reports_whether_its_last_crash_was_126_or_127() {
+    let mut health = after(&[CRASH; 4]);
+    assert_eq!(health.report(NOW, &Surroundings::default()).cannot_run_code, None);
+    for (status, code) in [
+        (Some(Status::Exit(127)), Some(127)),
+        (Some(Status::Signal(11)), None),
+        (Some(Status::Exit(126)), Some(126)),
+        (None, None),
+    ] {
+        let crash = Crashed {
+            status,
+            is_repeat: false,
+        };
+        assert!(health.on(NOW, Event::Requests(1, crash)).is_some());
+        let report = health.report(NOW, &Surroundings::default());
+        assert_eq!(
+            (report.setback, report.cannot_run_code),
+            (Some(Setback::CannotRun), code)
+        );
+    }
+}

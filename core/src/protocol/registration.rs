@@ -136,6 +136,9 @@ pub struct Processes {
     /// Whether every slot is [stuck](Self::stuck), and each of these Hits has outlasted its grace period.
     #[cbor(n(10), skip_if = "fields::is_default")]
     pub is_frozen: bool,
+    /// The exit code, 126 or 127, if that is why the worker steps back. Always `None` up to release 0.12.0.
+    #[n(11)]
+    pub cannot_run_code: Option<u8>,
 }
 
 wire_enum! {

@@ -28,6 +28,9 @@ pub enum Status {
     Cancelled,
 }
 
+const NOT_EXECUTABLE: u8 = 126;
+const NOT_FOUND: u8 = 127;
+
 const EXIT_MAX: u32 = 0xff;
 const FAILED: u32 = 0x8000_0000;
 const SIGNAL_BASE: u32 = 0x100;
@@ -116,6 +119,14 @@ impl Status {
             Self::Cancelled => 125,
             Self::Refused => 126,
             Self::NotStarted => 127,
+        }
+    }
+
+    /// The exit code, if it is one with which shells and the dynamic loader report that a program cannot run.
+    pub const fn cannot_run_code(self) -> Option<u8> {
+        match self {
+            Self::Exit(code @ (NOT_EXECUTABLE | NOT_FOUND)) => Some(code),
+            _ => None,
         }
     }
 

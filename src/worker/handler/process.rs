@@ -49,10 +49,6 @@ const WIDE_IDLE_MAX: Duration = Duration::from_secs(1);
 const INVALID_LINES: &str = "zhit: invalid line on file descriptor 3; write progress DONE TOTAL [note], or fail CODE \
                              [message] with a code from 1 to 255\n";
 
-/// The exit codes with which shells and the dynamic loader report that a program cannot run.
-const NOT_EXECUTABLE: u8 = 126;
-const NOT_FOUND: u8 = 127;
-
 /// The shell that runs a handler whose command is a single string.
 const SHELL: &str = "/bin/sh";
 
@@ -484,10 +480,7 @@ impl RunningHandler for HandlerProcess {
 
     fn has_crashed(&self) -> bool {
         let Some(exit) = self.exit() else { return false };
-        let is_crash = matches!(
-            exit.status,
-            Status::Signal(_) | Status::Exit(NOT_EXECUTABLE | NOT_FOUND)
-        );
+        let is_crash = matches!(exit.status, Status::Signal(_)) || exit.status.cannot_run_code().is_some();
         is_crash && !self.is_stopping() && self.memory_note(exit).is_none()
     }
 

@@ -7,12 +7,15 @@ use zhit_core::protocol::limits::INTERVAL;
 
 use super::*;
 
-/// Creates two hosts whose program crashes on the request `bad`. The long grace period keeps a failing worker from
-/// being retried during the test.
-fn fragile_deployment() -> Deployment {
+/// A crash that bad input could cause.
+const CRASH: &str = "kill -KILL $$";
+
+/// Creates two hosts whose program runs `failure` on the request `bad`. The long grace period keeps a failing worker
+/// from being retried during the test.
+fn fragile_deployment(failure: &str) -> Deployment {
     let site = Deployment::new();
     site.change("slots: 2", "slots: 2, grace: 5m");
-    let program = PROGRAM.replacen("if [", "[ \"$word\" = bad ] && exit 127\nif [", 1);
+    let program = PROGRAM.replacen("if [", &format!("[ \"$word\" = bad ] && {failure}\nif ["), 1);
     for host in &site.0.hosts {
         host.write_program("program", "755", program.clone());
     }
@@ -45,7 +48,7 @@ fn release(host: &Host, clients: [Process; 2]) {
 
 #[test]
 fn a_caller_waits_for_a_healthy_worker_on_its_own_host_before_it_gets_a_failing_one() {
-    let mut site = fragile_deployment();
+    let mut site = fragile_deployment("exit 127");
     let alpha = &mut site.0.hosts[0];
     start_worker(alpha);
     alpha.wait_for_slots(2);
@@ -62,7 +65,7 @@ fn a_caller_waits_for_a_healthy_worker_on_its_own_host_before_it_gets_a_failing_
 
 #[test(wide("real time"))]
 fn a_caller_with_a_short_wait_gets_a_failing_slot_from_any_host() {
-    let mut site = fragile_deployment();
+    let mut site = fragile_deployment(CRASH);
     let web = site.guest("web", "pools: [default]");
     site.start();
     let [alpha, beta] = site.hosts();
@@ -72,6 +75,22 @@ fn a_caller_with_a_short_wait_gets_a_failing_slot_from_any_host() {
         make_step_back(alpha, "alpha");
         let reply = caller.client(&["--wait", "900ms", "x"]).run().code(0).text();
         assert_eq!(reply.trim_end(), "alpha");
+        // The end of this Hit resets the count of crashes, so it must not overlap with the next round.
+        alpha.wait_for("the recovery", |pong| pong.workers[0].processes.setback.is_none());
+    }
+    release(beta, clients);
+    site.0.stop();
+}
+
+#[test(wide("real time"))]
+fn a_caller_with_a_short_wait_is_spared_a_worker_whose_program_is_missing() {
+    let mut site = fragile_deployment("exit 127");
+    site.start();
+    let [alpha, beta] = site.hosts();
+    let clients = occupy(beta);
+    make_step_back(alpha, "alpha");
+    for caller in [alpha, beta] {
+        caller.client(&["--wait", "400ms", "x"]).run().code(5);
     }
     release(beta, clients);
     site.0.stop();

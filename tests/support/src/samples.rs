@@ -741,6 +741,7 @@ fn processes() -> Processes {
     Processes {
         test_hit_pause_ms: None,
         setback: None,
+        cannot_run_code: Some(127),
         is_frozen: false,
         refused_template: None,
         list: vec![process],

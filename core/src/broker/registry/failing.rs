@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Pool, Registry, Worker};
 use crate::protocol::Moment;
-use crate::protocol::message::ServerState;
+use crate::protocol::message::{ServerState, Setback};
 use crate::protocol::mutation::{Rule, is_off};
 
 /// Which workers' slots a client may be given.
@@ -20,6 +20,12 @@ impl Worker {
     /// Whether the worker steps back.
     pub(super) fn is_failing(&self) -> bool {
         self.processes.test_hit_pause_ms.is_some() && !is_off(Rule::Q6)
+    }
+
+    /// Whether it steps back for a cause that bad input does not explain: exit code 126 or 127, or a full disk.
+    fn is_broken(&self) -> bool {
+        let has_cause = self.processes.cannot_run_code.is_some() || self.processes.setback == Some(Setback::NoSpace);
+        self.is_failing() && has_cause && !is_off(Rule::SettlesForBroken)
     }
 
     pub(super) fn is_among(&self, now: Moment, among: Among) -> bool {
@@ -62,6 +68,12 @@ impl Registry {
     pub(in crate::broker) fn has_refused(&self, pool: &str) -> bool {
         let mut failing = self.workers.values().filter(|worker| worker.is_failing());
         failing.any(|worker| worker.pool == pool && worker.is_able() && worker.processes.setback.is_none())
+    }
+
+    /// Whether a worker of this pool that could get Hits is [broken](Worker::is_broken).
+    pub(in crate::broker) fn has_broken(&self, pool: &str) -> bool {
+        let mut broken = self.workers.values().filter(|worker| worker.is_broken());
+        broken.any(|worker| worker.pool == pool && worker.is_able())
     }
 
     /// Whether a healthy worker of this pool is waiting for its next server to start.

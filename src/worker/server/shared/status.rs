@@ -101,6 +101,7 @@ impl Servers {
                 demand: state.demand().map(Box::new),
                 test_hit_pause_ms: None,
                 setback: None,
+                cannot_run_code: None,
                 is_frozen: state.is_frozen(now),
                 refused_template: state.fleet().refused_template().and_then(template_of).map(Box::new),
             }

@@ -21,6 +21,10 @@ enum Local {
     Asleep,
     /// Has stepped back after crashes, and is idle.
     Crashing,
+    /// Has stepped back after exit code 127, and is idle.
+    NotFound,
+    /// Has stepped back because its disk is full, and is idle.
+    Full,
     /// Has only a refused release, and is idle.
     Refused,
 }
@@ -91,6 +95,15 @@ impl Scene {
                             share,
                             ..Demand::default()
                         }));
+                    }
+                    Local::NotFound => {
+                        processes.test_hit_pause_ms = Some(u32::MAX);
+                        processes.setback = Some(Setback::CannotRun);
+                        processes.cannot_run_code = Some(127);
+                    }
+                    Local::Full => {
+                        processes.test_hit_pause_ms = Some(u32::MAX);
+                        processes.setback = Some(Setback::NoSpace);
                     }
                     Local::Crashing | Local::Refused => {
                         processes.test_hit_pause_ms = Some(u32::MAX);
@@ -219,6 +232,22 @@ fn a_client_gets_the_failing_slot_before_its_wait_ends() {
 }
 
 #[test]
+fn a_short_wait_gets_a_broken_worker_only_if_none_is_healthy() {
+    let hosts: [&[Local]; 2] = [&[Local::Busy, Local::NotFound], &[Local::Busy, Local::Full]];
+    for mixed in hosts {
+        let broken = &mixed[1..];
+        check(&[
+            (mixed, Beta::Absent, Caller::Local, Some(700), "refused at 700"),
+            (mixed, Beta::Absent, Caller::Local, None, "slot at 1000"),
+            (broken, Beta::Healthy, Caller::Local, Some(700), "refused at 700"),
+            (broken, Beta::Healthy, Caller::Local, None, "slot at 1000"),
+            (broken, Beta::Failing, Caller::Local, Some(700), "slot at 0"),
+            (broken, Beta::Absent, Caller::Local, Some(700), "slot at 0"),
+        ]);
+    }
+}
+
+#[test]
 fn a_guest_is_held_as_long_as_others_although_it_repeats_open() {
     check(&[
         (MIXED, Beta::Absent, Caller::Guest, None, "slot at 1000"),
@@ -337,7 +366,11 @@ fn a_long_interval_does_not_delay_the_end_of_a_hold() {
 #[cfg(debug_assertions)]
 #[test]
 fn each_missing_rule_is_noticed() {
-    let tests: [(Rule, fn()); 5] = [
+    let tests: [(Rule, fn()); 6] = [
+        (
+            Rule::SettlesForBroken,
+            a_short_wait_gets_a_broken_worker_only_if_none_is_healthy,
+        ),
         (
             Rule::FeedsFailing,
             a_client_waits_an_interval_for_a_healthy_worker_on_any_host,
