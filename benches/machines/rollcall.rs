@@ -37,6 +37,7 @@ fn messages() -> Vec<Message> {
         draining: false,
         is_private: false,
         can_cancel: true,
+        reentry: None,
     };
     let roster = Message::Roster(Roster {
         id: ID,

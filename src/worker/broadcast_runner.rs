@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use tracing::{debug, warn};
 use zhit_core::broadcast::answers::expired;
-use zhit_core::protocol::ids::BroadcastId;
-use zhit_core::protocol::limits::BROADCAST_BYTES_MAX;
+use zhit_core::protocol::ids::{BroadcastId, Peer, Side};
+use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, LAST_GRACE};
 use zhit_core::protocol::message::{Answer, Ask, Channel, WorkState};
+use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, Status};
 use zhit_core::slot::Reply;
+use zhit_core::text::human::span;
 
 use super::handler::{self, RequestContext, RunningHandler, TurnResult};
 use super::scratch::Scratch;
@@ -57,6 +60,11 @@ struct Running {
     state: WorkState,
     /// How many servers were asleep when the broadcast started.
     asleep: Option<u32>,
+    began_at: Moment,
+    /// Where the request came from, for the log.
+    origin: &'static str,
+    /// When the command is killed. Set once the worker's grace period has expired.
+    last_grace_until: Option<Moment>,
 }
 
 impl BroadcastRunner {
@@ -117,6 +125,7 @@ impl BroadcastRunner {
             ),
             _ => Box::new(ServerBroadcast::new(Arc::clone(&worker.servers), id, &context, now)),
         };
+        let origin = origin_of(&ask);
         handler.feed(ask.body, true);
         self.running = Some(Running {
             id,
@@ -131,6 +140,9 @@ impl BroadcastRunner {
             stall: Stall::new(now, worker.fixed.timing.patience),
             state: WorkState::Running,
             asleep,
+            began_at: now,
+            origin,
+            last_grace_until: None,
         });
         self.turn(now, room)
     }
@@ -138,15 +150,28 @@ impl BroadcastRunner {
     /// Advances the broadcast, and returns its answer once it has finished. `room` is how much output an unlimited
     /// stream can accept now. If it is `None`, the size limit for replies applies instead.
     pub(super) fn turn(&mut self, now: Moment, room: Option<usize>) -> Option<Answer> {
-        let ended = self
-            .running
-            .as_mut()?
-            .turn(now, room, self.worker.reloadable().grace, &mut self.output)?;
-        let mut running = self.running.take()?;
+        let running = self.running.as_mut()?;
+        let ended = running.turn(now, room, self.worker.reloadable().grace, &mut self.output);
+        if running.is_cut_off(now, ended.as_ref()) {
+            // Without an answer, the issuer reports that this worker left. An answer "cancelled" would make it skip the
+            // remaining batches.
+            running.log_end(now, Status::Cancelled, &self.worker);
+            self.running = None;
+            return None;
+        }
+        let ended = ended?;
+        let running = self.running.take()?;
+        Some(self.finish(now, running, ended, room))
+    }
+
+    /// Logs the end of a broadcast whose handler has finished, and builds its answer.
+    fn finish(&self, now: Moment, mut running: Running, ended: Reply, room: Option<usize>) -> Answer {
         if room.is_some() && running.is_streamed && running.reply.len() > running.reply_max {
             // The whole reply was already streamed.
             running.reply = Vec::new();
         }
+        let is_too_long = running.reply.len() > running.reply_max;
+        running.log_end(now, if is_too_long { Status::Refused } else { ended.0 }, &self.worker);
         let advice = match self.worker.fixed.settings.on_broadcast() {
             OnBroadcast::Command(_) if running.is_streamed => {
                 "for unlimited output, keep the pipe of --stream open, and use zhit 0.10.0 or later on both hosts"
@@ -161,7 +186,7 @@ impl BroadcastRunner {
         let may_have_missed_request = running.handler.may_have_missed_request();
         let mut failed_servers = running.handler.failed_servers();
         // An oversized reply counts as a failure of the whole worker, not of individual servers.
-        failed_servers.retain(|_| running.reply.len() <= running.reply_max);
+        failed_servers.retain(|_| !is_too_long);
         // Rule O9: do not send the answer until all of the handler's processes have exited.
         drop(running.handler);
         self.worker.presence.file().end_broadcast();
@@ -179,7 +204,7 @@ impl BroadcastRunner {
             note += if status.is_ok() { "\n" } else { "; " };
         }
         note += &running.warning;
-        Some(Answer {
+        Answer {
             id: running.id,
             status: Some(status),
             state,
@@ -189,7 +214,24 @@ impl BroadcastRunner {
             may_have_missed_request,
             body,
             ..Answer::default()
-        })
+        }
+    }
+
+    /// Sends the running command SIGTERM, because the worker's grace period has expired. Servers stop separately.
+    pub(super) fn abandon(&mut self, now: Moment) {
+        if let Some(running) = &mut self.running
+            && let OnBroadcast::Command(_) = self.worker.fixed.settings.on_broadcast()
+        {
+            running.handler.stop(now, Status::Cancelled, LAST_GRACE);
+            running.last_grace_until = Some(now + LAST_GRACE);
+        }
+    }
+
+    /// Whether an [abandoned](Self::abandon) command is still cleaning up.
+    pub(super) fn is_in_last_grace(&self) -> bool {
+        self.running
+            .as_ref()
+            .is_some_and(|running| running.last_grace_until.is_some())
     }
 
     /// Stops this broadcast's command with SIGTERM, followed by SIGKILL after the grace period.
@@ -215,11 +257,38 @@ impl BroadcastRunner {
 
     /// When the next turn is due if no event arrives.
     pub(super) fn next_deadline(&self) -> Option<Moment> {
-        self.running.as_ref()?.handler.next_deadline()
+        let running = self.running.as_ref()?;
+        earliest(running.handler.next_deadline(), running.last_grace_until)
     }
 }
 
 impl Running {
+    /// Whether the worker's exit has ended the command, or must end it now.
+    fn is_cut_off(&self, now: Moment, ended: Option<&Reply>) -> bool {
+        let Some(until) = self.last_grace_until else {
+            return false;
+        };
+        match ended {
+            Some((status, _)) => *status == Status::Cancelled,
+            None => now >= until,
+        }
+    }
+
+    /// The request may contain secrets, and so may the command's output. Neither is logged.
+    fn log_end(&self, now: Moment, status: Status, worker: &Worker) {
+        let id = self.id.short();
+        let took = span(now.since(self.began_at));
+        let result = if status.is_ok() { "succeeded" } else { "failed" };
+        let line = format!("broadcast {id} {} {result} after {took}: {status}", self.origin);
+        // A Python pool shares its log with the application, which already finds the failure among its answers.
+        let is_python_pool = worker.foreground.as_ref().is_some_and(|one| one.is_python_pool());
+        if status.is_ok() || is_python_pool {
+            debug!("{line}");
+        } else {
+            warn!("{line}");
+        }
+    }
+
     /// How many bytes to read from the handler. A slow reader holds back the command only if its output is streamed.
     const fn readable(&self, room: Option<usize>) -> usize {
         match room {
@@ -260,11 +329,20 @@ impl Running {
         let state = self.handler.state();
         let has_just_stopped = state == WorkState::Stopped && self.state != WorkState::Stopped;
         if has_just_stopped && let Some(hint) = self.handler.terminal_hint() {
-            tracing::warn!(broadcast = %self.id, "{hint}");
+            warn!(broadcast = %self.id, "{hint}");
         }
         let progress = self.handler.progress();
         self.state = self.stall.update(now, state, progress, is_blocked);
         None
+    }
+}
+
+/// All that a worker knows about an issuer is how its request reached this host's broker.
+fn origin_of(ask: &Ask) -> &'static str {
+    match Peer::from_path(&ask.path) {
+        Some(issuer) if issuer.side() == Side::Local => "from this host",
+        Some(_) => "from the network",
+        None => "of unknown origin",
     }
 }
 

@@ -115,7 +115,7 @@ pub(super) struct Control {
     watch: Option<BrokerWatcher>,
     /// Whether the broker has answered DISCONNECT.
     is_disconnected: bool,
-    pub(super) broadcasts: Broadcasts,
+    broadcasts: Broadcasts,
     runner: BroadcastRunner,
     actions: Vec<answers::Action>,
     servers: Supervisor,
@@ -166,10 +166,10 @@ impl Control {
     /// Runs one turn of the loop: receives messages, sends what is due, and waits for the next event. The wait lasts at
     /// most `longest` or a quarter of an interval, whichever is shorter (rule A1).
     pub(super) fn turn(&mut self, longest: Duration) -> Result<(), NetError> {
-        let had_broadcasts = !self.broadcasts.is_idle();
+        let had_broadcasts = self.awaits_broadcasts();
         self.receive()?;
         self.turn_broadcasts()?;
-        if had_broadcasts && self.broadcasts.is_idle() && self.worker.has_order(ShutdownOrder::Drain) {
+        if had_broadcasts && !self.awaits_broadcasts() && self.worker.has_order(ShutdownOrder::Drain) {
             // An exiting worker is waiting for the broadcasts to finish, and would not notice until the wait below
             // ends.
             self.waker.wake();
@@ -427,6 +427,21 @@ impl Control {
         self.send(&Message::Register(self.heartbeat()))?;
         self.broadcasts.leave(clock::now(), &mut self.actions);
         self.turn_broadcasts()
+    }
+
+    /// Ends the remaining Hits and the running broadcast, because the grace period has expired.
+    pub(super) fn abandon(&mut self) {
+        self.order(ShutdownOrder::Abandon);
+        self.runner.abandon(clock::now());
+    }
+
+    /// Whether a broadcast would keep the worker from exiting.
+    pub(super) fn awaits_broadcasts(&self) -> bool {
+        if self.worker.has_order(ShutdownOrder::Abandon) {
+            self.runner.is_in_last_grace()
+        } else {
+            !self.broadcasts.is_idle()
+        }
     }
 
     /// Sends a shutdown order to all slots.

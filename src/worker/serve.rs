@@ -7,6 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use tracing::{error, info, warn};
+use zhit_core::protocol::message::Reentry;
 use zhit_core::text::human::count;
 
 use super::control::Control;
@@ -69,17 +70,20 @@ pub fn serve(
     let waker = Waker::new()?;
     stop.register(&waker);
     let mut options = options.clone();
-    let mut program_dir = ProgramDir::inherited();
+    let mut handover = Handover {
+        program_dir: ProgramDir::inherited(),
+        started_brokers: Vec::new(),
+        reentry: None,
+    };
     // The scope waits for the Hits of earlier entries, even if this function fails.
     thread::scope(|scope| {
         let tickets = SlotTickets::default();
-        let mut brokers = Vec::new();
         let mut earlier_entries = Vec::new();
         let mut serve = || {
             loop {
                 let entered = open(&options.fixed.place).map_err(Failure::from);
-                let entered = entered
-                    .and_then(|dir| Entry::new(&options, &program_dir, foreground, dir, context, stop, &mut brokers));
+                let entered =
+                    entered.and_then(|dir| Entry::new(&options, &mut handover, foreground, dir, context, stop));
                 let mut entry = match entered {
                     // The cause may be temporary, such as a full disk or a directory that is still being removed.
                     Err(error) if !earlier_entries.is_empty() && stop.stage() == 0 => {
@@ -102,8 +106,11 @@ pub fn serve(
                 options.fixed = entry.control.reloads.for_next_entry().clone();
                 let latest = entry.control.worker.reloadable();
                 options.reloadable = latest.options.clone();
-                program_dir = latest.dir.clone();
-                brokers = entry.control.stop_watching_broker();
+                handover = Handover {
+                    program_dir: latest.dir.clone(),
+                    started_brokers: entry.control.stop_watching_broker(),
+                    reentry: Some(entry.control.worker.next_reentry()),
+                };
                 earlier_entries.push(scope.spawn(move || {
                     if let Err(error) = entry.leave(stop, true) {
                         error!("cannot clean up the Hits left by the worker's previous registration: {error}");
@@ -119,6 +126,13 @@ pub fn serve(
         }
         served
     })
+}
+
+/// What an entry takes over from the worker's previous one.
+struct Handover {
+    program_dir: ProgramDir,
+    started_brokers: Vec<WatchedProcess>,
+    reentry: Option<Reentry>,
 }
 
 /// Limits the total number of slots across this worker's entries to the configured number. Each slot holds a ticket
@@ -156,15 +170,13 @@ impl Drop for Entry {
 }
 
 impl Entry {
-    /// Creates the entry. `started_brokers` are the brokers that the worker started under an earlier entry.
     fn new(
         options: &WorkerOptions,
-        program_dir: &ProgramDir,
+        handover: &mut Handover,
         foreground: Option<&Arc<Foreground>>,
         dir: RuntimeDir,
         context: &Context,
         stop: &Stop,
-        started_brokers: &mut Vec<WatchedProcess>,
     ) -> Result<Self, Failure> {
         let WorkerOptions { fixed, reloadable, .. } = options;
         if let Some((remote, _)) = &fixed.direct {
@@ -226,9 +238,10 @@ impl Entry {
         servers.set(&reloadable.handler, reloadable.grace);
         let worker = Arc::new(Worker {
             fixed: fixed.clone(),
-            reloadable: RwLock::new(Arc::new(Generation::first(reloadable, program_dir))),
+            reloadable: RwLock::new(Arc::new(Generation::first(reloadable, &handover.program_dir))),
             foreground: foreground.cloned(),
             presence: Arc::clone(&presence),
+            reentry: handover.reentry,
             context: context.clone(),
             broker_socket: dir.broker_socket(),
             servers,
@@ -246,7 +259,7 @@ impl Entry {
                 &dir,
                 (fixed.place.clone(), fixed.timing),
                 presence,
-                std::mem::take(started_brokers),
+                std::mem::take(&mut handover.started_brokers),
             )
         };
         let watch = fixed.elects.then(watch).transpose()?;
@@ -382,7 +395,7 @@ impl Entry {
                 stop.wake();
             }
             ended_before = ended;
-            let is_idle = ended == control.slots.len() && (is_abandoned || control.broadcasts.is_idle());
+            let is_idle = ended == control.slots.len() && !control.awaits_broadcasts();
             if is_idle || stop.stage() >= 2 {
                 break;
             }
@@ -395,7 +408,7 @@ impl Entry {
             if !is_abandoned && !is_python_pool && until.is_some_and(|until| clock::now() >= until) {
                 warn!("the grace period has expired; ending the remaining Hits");
                 is_abandoned = true;
-                control.order(ShutdownOrder::Abandon);
+                control.abandon();
             }
         }
         if !control.have_slots_ended() {

@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use zhit_core::health::{Event, Health, Report, Surroundings};
-use zhit_core::protocol::message::{Register, ServerState, Work};
+use zhit_core::protocol::message::{Reentry, Register, ServerState, Work};
 use zhit_core::protocol::{Member, Moment, SlotId};
 
 use super::generation::Generation;
@@ -41,6 +41,8 @@ pub(super) struct Worker {
     pub(super) foreground: Option<Arc<Foreground>>,
     /// Its number, state file and scratch directory on this host.
     pub(super) presence: Arc<Presence>,
+    /// `None` unless this process has registered anew.
+    pub(super) reentry: Option<Reentry>,
     pub(super) context: Context,
     pub(super) broker_socket: PathBuf,
     pub(super) servers: Arc<Servers>,
@@ -109,8 +111,16 @@ impl Worker {
                 _ => ServerState::Working,
             },
             is_private: self.is_private(),
+            reentry: self.reentry,
             ..Register::default()
         }
+    }
+
+    /// The link from this process's next entry to its earlier ones.
+    pub(super) fn next_reentry(&self) -> Reentry {
+        let mut reentry = self.reentry.unwrap_or(Reentry::of_first_entry(self.presence.member()));
+        reentry.count += 1;
+        reentry
     }
 
     /// Whether it serves only its own host.

@@ -8,6 +8,7 @@ mod faults;
 mod host;
 mod in_flight;
 mod issuer;
+mod memory;
 mod network;
 mod outage;
 mod pipe;
@@ -39,11 +40,15 @@ fn a_missing_rule_is_noticed() {
     for rule in [
         Rule::B1,
         Rule::B2,
+        Rule::ForgottenStatus,
+        Rule::UntoldDrop,
+        Rule::CrowdedOut,
         Rule::B4,
         Rule::CountedTwice,
         Rule::A3,
         Rule::B6,
         Rule::B7,
+        Rule::UncancelledHung,
         Rule::B8,
         Rule::EarlyAnswer,
         Rule::B9,

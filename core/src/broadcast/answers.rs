@@ -10,7 +10,7 @@ use entry::{Entry, State};
 
 use super::stream::Limits;
 use crate::protocol::ids::{BroadcastId, Member, Peer, ReturnPath, Side};
-use crate::protocol::limits::{BROADCASTS_PENDING_MAX, BROADCASTS_REMEMBERED_MAX};
+use crate::protocol::limits::{ANSWER_KEPT_FOR, BROADCASTS_PENDING_MAX, BROADCASTS_REMEMBERED_MAX};
 use crate::protocol::message::{Answer, Ask, Cancel, Channel, Message, Standing, WorkState};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
@@ -23,8 +23,26 @@ const NOT_RUN: &str = "the worker is exiting, and did not run this broadcast";
 /// workers below a broker of 0.2.0.
 const PRIVATE: &str = "this pool serves only its own host";
 
-/// The note for a broadcast that timed out before it could start.
+/// The note for a broadcast that timed out before it could start. This sentence is part of the wire format, so never
+/// reword it. Needed by: issuers, including this release, which compare the note with it to choose their exit code.
 pub(super) const EXPIRED: &str = "the timeout passed before the command could start";
+
+/// How much a worker remembers about finished broadcasts. The simulator uses smaller values.
+#[derive(Clone, Copy, Debug)]
+pub struct Retention {
+    /// How long output is kept after the issuer last asked for it.
+    pub output_kept_for: Duration,
+    /// The limit on confirmed broadcasts, and the separate limit on unconfirmed ones.
+    pub remembered_max: usize,
+}
+
+impl Retention {
+    /// The limits that real workers use.
+    pub const DEFAULT: Self = Self {
+        output_kept_for: ANSWER_KEPT_FOR,
+        remembered_max: BROADCASTS_REMEMBERED_MAX,
+    };
+}
 
 /// An action for the control thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +70,7 @@ pub struct Broadcasts {
     is_private: bool,
     asks_servers: bool,
     stream_limits: Limits,
+    retention: Retention,
 }
 
 impl Broadcasts {
@@ -67,6 +86,7 @@ impl Broadcasts {
             is_private: false,
             asks_servers: false,
             stream_limits: Limits::DEFAULT,
+            retention: Retention::DEFAULT,
         }
     }
 
@@ -92,6 +112,13 @@ impl Broadcasts {
         self
     }
 
+    /// Sets how much to remember about finished broadcasts.
+    #[must_use]
+    pub const fn with_retention(mut self, retention: Retention) -> Self {
+        self.retention = retention;
+        self
+    }
+
     /// How many bytes to read from the running command now (rule B9), or `None` if its output is limited like a reply.
     pub fn output_room(&self, now: Moment) -> Option<usize> {
         let mut entries = self.entries.iter().rev();
@@ -112,7 +139,7 @@ impl Broadcasts {
             Message::PullOutput(pull) => self.on_ask(now, pull.into_repeat(), out),
             Message::Confirm(confirm) if confirm.members.contains(&self.me) && self.serves(&confirm.path) => {
                 if let Some(entry) = self.find(confirm.id) {
-                    entry.drop_answer();
+                    entry.on_confirmed();
                 }
             }
             Message::Cancel(cancel) if cancel.members.contains(&self.me) && self.serves(&cancel.path) => {
@@ -148,7 +175,7 @@ impl Broadcasts {
         {
             return entry.on_ask(now, ask, out);
         }
-        let mut new = Entry::new(now, self.me, ask, self.stream_limits);
+        let mut new = Entry::new(now, self.me, ask, self.stream_limits, self.retention);
         if self.is_prompt {
             new.due_at += self.interval;
         }
@@ -157,7 +184,8 @@ impl Broadcasts {
         }
         if self.entries.iter().filter(|entry| !entry.has_run()).count() >= BROADCASTS_PENDING_MAX {
             let note = format!("{BROADCASTS_PENDING_MAX} broadcasts are waiting on this worker; try again later");
-            return new.end(now, refusal(note), out);
+            // The refusal is remembered too. Otherwise a repeat could run what the issuer reports as refused.
+            new.end(now, refusal(note), out);
         }
         self.make_room();
         self.entries.push_back(new);
@@ -175,7 +203,7 @@ impl Broadcasts {
             ..refusal("the command did not start")
         };
         if self.find(id).is_none() && !is_off(Rule::B7) {
-            let new = Entry::cancelled(now, member, &cancel, dropped());
+            let new = Entry::cancelled(now, member, &cancel, dropped(), self.retention);
             self.make_room();
             self.entries.push_back(new);
         }
@@ -290,7 +318,7 @@ impl Broadcasts {
         }
         for entry in self.entries.iter_mut().filter(|entry| entry.due_at <= now) {
             if entry.has_run() {
-                entry.drop_answer();
+                entry.drop_output();
                 continue;
             }
             entry.due_at = now + self.interval;
@@ -317,16 +345,28 @@ impl Broadcasts {
 
     /// When to call [`on_tick`](Self::on_tick) at the latest.
     pub fn next_deadline(&self) -> Option<Moment> {
-        let is_due = |entry: &&Entry| !matches!(entry.state, State::AnswerDropped);
+        let is_due = |entry: &&Entry| !matches!(entry.state, State::OutputDropped { .. });
         self.entries.iter().filter(is_due).map(|entry| entry.due_at).min()
     }
 
-    /// Forgets the oldest answered broadcasts if there are too many.
+    /// Forgets the oldest finished broadcasts if there are too many. Confirmed ones never displace unconfirmed ones,
+    /// whose issuers may still ask again.
     fn make_room(&mut self) {
-        while self.entries.len() >= BROADCASTS_REMEMBERED_MAX
-            && let Some(at) = self.entries.iter().position(Entry::has_run)
+        if is_off(Rule::CrowdedOut) {
+            return self.forget_oldest(Entry::has_run);
+        }
+        self.forget_oldest(|entry| entry.is_confirmed);
+        self.forget_oldest(|entry| entry.has_run() && !entry.is_confirmed);
+    }
+
+    /// Leaves room for one more entry of this kind.
+    fn forget_oldest(&mut self, is_of_kind: fn(&Entry) -> bool) {
+        let mut count = self.entries.iter().filter(|entry| is_of_kind(entry)).count();
+        while count >= self.retention.remembered_max
+            && let Some(oldest) = self.entries.iter().position(is_of_kind)
         {
-            self.entries.remove(at);
+            self.entries.remove(oldest);
+            count -= 1;
         }
     }
 }

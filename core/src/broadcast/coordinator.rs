@@ -426,18 +426,24 @@ impl Coordinator {
         }
     }
 
-    /// Tells these workers to cancel, unless they already have a result.
+    /// Tells these workers to cancel, unless their command is known to have ended. A worker that was reported as hung
+    /// or unreachable may still start it (rule B7).
     fn cancel_on(&mut self, now: Moment, places: &[usize], out: &mut Vec<Action>) {
-        let open = places
-            .iter()
-            .copied()
-            .filter(|place| self.members[*place].verdict.is_none());
-        let (able, old): (Vec<_>, Vec<_>) = open.partition(|place| self.members[*place].can_cancel);
-        out.extend(
-            self.by_host(&able)
-                .into_iter()
-                .map(|(host, members)| self.cancellation(host, members)),
-        );
+        let mut able = Vec::new();
+        let mut old = Vec::new();
+        for &place in places {
+            let member = &self.members[place];
+            let is_open = member.verdict.is_none();
+            let may_run = member.may_still_run() && !is_off(Rule::UncancelledHung);
+            if member.can_cancel && (is_open || may_run) {
+                able.push(place);
+            } else if is_open {
+                old.push(place);
+            }
+        }
+        for (host, members) in self.by_host(&able) {
+            out.push(self.cancellation(host, members));
+        }
         for place in old {
             self.settle(
                 now,

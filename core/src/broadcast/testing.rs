@@ -38,6 +38,7 @@ pub fn roster(members: u32) -> Message {
         draining: false,
         is_private: false,
         can_cancel: true,
+        reentry: None,
     };
     Message::Roster(Roster {
         id: ID,

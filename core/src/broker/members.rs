@@ -13,7 +13,8 @@ use crate::protocol::Moment;
 use crate::protocol::ids::{BroadcastId, Member, Peer, Term};
 use crate::protocol::limits::{BROADCASTS_IN_STATE_FILE, FATES_MAX, MEMBERS_LISTED_MAX, REGISTERED_MAX};
 use crate::protocol::message::{
-    Check, Condition, Disconnect, Fate, ListedWorker, Message, PongWorker, Ran, Register, Registered, Roll, Roster,
+    Check, Condition, Disconnect, Fate, ListedWorker, Message, PongWorker, Ran, Reentry, Register, Registered, Roll,
+    Roster,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
@@ -37,6 +38,8 @@ pub(super) struct Members {
     refused: BTreeSet<SlotKey>,
     /// Workers that are too old to cancel a broadcast.
     cannot_cancel: BTreeSet<Member>,
+    /// Workers whose processes have registered anew.
+    reentries: BTreeMap<Member, Reentry>,
     pub(super) broadcasts: Broadcasts,
 }
 
@@ -194,6 +197,9 @@ impl Members {
         if number == 0 && !register.can_cancel {
             self.cannot_cancel.insert(id);
         }
+        if let Some(reentry) = register.reentry {
+            self.reentries.insert(id, reentry);
+        }
         let was_responsive = shared.is_responsive(id);
         // An earlier worker with the same number stays registered, because it may still be alive.
         if shared.registry.register(shared.now, from, register) {
@@ -242,6 +248,7 @@ impl Members {
     ) {
         self.expected.remove(&id);
         self.cannot_cancel.remove(&id);
+        self.reentries.remove(&id);
         self.broadcasts.forget(id);
         self.refused.retain(|(worker, _)| *worker != id);
         let ended = self.ended.entry(id).or_insert_with(|| {
@@ -316,6 +323,7 @@ impl Members {
             draining,
             is_private: shared.registry.is_private(pool),
             can_cancel: !self.cannot_cancel.contains(&member),
+            reentry: self.reentries.get(&member).copied(),
         };
         let mut members: Vec<ListedWorker> = all.map(listed).collect();
         members.sort_by_key(|one| one.member);

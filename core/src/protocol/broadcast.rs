@@ -7,6 +7,7 @@ use super::fields::{self, wire_enum};
 use super::hit::WorkState;
 use super::ids::{BroadcastId, Member, ReturnPath, WorkerId};
 use super::limits::{BROADCASTS_LISTED_MAX, LISTED_PROCESSES_MAX, MEMBERS_LISTED_MAX};
+use super::registration::Reentry;
 use super::status::Status;
 
 /// ROLL: asks a broker for the workers of a pool.
@@ -80,6 +81,9 @@ pub struct ListedWorker {
     /// False if the worker or its broker runs release 0.8.0 or older.
     #[cbor(n(4), skip_if = "fields::is_default")]
     pub can_cancel: bool,
+    /// Set if the process has registered anew. Always `None` if it or its broker runs release 0.12.0 or older.
+    #[n(5)]
+    pub reentry: Option<Reentry>,
 }
 
 /// ASK: tells each of these workers to run a request once and answer.
@@ -234,7 +238,8 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// How the note of a worker without a command ends. Do not reword it while [`Self::lacks_command`] reads it.
+    /// How the note of a worker without a command ends. This sentence is part of the wire format, so never reword it.
+    /// Needed by: [`Self::lacks_command`], in this release and in 0.12.0.
     pub const NO_COMMAND: &str = "the worker has neither --on-broadcast nor --broadcast-to-server";
 
     /// Whether the worker did not run the request, because it has no command for broadcasts.

@@ -229,6 +229,13 @@ pub struct Attempt(#[n(0)] pub u32);
 #[cbor(transparent)]
 pub struct BroadcastId(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
 
+impl BroadcastId {
+    /// The first eight digits, which suffice in a log.
+    pub fn short(self) -> String {
+        format!("{:08x}", u128::from_be_bytes(self.0) >> 96)
+    }
+}
+
 impl fmt::Display for BroadcastId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", u128::from_be_bytes(self.0))

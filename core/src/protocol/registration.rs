@@ -79,6 +79,31 @@ pub struct Register {
     /// From a slot: what its next Hit would find. Always the default up to release 0.10.0.
     #[cbor(n(20), skip_if = "fields::is_default")]
     pub readiness: Readiness,
+    /// `None` for the first entry of a process, and up to release 0.12.0.
+    #[n(21)]
+    pub reentry: Option<Reentry>,
+}
+
+/// Links the entries of a worker process that has registered anew (rule L22). An earlier entry stays registered until
+/// its Hits have ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Reentry {
+    /// The incarnation of the process's first entry.
+    #[n(0)]
+    pub first: Incarnation,
+    /// How many entries the process had before this one.
+    #[n(1)]
+    pub count: u32,
+}
+
+impl Reentry {
+    /// The value that a process's first entry implies.
+    pub const fn of_first_entry(member: Member) -> Self {
+        Self {
+            first: member.incarnation,
+            count: 0,
+        }
+    }
 }
 
 wire_enum! {

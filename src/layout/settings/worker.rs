@@ -47,7 +47,8 @@ pub(super) fn declarations() -> Vec<Setting> {
             .details(
                 "A program that zhit stops, for example at a deadline, receives SIGKILL this long after SIGTERM. A server counts as hung \
                  if a Hit runs this long past a deadline or a disconnect. With one slot per process, --kill-after applies to \
-                 deadlines instead.",
+                 deadlines instead. When an exiting worker's grace ends, a request's program or a broadcast's command that is still \
+                 running receives SIGTERM, and SIGKILL half a second later.",
             ),
         GROUP
             .setting("add_newline", Change::Reload, switch(|all| &mut all.worker.adds_newline))

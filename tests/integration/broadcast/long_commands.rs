@@ -208,3 +208,48 @@ fn a_verbose_command_can_clean_up_at_its_timeout_without_a_reader() {
     issuer.end_by(Signal::KILL);
     host.stop();
 }
+
+#[test(wide("real time"))]
+fn an_exiting_worker_sends_sigterm_and_then_sigkill_and_the_next_batch_still_runs() {
+    for after_cleanup in ["exit", "sleep 1000"] {
+        let host = Host::new();
+        let mut all = workers(&host, 2, SHELL);
+        let script =
+            format!("[ -e began ] && exit; trap 'echo >cleaned; {after_cleanup}' TERM; echo >began; sleep 1000 & wait");
+        let issuer = patient_broadcast(&host, &["--batch", "1", &script]).start();
+        host.wait_for_file("began");
+        all.remove(0).end_by(Signal::TERM).code(0).says(": cancelled");
+        assert!(host.room().join("cleaned").exists());
+        issuer.wait().says("expected 2 = 1 ok + 1 left");
+        end(all);
+        host.stop();
+    }
+}
+
+#[test]
+fn a_worker_logs_how_a_broadcast_ended_but_not_its_request() {
+    let host = Host::new();
+    let worker = host
+        .zhit(&["worker", "--on-broadcast", SHELL])
+        .env("ZHIT_LOG", "debug")
+        .start();
+    host.wait_for_slots(1);
+    for (name, code) in [("good", 0), ("bad", 1)] {
+        let script = format!("echo $ZHIT_BROADCAST >{name}; echo hunter2 >&2; exit {code}");
+        patient_broadcast(&host, &[&script]).run().code(code);
+    }
+    let log = worker.end_by(Signal::TERM).code(0).stderr;
+    for (name, level, result, status) in [
+        ("good", "DEBUG", "succeeded", ": ok"),
+        ("bad", "WARN", "failed", ": exit 1"),
+    ] {
+        let id = host.wait_for_file(name);
+        let start = format!("{level} broadcast {} from this host {result} after ", &id[..8]);
+        let lines = log
+            .lines()
+            .filter(|line| line.contains(&start) && line.ends_with(status));
+        assert_eq!(lines.count(), 1, "{log}");
+    }
+    assert!(!log.contains("hunter2"), "{log}");
+    host.stop();
+}

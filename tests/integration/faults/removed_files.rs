@@ -330,3 +330,23 @@ fn systemd_tmpfiles_removes_no_files_of_a_running_host() {
     clean(&host.room());
     assert!(!host.room().exists(), "a directory without a lock is removed");
 }
+
+#[test]
+fn a_worker_that_has_registered_anew_counts_once_in_a_broadcast() {
+    let mut host = Host::new();
+    host.start_worker(&["--slots", "2", "--on-broadcast", "cat", "--", "sh", "-c", WAITS_FOR_GO]);
+    host.wait_for_slots(2);
+    let long = host.client(&["x"]).start();
+    host.wait_for_file("started");
+    remove(&host, "");
+    host.wait_for("both entries", |pong| {
+        pong.workers.iter().filter(|worker| !worker.expected).count() == 2
+    });
+    host.zhit(&["broadcast", "deploy"])
+        .run()
+        .code(0)
+        .says("expected 1 = 1 ok");
+    host.make_file("go");
+    long.wait().code(0);
+    host.stop();
+}

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use support::rng::Rng;
 use zhit_core::broadcast::Mode;
-use zhit_core::broadcast::coordinator::{Action, Config, Coordinator};
-use zhit_core::broadcast::member::BroadcastVerdict;
-use zhit_core::protocol::Moment;
+use zhit_core::broadcast::coordinator::{Action, Config, Coordinator, Phase};
+use zhit_core::broadcast::member::{BroadcastVerdict, Member};
 use zhit_core::protocol::message::Channel;
+use zhit_core::protocol::{Message, Moment, Status};
 
 use super::host::Host;
+use super::worker::Worker;
 
 pub(crate) struct User {
     rng: Rng,
@@ -39,7 +40,11 @@ impl User {
 
     pub(crate) fn turn(&mut self, now: Moment, coordinator: &mut Coordinator, out: &mut Vec<Action>) {
         if self.ctrl_c_at.take_if(|at| *at <= now).is_some() {
+            let was_asking = coordinator.phase() == Phase::Asking;
             coordinator.cancel(now, out);
+            if was_asking {
+                check_cancellations(coordinator, out);
+            }
         }
         self.is_behind ^= self.rng.chance(if self.is_behind { 2.0 } else { 0.5 });
         coordinator.pause_output(now, self.is_behind, out);
@@ -67,6 +72,16 @@ impl User {
             let name = member.name();
             assert!(!is_too_few || worker.runs == 0, "{name} ran despite --expect");
             assert!(!worker.is_running() || member.may_still_run(), "{name} runs unreported");
+            check_status(member, worker);
+            let channels = if config.mode == Mode::Stream { 2 } else { 1 };
+            let admits_loss =
+                matches!(&member.verdict, Some(BroadcastVerdict::Failed(_, note)) if note.contains("unread output"));
+            if admits_loss {
+                let has_expired = worker.finished.as_ref().is_some_and(|finished| finished.has_expired);
+                assert!(has_expired, "B2: {name} dropped its output too soon");
+                let has_output = worker.written.iter().take(channels).any(|bytes| !bytes.is_empty());
+                assert!(has_output, "B2: {name} fails for output that never existed");
+            }
             if worker.stdout.has_overflowed {
                 let is_complete = read[0] == worker.written[0];
                 match &member.verdict {
@@ -78,7 +93,6 @@ impl User {
                 }
                 continue;
             }
-            let channels = if config.mode == Mode::Stream { 2 } else { 1 };
             for (read, written) in read.iter().zip(&worker.written).take(channels) {
                 assert!(written.starts_with(read), "B8: {name} wrote something else");
                 let has_answered = matches!(
@@ -86,10 +100,36 @@ impl User {
                     Some(BroadcastVerdict::Ok | BroadcastVerdict::Failed(..))
                 );
                 assert!(
-                    !has_answered || read == written,
+                    !has_answered || admits_loss || read == written,
                     "B8: the output of {name} is incomplete"
                 );
             }
+        }
+    }
+}
+
+/// Checks that a verdict tells how the command really ended, however late the issuer asked.
+fn check_status(member: &Member, worker: &Worker) {
+    let reported = match &member.verdict {
+        Some(BroadcastVerdict::Ok) => Status::Ok,
+        Some(BroadcastVerdict::Failed(_, note)) if note.contains("the command succeeded, but") => Status::Ok,
+        Some(BroadcastVerdict::Failed(status, _)) => *status,
+        _ => return,
+    };
+    if let Some(finished) = &worker.finished {
+        assert_eq!(reported, finished.status, "B2: {} has a false verdict", member.name());
+    }
+}
+
+/// Checks that Ctrl-C sends a cancellation to each worker that was reported as hung.
+fn check_cancellations(coordinator: &Coordinator, actions: &[Action]) {
+    for member in coordinator.members() {
+        if let Some(BroadcastVerdict::Hung(_)) = member.verdict {
+            let is_told = actions.iter().any(|action| match action {
+                Action::Send(_, Message::Cancel(cancel)) => cancel.members.contains(&member.id),
+                _ => false,
+            });
+            assert!(is_told, "B7: the hung worker {} is not told to cancel", member.name());
         }
     }
 }

@@ -10,6 +10,7 @@ use zhit_core::protocol::message::{Answer, Ask, Channel, PullOutput, Register, W
 use zhit_core::protocol::{Message, Moment, Status, Term};
 use zhit_core::state::WorkerState;
 
+use super::memory::{Finished, RETENTION};
 use super::network::{Arrived, Network};
 use super::pipe::{LIMITS, Pipe};
 use super::world::{INTERVAL, NAMES, PATIENCE};
@@ -53,6 +54,7 @@ pub(crate) struct Worker {
     jobs: Vec<(Ask, Moment)>,
     longest_job_ms: u64,
     pub(crate) runs: u32,
+    pub(crate) finished: Option<Finished>,
     /// The stdout and stderr of its command.
     pub(crate) written: [Vec<u8>; 2],
     pub(crate) stdout: Pipe,
@@ -93,7 +95,9 @@ impl Worker {
         Self {
             host,
             member,
-            machine: Broadcasts::new(member, INTERVAL, false).with_stream_limits(LIMITS),
+            machine: Broadcasts::new(member, INTERVAL, false)
+                .with_stream_limits(LIMITS)
+                .with_retention(RETENTION),
             known: None,
             heartbeat_at: now,
             turned_at: now,
@@ -105,6 +109,7 @@ impl Worker {
             jobs: Vec::new(),
             longest_job_ms,
             runs: 0,
+            finished: None,
             written: Default::default(),
             stdout: Pipe::default(),
             is_cancelled: false,
@@ -125,7 +130,8 @@ impl Worker {
     fn write(&mut self, now: Moment, out: &mut Vec<answers::Action>) {
         let mut rng = Rng::of([self.member.incarnation.0, now.as_micros(), 0]);
         let Some((job, _)) = self.jobs.first() else { return };
-        if self.stdout.unread.is_empty() && rng.chance(3.0) {
+        let is_silent = self.member.incarnation.0.is_multiple_of(7);
+        if !is_silent && self.stdout.unread.is_empty() && rng.chance(3.0) {
             let channel = rng.pick(&[(2, Channel::Body), (1, Channel::Stderr)]);
             let text = format!("{}{}", rng.next(), rng.pick(&[(1, ""), (1, "\n"), (1, "\nx")]));
             if channel == Channel::Stderr {
@@ -193,6 +199,9 @@ impl Worker {
                         }
                         _ => {}
                     }
+                    if let Some(finished) = &mut self.finished {
+                        finished.on_message(now, self.member, &message);
+                    }
                     self.machine.on_message(now, message, &mut out);
                 }
             }
@@ -253,7 +262,11 @@ impl Worker {
                 ..Answer::default()
             };
             self.jobs.remove(0);
+            self.finished = Some(Finished::new(now, status));
             self.machine.on_done(now, done, out);
+        }
+        if let Some(finished) = &mut self.finished {
+            finished.turn(now, self.member, &mut self.machine);
         }
         let state = if stopped {
             WorkState::Stopped

@@ -68,6 +68,7 @@ fn roster(workers: u32) -> Message {
         draining: false,
         is_private: false,
         can_cancel: true,
+        reentry: None,
     });
     Message::Roster(Roster {
         id: BroadcastId([9; 16]),

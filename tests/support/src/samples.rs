@@ -127,6 +127,10 @@ fn registry() -> Vec<Sample> {
         is_quiet: false,
         can_cancel: true,
         readiness: Readiness::Resetting,
+        reentry: Some(Reentry {
+            first: Incarnation(7),
+            count: 2,
+        }),
     };
     let leaving = Register {
         leaves: true,

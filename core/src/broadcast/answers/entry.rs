@@ -1,17 +1,15 @@
 //! A worker's record of one broadcast, and the messages that it sends to the issuer.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
-use super::{Action, refusal};
+use super::{Action, Retention, refusal};
 use crate::broadcast::stream::{Limits, Sender};
 use crate::protocol::ids::Member;
-use crate::protocol::limits::ANSWER_KEPT_FOR;
 use crate::protocol::message::{Answer, Ask, Cancel, Part, Standing};
+use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Moment, Status};
-
-/// The answer to a reader that comes back too long after the command finished.
-const OUTPUT_DROPPED: &str =
-    "it ran, but the reader was gone for too long; its result and remaining output were dropped";
 
 /// The answer if a command finished, but the rest of its long stream cannot be sent.
 const CANNOT_STREAM: &str = "it ran, but its remaining output was dropped, because the new broker is too old to stream";
@@ -21,11 +19,14 @@ pub(super) enum State {
     /// Queued behind earlier broadcasts.
     Waiting(Ask),
     Running,
-    /// Finished. The answer is stored until the issuer confirms it or [`ANSWER_KEPT_FOR`] elapses.
+    /// Finished. The output is stored until the issuer confirms the answer, or has not asked for too long.
     Answered,
-    /// Finished, and the answer was dropped. The entry is kept because an issuer that was stopped may ask again at any
+    /// Finished, and only the result is left. The entry is kept because an issuer that was stopped may ask again at any
     /// time.
-    AnswerDropped,
+    OutputDropped {
+        /// Where stdout and stderr ended, counted as in a pull. `None` if no output was waiting for the issuer.
+        unread_until: Option<[u32; 2]>,
+    },
 }
 
 #[derive(Debug)]
@@ -33,16 +34,19 @@ pub(super) struct Entry {
     pub(super) state: State,
     /// The answer, or the part of it that is known before the broadcast has run.
     pub(super) answer: Answer,
-    /// When to send the next progress report or, once there is an answer, when to drop the answer.
+    /// When to send the next progress report or, once there is an answer, when to drop its output.
     pub(super) due_at: Moment,
     /// `None` if the broadcast was cancelled before its request arrived.
     pub(super) received_at: Option<Moment>,
     pub(super) has_started: bool,
+    /// Set once the issuer has received the answer.
+    pub(super) is_confirmed: bool,
     pub(super) stream: Option<Box<Sender>>,
+    output_kept_for: Duration,
 }
 
 impl Entry {
-    pub(super) fn new(now: Moment, member: Member, ask: Ask, limits: Limits) -> Self {
+    pub(super) fn new(now: Moment, member: Member, ask: Ask, limits: Limits, retention: Retention) -> Self {
         let limits = ask.reply_max.is_none().then_some(limits);
         Self {
             answer: Answer {
@@ -54,13 +58,21 @@ impl Entry {
             due_at: now,
             received_at: Some(now),
             has_started: false,
+            is_confirmed: false,
+            output_kept_for: retention.output_kept_for,
             stream: ask.pull.map(|pull| Box::new(Sender::new(now, pull, limits))),
             state: State::Waiting(ask),
         }
     }
 
     /// The record of a broadcast that was cancelled before its request arrived. A late request receives `answer`.
-    pub(super) fn cancelled(now: Moment, member: Member, cancel: &Cancel, answer: Answer) -> Self {
+    pub(super) fn cancelled(
+        now: Moment,
+        member: Member,
+        cancel: &Cancel,
+        answer: Answer,
+        retention: Retention,
+    ) -> Self {
         Self {
             state: State::Answered,
             answer: Answer {
@@ -69,15 +81,17 @@ impl Entry {
                 path: cancel.path.clone(),
                 ..answer
             },
-            due_at: now + ANSWER_KEPT_FOR,
+            due_at: now + retention.output_kept_for,
             received_at: None,
             has_started: false,
+            is_confirmed: false,
+            output_kept_for: retention.output_kept_for,
             stream: None,
         }
     }
 
     pub(super) const fn has_run(&self) -> bool {
-        matches!(self.state, State::Answered | State::AnswerDropped)
+        matches!(self.state, State::Answered | State::OutputDropped { .. })
     }
 
     pub(super) fn is_delivered(&self) -> bool {
@@ -113,14 +127,31 @@ impl Entry {
         match self.state {
             State::Waiting(_) | State::Running if self.stream.is_some() => {}
             State::Waiting(_) | State::Running => self.due_at = now,
-            State::AnswerDropped if self.has_started && ask.pull.is_some() => {
-                self.end(now, refusal(OUTPUT_DROPPED), out);
+            State::Answered => self.send_answer(now, out),
+            State::OutputDropped { unread_until } => {
+                // The last part of a stream may have reached the issuer while it slept.
+                let received = ask.pull.map(|pull| pull.received);
+                let is_complete = unread_until.is_none() || unread_until == received;
+                if (is_complete && !is_off(Rule::ForgottenStatus)) || is_off(Rule::UntoldDrop) {
+                    self.send_answer(now, out);
+                } else {
+                    out.push(Action::Send(self.answer_without_output()));
+                }
             }
-            State::AnswerDropped if self.has_started => {
-                self.end(now, refusal("it ran, but its answer is no longer stored"), out);
-            }
-            State::Answered | State::AnswerDropped => self.send_answer(now, out),
         }
+    }
+
+    /// The answer for an issuer that has come back too late for the output.
+    fn answer_without_output(&self) -> Answer {
+        let mut answer = self.answer.clone();
+        let seconds = self.output_kept_for.as_secs();
+        let loss = format!("its unread output was dropped, because the reader was gone for {seconds} seconds");
+        add_loss(&mut answer, loss);
+        // The replies of all servers are gone, so the worker fails as a whole.
+        if let Some(servers) = &mut answer.failed_servers {
+            servers.clear();
+        }
+        answer
     }
 
     pub(super) fn send_part(&self, part: Option<(Part, Bytes)>, out: &mut Vec<Action>) {
@@ -159,7 +190,7 @@ impl Entry {
     }
 
     fn send_answer(&mut self, now: Moment, out: &mut Vec<Action>) {
-        self.due_at = now + ANSWER_KEPT_FOR;
+        self.due_at = now + self.output_kept_for;
         if self.is_delivered() {
             let mut answer = self.answer.clone();
             if self.stream.is_some() {
@@ -169,20 +200,32 @@ impl Entry {
         }
     }
 
-    /// Drops the answer, because the issuer has confirmed it or has not asked for it in time.
-    pub(super) fn drop_answer(&mut self) {
-        if let State::Answered = self.state {
-            self.state = State::AnswerDropped;
-            self.stream = None;
-            self.answer.body = Bytes::new();
-        }
+    pub(super) fn on_confirmed(&mut self) {
+        self.is_confirmed = self.has_run();
+        self.drop_output();
+    }
+
+    /// Drops the output, because the issuer has confirmed the answer or has not asked for it in time.
+    pub(super) fn drop_output(&mut self) {
+        let State::Answered = self.state else { return };
+        let reply = std::mem::take(&mut self.answer.body);
+        let unread_until = match self.stream.take() {
+            Some(stream) if stream.is_delivered() => None,
+            Some(stream) => Some(stream.end_offsets()),
+            None if reply.is_empty() => None,
+            None => Some([reply.len() as u32, 0]),
+        };
+        self.state = State::OutputDropped { unread_until };
     }
 }
 
 /// Adds a note about dropped output, and turns the answer into a failure even if the command succeeded (rule B9).
 fn add_loss(answer: &mut Answer, loss: String) {
-    if answer.status == Some(Status::Ok) {
+    let is_ok = answer.status == Some(Status::Ok);
+    if is_ok {
         answer.status = Some(Status::Refused);
+    }
+    if is_ok && !answer.is_without_command {
         answer.note = format!("the command succeeded, but {loss}");
     } else if answer.note.is_empty() {
         answer.note = loss;

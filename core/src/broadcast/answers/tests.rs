@@ -2,7 +2,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::protocol::ids::ReturnPath;
-use crate::protocol::limits::{ANSWER_KEPT_FOR, BROADCAST_BYTES_MAX};
+use crate::protocol::limits::BROADCAST_BYTES_MAX;
 use crate::protocol::message::{Confirm, Pull};
 use crate::protocol::{Incarnation, WorkerId};
 
@@ -30,6 +30,13 @@ fn ask(number: u8, path: u8) -> Ask {
         body: Bytes::from_static(b"reload"),
         ..Ask::default()
     }
+}
+
+/// A request with one of more ids than [`ask`] offers.
+fn numbered(number: usize) -> Ask {
+    let mut ask = ask(0, 1);
+    ask.id.0[..8].copy_from_slice(&number.to_be_bytes());
+    ask
 }
 
 fn done(number: u8) -> Answer {
@@ -132,11 +139,12 @@ fn too_many_broadcasts_are_refused_and_old_answers_are_dropped() {
     let mut all = Broadcasts::new(ME, INTERVAL, false);
     let mut out = Vec::new();
     for number in 0..=BROADCASTS_PENDING_MAX {
-        let mut ask = ask(0, 1);
-        ask.id.0[..8].copy_from_slice(&number.to_be_bytes());
-        all.on_ask(at(0), ask, &mut out);
+        all.on_ask(at(0), numbered(number), &mut out);
     }
     assert_eq!(actions(&mut out).last().map(String::as_str), Some("answer 1 refused"));
+    all.on_done(at(1), done(0), &mut Vec::new());
+    all.on_ask(at(2), numbered(BROADCASTS_PENDING_MAX), &mut out);
+    assert_eq!(actions(&mut out), ["answer 1 refused"], "a refusal is final");
 
     let mut all = Broadcasts::new(ME, INTERVAL, false);
     all.on_ask(at(0), ask(1, 1), &mut out);
@@ -325,5 +333,104 @@ fn streamed_stderr_ends_with_a_note_at_its_limit() {
     assert_eq!(
         actions(&mut out),
         [r"part x\nzhit: stderr is longer than 1048576 bytes; the rest is dropped\n"]
+    );
+}
+
+/// Returns the status and note that `repeat` gets long after `first` has ended with `result`.
+fn late_verdict(first: Ask, result: Answer, repeat: Ask) -> String {
+    let mut all = Broadcasts::new(ME, INTERVAL, false);
+    let mut out = Vec::new();
+    all.on_ask(at(0), first, &mut Vec::new());
+    all.on_done(at(0), result, &mut Vec::new());
+    let late = at(0) + ANSWER_KEPT_FOR;
+    all.on_tick(late, None, &mut out);
+    all.on_ask(late, repeat.clone(), &mut out);
+    all.on_ask(late, repeat, &mut out);
+    let [Action::Send(answer), Action::Send(again)] = &out[..] else {
+        panic!("{out:?}");
+    };
+    assert_eq!(answer, again);
+    format!("{}: {}", answer.status.unwrap(), answer.note)
+}
+
+const LOSS: &str = "its unread output was dropped, because the reader was gone for 30 seconds";
+
+#[test]
+fn a_late_issuer_gets_the_status_and_fails_only_if_output_is_gone() {
+    for request in [ask(1, 1), pull(0, [0, 0], 9)] {
+        for (status, body, expected) in [
+            (Status::Ok, "", "ok: stderr".to_owned()),
+            (Status::Exit(3), "", "exit 3: stderr".to_owned()),
+            (Status::Ok, "yes", format!("refused: the command succeeded, but {LOSS}")),
+            (Status::Exit(3), "yes", format!("exit 3: {LOSS}; stderr")),
+        ] {
+            let result = Answer {
+                status: Some(status),
+                note: "stderr".to_owned(),
+                body: body.into(),
+                ..done(1)
+            };
+            assert_eq!(late_verdict(request.clone(), result, request.clone()), expected);
+        }
+    }
+}
+
+#[test]
+fn a_stream_whose_last_part_reached_the_sleeping_issuer_succeeds() {
+    assert_eq!(late_verdict(pull(0, [0, 0], 9), done(1), pull(1, [3, 0], 9)), "ok: ");
+    assert!(late_verdict(pull(0, [0, 0], 2), done(1), pull(1, [2, 0], 2)).ends_with(LOSS));
+}
+
+#[test]
+fn a_worker_without_a_command_never_claims_that_it_succeeded() {
+    let statistics = Answer {
+        is_without_command: true,
+        ..done(1)
+    };
+    assert_eq!(
+        late_verdict(ask(1, 1), statistics, ask(1, 1)),
+        format!("refused: {LOSS}")
+    );
+}
+
+#[test]
+fn only_unconfirmed_broadcasts_displace_an_unconfirmed_one() {
+    let retention = Retention {
+        remembered_max: 4,
+        ..Retention::DEFAULT
+    };
+    for (others, are_confirmed, expected) in [
+        (20, true, "answer 1 ok"),
+        (3, false, "answer 1 ok"),
+        (4, false, "run 500"),
+    ] {
+        let mut all = Broadcasts::new(ME, INTERVAL, false).with_retention(retention);
+        let mut out = Vec::new();
+        for number in 0..=others {
+            all.on_ask(at(0), ask(number, 1), &mut out);
+            all.on_done(at(0), done(number), &mut out);
+            if are_confirmed && number > 0 {
+                let confirm = Confirm {
+                    id: id(number),
+                    path: ReturnPath(vec![1]),
+                    members: vec![ME],
+                };
+                all.on_message(at(0), Message::Confirm(confirm), &mut out);
+            }
+        }
+        assert!(all.entries.len() <= retention.remembered_max + 1);
+        out.clear();
+        all.on_ask(at(1), ask(0, 1), &mut out);
+        assert_eq!(actions(&mut out), [expected]);
+    }
+}
+
+/// Other releases compare notes with these sentences.
+#[test]
+fn the_sentences_of_the_wire_format_never_change() {
+    assert_eq!(EXPIRED, "the timeout passed before the command could start");
+    assert_eq!(
+        Answer::NO_COMMAND,
+        "the worker has neither --on-broadcast nor --broadcast-to-server"
     );
 }

@@ -10,7 +10,7 @@ use crate::broadcast::Mode;
 use crate::broadcast::member::{Books, BroadcastVerdict, Member};
 use crate::protocol::ids;
 use crate::protocol::limits::{CHECKED_AT_ONCE_MAX, MEMBERS_LISTED_MAX, STREAM_READER_ABSENCE_MAX};
-use crate::protocol::message::{Ask, Check, ListedWorker, Roll, Roster};
+use crate::protocol::message::{Ask, Check, ListedWorker, Reentry, Roll, Roster};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Message, Moment};
@@ -100,6 +100,10 @@ impl Coordinator {
             self.excepted.extend(workers.filter(is_excepted));
         }
         members.retain(|listed| targets.matches(name, listed.member.worker, &listed.pool));
+        // An earlier entry starts no broadcast, but may still be running the one to cancel.
+        if self.config.mode != Mode::Cancel {
+            keep_newest_entries(&mut members);
+        }
         if self.phase != Phase::Rolling && !is_off(Rule::B1) {
             let all = members.iter().map(|listed| (host, listed.member));
             let room = MEMBERS_LISTED_MAX.saturating_sub(self.late.len());
@@ -332,10 +336,14 @@ impl Coordinator {
         let interval = self.config.interval.min(STREAM_READER_ABSENCE_MAX / 3);
         let mut all = Vec::new();
         let mut again = Vec::new();
+        let mut settled = Vec::new();
         let asked = self.next.min(self.members.len());
         let from = self.check_from.min(asked);
         for place in (from..asked).chain(0..from) {
             let member = &mut self.members[place];
+            if self.is_cancelling && member.verdict.is_some() {
+                settled.push(place);
+            }
             // A stream can last a long time, so check a worker only once its pull has been outstanding for an interval.
             let is_flowing = member.stream.is_some() && now.since(member.last_asked_at) < interval;
             if member.verdict.is_some() || (is_flowing && !self.is_cancelling) {
@@ -355,8 +363,22 @@ impl Coordinator {
             }
         }
         self.ask(now, &again, out);
+        self.cancel_on(now, &settled, out);
         let id = self.config.id;
         let checks = self.by_host(&all).into_iter();
         out.extend(checks.map(|(host, members)| Action::Send(host, Message::Check(Check { id, members }))));
     }
+}
+
+/// Leaves each process that has registered anew with only the newest of these entries, so that it counts once.
+fn keep_newest_entries(members: &mut Vec<ListedWorker>) {
+    let mut newest = BTreeMap::new();
+    for reentry in members.iter().filter_map(|listed| listed.reentry) {
+        let count = newest.entry(reentry.first).or_insert(0);
+        *count = reentry.count.max(*count);
+    }
+    members.retain(|listed| {
+        let own = listed.reentry.unwrap_or(Reentry::of_first_entry(listed.member));
+        newest.get(&own.first).is_none_or(|count| *count == own.count)
+    });
 }

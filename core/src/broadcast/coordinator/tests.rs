@@ -2,7 +2,7 @@ use super::*;
 use crate::broadcast::testing;
 use crate::broadcast::testing::{at, condition, member, receipt, running};
 use crate::protocol::limits::CHECKED_AT_ONCE_MAX;
-use crate::protocol::message::{Answer, WorkState};
+use crate::protocol::message::{Answer, Reentry, WorkState};
 
 fn config() -> Config {
     testing::config(&["alpha"])
@@ -57,6 +57,17 @@ impl Bench {
             _ => None,
         });
         asks.flatten().map(|member| member.worker.0).collect()
+    }
+
+    /// The numbers of the workers that were told to cancel since the last call.
+    fn cancelled(&mut self) -> BTreeSet<u32> {
+        let mut numbers = BTreeSet::new();
+        for action in std::mem::take(&mut self.out) {
+            if let Action::Send(_, Message::Cancel(cancel)) = action {
+                numbers.extend(cancel.members.iter().map(|member| member.worker.0));
+            }
+        }
+        numbers
     }
 
     /// A broker reports that it cannot reach this host.
@@ -370,4 +381,58 @@ fn late_messages_do_not_change_a_verdict() {
         bench.tick(millis);
     }
     assert_eq!(bench.verdict(1), None);
+}
+
+#[test]
+fn a_cancellation_is_also_sent_and_repeated_to_a_hung_worker() {
+    let mut bench = Bench::asking(
+        Config {
+            mode: Mode::Stream,
+            ..config()
+        },
+        3,
+    );
+    bench.receive(10, answer(3, Status::Ok));
+    bench.pass(100, 6000, &condition(1, 9000, 9000));
+    assert!(matches!(bench.verdict(1), Some(BroadcastVerdict::Hung(_))));
+    bench.coordinator.cancel(at(6000), &mut bench.out);
+    assert_eq!(bench.cancelled(), BTreeSet::from([1, 2]));
+    bench.tick(6300);
+    assert_eq!(bench.cancelled(), BTreeSet::from([1, 2]));
+}
+
+/// Lists one process as w1, w2 and w3, in the order of its entries, and another one as w4. The entries differ in their
+/// pools, as they can after a reload.
+fn roster_with_reentries() -> Message {
+    let Message::Roster(mut roster) = testing::roster(4) else {
+        unreachable!()
+    };
+    let first = member(1).incarnation;
+    roster.members[1].reentry = Some(Reentry { first, count: 1 });
+    roster.members[2].reentry = Some(Reentry { first, count: 2 });
+    roster.members[2].pool = "other".to_owned();
+    Message::Roster(roster)
+}
+
+#[test]
+fn an_earlier_entry_is_left_out_only_if_a_newer_one_is_asked() {
+    for (pool, expected) in [(None, [3, 4]), (Some("default"), [2, 4])] {
+        let mut config = config();
+        config.targets.pool = pool.map(str::to_owned);
+        let mut bench = Bench::new(config);
+        bench.receive(1, roster_with_reentries());
+        assert_eq!(bench.asked(), expected);
+        bench.receive(2, roster_with_reentries());
+        assert_eq!(bench.coordinator.late().count(), 0);
+    }
+}
+
+#[test]
+fn a_cancellation_reaches_every_entry_of_a_process() {
+    let mut bench = Bench::new(Config {
+        mode: Mode::Cancel,
+        ..config()
+    });
+    bench.receive(1, roster_with_reentries());
+    assert_eq!(bench.cancelled(), BTreeSet::from([1, 2, 3, 4]));
 }

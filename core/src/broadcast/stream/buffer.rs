@@ -25,6 +25,11 @@ impl Buffer {
         &self.unread
     }
 
+    /// The offset after the last stored byte, modulo 2³².
+    pub(super) fn end_offset(&self) -> u32 {
+        self.confirmed.wrapping_add(self.unread.len() as u32)
+    }
+
     /// Stores at most `room` bytes and drops the rest. Returns whether this starts a gap.
     pub(super) fn write(&mut self, bytes: &[u8], room: usize) -> bool {
         let was_in_gap = self.is_in_gap;

@@ -147,6 +147,11 @@ impl Sender {
         (self.stdout.unread().is_empty() && self.stderr.unread().is_empty()) || is_off(Rule::EarlyAnswer)
     }
 
+    /// The value of [`Pull::received`] that confirms all output so far.
+    pub(in crate::broadcast) fn end_offsets(&self) -> [u32; 2] {
+        [self.stdout.end_offset(), self.stderr.end_offset()]
+    }
+
     /// Returns the part to send now. A pull that was already served receives an empty part, since the original may just
     /// be slow. If the original was lost, the issuer accepts the empty part and pulls the same bytes again.
     pub(in crate::broadcast) fn on_pull(&mut self, now: Moment, pull: Pull) -> Option<(Part, Bytes)> {

@@ -132,6 +132,7 @@ fn enrolled(worker: u32, pool: &str) -> ListedWorker {
         draining: worker == 2,
         is_private: worker == 2,
         can_cancel: true,
+        reentry: None,
     }
 }
 
