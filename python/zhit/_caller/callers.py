@@ -6,7 +6,9 @@ import contextlib
 import copy
 import functools
 import os
+import pickle
 import threading
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from zhit import _warning
@@ -20,7 +22,7 @@ from zhit._caller.transfers import Argument, Transfer, streams
 from zhit._serve import functions
 from zhit._wire import failures, pickles, plain
 from zhit._wire.keys import Reply, Request
-from zhit._wire.markers import Load
+from zhit._wire.markers import CannotReceive
 from zhit._wire.messages import INSTANCE, NATIVE_FORMS, Packed, Reader, decode, pack, read
 from zhit._wire.notes import Notes
 from zhit._wire.senders import Sender
@@ -52,8 +54,11 @@ class Served:
         self.listed: dict[str, frozenset[str]] = {}  # The methods listed in the first reply to `open`, by class name.
 
     @functools.cached_property
-    def load(self) -> Load | None:
+    def load(self) -> Callable[..., Any] | None:
         return functools.partial(pickles.load, served=self.name) if self.uses_pickle and not self.guard else None
+
+    def unreceived(self, error: TypeError) -> TypeError:
+        return TypeError(f"{error}. The {'job' if self.name == functions.NAME else 'method'} has run")
 
     def checked(self, reply: Reply) -> Reply:
         """Returns the reply, or raises the exception that it contains."""
@@ -162,7 +167,7 @@ class _Caller:
             else:
                 decode(reply, buffers, resolve, self.served.load, is_native, is_native)
         except TypeError as error:
-            raise TypeError(f"{error}. The {'job' if self.served.name == functions.NAME else 'method'} has run") from None
+            raise self.served.unreceived(error) from None
         self.hides_method = "hides" in reply
         if files and request:
             copy_back(files, reply, f"{request.get('method') or request.get('name') or 'open'}() in the pool of {self.served.name}")
@@ -292,20 +297,38 @@ class Caller(_Caller):
     def _ask_chunk(self, message: Request, items: list[tuple[Any, ...]]) -> Chunk | None:
         """Returns None if the request could not be encoded here or decoded by the server, in which case no item ran."""
         message["do"] = "each"
+        if load := self.served.load:  # Never set for a sandbox, or with `pickle=False`.
+            message["accept"] = (pickles.BARE,)
         try:
             value = self.ask(message, (items,))["value"]
-            values, replies = self._guard.chunk(value, len(items)) if self._guard else value
+            values, encoded, *builtin = self._guard.chunk(value, len(items)) if self._guard else value
         except Exception:
             if self._may_have_run:
                 raise
             return None
         chunk = Chunk(values, {})
-        for number in replies:
+        for number in builtin[0] if builtin and load else ():  # These import nothing and run no code, so their order cannot matter.
+            values[number] = pickle.loads(values[number])
+        found: pickles.Found = {}
+        for number in encoded:
             try:
-                values[number] = self._reply(values[number])["value"]
+                if load and values[number].startswith(pickle.PROTO):
+                    values[number] = self._unpickle(load, values[number], found)
+                else:
+                    values[number] = self._reply(values[number])["value"]
             except Exception as error:  # noqa: BLE001 - stored as the item's error
                 values[number], chunk.errors[number] = None, error
         return chunk
+
+    def _unpickle(self, load: Callable[..., Any], data: bytes, found: pickles.Found) -> Any:
+        """Fails with the same chain of exceptions as `_reply`."""
+        try:
+            try:
+                return load([data], found)
+            except CannotReceive as error:
+                raise TypeError(str(error)) from None
+        except TypeError as error:
+            raise self.served.unreceived(error) from None
 
     def hang_up(self) -> None:
         """Ends the Hit after a job. The server has already closed the instance."""

@@ -7,7 +7,6 @@ import contextlib
 import functools
 import gc
 import sys
-import time
 from _operator import _compare_digest  # Same as `hmac.compare_digest`, but without loading OpenSSL.
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from operator import length_hint
@@ -15,7 +14,7 @@ from types import GeneratorType, MemberDescriptorType
 from typing import Any, Literal, Union
 
 from zhit import _warning
-from zhit._serve import annotated, breakpoints, forwarding, functions, naming, refusals, traces
+from zhit._serve import annotated, breakpoints, chunks, forwarding, functions, naming, refusals, traces
 from zhit._serve.ending import Sigint
 from zhit._serve.files import Files, Watched
 from zhit._serve.handles import Handles, change_attribute, refuse_async
@@ -29,8 +28,6 @@ from zhit._wire.operations import OPERATIONS
 from zhit._wire.values import SCALARS, Encoder, LimitError, Refer, are_plain
 from zhit.client import Lost
 from zhit.server import _exit_if_child, _free, _large_states, thread
-
-CHECK_SECONDS = 0.01  # How often a chunk checks, between items, for an expired deadline or a disconnected caller.
 
 _REQUEST = {"do": str, "method": str, "name": str, "object": int, "args": list, "kwargs": dict, "key": str, "handles": list, "accept": list}
 _NOTHING = contextlib.nullcontext()
@@ -55,6 +52,7 @@ class Session:
         "_factory",
         "_form",
         "_handles",
+        "_has_begun_chunk",
         "_has_exit",
         "_has_plain_results",
         "_has_proxy",
@@ -85,6 +83,7 @@ class Session:
         self._hooks = classes.hooks_of(target)
         self._is_closed = False
         self._bare_method: str | None = None  # A method that already passed an earlier job's checks, on a class with nothing to close.
+        self._has_begun_chunk = False  # Whether the current request is a chunk whose items may have run.
         self._has_exit = False  # Whether `__exit__` still has to run.
         self._has_proxy = False  # Whether a caller that uses pickle holds a proxy for the instance.
         self._pickles = False  # Whether the caller has sent the key.
@@ -96,7 +95,7 @@ class Session:
 
     def answer(self, source: bytes | Reader, stream: Stream | None = None) -> Packed | Parts:
         """Returns the reply to a request. If the request fails, the reply carries the exception."""
-        wants_more = False
+        wants_more = self._has_begun_chunk = False
         request: Any = None
         try:
             if self._plain_head and not self._is_closed and (request := plain.read_job(source, self._plain_head)):
@@ -113,6 +112,8 @@ class Session:
             if request is None and isinstance(error, ValueError) and str(error).endswith(NOT_A_MESSAGE):
                 error.args = (f"{error}; from the shell, use zhit client --call",)
             reply = self._error_reply(error, request)
+            if self._has_begun_chunk:  # For example, its files were too large to send back.
+                reply = marked(reply, b"ran")
         if not isinstance(reply, (bytes, list)):
             return _parts(reply)
         if wants_more and self._is_closed and self._next_job and self._next_job():
@@ -314,24 +315,24 @@ class Session:
             return self._encode(outcome, "scalars")
         return outcome if len(outcome) > 1 else joined(outcome)
 
-    def _run_job(self, request: Request, args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
-        """Runs a job or one item of a chunk. Returns a scalar result as is, and anything else as a list of reply parts."""
+    def _run_job(self, request: Request, args: Sequence[Any], kwargs: dict[str, Any], pickler: pickles.ChunkPickler | None = None) -> Any:
+        """Runs a job or one item of a chunk. Returns a scalar result as is, a `BarePickle` from `pickler`, or a list of reply parts."""
         try:
-            return self._call_and_close(request, args, kwargs)
+            return self._call_and_close(request, args, kwargs, pickler)
         except BaseException as error:
             if isinstance(error, KeyboardInterrupt) and self._may_be_ctrl_c():
                 raise
             return _as_list(self._error_reply(error))
 
-    def _call_and_close(self, request: Request, args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
+    def _call_and_close(self, request: Request, args: Sequence[Any], kwargs: dict[str, Any], pickler: pickles.ChunkPickler | None) -> Any:
         is_function = self._cls is functions.Executor and self._pickles
-        is_repeated = request["method"] == self._bare_method and self._handles.instance is None and "object" not in request
-        is_bare = is_function or is_repeated  # A bare job needs no checks and leaves nothing to close.
+        # A bare job needs no checks and leaves nothing to close.
+        is_bare = is_function or (request["method"] == self._bare_method and self._handles.instance is None and "object" not in request)
         try:
             if is_function:  # `args` holds the function, its positional arguments and, optionally, its keyword arguments.
                 kwargs = args[2] if len(args) > 2 else {}
                 method, args = args[0], args[1]
-            elif is_repeated:
+            elif is_bare:
                 self._handles.instance = self._factory()
                 method = getattr(self._handles.instance, request["method"])
             else:
@@ -341,13 +342,26 @@ class Session:
             if not is_bare:
                 self._remember_if_bare(request)
             if type(value) not in SCALARS:  # Encode it now, before `close` or a later item of the chunk can mutate it.
-                outcome = _as_list(self._encode(value, "job"))
+                outcome = self._pickle_item(value, pickler) if pickler else _as_list(self._encode(value, "job"))
         except BaseException as error:
             _exit_if_child(error)
             self._end_job(is_bare, error)
             raise
         self._end_job(is_bare, None)
         return outcome
+
+    def _pickle_item(self, value: object, pickler: pickles.ChunkPickler) -> pickles.BarePickle | list[Any]:
+        refuse_async(value)
+        is_function = self._cls is functions.Executor
+        try:
+            outcome = pickler.pack(value, None if is_function else self._handles.refuse)
+        except (TypeError, ValueError) as error:
+            raise _with_advice(error, _PICKLE, _JOB_HAS_RUN if is_function else _METHOD_HAS_RUN) from error.__cause__
+        return outcome if isinstance(outcome, tuple) else _as_list(self._safe_from_close(outcome))
+
+    def _safe_from_close(self, packed: Packed) -> Packed:
+        """Copies a job's reply if it may point into memory that `close` frees."""
+        return [bytes(part) for part in packed] if isinstance(packed, list) and self._has_end() else packed
 
     def _remember_if_bare(self, request: Request) -> None:
         is_own = self._cls is self._factory and "object" not in request
@@ -366,26 +380,24 @@ class Session:
         if self._handles.instance is not None or type(items) is not list:
             raise ValueError("cannot run a chunk: it needs a list of items, and a Hit without an instance")
         self._name_job(request, items[0] if items else ())
-        connection, check_at = thread.connection if self._is_server else None, time.monotonic() + CHECK_SECONDS
-        values: list[Any] = []
-        replies = []  # The indexes of the values that hold a complete encoded reply.
+        connection = thread.connection if self._is_server else None
+        has_bare_pickles = self._form == _PICKLE and pickles.BARE in request.get("accept", ())
+        results = chunks.Results()
+        self._has_begun_chunk = True
         try:
-            for args in items:
-                if type(outcome := self._run_job(request, args, {})) is list:
-                    replies.append(len(values))
-                    outcome = joined(outcome)
-                values.append(outcome)
-                if self._handles.instance is not None:
-                    self._drop_instance()
-                if connection and (now := time.monotonic()) > check_at:
-                    check_at = now + CHECK_SECONDS
-                    if connection.is_cancelled():
-                        raise Lost("cannot finish the chunk: its caller has stopped waiting")
-            reply = self._encode([values, replies], "scalars")
+            results.collect(self._run_items(request, items, has_bare_pickles), connection.is_cancelled if connection else None)
+            reply = results.pack(functools.partial(self._encode, source="scalars"), self._error_reply, has_bare_pickles)
         except Exception as error:  # noqa: BLE001 - sent to the caller
             reply = self._error_reply(error)
         self._is_closed = True
         return marked(reply, b"ran")
+
+    def _run_items(self, request: Request, items: list[Any], has_bare_pickles: bool) -> Iterator[Any]:
+        pickler = pickles.ChunkPickler() if has_bare_pickles else None
+        for args in items:
+            yield self._run_job(request, args, {}, pickler)
+            if self._handles.instance is not None:
+                self._drop_instance()
 
     def _name_job(self, request: Request, args: Sequence[Any]) -> None:
         """Names the job early, so that the constructor counts as part of its call. Unknown method names are kept out of the metrics."""
@@ -514,10 +526,7 @@ class Session:
             self._has_plain_results = False
             return _pack_result(reply, value, None, self._form, _JOB_HAS_RUN)
         if source == "job":
-            packed = _pack_result(reply, value, self._handles.refuse, self._form, _METHOD_HAS_RUN)
-            if isinstance(packed, list) and self._has_end():  # The result may point into memory that `close` frees.
-                return [bytes(part) for part in packed]
-            return packed
+            return self._safe_from_close(_pack_result(reply, value, self._handles.refuse, self._form, _METHOD_HAS_RUN))
         before = self._handles.last
         refer = functools.partial(self._handles.refer_in, reply, value)
         try:
@@ -569,8 +578,12 @@ def _pack_result(reply: Reply, value: object, refer: Refer | None, form: str, no
     try:
         return pickles.pack_result(reply, value, refer, form == _PICKLE)
     except (TypeError, ValueError) as error:
-        advice = "" if isinstance(error, LimitError) else form
-        raise (TypeError if isinstance(error, TypeError) else ValueError)(f"{error}{note}{advice}") from error.__cause__
+        raise _with_advice(error, form, note) from error.__cause__
+
+
+def _with_advice(error: TypeError | ValueError, form: str, note: str) -> Exception:
+    advice = "" if isinstance(error, LimitError) else form
+    return (TypeError if isinstance(error, TypeError) else ValueError)(f"{error}{note}{advice}")
 
 
 def call_classmethod(cls: Target, source: bytes, key: str | None = None) -> bytes:

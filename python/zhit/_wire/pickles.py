@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from types import FunctionType
 from typing import Any, NamedTuple, NoReturn
 
-from zhit._wire import arrays, copies, exception_parts, states, values
+from zhit._wire import arrays, classes, copies, exception_parts, states, values
 from zhit._wire.aliases import travels_in
 from zhit._wire.keys import Reply, Request
 from zhit._wire.markers import CannotReceive
@@ -27,7 +27,12 @@ from zhit._wire.values import DEPTH, SCALARS, Encoder, LimitError, Refer, Upload
 
 PROTOCOL = 5
 LARGE_BYTES = 1 << 16  # Larger arrays are sent out of band. pickle uses the same threshold for bytes and strings.
+BARE = "bare pickles"  # In `accept`: a chunk's results may be pickles without a reply around them.
 
+Found = dict[tuple[str, str], Any]  # Classes and functions, by module and name.
+BarePickle = tuple[bytes, bool]  # A pickle without out-of-band parts, and whether it contains only built-in scalars and containers.
+
+_STOP = pickle.STOP[0]
 _PLAIN_ARGUMENTS = {*SCALARS, Upload}
 _HOOKS = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getnewargs__", "__getnewargs_ex__")
 _IMMUTABLE = (tuple, int, float, complex, str, bytes)
@@ -79,6 +84,11 @@ def dump(value: object, encoder: Encoder, sends_keys: bool = True, sender: Sende
     stream = _Stream(encoder)
     pickler = _Pickler(stream)
     pickler.sends_keys, pickler.sender, pickler.has_handles = sends_keys, sender, sender.has_handles if sender else bool(encoder.refer)
+    _dump_with(pickler, value)
+    return stream.finish()
+
+
+def _dump_with(pickler: _Pickler, value: object) -> None:
     try:
         pickler.dump(value)
     except (LimitError, _Refused):
@@ -89,12 +99,41 @@ def dump(value: object, encoder: Encoder, sends_keys: bool = True, sender: Sende
         is_part = type(value).__module__ != "builtins" and pickler.last not in (None, type(value))
         whole = f"the type {full_name(type(value))}, which contains it," if is_part else "its type"
         advice = f"send its data; or, to keep a result in the server, add {whole} to `handles`" if pickler.has_handles else "send its data"
-        if sender and pickler.has_handles and issubclass(pickler.last or object, io.IOBase):
+        if pickler.sender and pickler.has_handles and issubclass(pickler.last or object, io.IOBase):
             advice = values.FILE_ADVICE
-        if sender and _package_of(pickler.last or object) in ("multiprocessing", "_thread"):
+        if pickler.sender and _package_of(pickler.last or object) in ("multiprocessing", "_thread"):
             advice = "servers inherit nothing, so use the locks, queues and values of a multiprocessing.Manager()"
         raise TypeError(f"cannot send a value of the type {full_name(pickler.last or type(value))}: {error}; {advice}") from error
-    return stream.finish()
+
+
+class ChunkPickler:
+    """Pickles each result of a chunk separately, but reuses one `_Pickler`, which then inspects each class only once."""
+
+    def __init__(self) -> None:
+        self._restart()
+
+    def _restart(self) -> None:
+        self._stream = _Stream(Encoder())
+        self._pickler = _Pickler(self._stream)
+        self._pickler.sends_keys = self._pickler.has_short_tuples = True
+
+    def pack(self, value: object, refer: Refer | None) -> BarePickle | Packed:
+        """Returns a whole reply if the value has out-of-band parts. Those are not copied yet."""
+        stream, pickler = self._stream, self._pickler
+        pickler.refer, pickler.has_handles = refer, refer is not None
+        try:
+            _dump_with(pickler, value)
+            if stream.encoder.buffers:
+                self._restart()
+                return pack({"value": {"$": "pickle", "v": stream.finish()}}, stream.encoder.buffers)
+            pickler.memo = {}  # `clear_memo` would keep a table that one large value has grown, and wipe all of it every time.
+            is_builtin = pickler.last is None
+            if not is_builtin:
+                pickler.reset()
+            return stream.take(), is_builtin
+        except BaseException:
+            self._restart()
+            raise
 
 
 @travels_in("zhit.pickles")
@@ -125,14 +164,23 @@ class _Stream:
         if self._large:
             index = self.add(self.encoder.add_buffer(self._large, data if type(data) is bytes else pickle.PickleBuffer(data).raw()))
             data, self._large = pickle.BININT + index.to_bytes(4, "little") + pickle.BINPERSID, None
+        elif data[-1] == _STOP and len(data) > 4 and data[-5] not in _LARGE_VALUES:
+            pass  # The pickle ends here. A large value's header could end in the same byte, but only as part of a four-byte length.
         elif head := _length_of_head(data):
             data, self._large = data[:-head], _LARGE_VALUES[data[-head]]
         self._chunks.append(data)
         self._size += len(data)
-        values.check_buffers("send", 0, self._size)
+        if self._size > values.MESSAGE_BYTES:
+            values.check_buffers("send", 0, self._size)
+
+    def take(self) -> bytes:
+        """Returns the pickle, and empties the stream for the next one."""
+        data = b"".join(self._chunks)
+        self._chunks, self._size = [], 0
+        return data
 
     def finish(self) -> list[Any]:
-        self._parts[0] = self.encoder.add_buffer("bytes", b"".join(self._chunks))
+        self._parts[0] = self.encoder.add_buffer("bytes", self.take())
         return self._parts
 
 
@@ -156,26 +204,59 @@ class _Outside(NamedTuple):
 class _Pickler(pickle.Pickler):
     """Overrides pickle wherever it would change a value or run its constructor again."""
 
+    __slots__ = (
+        "_cached",
+        "_has_new_class",
+        "_is_plain",
+        "_order_sensitive",
+        "_reducers",
+        "_stream",
+        "_trials",
+        "has_handles",
+        "has_short_tuples",
+        "last",
+        "refer",
+        "sender",
+        "sends_keys",
+    )
+
     def __init__(self, stream: _Stream) -> None:
         super().__init__(stream, PROTOCOL)
         self._stream = stream
         self._trials: _Trials | None = None
         self._cached: dict[type, list[str]] = {}  # The cached properties of each class.
         self._reducers: dict[type, Callable[[_Pickler, Any], Any] | None] = {}
-        self._is_plain = True  # True until we see an object whose class may depend on the memory order of its arrays.
+        self._has_new_class = False
+        self._order_sensitive: set[type] = set()  # The classes that may depend on the memory order of their arrays.
+        self._is_plain = True  # True until we see an object of such a class.
+        self.refer = stream.encoder.refer
+        self.has_short_tuples = False  # Whether the receiver knows `_tuple`, which 0.12.0 does not.
         self.sends_keys = False  # Whether a Manager's proxy is sent with that Manager's authkey.
         self.sender: Sender | None = None  # Only set in the caller.
         self.has_handles = True  # Whether error messages may suggest `handles`.
         self.last: type | None = None  # The most recent type seen, which is the likely cause of an error.
 
+    def reset(self) -> None:
+        """Prepares for the next value. The choices for each class stay, unless they could keep a temporary class alive."""
+        self._is_plain, self._trials, self.last = True, None, None
+        if self._has_new_class:
+            self._has_new_class = False
+            if not all(map(_is_permanent, self._reducers)):
+                self._reducers, self._cached, self._order_sensitive = {}, {}, set()
+
     def reducer_override(self, value: Any) -> Any:
         kind = self.last = type(value)
+        if kind is type and not (self.sender or classes.BY_KEY):  # Without copies, every class is pickled by name.
+            return NotImplemented
         if kind is _Outside:
             return _part, (value.position,)
-        if (refer := self._stream.encoder.refer) and kind is not type and (marker := _marker_of(refer, value)):
+        if self.refer and kind is not type and (marker := _marker_of(self.refer, value)):
             return _part, (self._stream.add(marker),)
         if kind not in self._reducers:
             self._reducers[kind] = self._choose(kind)
+            self._has_new_class = True
+        if kind in self._order_sensitive:
+            self._is_plain = False
         reducer = self._reducers[kind]
         return reducer(self, value) if reducer else NotImplemented
 
@@ -203,15 +284,19 @@ class _Pickler(pickle.Pickler):
         if not packages:
             if hasattr(kind, "__del__"):
                 return _Pickler._refuse
-            if (creator := states.creator_of(kind)) in _IMMUTABLE:
+            creator = states.creator_of(kind)
+            if creator is tuple and self.has_short_tuples and not kind.__dictoffset__ and kind.__basicsize__ == tuple.__basicsize__:
+                return lambda _, value: (_tuple, (kind, tuple(tuple.__iter__(value))))
+            if creator in _IMMUTABLE:
                 return lambda pickler, value: pickler._immutable(value, creator)
             if creator is object and values.is_dataclass(kind):
                 described = states.described_fields(kind)
                 return (lambda pickler, value: pickler._dataclass(value, described)) if described or not _is_ordinary(kind) else None
         elif kind.__dictoffset__ and packages <= _FORGETFUL_PACKAGES and _package_of(kind) not in _FORGETFUL_PACKAGES:
-            self._is_plain = False
+            self._order_sensitive.add(kind)
             return _Pickler._subclass
-        self._is_plain &= _package_of(kind) in _PLAIN_PACKAGES
+        if _package_of(kind) not in _PLAIN_PACKAGES:
+            self._order_sensitive.add(kind)
         return None
 
     def _lazy(self, value: object) -> Any:
@@ -351,6 +436,10 @@ def _package_of(kind: type) -> str:
     return str(kind.__module__).partition(".")[0]  # Classes created by sympy can have None as their module.
 
 
+def _is_permanent(kind: type) -> bool:
+    return kind.__module__ == "builtins" or classes.find_class(classes.exact_name_of(kind)) is kind
+
+
 def _packages_of_hooks(kind: type) -> set[str]:
     """Returns the packages that customize how this class is pickled, ignoring the hooks that `namedtuple` and `dataclass` add."""
     packages = {"copyreg"} if kind in copyreg.dispatch_table else set()
@@ -373,6 +462,12 @@ def _is_ordinary(kind: type) -> bool:
 @travels_in("zhit.pickles")
 def _part(index: int) -> Any:
     raise NotImplementedError("the unpickler replaces this function")
+
+
+@travels_in("zhit.pickles")
+def _tuple(cls: type[tuple[Any, ...]], items: tuple[Any, ...]) -> tuple[Any, ...]:
+    """Stands in for `tuple.__new__`, which pickle can name only through two lookups and a call."""
+    return tuple.__new__(cls, items)
 
 
 @travels_in("zhit.pickles")
@@ -403,10 +498,13 @@ def _records(array: Any, kind: type) -> Any:
     return array.view(kind) if issubclass(kind, type(array)) else array[()]
 
 
-def load(parts: list[Any], served: str | None = None) -> Any:
-    """Unpickles a value. A caller passes the name of the `served` class, which restricts imports so that they cannot load its library."""
+def load(parts: list[Any], found: Found | None = None, *, served: str | None = None) -> Any:
+    """Unpickles a value. A caller passes the name of the `served` class, which restricts imports so that they cannot load its library.
+
+    The results of a chunk share `found`, so that each name is checked and imported only once."""
     unpickler = _Unpickler(io.BytesIO(parts[0]))
-    unpickler.parts, unpickler.served = parts, served
+    unpickler.parts, unpickler.served, unpickler.has_proxy = parts, served, False
+    unpickler.found = {} if found is None else found
     try:
         return unpickler.load()
     except CannotReceive:
@@ -421,15 +519,19 @@ def load(parts: list[Any], served: str | None = None) -> Any:
 
 
 class _Unpickler(pickle.Unpickler):
+    __slots__ = ("found", "has_proxy", "parts", "served")
     parts: list[Any]
     served: str | None
-    has_proxy = False  # Whether the most recently resolved name belongs to a Manager's proxy.
+    found: Found
+    has_proxy: bool  # Whether the most recently resolved name belongs to a Manager's proxy.
 
     def persistent_load(self, index: int) -> Any:
         return self.parts[index]
 
     def find_class(self, module: str, name: str) -> Any:
         self.has_proxy = module == "multiprocessing.managers"
+        if (known := self.found.get(key := (module, name))) is not None:
+            return known
         if module == _part.__module__ and name == _part.__name__:
             return self.parts.__getitem__
         if module == "__mp_main__":  # This is what a multiprocessing child calls the script.
@@ -437,7 +539,7 @@ class _Unpickler(pickle.Unpickler):
         if self.served is not None and module not in sys.modules and (needed := _forbidden_import(module, self.served)):
             raise CannotReceive(f"cannot receive {module}.{name}: this process has not imported it; add `import {needed}`")
         try:
-            return super().find_class(module, name)
+            return self.found.setdefault(key, super().find_class(module, name))
         except (ImportError, AttributeError) as error:
             advice = "define it in a module that both sides can import"
             raise CannotReceive(f"cannot receive {module}.{name}: the receiver cannot import it ({error}); {advice}") from None
