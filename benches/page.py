@@ -166,6 +166,12 @@ def python_section(results: pool.Results, sizes: Sizes, tally: Tally) -> Iterato
         f"{megabytes(sizes.large_bytes)} in a dict": results.fetches["dict"],
     }
     yield times_table(tally, rows, "pebble", ours=NAMES["zhit"])
+    if results.tuples:
+        inside, outside = results.tuples[pool.SANDBOXED], results.tuples["zhit"]
+        yield paragraph(
+            f"A [sandbox](sandbox.md) cannot return pickles. A call that returns {sizes.tuples:,} tuples of three values takes "
+            f"{duration(inside)} with a sandbox and {duration(outside)} without. Time ratio: {Ratio.of(inside, outside).text}."
+        )
 
 
 def recovery_section(results: recovery.Results, sizes: Sizes, tally: Tally) -> Iterator[str]:

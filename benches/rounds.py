@@ -47,6 +47,7 @@ class Sizes:
     large_bytes: int = 20_000_000
     stream_bytes: int = 1_000_000_000  # In whole MB.
     rows: int = 10_000  # Of a large list of dicts.
+    tuples: int = 20_000  # In the result of a sandboxed call.
     frame_rows: int = 500_000  # Of a large DataFrame.
     many_slots: int = 1024
     settle_seconds: float = 2  # In this time, all these slots send their first heartbeats.
@@ -74,6 +75,7 @@ TINY = Sizes(
     large_bytes=1_000_000,
     stream_bytes=6_000_000,
     rows=10,
+    tuples=10,
     frame_rows=10,
     many_slots=8,
     settle_seconds=0,

@@ -24,12 +24,16 @@ class Batch(NamedTuple):
     milliseconds: float
     chunksize: int
     jobs: int  # Of one turn.
+    returns_dataclasses: bool = False  # Only for "map". Other jobs return a number.
 
     def __str__(self) -> str:
-        return f"`{self.function}`, {self.milliseconds} ms" + (f", `chunksize={self.chunksize}`" if self.chunksize > 1 else "")
+        text = f"`{self.function}`, {self.milliseconds} ms" + (f", `chunksize={self.chunksize}`" if self.chunksize > 1 else "")
+        return f"{text}, dataclasses" if self.returns_dataclasses else text
 
     def aim(self) -> float:
         """Returns the share of a peer's rate that zhit should reach."""
+        if self.returns_dataclasses:
+            return 1 / 3  # zhit copies each result before the next item runs, whereas its peers pickle a chunk at its end.
         return 0.9 if self.chunksize > 1 else {2.0: 0.95, 25.0: 0.98}.get(self.milliseconds, 1)
 
 
@@ -38,6 +42,7 @@ BATCHES = (
     *(Batch("submit", milliseconds, 1, jobs) for milliseconds, jobs in ((0, 1500), (2, 300))),
     Batch("submit(f).result()", 0, 1, 500),
     Batch("map", 0, CHUNKSIZE, 500 * CHUNKSIZE),
+    Batch("map", 0, CHUNKSIZE, 200 * CHUNKSIZE, returns_dataclasses=True),
 )
 IN_README = next(batch for batch in BATCHES if batch.function == "map" and batch.milliseconds == 2)
 

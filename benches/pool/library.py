@@ -8,6 +8,7 @@ import os
 import threading
 import time
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any
 
 import pypdfium2
@@ -93,11 +94,25 @@ class Locked:
             self.library.close()
 
 
+@dataclass
+class Visit:
+    user: str
+    milliseconds: float
+    tags: list[str]
+
+
 class Jobs:
-    """The class for `map` and `submit`. The other pools get the function `work`."""
+    """The class for `map` and `submit`. The other pools get the functions of the same names."""
 
     def work(self, milliseconds: float) -> float:
         return work(milliseconds)
+
+    def visit(self, milliseconds: float) -> Visit:
+        return visit(milliseconds)
+
+
+def visit(milliseconds: float) -> Visit:
+    return Visit(f"user {milliseconds}", work(milliseconds), ["new", "mobile"])
 
 
 def work(milliseconds: float) -> float:
@@ -152,6 +167,8 @@ def result(kind: str, size: int) -> Any:
     """Each process builds a large result only once, so that only its transfer counts."""
     if kind == "rows":
         return [{"id": n, "name": f"item {n}", "price": n / 4, "sold": n % 2 == 0} for n in range(size)]
+    if kind == "tuples":
+        return [(n, f"item {n}", n / 4) for n in range(size)]
     if kind == "frame":
         pandas = importlib.import_module("pandas")  # An import at the top would slow down the start of each server.
         numbers = pandas.RangeIndex(size).to_numpy()

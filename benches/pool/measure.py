@@ -30,6 +30,7 @@ PEERS = ("zhit", PINNED, "pebble", "ProcessPoolExecutor", "managers", "Pyro5", "
 TURN_SECONDS = {"call": 0.15, "web request": 0.2, "reply": 0.15, "large": 0.2, "pdfium": 0.8}
 PAIR = ("zhit", "pebble")  # Only these get large results.
 FULL = ("zhit", PINNED, "pebble")  # Only these get full pools.
+SANDBOXED = "zhit with a sandbox"
 IN_README = "web request"
 RESULT_SECONDS = 0.3
 POLL_SECONDS = 0.1
@@ -40,6 +41,7 @@ class Results:
     speed: dict[str, Figures]  # For each of `TURN_SECONDS`; "pdfium" has requests a second.
     fetches: dict[str, Figures]  # For each kind of large result.
     memory: dict[str, dict[str, int]]  # For each peer, for each kind of process.
+    tuples: Figures | None = None  # With and without a sandbox. None in records that predate this row.
 
 
 class Exited(Exception):
@@ -115,6 +117,16 @@ def measure_speed(plan: Plan, everyone: dict[str, Pages], row: str, *arguments: 
     return plan.medians(f"{row} in Python", everyone, partial(turn, plan.scale), [("zhit", PINNED)])
 
 
+def measure_tuples(plan: Plan, python: Path) -> Figures:
+    with contextlib.ExitStack() as stack:
+        both = {peer: stack.enter_context(started(peer, python, plan.program)) for peer in (SANDBOXED, "zhit")}
+
+        def turn(peer: str) -> float:
+            return float(both[peer].ask("tuples", RESULT_SECONDS * plan.scale, plan.sizes.tuples))
+
+        return plan.medians("tuples from a sandbox", both, turn, [(SANDBOXED, "zhit")])
+
+
 def measure(plan: Plan, python: Path) -> Results:
     """Large values get processes of their own. After such a value, glibc keeps more memory, which speeds up the other rows."""
     with contextlib.ExitStack() as stack:
@@ -135,4 +147,4 @@ def measure(plan: Plan, python: Path) -> Results:
         for kind, peer in fetches:
             everyone[peer].ask("fetch", 0, kind, sizes[kind])
         times = plan.table(dict(fetches), PAIR[1])
-    return Results(speed, times, memory)
+    return Results(speed, times, memory, measure_tuples(plan, python))

@@ -20,7 +20,7 @@ from rounds import LEAST_PAGES, SMALL_BYTES, rate
 
 from . import CALLS, THREADS
 from .faults import fault
-from .library import document, job, result
+from .library import document, job, result, visit, work
 from .peers import PEERS, Peer
 
 SMALL = "x" * SMALL_BYTES
@@ -105,17 +105,17 @@ def full(peer: Peer, seconds: float, threads: int, milliseconds: float, calls: i
     return rate_of(lambda: peer.page(b"", [("work", milliseconds)] * calls), [milliseconds] * calls, seconds, threads)
 
 
-def batch(peer: Peer, function: str, milliseconds: float, chunksize: int, jobs: int) -> float:
+def batch(peer: Peer, function: str, milliseconds: float, chunksize: int, jobs: int, returns_dataclasses: bool) -> float:
     """Returns the jobs a second, from the first submission to the last result."""
     items, start = [milliseconds] * jobs, time.perf_counter()
     if function == "map":
-        results = list(peer.map(items, chunksize))
+        results = list(peer.map(visit if returns_dataclasses else work, items, chunksize))
     elif function == "submit":
         results = [future.result() for future in list(map(peer.submit, items))]
     else:
         results = [peer.submit(item).result() for item in items]
     seconds = time.perf_counter() - start
-    check(results, items)
+    check(results, [visit(milliseconds)] * jobs if returns_dataclasses else items)
     return jobs / seconds
 
 
@@ -127,6 +127,13 @@ def fetch(peer: Peer, seconds: float, kind: str, size: int) -> float:
         return len(peer.page(b"", [("result", (kind, size))])[0])
 
     return time_of(work, length, seconds) if seconds else 1 / rate_of(work, length, 0, THREADS)
+
+
+def tuples(peer: Peer, seconds: float, count: int) -> float:
+    """Returns the time of a call whose result consists of many small values."""
+    with peer.open(b"") as library:
+        library.result(("tuples", count))  # The server builds the result only once.
+        return time_of(lambda: library.result(("tuples", count)), result("tuples", count), seconds)
 
 
 def main() -> None:
@@ -144,6 +151,7 @@ def main() -> None:
         "full": full,
         "batch": batch,
         "fetch": fetch,
+        "tuples": tuples,
         "fault": fault,
     }
     print("null", file=results, flush=True)

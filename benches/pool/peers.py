@@ -54,7 +54,7 @@ class Peer(ABC):
         """Submits `work`, if the peer has jobs."""
         raise NotImplementedError
 
-    def map(self, items: list[float], chunksize: int) -> Iterator[float]:
+    def map(self, function: Callable[[float], Any], items: list[float], chunksize: int) -> Iterator[Any]:
         raise NotImplementedError
 
 
@@ -80,12 +80,18 @@ class Zhit(Peer):
     def submit(self, milliseconds: float) -> Future[float]:
         return self.jobs.submit(Jobs.work, milliseconds)
 
-    def map(self, items: list[float], chunksize: int) -> Iterator[float]:
-        return self.jobs.map(Jobs.work, items, chunksize=chunksize)
+    def map(self, function: Callable[[float], Any], items: list[float], chunksize: int) -> Iterator[Any]:
+        return self.jobs.map(function.__name__, items, chunksize=chunksize)
 
 
 class PreloadedZhit(Zhit):
     preload = True
+
+
+class SandboxedZhit(Zhit):
+    def start(self) -> None:
+        self.pool = zhit.Pool(Library, processes=self.processes, wait=PATIENCE_SECONDS, timeout=self.timeout, sandbox=True)
+        self.pool.start()
 
 
 class JobPool(Peer):
@@ -113,8 +119,8 @@ class Pebble(JobPool):
         future: Future[float] = self.pool.schedule(work, (milliseconds,))
         return future
 
-    def map(self, items: list[float], chunksize: int) -> Iterator[float]:
-        results: Iterator[float] = self.pool.map(work, items, chunksize=chunksize).result()
+    def map(self, function: Callable[[float], Any], items: list[float], chunksize: int) -> Iterator[Any]:
+        results: Iterator[Any] = self.pool.map(function, items, chunksize=chunksize).result()
         return results
 
 
@@ -173,8 +179,8 @@ class StandardExecutor(JobPool):
     def submit(self, milliseconds: float) -> Future[float]:
         return self.pool.submit(work, milliseconds)
 
-    def map(self, items: list[float], chunksize: int) -> Iterator[float]:
-        return self.pool.map(work, items, chunksize=chunksize)
+    def map(self, function: Callable[[float], Any], items: list[float], chunksize: int) -> Iterator[Any]:
+        return self.pool.map(function, items, chunksize=chunksize)
 
 
 class ZhitExecutor(StandardExecutor):
@@ -251,6 +257,7 @@ class Lock(Peer):
 PEERS: dict[str, Callable[[int, float | None], Peer]] = {
     "zhit": Zhit,
     "zhit with preload": PreloadedZhit,
+    "zhit with a sandbox": SandboxedZhit,
     "zhit.Executor": ZhitExecutor,
     "pinned pebble": PinnedPebble,
     "pebble": Pebble,

@@ -4,7 +4,9 @@ import dataclasses
 import importlib
 import math
 import random
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -182,11 +184,20 @@ def generated(load, records):
 def test_the_page_the_chart_and_the_readme_give_the_same_verdict(load, factor, noise, cell, opening):
     page, chart, costs = generated(load, simulated_records(load, factor, noise))
     assert opening.format("Ice, gRPC, pinned pebble, pebble, ProcessPoolExecutor, gearman, socat and pdsh") in page.replace("\n", " ")
-    assert page.partition("## Method")[2].count(f"| {cell} ") == 76
+    assert page.partition("## Method")[2].count(f"| {cell} ") == 78
     assert chart.count(f">{cell}<") == 48
     assert ('class="slower"' in chart) == (factor == 2)
     assert [line.endswith(f"| {cell} |") for line in costs.splitlines() if line.startswith("|")][2:] == [True] * 7
     assert len(costs.split()) <= 200
+
+
+def test_the_page_shows_ordinary_results_once_they_are_measured(load: Callable[[str], Any]) -> None:
+    records, figure = simulated_records(load, 2), load("ratios").Figure.of
+    assert "| `map`, 0 ms, `chunksize=64`, dataclasses |" in (page := generated(load, records)[0])
+    assert "tuples" not in page
+    tuples = {load("pool.measure").SANDBOXED: figure([0.2] * 6), "zhit": figure([0.01] * 6)}
+    records["python"] = dataclasses.replace(records["python"], results=dataclasses.replace(records["python"].results, tuples=tuples))
+    assert "20,000 tuples of three values takes 200 ms with a sandbox and 10 ms without" in generated(load, records)[0].replace("\n", " ")
 
 
 def test_too_few_rounds_print_no_margin(load):
