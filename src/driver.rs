@@ -7,7 +7,7 @@ mod steps;
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
-use tracing::{Level, debug};
+use tracing::Level;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
 use zhit_core::protocol::route::Route;
@@ -19,7 +19,7 @@ use self::referrals::{Referrals, UnreachableHost};
 use self::steps::HitSteps;
 use crate::net::broker_client::BrokerClient;
 use crate::net::link::Link;
-use crate::net::{NetError, Poll, Ready, Sent};
+use crate::net::{Interest, NetError, Poll, Ready, Sent};
 use crate::os::clock;
 
 /// A client waits at least this long for an answer, even with `--wait 0s`. A running broker usually answers sooner.
@@ -150,14 +150,12 @@ impl Driver {
         let Some(remote) = broker.others().get(&name) else {
             return;
         };
-        let host = UnreachableHost {
-            name: name.clone(),
-            address: remote.address.clone(),
-            cause: cause.clone(),
-        };
-        if self.referrals.on_unreachable(host) {
-            debug!(hit = %self.session.key().id(), "cannot reach {name}: {cause}");
+        let address = remote.address.clone();
+        let host = UnreachableHost { name, address, cause };
+        if let Some(steps) = &mut self.steps {
+            steps.on_unreachable(&host);
         }
+        self.referrals.on_unreachable(host);
     }
 
     /// Advances the session's clock, which may make it give up on another host.
@@ -286,7 +284,16 @@ impl Driver {
         poll: Poll<'_>,
         longest: Duration,
     ) -> Result<Ready, NetError> {
+        // A broker is usually replaced between two heartbeats, which only the socket's signal reveals.
+        let signal = if self.steps.is_some() {
+            Some(broker.signal()?)
+        } else {
+            None
+        };
         let mut poll = poll;
+        if let Some(signal) = &signal {
+            poll.fd(signal, Interest::READ);
+        }
         let due = self.session.next_deadline();
         let timeout = due.map_or(longest, |due| due.since(clock::now()).min(longest));
         let key = broker.watch(&mut poll);
@@ -296,6 +303,11 @@ impl Driver {
         let ready = poll.wait(Some(timeout))?;
         if broker.has_connected(&ready, key) {
             self.session.on_route(clock::now());
+        }
+        match &mut self.steps {
+            Some(steps) if broker.dealer().has_route() => steps.on_broker(&self.session),
+            Some(steps) => steps.on_no_broker(&self.session),
+            None => {}
         }
         self.check_slot_connection(&ready);
         Ok(ready)

@@ -118,8 +118,7 @@ pub(super) fn wait_reason(session: &Session) -> Option<String> {
 /// Names a host that the waiting client cannot reach, if there is one.
 pub(super) fn wait_obstacle(driver: &Driver) -> Option<String> {
     driver.session.wait_reason()?;
-    let host = driver.unreachable_hosts().next()?;
-    Some(format!("cannot reach {}: {}", host.name, host.cause))
+    Some(driver.unreachable_hosts().next()?.summary())
 }
 
 /// Lists the pools that exist, to be added to an error about the pool `asked`.

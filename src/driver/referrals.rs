@@ -16,6 +16,11 @@ pub(crate) struct UnreachableHost {
 }
 
 impl UnreachableHost {
+    pub(crate) fn summary(&self) -> String {
+        format!("cannot reach {}: {}", self.name, self.cause)
+    }
+
+    /// Like [`summary`](Self::summary), with the address and the fix.
     pub(crate) fn explain(&self) -> String {
         self.cause.explain(&self.name, &self.address)
     }
@@ -45,14 +50,8 @@ impl Referrals {
         }
     }
 
-    /// Returns whether this is news.
-    pub(super) fn on_unreachable(&mut self, host: UnreachableHost) -> bool {
-        let is_new = self
-            .unreachable
-            .get(&host.name)
-            .is_none_or(|known| known.cause != host.cause);
+    pub(super) fn on_unreachable(&mut self, host: UnreachableHost) {
         self.unreachable.insert(host.name.clone(), host);
-        is_new
     }
 
     /// The hosts worth mentioning. Once a broker has answered, a host only matters if it serves the pool.

@@ -8,6 +8,7 @@ use zhit_core::protocol::stream::Piece;
 use zhit_core::protocol::{HitId, Message};
 use zhit_core::session::{Leave, Outcome, Session};
 
+use super::referrals::UnreachableHost;
 use crate::term::progress::bytes;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -42,8 +43,11 @@ impl HitSteps {
     }
 
     pub(super) fn on_sent(&mut self, session: &Session, route: Route, message: &Message) {
-        if route == Route::Broker && matches!(message, Message::Open(_) | Message::Attach(_)) {
-            self.on_asked(session);
+        if route == Route::Broker {
+            self.on_broker(session);
+            if matches!(message, Message::Open(_) | Message::Attach(_)) {
+                self.on_asked(session);
+            }
         }
         match message {
             Message::Open(open) => self.note_requests(&open.packet),
@@ -88,12 +92,27 @@ impl HitSteps {
         }
     }
 
-    /// Call this if a message for the broker could not be sent.
+    /// Call this while the broker of the session's host is not connected.
     pub(super) fn on_no_broker(&mut self, session: &Session) {
-        if self.asked_host == host_of(session) && self.contact != BrokerContact::Lost {
+        if self.asked_host != host_of(session) {
+            // The session has moved on, and its new connection is not up yet.
+            self.contact = BrokerContact::None;
+        } else if matches!(self.contact, BrokerContact::Connected | BrokerContact::Resuming) {
             debug!(hit = %self.hit, "lost the connection to the broker of {}", self.asked_host);
             self.contact = BrokerContact::Lost;
         }
+    }
+
+    /// Call this while that broker is connected.
+    pub(super) fn on_broker(&mut self, session: &Session) {
+        if self.contact == BrokerContact::Lost && self.asked_host == host_of(session) {
+            debug!(hit = %self.hit, "reconnected to the broker of {}", self.asked_host);
+            self.contact = BrokerContact::Connected;
+        }
+    }
+
+    pub(super) fn on_unreachable(&mut self, host: &UnreachableHost) {
+        self.log_placement(host.summary());
     }
 
     /// Call this before the session handles the message, which may move it to another host.
@@ -106,7 +125,7 @@ impl HitSteps {
             }
             Message::Occupied(_) => self.log_placement("waiting: another client is using the Hit".to_owned()),
             Message::Opened(_) if self.contact == BrokerContact::Resuming => {
-                debug!(hit = %self.hit, "reconnected to slot {}", self.slot);
+                debug!(hit = %self.hit, "resumed the Hit on slot {}", self.slot);
                 self.contact = BrokerContact::Connected;
             }
             _ => {}
@@ -199,13 +218,20 @@ impl HitSteps {
 }
 
 fn host_of(session: &Session) -> &str {
-    session.host().unwrap_or(&session.config.hosts.here)
+    match session.host() {
+        Some(host) => host,
+        None if session.config.hosts.here.is_empty() => "this host",
+        None => &session.config.hosts.here,
+    }
 }
 
 /// Describes the answer of the broker on `host`. A lease needs no line, because its slot answers next.
 fn describe(placement: &Placement, host: &str) -> Option<String> {
     let Some(reason) = placement.refusal else {
         let number = u64::from(placement.ahead?) + 1;
+        if placement.slots == 0 {
+            return Some(format!("number {number} in the queue of {host}; no slots yet"));
+        }
         return Some(format!(
             "number {number} in the queue of {host}; {} of {} slots busy",
             placement.busy, placement.slots

@@ -42,6 +42,7 @@ fn roll_out(
     report.plan(&hosts);
     let mut too_old = Vec::new();
     let mut has_process = false;
+    let mut is_private = false;
     for name in &hosts {
         let mut host = Host::connect(name, "reload", options, inquirer)?;
         let pong = ping_host(&mut host, reload)?;
@@ -50,6 +51,10 @@ fn roll_out(
         note_private_pools(&pong, options.pool.as_deref());
         note_sockets(&mut host, &pong, options.pool.as_deref());
         require_success(name, &processes, reload)?;
+        is_private |= pong
+            .workers
+            .iter()
+            .any(|worker| worker.is_private && options.pool.as_ref() == Some(&worker.pool));
         has_process |= !processes.is_empty();
         if processes.iter().any(|process| process.outcome == Outcome::TooOld) {
             too_old.push(name.clone());
@@ -74,6 +79,10 @@ fn roll_out(
         return Err(Ended::with(Exit::Incomplete, why));
     }
     match &options.pool {
+        Some(pool) if !has_process && is_private => Err(Ended::with(
+            Exit::NoSlot,
+            format!("nothing was reloaded: pool {pool} is running, but it is private"),
+        )),
         Some(pool) if !has_process => {
             let why = format!(
                 "no worker or listener of pool {pool} runs on {}; check --pool",

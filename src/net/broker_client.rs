@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::time::Duration;
 
@@ -529,6 +530,11 @@ impl BrokerClient {
     /// Adds the connection to a poll, which returns when there is something to read or the broker connects.
     pub fn watch<'a>(&'a self, poll: &mut Poll<'a>) -> Key {
         self.link.watch(poll, true)
+    }
+
+    /// The connection's [signal](Link::signal).
+    pub fn signal(&self) -> Result<BorrowedFd<'_>, NetError> {
+        self.link.signal()
     }
 
     /// Whether the poll reported a new connection to the broker.

@@ -205,8 +205,15 @@ fn hosts_join_and_leave_as_the_name_server_lists_them() {
     let start = |host: usize| zhit(host, &["worker", "--pool", NAMES[host], "--", "cat"]).start();
     let workers: Vec<Process> = (0..NAMES.len()).map(start).collect();
     network.hosts.iter().for_each(|host| host.wait_for_slots(1));
+    let logged = |text: &str| broker_log(&network.hosts[0]).matches(text).count();
+    let failure = "cannot find the hosts of shop: ";
+    eventually("a warning about the lookup", || (logged(failure) > 0).then_some(()));
     server.list(&[0, 1]);
     ask(1);
+    eventually("a line about the recovery", || {
+        (logged("found the hosts of shop: ") == 1).then_some(())
+    });
+    assert_eq!(logged(failure), 1);
     let opened = zhit(0, &["client", "--pool", NAMES[1], "--open"]).run().code(0).text();
     let holder = network.holders[1].pid().to_string();
     let sockets = Start::new("nsenter", &["-t", &holder, "-n", "--", "ss", "-Htln"]);

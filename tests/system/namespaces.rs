@@ -64,7 +64,7 @@ pub(crate) struct Network {
 }
 
 /// Starts a process in a new network namespace.
-fn namespace() -> Process {
+pub(crate) fn namespace() -> Process {
     let own = fs::read_link("/proc/self/ns/net").expect("a namespace");
     let holder = Start::new("unshare", &["-n", "sleep", "600"]).start();
     let its = format!("/proc/{}/ns/net", holder.pid());

@@ -8,7 +8,8 @@ use crate::documents::bash;
 use crate::needs::PLAIN_PYTHON;
 use crate::test;
 
-/// Records each form of request that contains the key: an `open`, a job, and an executor's plain job.
+/// Records each form of request that contains the key: an `open`, a job, and an executor's plain job. Then
+/// searches the most detailed logs for the keys.
 const SCRIPT: &str = r#"
 cat > lib.py <<'END'
 class Lib:
@@ -31,6 +32,8 @@ def record(folder, make, send):
             send(pool)
         place = pool._Executor__place if isinstance(pool, zhit.Executor) else pool._place
         key = place.running()["key"]
+    with open("keys", "a") as keys:
+        print(key, file=keys)
     (recording,) = pathlib.Path(folder).glob("*.zhit")
     content = recording.read_bytes()
     print(folder, "has the key:", key.encode() in content, "zeros:", content.count(b'"key":"%b"' % (b"0" * len(key))))
@@ -43,14 +46,16 @@ if __name__ == "__main__":
     record("job", pool, lambda pool: pool.call("fail"))
     record("plain", lambda **options: zhit.Executor(1, **options), lambda executor: executor.submit(lib.fail).result())
 END
-python3 -B main.py
+ZHIT_LOG=trace python3 -B main.py 2>log || { cat log >&2; exit 1; }
+cat "$ZHIT_RUNTIME_DIR"/*/*/broker.log >>log
+grep -q 'from a slot' log && grep -q 'leased slot' log && ! grep -F -f keys log
 "#;
 
 pub(crate) fn trials() -> Vec<Test> {
-    vec![test(&[PLAIN_PYTHON], no_recording_contains_the_key).default_tier()]
+    vec![test(&[PLAIN_PYTHON], no_recording_or_log_contains_the_key).default_tier()]
 }
 
-fn no_recording_contains_the_key() {
+fn no_recording_or_log_contains_the_key() {
     let host = Host::new();
     let expected = ["open", "job", "plain"].map(|form| format!("{form} has the key: False zeros: 1\n"));
     bash(&host, SCRIPT).code(0).wrote(&expected.concat());

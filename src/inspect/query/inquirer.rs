@@ -158,8 +158,8 @@ impl<'a> Inquirer<'a> {
         }
     }
 
-    /// Retries the hosts that were passed over because of a slow name server, each as soon as its lookup finishes, until
-    /// `wait` after `began_at`. Returns `None` if there are no such hosts.
+    /// Retries the hosts that were passed over because of a slow name server, each as soon as its lookup finishes,
+    /// until `wait` after `began_at`. Returns `None` if there are no such hosts.
     fn ask_after_lookups(
         &mut self,
         hosts: &Inquiry,

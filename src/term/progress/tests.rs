@@ -181,3 +181,18 @@ fn the_bar_shows_how_much_of_the_input_is_done() {
         assert_eq!(line.contents(), "");
     }
 }
+
+#[test]
+fn a_step_replaces_the_bar_which_returns_below_it() {
+    let (mut bar, screen) = bar(Progress::Auto, true);
+    bar.wait_for(|| Some("waiting for a slot".to_owned()));
+    bar.tick(millis(2000));
+    hide_current_bar();
+    screen.write_line("* step").unwrap();
+    bar.set_obstacle(Some("cannot reach beta".to_owned()));
+    bar.tick(millis(2100));
+    assert_eq!(
+        screen.contents(),
+        "* step\nclient  cannot reach beta; waiting for a slot"
+    );
+}
