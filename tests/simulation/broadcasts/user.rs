@@ -15,6 +15,8 @@ use super::worker::Worker;
 pub(crate) struct User {
     rng: Rng,
     ctrl_c_at: Option<Moment>,
+    /// Whether the user also presses Ctrl-C on reading that a worker hangs.
+    cancels_after_hang: bool,
     /// When another user runs `--cancel`.
     pub(crate) cancel_at: Option<Moment>,
     is_behind: bool,
@@ -31,6 +33,7 @@ impl User {
         config.expect = rng.chance(5.0).then_some(4);
         Self {
             ctrl_c_at: (config.mode == Mode::Stream && rng.chance(25.0)).then(|| now + rng.millis(0..3000)),
+            cancels_after_hang: config.mode == Mode::Stream && seed.is_multiple_of(2),
             cancel_at: rng.chance(10.0).then(|| now + rng.millis(0..3000)),
             is_behind: false,
             read: BTreeMap::new(),
@@ -39,7 +42,9 @@ impl User {
     }
 
     pub(crate) fn turn(&mut self, now: Moment, coordinator: &mut Coordinator, out: &mut Vec<Action>) {
-        if self.ctrl_c_at.take_if(|at| *at <= now).is_some() {
+        let is_due = self.ctrl_c_at.take_if(|at| *at <= now).is_some();
+        let sees_hang = self.cancels_after_hang && coordinator.books().hung > 0;
+        if (is_due || sees_hang) && !coordinator.is_cancelling() {
             let was_asking = coordinator.phase() == Phase::Asking;
             coordinator.cancel(now, out);
             if was_asking {
