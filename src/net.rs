@@ -17,6 +17,7 @@ mod monitor;
 mod names;
 mod others;
 mod poll;
+mod refusals;
 mod remote;
 mod search;
 mod socket;

@@ -447,7 +447,7 @@ impl Slot {
         if let Some(hit) = &mut self.hit {
             hit.end(
                 ClosedReason::WorkerLeft,
-                "the worker's grace period expired".to_owned(),
+                "the worker was stopped before the Hit could finish".to_owned(),
                 out,
             );
         }

@@ -17,7 +17,10 @@ pub(super) fn unknown_host(name: &str, here: &str, layout: &Layout) -> String {
     }
     let is_worker = name.strip_prefix('w').is_some_and(|rest| rest.parse::<u32>().is_ok());
     let hint = is_worker.then(|| format!("; for a worker, write {here}/{name}"));
-    format!("there is no host {name}; there are: {all}{}", hint.unwrap_or_default())
+    format!(
+        "there is no host {name}; known hosts: {all}{}",
+        hint.unwrap_or_default()
+    )
 }
 
 /// Returns the target if its host is this one or is in the layout.

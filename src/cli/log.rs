@@ -15,6 +15,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use zhit_core::text::{one_line, quoted, value, without_secrets};
 
 use super::verbose::Verbosity;
+use crate::os::clock;
 use crate::term;
 use crate::term::log::{FOREGROUND, Log, SERVER_OUTPUT};
 
@@ -59,7 +60,9 @@ fn start(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static, colour: bo
         .with_writer(WithoutSecrets(writer))
         .with_target(false)
         .with_ansi(colour)
-        .with_timer(Timestamp)
+        .with_timer(Timestamp {
+            is_short: term::Screen::stderr().is_terminal(),
+        })
         .with_filter(with_servers(filter));
     // This fails only if logging is already set up.
     let _ = tracing_subscriber::registry().with(lines).try_init();
@@ -126,11 +129,20 @@ fn with_servers(filter: Targets) -> Targets {
 }
 
 /// The time of day, followed with `-v` by the time since the process started.
-struct Timestamp;
+struct Timestamp {
+    /// Omits the date, which would make most lines wrap in a terminal.
+    is_short: bool,
+}
 
 impl FormatTime for Timestamp {
     fn format_time(&self, writer: &mut Writer<'_>) -> fmt::Result {
-        SystemTime.format_time(writer)?;
+        if self.is_short {
+            let whole = humantime::format_rfc3339_millis(clock::system_time()).to_string();
+            let (_date, time) = whole.split_once('T').unwrap_or_default();
+            writer.write_str(time)?;
+        } else {
+            SystemTime.format_time(writer)?;
+        }
         match Verbosity::get() {
             Some(verbosity) => write!(writer, " {}", verbosity.elapsed()),
             None => Ok(()),

@@ -141,7 +141,7 @@ pub(super) fn warn_if_unreachable(place: &Place, layout: &Layout) {
     let advice = match nearest(&place.host, &known) {
         Some(nearest) => format!("did you mean {nearest}? Name this machine with --host or ZHIT_HOST"),
         None => format!(
-            "there are: {}; if this machine is one of them, name it with --host or ZHIT_HOST",
+            "known hosts: {}; if this machine is one of them, name it with --host or ZHIT_HOST",
             names(&entries)
         ),
     };

@@ -95,7 +95,9 @@ impl Client {
         options.hit.has_one_request = match &options.input {
             Input::Stdin => true,
             Input::Arguments(requests) => requests.len() == 1,
-            Input::Lines | Input::Replay(_) | Input::Call(_) => false,
+            // The user did not write the requests that follow a call.
+            Input::Call(call) => call.constructor.is_none(),
+            Input::Lines | Input::Replay(_) => false,
         };
         let source = Source::new(&mut options.input, Pace::new(options.fails_fast), options.widens_pipes);
         let mut mode = Mode::new(&options.hit_use, options.input, options.format, stop)?;

@@ -78,7 +78,8 @@ impl Place {
     pub fn describe_layout(&self) -> String {
         match &self.layout {
             Some(file) => format!("layout {}, cluster {}", files::name_of(file), self.cluster),
-            None => format!("no layout, cluster {}", self.cluster),
+            None if self.cluster == "default" => "no layout file; using this host only".to_owned(),
+            None => format!("no layout file for cluster {}; using this host only", self.cluster),
         }
     }
 

@@ -15,6 +15,7 @@ use zhit_core::unreachable::{Refusal, UnreachableCause};
 
 use crate::net::cluster_check::ClusterCheck;
 use crate::net::link::Link;
+use crate::net::refusals::Refusals;
 use crate::net::search::Search;
 use crate::net::{
     Dealer, Interest, Key, NetError, Others, Poll, Ready, Remote, Sent, Unresolved, dial, endpoint_address,
@@ -59,7 +60,7 @@ pub struct BrokerClient {
     /// When sending started to fail for lack of a connection.
     unreachable_since: Option<Moment>,
     /// Why hosts have refused the connection or a message, and what to do about it.
-    refusals: BTreeSet<String>,
+    refusals: Refusals,
     /// When to next check whether this host was renamed; `None` if the user chose the name.
     check_name_at: Option<Moment>,
     /// The first answer to [`ListHosts`]: the host of the broker that answered, and the other hosts in its layout.
@@ -93,7 +94,7 @@ impl BrokerClient {
             is_connected: false,
             contact: Contact::None,
             unreachable_since: None,
-            refusals: BTreeSet::new(),
+            refusals: Refusals::default(),
             check_name_at: None,
             hosts_of_broker: None,
             drained: BTreeMap::new(),
@@ -107,7 +108,7 @@ impl BrokerClient {
     /// Records a reason why some hosts cannot be contacted at all.
     #[must_use]
     pub fn with_refusal(mut self, refusal: Option<String>) -> Self {
-        self.refusals.extend(refusal);
+        self.refusals.messages.extend(refusal);
         self
     }
 
@@ -189,7 +190,7 @@ impl BrokerClient {
     /// Why hosts have refused this process so far, and what to do about it.
     pub fn refusals(&mut self) -> &BTreeSet<String> {
         self.note_refusal();
-        &self.refusals
+        &self.refusals.messages
     }
 
     /// Advice for the user if the other host does not know this process's key.
@@ -246,7 +247,7 @@ impl BrokerClient {
             && let Some(refusal) = self.link.dealer.refusal()
         {
             let key = self.link.dealer.context().public_key();
-            self.refusals.insert(refusal.explain(host, key));
+            self.refusals.add_handshake(host, refusal, key);
         }
     }
 
@@ -485,7 +486,7 @@ impl BrokerClient {
                     let text = format!(
                         "{host} does not allow your key to do that; set operator: true in its entry under access, in the layout on {host}"
                     );
-                    self.refusals.insert(text);
+                    self.refusals.messages.insert(text);
                     continue;
                 }
                 Message::Relay(relayed) => match relayed.message() {

@@ -70,7 +70,10 @@ impl Heartbeats {
     fn take_due(&mut self, now: Moment) -> bool {
         let silent = self.broker.map(|(_, last_message_at)| now.since(last_message_at));
         if let Some(silent) = silent.filter(|silent| *silent >= self.interval * self.liveness) {
-            warn!(?silent, "the broker is silent");
+            warn!(
+                "the broker is silent: no message for {}",
+                zhit_core::text::human::span(silent)
+            );
             self.broker = None;
         }
         let is_due = now >= self.register_at;

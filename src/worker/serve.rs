@@ -387,7 +387,11 @@ impl Entry {
                 worker.servers.exit();
                 until = Some(ends_at().unwrap_or_else(|| clock::now() + grace));
                 let grace = humantime::format_duration(grace);
-                info!("exiting; running Hits have {grace} to finish");
+                if stop.signal() == signal_hook::consts::SIGINT {
+                    info!("exiting; running Hits have {grace} to finish; press Ctrl-C again to end them now");
+                } else {
+                    info!("exiting; running Hits have {grace} to finish");
+                }
             }
             let ended = control.ended_slots();
             if has_successor && ended > ended_before {

@@ -117,10 +117,8 @@ fn guests_may_do_what_the_layout_allows_and_unknown_keys_are_refused() {
         .run()
         .code(7)
         .says("does not allow your key to do that");
-    eve.client(&render)
-        .run()
-        .code(7)
-        .says("beta does not know your key zhit1");
+    let refused = eve.client(&render).run().code(7).says("beta").stderr;
+    assert_eq!(refused.matches("does not know your key zhit1").count(), 1, "{refused}");
     eve.zhit(&["broadcast", "stats"])
         .run()
         .code(7)

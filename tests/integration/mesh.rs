@@ -434,7 +434,7 @@ fn ping_shows_every_host_and_any_worker_or_slot() {
         .zhit(&["ping", "delta"])
         .run()
         .code(2)
-        .says("there is no host delta; there are: alpha, beta, gamma");
+        .says("there is no host delta; known hosts: alpha, beta, gamma");
     let objects = alpha.zhit(&["ping", "--format", "json"]).run().code(3).text();
     let hosts = objects
         .lines()

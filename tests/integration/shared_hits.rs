@@ -247,7 +247,7 @@ fn the_id_that_ping_shows_can_close_a_hit_but_not_use_it() {
     host.client(&["--close", &elsewhere])
         .run()
         .code(2)
-        .says("there is no host beta; there are: alpha");
+        .says("there is no host beta; known hosts: alpha");
     host.client(&["--close", "alpha/0011"])
         .run()
         .code(2)

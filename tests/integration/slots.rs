@@ -175,7 +175,7 @@ fn ping_shows_what_each_slot_does() {
     host.zhit(&["ping", "beta/w1"])
         .run()
         .code(2)
-        .says("there is no host beta; there are: alpha");
+        .says("there is no host beta; known hosts: alpha");
     host.zhit(&["ping", "w1"])
         .run()
         .code(2)

@@ -206,7 +206,7 @@ impl<I: Io> CallerConnection<I> {
     /// Prepares to end the Hit, because the exiting worker's grace period is over. A caller whose first request has not
     /// begun gets another slot.
     pub fn on_worker_exit(&mut self, now: Moment, slot: &mut Slot, io: &mut I, out: &mut Vec<Action>) {
-        let why = "its worker was asked to end (the worker's grace period expired)";
+        let why = "its worker was asked to end (the worker was stopped before the Hit could finish)";
         self.turn_loan(now, Some(TakeBack::Because(why)), slot, io, out);
         self.hand_back(io);
     }
