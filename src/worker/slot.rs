@@ -16,6 +16,7 @@ mod resources;
 mod reused_program;
 mod runner;
 mod served;
+mod steps;
 mod thread;
 mod warm_programs;
 

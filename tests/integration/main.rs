@@ -57,8 +57,10 @@ mod shell;
 mod slots;
 mod sockets;
 mod stale_state;
+mod surprises;
 mod tour;
 mod unasked;
+mod verbose;
 mod waiting;
 mod watch;
 

@@ -10,7 +10,7 @@ use zhit_core::protocol::{HitKey, Message, Moment};
 use zhit_core::slot::Slot;
 use zhit_core::slot::admission::Admission;
 
-use crate::net::{Interest, Poll};
+use crate::net::{Interest, Poll, trace};
 use crate::os::{WatchedProcess, clock, random_key};
 use crate::sockets::handover::{self, ListenerSender};
 
@@ -87,6 +87,9 @@ impl ListenerLink {
     /// Returns false if the listener's socket is full.
     pub(super) fn tell(&mut self, pid: u32, message: &Message) -> bool {
         self.had_no_room = !self.sender.tell(&self.members, pid, &message.encode().header);
+        if !self.had_no_room && trace::is_enabled() {
+            trace::message(format_args!("to listener {pid}"), message);
+        }
         !self.had_no_room
     }
 

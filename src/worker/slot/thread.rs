@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tracing::debug;
+use tracing::{Level, debug};
 use zhit_core::protocol::limits::{CHUNK_BYTES_MAX, MESSAGES_PER_TURN_MAX, WINDOW_BYTES};
 use zhit_core::protocol::message::{Close, Disconnect, Open, Probe, ProcessIdentity, Register};
 use zhit_core::protocol::{Message, Moment, Peer};
@@ -24,10 +24,11 @@ use super::listener_link::ListenerLink;
 use super::resources::SlotResources;
 use super::runner::Runner;
 use super::served::Served;
+use super::steps;
 use crate::net::{Interest, Key, NetError, Poll, Ready, Sent};
 use crate::os::{Waker, WatchedProcess, clock, has_ended, program_name, user_name, user_of};
 use crate::sockets::pump::{self, Pumping};
-use crate::worker::journal::HitClient;
+use crate::worker::journal::{HitClient, Journal};
 use crate::worker::shared::{ShutdownOrder, Worker};
 
 /// The maximum number of bytes that one turn takes from a handler before reading messages again (rule A1).
@@ -293,6 +294,7 @@ impl SlotThread {
     }
 
     fn send(&mut self, message: &Message) -> Result<(), NetError> {
+        steps::log_sent(self.slot.id(), message);
         if self.broker.link.send(message)? == Sent::NoRoute {
             self.slot.on_no_route(clock::now());
         }
@@ -314,6 +316,9 @@ impl SlotThread {
     }
 
     fn record(&mut self, step: Step) {
+        if tracing::enabled!(Level::DEBUG) {
+            steps::log_step(self.slot.id(), self.io.runner.journal.as_ref().map(Journal::hit), step);
+        }
         match step {
             Step::Attached(_) => {
                 if let Some(hit) = self.slot.hit() {

@@ -1,0 +1,110 @@
+//! The messages that explain a surprise: a mistaken `--host`, a long broadcast, a foreign deadline, a skipped reload.
+
+use std::fs;
+
+use rustix::process::Signal;
+use support::cluster::Cluster;
+use support::host::{Host, NEVER};
+
+const HOST_HINT: &str = "--host names this machine";
+
+#[test]
+fn a_host_flag_that_names_another_machine_gets_a_hint() {
+    let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
+    cluster.hosts[0].start_worker(&[]);
+    let [alpha, beta] = &cluster.hosts[..] else {
+        unreachable!()
+    };
+    alpha.wait_for_slots(1);
+    let desk = Host::of_cluster("desk", &cluster.layout, None);
+    desk.patient_client(&["--host", "beta", "x"])
+        .run()
+        .code(0)
+        .says("use --on beta\n");
+    desk.zhit(&["ping", "--host", "beta"])
+        .run()
+        .says("run zhit ping beta\n");
+    desk.zhit(&["ping", "--host", "beta", "--wait-ready", "1ms"])
+        .run()
+        .code(4)
+        .says(HOST_HINT);
+    for intended in [
+        desk.patient_client(&["--host", "beta", "x"]).env("ZHIT_LOG", "error"),
+        desk.patient_client(&["--host", "beta", "--on", "alpha", "x"]),
+        desk.patient_client(&["--host", "laptop", "x"]),
+        alpha.patient_client(&["--host", "alpha", "x"]).env("ZHIT_HOST", "beta"),
+        beta.patient_client(&["--host", "beta", "x"]),
+    ] {
+        intended.run().code(0).quiet();
+    }
+    desk.zhit(&["worker"]).start().wait_for_stderr("--host or ZHIT_HOST");
+    cluster.stop();
+}
+
+#[test(wide("real time"))]
+fn a_long_broadcast_says_once_whom_it_is_waiting_for() {
+    let mut host = Host::serving(1, &["--on-broadcast", "true"]);
+    host.start_worker(&["--grace", "0s", "--on-broadcast", "exec sleep 1000"]);
+    host.wait_for_slots(2);
+    let flags = ["--format=text", "--json", "--stream", "--quiet", "--progress=never"];
+    let broadcasts = flags.map(|flag| {
+        host.zhit(&["broadcast", "--timeout", "12s", "--patience", NEVER, flag, "x"])
+            .start()
+    });
+    for (flag, broadcast) in flags.into_iter().zip(broadcasts) {
+        let stderr = broadcast.wait().stderr;
+        let notes = stderr
+            .matches("zhit: broadcast: still waiting for alpha/w2 after 10s\n")
+            .count();
+        assert_eq!(notes, usize::from(flag == "--format=text"), "{flag}: {stderr}");
+    }
+    host.stop();
+}
+
+#[test(wide("real time"))]
+fn a_deadline_that_the_client_did_not_set_names_its_sources() {
+    let dir = tempfile::tempdir().unwrap();
+    let layout = dir.path().join("layout.yaml");
+    fs::write(
+        &layout,
+        "cluster: default\npools: {default: {handler: [sleep, '1000'], limits: {timeout: 300ms}}}\n",
+    )
+    .unwrap();
+    let mut host = Host::of_cluster("alpha", &layout, None);
+    host.start_worker(&[]);
+    host.wait_for_slots(1);
+    host.client(&["x"])
+        .run()
+        .code(124)
+        .says("this command set no --timeout")
+        .says("limits.timeout");
+    host.client(&["--timeout", NEVER, "x"])
+        .run()
+        .code(124)
+        .says("--timeout cannot exceed");
+    let own = host.client(&["--timeout", "100ms", "x"]).run().code(124);
+    assert!(!own.stderr.contains("--timeout"), "{}", own.stderr);
+    host.stop();
+}
+
+#[test]
+fn a_reload_does_not_deny_that_a_private_pool_runs() {
+    let host = Host::new();
+    let socket = host.room().join("app.sock");
+    let socket = socket.to_str().unwrap();
+    let serve = host
+        .zhit(&["serve", "--listen", socket, "--per-request", "--", "cat"])
+        .start();
+    host.patient_client(&["--pool", socket, "x"]).run().code(0);
+    host.zhit(&["reload", "--pool", socket])
+        .run()
+        .code(5)
+        .says("send SIGHUP")
+        .says("is running, but it is private");
+    host.zhit(&["reload", "--pool", "other"])
+        .run()
+        .code(5)
+        .says("no worker or listener");
+    serve.end_by(Signal::TERM).code(0);
+    host.stop();
+}
