@@ -69,7 +69,7 @@ use crate::protocol::ids::Side;
 use crate::protocol::limits::UNUSED_BROKER_LIFETIME;
 use crate::protocol::mesh::{LayoutDigest, Relay};
 use crate::protocol::message::{
-    BacklogReport, Direction, Disconnect, Drain, LayoutState, Manage, Message, Open, OperatorOrder, Recall,
+    BacklogReport, Direction, Disconnect, Drain, LayoutState, Manage, Message, Open, OperatorOrder, Recall, Records,
     RefusalReason, TurnedAway, Watch,
 };
 use crate::protocol::mutation::{Rule, is_off};
@@ -444,12 +444,16 @@ impl Machine {
                 );
                 shared.send(from, mesh::undeliverable(relay.host, relay.path, note));
             }
-            // The client will try another host and resolve the address again. If it was trying to resume a Hit, that
-            // Hit is lost, because the Hit's host is gone.
-            Message::Open(open)
-                if !open.resume && !open.wanted_host.is_empty() && open.wanted_host != shared.config.host =>
+            // The client will resolve the address again, and try another host unless its request may have run (rule E2).
+            // If it was trying to resume a Hit, that Hit is lost, because the Hit's host is gone.
+            Message::Open(open) if !open.resume && shared.is_other_host(&open.wanted_host) => {
+                let records = (!is_off(Rule::StrangerRefuses)).then_some(Records::OfOtherHost);
+                shared.refuse_with(from, &open, RefusalReason::Leaving, records);
+            }
+            Message::Withdraw(withdraw)
+                if shared.is_other_host(&withdraw.wanted_host) && !is_off(Rule::StrangerConfirms) =>
             {
-                shared.refuse(from, &open, RefusalReason::Leaving);
+                shared.confirm_withdrawal(from, &withdraw, Records::OfOtherHost);
             }
             // This client is on another host, so workers here can neither watch its process nor make offers to it.
             Message::Open(mut open) => {

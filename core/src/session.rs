@@ -5,7 +5,8 @@
 //!
 //! The machine is pure: the code that drives it sends the returned messages and reads the clock. `phase.rs` defines the
 //! phases, `exchange.rs` holds the requests and replies, `inbound.rs` handles received messages, and `outbound.rs`
-//! builds outgoing ones. `leaving.rs` gives up on a host or slot, and `closing.rs` ends another client's Hit.
+//! builds outgoing ones. `leaving.rs` gives up on a host or slot, `evidence.rs` judges refusals, and `closing.rs` ends
+//! another client's Hit.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,6 +25,7 @@ use crate::protocol::{Attach, Attempt, HitKey, Moment, SlotId, Timing, TraceId};
 mod closing;
 pub mod describe;
 mod direct;
+mod evidence;
 mod exchange;
 mod host_selector;
 mod inbound;
@@ -185,6 +187,11 @@ impl Config {
     /// After this time, a broker may have forgotten an OPEN (rule O5).
     fn remembered_for(&self) -> Duration {
         self.ttl.max(self.silence_max())
+    }
+
+    /// Every broker keeps the record of an ended Hit for this long, whatever its own heartbeats are (rule O4).
+    fn records_kept_for(&self) -> Duration {
+        (self.ttl * 2).max(self.remembered_for())
     }
 
     /// How often a waiting client sends a message.
@@ -590,7 +597,8 @@ impl Session {
         if let Phase::Asking(asking) = &mut self.phase
             && let Some(sent) = asking.sent
         {
-            if asking.step == Step::Opening && sent.attempt == message.head().attempt {
+            let is_repeat = matches!(message, Message::Open(open) if open.is_repeat);
+            if asking.step == Step::Opening && sent.attempt == message.head().attempt && !is_repeat {
                 // No broker knows the Hit, so the next OPEN counts as the first one.
                 asking.sent = None;
                 self.attempt.0 -= 1;

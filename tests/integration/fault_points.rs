@@ -4,13 +4,14 @@
 //! The points are defined in `src/os/fault.rs`. The `ZHIT_FAULT` environment variable selects one for a process.
 
 use std::fs;
+use std::time::Duration;
 
 use rustix::process::Signal;
 use support::cluster::{LONG_SILENCE, short_silence};
 use support::host::{Host, Process, Start, eventually, try_signal};
 use support::site::{Client, listen, text};
 
-use zhit::os::Stat;
+use zhit::os::{Stat, clock};
 
 /// A handler that appends the request's sequence number to the file `notes`, then echoes the request.
 const LOGS_REQUEST: &str = "echo $ZHIT_SEQ >> $ROOM/notes; cat";
@@ -339,4 +340,34 @@ fn a_broadcast_reports_whether_a_dead_worker_ran_it() {
         assert_eq!(logged_workers(&host), logged, "{point}");
         host.stop();
     }
+}
+
+/// Rule E2. A new runtime directory stands in for a pause that outlasts the broker's memory.
+#[test]
+fn a_client_that_slept_past_its_wait_does_not_deny_a_request_that_its_broker_has_no_record_of() {
+    let mut host = Host::new();
+    host.start_broker(&[]);
+    let worker = host.zhit(&["worker", "--", "sh", "-c", "echo ran > $ROOM/ran"]);
+    let worker = host.add_worker(worker.env("ZHIT_FAULT", "Leased=stop").start()).pid();
+    host.wait_for_slots(1);
+    let mut client = host.zhit(&["client", "--wait", "5s", "x"]).start();
+    eventually("a slot that is stopped at the point", || {
+        is_stopped(worker).then_some(())
+    });
+    let wait_ends_by = clock::now() + Duration::from_secs(5);
+    client.signal(Signal::STOP);
+    // The slot's answers die with the broker.
+    host.broker().signal(Signal::STOP);
+    host.worker().signal(Signal::CONT);
+    host.wait_for_file("ran");
+    host.take_worker().end_by(Signal::KILL);
+    host.take_broker().end_by(Signal::KILL);
+    fs::remove_dir_all(host.runtime_dir()).unwrap();
+    host.start_broker(&[]);
+    eventually("the end of the client's wait", || {
+        (clock::now() > wait_ends_by).then_some(())
+    });
+    client.signal(Signal::CONT);
+    client.wait().code(6).says("request 1 may have run");
+    host.stop();
 }

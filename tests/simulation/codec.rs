@@ -39,7 +39,7 @@ fn end_of_fields(header: &[u8]) -> usize {
 }
 
 /// More fields than any message has.
-const FIELDS_MAX: usize = 32;
+const FIELDS_MAX: usize = 40;
 
 /// Encodes a message, lets `change` edit the list of its encoded fields, and decodes the result.
 fn with_fields(message: &Message, change: impl FnOnce(&mut Vec<&[u8]>)) -> Result<Message, MessageError> {
@@ -358,7 +358,12 @@ fn encoding_panics_if_a_chunk_is_too_long() {
 fn encoding_panics_if_the_hit_has_no_key() {
     assert_panics("the Hit has no key", || {
         let (hit, attempt) = (HitKey::default(), Attempt(1));
-        Message::Withdraw(Withdraw { hit, attempt }).encode();
+        Message::Withdraw(Withdraw {
+            hit,
+            attempt,
+            ..Withdraw::default()
+        })
+        .encode();
     });
 }
 

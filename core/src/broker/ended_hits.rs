@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::protocol::limits::{ENDED_KEYS_MAX, SEQ_UNKNOWN};
 use crate::protocol::message::{Closed, ClosedReason, LastHit, Message, Open};
+use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attach, Attempt, HitKey, Moment};
 
 /// The maximum number of Hits for which the broker remembers why a handler or operator ended them. Each note can take 4
@@ -140,6 +141,8 @@ pub(super) struct EndedHits {
     order: VecDeque<(HitKey, Moment, Moment)>,
     /// Some Hits that ended before this time were forgotten too early.
     forgotten_until: Moment,
+    /// No Hit expires before this time.
+    all_kept_until: Moment,
     /// The latest Hits that a handler or operator ended, with the end and the note that the slot reported.
     causes: VecDeque<(HitKey, End, String)>,
 }
@@ -221,9 +224,17 @@ impl EndedHits {
         }
     }
 
+    /// Suspends expiry after a pause of the broker, until it has read the OPENs that arrived meanwhile (rule N4).
+    pub(super) const fn keep_all_until(&mut self, until: Moment) {
+        self.all_kept_until = until;
+    }
+
     /// Forgets expired Hits. Entries are in insertion order, so a Hit behind one with a longer ttl is forgotten a
     /// little late.
     pub(super) fn expire(&mut self, now: Moment) {
+        if now < self.all_kept_until && !is_off(Rule::ForgetsInPause) {
+            return;
+        }
         while self.order.front().is_some_and(|(.., until)| *until <= now) {
             self.forget_oldest();
         }

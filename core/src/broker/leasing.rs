@@ -34,7 +34,9 @@ use super::queue::{PendingOpen, Queue};
 use super::recovery::Recovery;
 use super::registry::{Registry, SlotKey};
 use super::wants::Wants;
-use crate::protocol::message::{ClosedReason, EndHit, EndResult, Ending, Message, Open, RefusalReason, Waiting};
+use crate::protocol::message::{
+    ClosedReason, EndHit, EndResult, Ending, Message, Open, Records, RefusalReason, Waiting,
+};
 use crate::protocol::{Attach, HitKey, Member, Moment, Peer, SlotId};
 
 #[derive(Clone, Debug, Default)]
@@ -144,6 +146,7 @@ impl Leasing {
     /// Restarts the clocks because the broker's loop has been stalled since `ticked_at` (rule A3).
     pub(super) fn restart_clocks(&mut self, shared: &Shared, ticked_at: Moment) {
         self.queue.restart_clocks(shared.now);
+        self.ended_hits.keep_all_until(shared.now + shared.config.silence_max());
         self.recovery
             .restart_clock(ticked_at, shared.now, shared.config.silence_max());
     }
@@ -179,7 +182,12 @@ impl Leasing {
     pub(super) fn stop(&mut self, shared: &mut Shared) {
         self.is_stopping = true;
         for pending in self.queue.drain() {
-            shared.refuse(pending.client, &pending.open, RefusalReason::Leaving);
+            shared.refuse_with(
+                pending.client,
+                &pending.open,
+                RefusalReason::Leaving,
+                Some(Records::Whole),
+            );
         }
     }
 

@@ -1,4 +1,4 @@
-//! Recovers the leases of earlier brokers when a new broker starts (rules L16 to L20).
+//! Recovers the leases of earlier brokers when a new broker starts (rules L16 to L20, and E3).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -9,7 +9,8 @@ use super::queue::PendingOpen;
 use super::registry::SlotKey;
 use crate::protocol::limits::{TTL, WAITING_PER_BROKER_MAX};
 use crate::protocol::message::LastHit;
-use crate::protocol::{Attach, HitId, HitKey, Moment, SlotId};
+use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::{Attach, HitId, HitKey, Member, Moment, SlotId};
 use crate::state::{LeaseRecord, WorkerState};
 
 /// The content of the state files when a new broker starts.
@@ -31,8 +32,8 @@ pub(super) struct Recovery {
     unconfirmed: BTreeMap<HitKey, Unconfirmed>,
     /// The same Hits, sorted by slot.
     by_slot: BTreeSet<(SlotKey, HitKey)>,
-    /// The slots whose newest Hit ran nothing there and has since been leased another slot (rule O3), each with the
-    /// Hit's key and its attach number at the time.
+    /// The slots whose newest Hit ran nothing there and has since moved on (rule O3), each with the Hit's key and its
+    /// attach number at the time.
     superseded: BTreeMap<SlotKey, (HitKey, Attach)>,
     /// OPENs for unconfirmed Hits. The broker answers them when it knows what happened to the Hit.
     postponed: BTreeMap<HitKey, PendingOpen>,
@@ -43,12 +44,21 @@ pub(super) struct Recovery {
     starting_until: Moment,
 }
 
+/// The lease of an earlier broker.
 #[derive(Clone, Copy, Debug)]
-struct Unconfirmed {
+pub(super) struct Unconfirmed {
     slot: SlotKey,
+    pub(super) ttl: Duration,
     /// True if the worker's state file says that the slot is serving the Hit. False if an earlier broker leased the
     /// slot, but the OPEN may not have arrived.
-    was_served: bool,
+    pub(super) was_served: bool,
+    /// False if the slot has started nothing and the log does not name the Hit, which may thus have moved on.
+    holds_lease: bool,
+}
+
+/// Whether a client may still repeat the OPEN of this lease (rule O4).
+fn is_recent(now: Moment, lease: &LeaseRecord) -> bool {
+    lease.at + lease.ttl.max(TTL) * 2 > now
 }
 
 impl Recovery {
@@ -71,36 +81,75 @@ impl Recovery {
     /// Takes over the leases of earlier brokers. Returns the leases that have ended.
     pub(super) fn begin<'a>(&mut self, now: Moment, earlier: &EarlierState<'a>) -> Vec<&'a LeaseRecord> {
         self.is_complete = earlier.complete;
-        let leases = earlier.leases.iter();
-        let leases = leases.filter(|lease| lease.at + lease.ttl.max(TTL) * 2 > now);
-        // Only the last lease of each slot and of each Hit matters.
-        let slots = leases.clone().filter_map(|lease| Some((lease.slot?, lease.key)));
-        let last_of_slot: BTreeMap<SlotKey, HitKey> = slots.collect();
-        let last_of_hit: BTreeMap<HitKey, &LeaseRecord> = leases.map(|lease| (lease.key, lease)).collect();
-        let mut ended = Vec::new();
-        for lease in last_of_hit.values().copied() {
+        // Only the last lease of each slot and of each Hit matters, however old it is.
+        let mut last_of_slot = BTreeMap::new();
+        let mut last_of_hit = BTreeMap::new();
+        for lease in earlier.leases {
+            if is_off(Rule::OldLeaseIgnored) && !is_recent(now, lease) {
+                continue;
+            }
+            last_of_hit.insert(lease.key, lease);
+            if let Some(slot) = lease.slot {
+                last_of_slot.insert(slot, lease.key);
+            }
+        }
+        let with_file: BTreeSet<Member> = earlier.workers.iter().map(|worker| worker.member).collect();
+        for lease in last_of_hit.values() {
             // A revoked lease has no slot. The Hit then counts as new.
-            let Some(slot) = lease.slot else { continue };
-            if last_of_slot.get(&slot) == Some(&lease.key) {
-                self.add(lease.key, slot, false);
-            } else {
-                // The slot was leased again later, so this Hit has ended.
-                ended.push(lease);
+            if let Some(slot) = lease.slot
+                && last_of_slot.get(&slot) == Some(&lease.key)
+                && (is_recent(now, lease) || with_file.contains(&slot.0))
+            {
+                self.add(
+                    lease.key,
+                    Unconfirmed {
+                        slot,
+                        ttl: lease.ttl.max(TTL),
+                        was_served: false,
+                        holds_lease: true,
+                    },
+                );
             }
         }
         for worker in earlier.workers {
             for (number, state) in (1..).zip(&worker.slots) {
-                let Some(last) = &state.last else { continue };
-                let slot = (worker.member, number);
-                let newest_slot = last_of_hit.get(&last.key).and_then(|lease| lease.slot);
-                if last.started == 0 && newest_slot.is_some_and(|newest| newest != slot) {
-                    self.superseded.insert(slot, (last.key, last.attach));
-                } else if worker.alive && last.over.is_none() {
-                    self.add(last.key, slot, true);
+                if let Some(last) = &state.last {
+                    self.read_slot(worker, number, last, last_of_hit.get(&last.key).copied());
                 }
             }
         }
-        ended
+        // The slots of the other Hits were leased again later, so these Hits have ended.
+        let leases = last_of_hit.into_values();
+        leases
+            .filter(|lease| lease.slot.is_some() && is_recent(now, lease) && self.slot_of(lease.key).is_none())
+            .collect()
+    }
+
+    /// Compares a slot's newest Hit with the log's newest record for that Hit.
+    fn read_slot(&mut self, worker: &WorkerState, number: u32, last: &LastHit, newest: Option<&LeaseRecord>) {
+        let slot = (worker.member, number);
+        let has_moved = last.started == 0 && newest.is_some_and(|lease| lease.slot != Some(slot));
+        if has_moved && !is_off(Rule::E3) {
+            self.superseded.insert(slot, (last.key, last.attach));
+            return;
+        }
+        if !worker.alive || last.over.is_some() {
+            return;
+        }
+        // Without a record in the log, two slots can name the same Hit. At most one of them has started a request.
+        let holds_lease = last.started > 0 || newest.is_some();
+        if holds_lease || self.slot_of(last.key).is_none() {
+            let ttl = Duration::from_millis(last.ttl_ms.into()).max(TTL);
+            self.add(
+                last.key,
+                Unconfirmed {
+                    slot,
+                    ttl,
+                    was_served: true,
+                    holds_lease,
+                },
+            );
+        }
     }
 
     /// Whether an earlier broker moved this Hit away from this slot. The slot's report that nothing ran then says
@@ -109,12 +158,33 @@ impl Recovery {
         last.started == 0 && self.superseded.get(&slot) == Some(&(last.key, last.attach))
     }
 
-    fn add(&mut self, hit: HitKey, slot: SlotKey, was_served: bool) {
-        let before = self.unconfirmed.insert(hit, Unconfirmed { slot, was_served });
-        if let Some(before) = before {
-            self.by_slot.remove(&(before.slot, hit));
-        }
-        self.by_slot.insert((slot, hit));
+    /// The unregistered slot that this Hit may belong to.
+    pub(super) fn slot_of(&self, hit: HitKey) -> Option<SlotKey> {
+        self.unconfirmed.get(&hit).map(|unconfirmed| unconfirmed.slot)
+    }
+
+    /// Whether the records show that this unregistered slot has the Hit's latest lease.
+    pub(super) fn holds_lease(&self, slot: SlotKey, hit: HitKey) -> bool {
+        self.unconfirmed
+            .get(&hit)
+            .is_some_and(|lease| lease.slot == slot && lease.holds_lease)
+    }
+
+    /// Records that a Hit has started over under this broker. Its earlier slot must not revoke the new lease (rule E4).
+    pub(super) fn on_leased(&mut self, hit: HitKey) {
+        self.remove(hit);
+    }
+
+    fn add(&mut self, hit: HitKey, lease: Unconfirmed) {
+        self.remove(hit);
+        self.unconfirmed.insert(hit, lease);
+        self.by_slot.insert((lease.slot, hit));
+    }
+
+    fn remove(&mut self, hit: HitKey) -> Option<Unconfirmed> {
+        let lease = self.unconfirmed.remove(&hit)?;
+        self.by_slot.remove(&(lease.slot, hit));
+        Some(lease)
     }
 
     /// Whether this broker started so recently that workers without a state file may still register.
@@ -149,10 +219,13 @@ impl Recovery {
         !self.is_starting(now) || (self.is_complete && !serves())
     }
 
-    /// Whether an unknown Hit may have run before this broker started. `first_open_at` is when its client first sent
-    /// OPEN.
-    pub(super) fn may_have_missed_open(&self, first_open_at: Moment) -> bool {
-        first_open_at < self.started_at && !self.is_complete
+    /// A Hit from before this time may have run in a worker whose state file the broker could not read.
+    pub(super) const fn complete_since(&self) -> Moment {
+        if self.is_complete {
+            Moment::ZERO
+        } else {
+            self.started_at
+        }
     }
 
     /// Stores an OPEN until its Hit's slot has registered. The client keeps the place that it would have had in the
@@ -183,15 +256,10 @@ impl Recovery {
         self.by_slot.iter().map(|(slot, _)| *slot)
     }
 
-    /// Removes and returns the Hits of these slots, once it is known what happened to them. The flag is
-    /// [`was_served`](Unconfirmed::was_served).
-    pub(super) fn resolve(&mut self, slots: RangeInclusive<SlotKey>) -> Vec<(HitKey, bool)> {
+    /// Removes and returns the Hits of these slots, once it is known what happened to them.
+    pub(super) fn resolve(&mut self, slots: RangeInclusive<SlotKey>) -> Vec<(HitKey, Unconfirmed)> {
         let hits = hits_of_slots(&self.by_slot, slots).into_iter();
-        let resolved = hits.filter_map(|hit| {
-            let unconfirmed = self.unconfirmed.remove(&hit)?;
-            self.by_slot.remove(&(unconfirmed.slot, hit));
-            Some((hit, unconfirmed.was_served))
-        });
+        let resolved = hits.filter_map(|hit| Some((hit, self.remove(hit)?)));
         resolved.collect()
     }
 }

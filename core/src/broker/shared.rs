@@ -11,7 +11,7 @@ use super::totals::Totals;
 use crate::protocol::ids::ReturnPath;
 use crate::protocol::message::{
     AckPoint, Ask, Cancel, Close, CloseReason, Confirm, Drain, Manage, Message, Open, Placement, Probe, PullOutput,
-    RefusalReason, Registered, ServerState,
+    Records, RefusalReason, Registered, ServerState, Withdraw,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
@@ -102,10 +102,16 @@ impl Shared {
 
     /// Refuses an OPEN, and names other hosts that serve the pool.
     pub(super) fn refuse(&mut self, client: Peer, open: &Open, reason: RefusalReason) {
+        self.refuse_with(client, open, reason, None);
+    }
+
+    /// Like [`refuse`](Self::refuse), but also says what the broker knows about the Hit's earlier OPENs (rule E2).
+    pub(super) fn refuse_with(&mut self, client: Peer, open: &Open, reason: RefusalReason, records: Option<Records>) {
         let placement = Placement {
             hit: open.hit,
             attempt: open.attempt,
             refusal: Some(reason),
+            records,
             hints: self.other_hosts.hints(&open.pool),
             trouble: if reason == RefusalReason::NoWorker {
                 self.trouble_for(open)
@@ -115,6 +121,22 @@ impl Shared {
             ..Placement::default()
         };
         self.send(client, Message::Placement(placement));
+    }
+
+    pub(super) fn confirm_withdrawal(&mut self, client: Peer, withdraw: &Withdraw, records: Records) {
+        let placement = Placement {
+            hit: withdraw.hit,
+            attempt: withdraw.attempt,
+            refusal: Some(RefusalReason::Withdrawn),
+            records: withdraw.needs_proof.then_some(records),
+            ..Placement::default()
+        };
+        self.send(client, Message::Placement(placement));
+    }
+
+    /// Whether a client [wants](Open::wanted_host) a host that no longer has this address.
+    pub(super) fn is_other_host(&self, wanted_host: &str) -> bool {
+        !wanted_host.is_empty() && wanted_host != self.config.host
     }
 
     /// Tells a client that this slot answers its attempt, and whether the slot's worker is silent (rule N6).

@@ -153,6 +153,10 @@ pub struct Open {
     /// a total, this stays true when the broker resets a guest's `waited_ms`.
     #[n(30)]
     pub spare_ms: Option<u32>,
+    /// An earlier OPEN with this attach number may have been given a slot, so this one must not get another (rule E1).
+    /// Clients up to 0.12.0 never set this.
+    #[cbor(n(31), skip_if = "fields::is_default")]
+    pub is_repeat: bool,
 }
 
 /// Identifies a process even if its pid is reused.
@@ -208,6 +212,25 @@ pub struct Placement {
     /// in response to ATTACH and to a holder's KEEPALIVE.
     #[n(8)]
     pub silent_slot: Option<SlotId>,
+    /// With a refusal: how far back the broker would know of a lease for this Hit (rule E2). `None` from brokers up to
+    /// 0.12.0, and if the client needs no proof or the broker has not looked up the Hit.
+    #[n(9)]
+    pub records: Option<Records>,
+}
+
+/// What a broker's refusal rests on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Records {
+    /// The broker has held the Hit from its first OPEN until now.
+    #[n(0)]
+    Whole,
+    /// The broker has no record of a lease. It has lost none for this many milliseconds, except those that expired
+    /// after two ttls (rule O4).
+    #[n(1)]
+    ReachBack(#[n(0)] u32),
+    /// The client has reached the wrong host, which knows nothing about the one that had its address before.
+    #[n(2)]
+    OfOtherHost,
 }
 
 wire_enum! {
@@ -257,12 +280,16 @@ pub struct Hint {
 }
 
 /// WITHDRAW: cancels an OPEN.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Withdraw {
     /// Key of the Hit.
     pub hit: HitKey,
     /// The newest attempt.
     pub attempt: Attempt,
+    /// The first OPEN carried a request, so the confirmation must describe the broker's [`Records`].
+    pub needs_proof: bool,
+    /// Like [`Open::wanted_host`].
+    pub wanted_host: String,
 }
 
 /// The client got no slot and will not ask another host. It reports this once, and the broker only counts it.

@@ -24,7 +24,7 @@ pub enum Rule {
     O3,
     /// If a new broker gets a repeated OPEN, it ignores the leases of its predecessor.
     O4,
-    /// A client repeats OPEN forever, even in another runtime directory.
+    /// A client repeats OPEN forever and believes the answer, even in another runtime directory.
     O5,
     /// A client reports "no slot" before a broker has confirmed its WITHDRAW.
     O6,
@@ -86,8 +86,34 @@ pub enum Rule {
     N5,
     /// A broker does not tell a client that the worker of its slot is silent.
     N6,
+    /// N6: a client with a deadline waits for a silent worker although it has all its replies.
+    WaitsWhenDone,
     /// A broker forwards OPENED although it has told the slot to end the unused Hit.
     N7,
+    /// N4: a broker that was paused forgets ended Hits before it reads the messages that arrived meanwhile.
+    ForgetsInPause,
+    /// A broker leases a slot for a repeated OPEN whose Hit it does not hold.
+    E1,
+    /// A client believes a refusal although the broker may have forgotten the Hit by now.
+    E2,
+    /// E2: a client believes a broker whose records begin after its first OPEN.
+    LostRecordsCount,
+    /// E2: a host refuses an OPEN for the previous owner of its address as if it knew the Hit.
+    StrangerRefuses,
+    /// E2: such a host confirms WITHDRAW.
+    StrangerConfirms,
+    /// E2: a client with `--on` keeps waiting because such a host names others that serve the pool.
+    StrangerGivesHope,
+    /// E2: a client doubts a broker that has held its Hit all along.
+    HeldLeaseUnproven,
+    /// E2: a client doubts the refusal of its first OPEN.
+    FirstRefusalUnproven,
+    /// A broker believes any slot's report that nothing ran, even if the Hit has moved.
+    E3,
+    /// E3: a new broker ignores leases that are older than two ttls.
+    OldLeaseIgnored,
+    /// A new broker revokes the lease of a Hit that its slot has served.
+    E4,
     /// A shared Hit ends when a client leaves it.
     H1,
     /// `--close` succeeds as soon as it has sent CLOSE.

@@ -13,7 +13,7 @@ use super::codec::{self, Payload};
 use super::fields;
 use super::head::{Encoded, Head, MessageError};
 use super::ids::{BroadcastId, HitKey, Member, ReturnPath, SlotId};
-use super::limits::MEMBERS_LISTED_MAX;
+use super::limits::{MEMBERS_LISTED_MAX, NAME_BYTES_MAX};
 use super::message::{
     Ask, BacklogReport, Cancel, Confirm, ListBroadcasts, ListHosts, ListUsage, Message, Ping, Pong, PortableBacklog,
     Probe, Pull, PullOutput, Roll, Roster, TurnedAway, Unfinished, Watch, Withdraw,
@@ -148,13 +148,22 @@ impl Roster {
     }
 }
 
-/// WITHDRAW on the wire. A broker that knows neither field sees the withdrawal of an OPEN that is not in its queue.
+/// WITHDRAW on the wire. A broker that does not know `turned_away` or `backlog` sees the withdrawal of an OPEN that is
+/// not in its queue.
 #[derive(Default, Encode, Decode)]
 struct WithdrawFields {
     #[cbor(n(0), decode_with = "fields::optional_name")]
     turned_away: Option<String>,
     #[n(1)]
     backlog: Option<BacklogReport>,
+    #[cbor(n(2), skip_if = "fields::is_default")]
+    needs_proof: bool,
+    #[cbor(
+        n(3),
+        skip_if = "fields::is_default",
+        decode_with = "fields::text::<NAME_BYTES_MAX, _>"
+    )]
+    wanted_host: String,
 }
 
 pub(super) fn read_withdraw(head: &Head, header: &Bytes, _: Option<Bytes>) -> Result<Message, MessageError> {
@@ -163,13 +172,23 @@ pub(super) fn read_withdraw(head: &Head, header: &Bytes, _: Option<Bytes>) -> Re
     Ok(match (fields.turned_away, fields.backlog) {
         (Some(pool), _) => Message::TurnedAway(TurnedAway { hit, attempt, pool }),
         (None, Some(report)) => Message::PortableBacklog(PortableBacklog { hit, report }),
-        (None, None) => Message::Withdraw(Withdraw { hit, attempt }),
+        (None, None) => Message::Withdraw(Withdraw {
+            hit,
+            attempt,
+            needs_proof: fields.needs_proof,
+            wanted_host: fields.wanted_host,
+        }),
     })
 }
 
 impl Overload for Withdraw {
     fn write(&self, head: &Head) -> Encoded {
-        codec::write(head, &WithdrawFields::default(), None)
+        let fields = WithdrawFields {
+            needs_proof: self.needs_proof,
+            wanted_host: self.wanted_host.clone(),
+            ..WithdrawFields::default()
+        };
+        codec::write(head, &fields, None)
     }
 }
 
@@ -177,7 +196,7 @@ impl Overload for TurnedAway {
     fn write(&self, head: &Head) -> Encoded {
         let fields = WithdrawFields {
             turned_away: Some(self.pool.clone()),
-            backlog: None,
+            ..WithdrawFields::default()
         };
         codec::write(head, &fields, None)
     }
@@ -186,8 +205,8 @@ impl Overload for TurnedAway {
 impl Overload for PortableBacklog {
     fn write(&self, head: &Head) -> Encoded {
         let fields = WithdrawFields {
-            turned_away: None,
             backlog: Some(self.report.clone()),
+            ..WithdrawFields::default()
         };
         codec::write(head, &fields, None)
     }

@@ -307,7 +307,7 @@ const fn closed(reason: ClosedReason) -> &'static str {
         ClosedReason::WorkerDied => "its worker died",
         ClosedReason::HandlerEnded => "its slot's program or server ended it",
         ClosedReason::Violation => "this client sent invalid data to the slot",
-        ClosedReason::Unknown => "its broker has exited, and no slot recognises the Hit",
+        ClosedReason::Unknown => "its broker has no record of it, for example after a long pause or a restart",
         ClosedReason::Superseded => "another client took it over",
         ClosedReason::HolderGone => "its holder has exited",
     }

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use super::direct::Direct;
+use super::evidence::{self, Evidence};
 use super::exchange::Exchange;
 use super::host_selector::Next;
 use super::phase::{Asking, OpenHit, Phase, SilentLease, Step};
@@ -11,7 +12,8 @@ use super::start_over::{self, Decision, Situation, Stage};
 use super::{Lost, NoSlot, Outbox, Outcome, Session, describe};
 use crate::protocol::limits::{DIRECT_AFTER, LAST_BYTES_WITHIN, SEQ_UNKNOWN};
 use crate::protocol::message::{
-    Closed, ClosedReason, Data, Direction, Message, Opened, Placement, RefusalReason, Stall, WorkState, Working,
+    Closed, ClosedReason, Data, Direction, Message, Opened, Placement, Records, RefusalReason, Stall, WorkState,
+    Working,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::{Route, Routing};
@@ -281,7 +283,10 @@ impl Session {
                 };
                 sent.is_leased = placement.refusal.is_none() && placement.ahead.is_none();
                 if placement.silent_slot.is_some() {
-                    sent.confirmed_at = now;
+                    // After a longer gap, this message may be older than the broker's memory.
+                    if now.since(sent.confirmed_at) < self.config.records_kept_for() {
+                        sent.confirmed_at = now;
+                    }
                     if !only_closes {
                         asking.last_hope_at = now;
                     }
@@ -317,11 +322,13 @@ impl Session {
         asking.on_waking(now, self.is_waking);
         let is_newest = placement.attempt == self.attempt;
         if let Some(reason) = placement.refusal {
-            if let Some(sent) = &mut asking.sent {
-                sent.is_first_refused |= sent.attempt == placement.attempt;
+            if let Some(sent) = &mut asking.sent
+                && evidence::is_first_hand(sent, placement)
+            {
+                sent.may_have_run = false;
             }
             // Only a refusal of the newest attempt means that nothing is leased (rule O6).
-            if is_newest {
+            if is_newest || asking.must_ask_anew(placement) {
                 self.on_refused(now, reason, placement, out);
             }
         } else if let Some(ahead) = placement.ahead {
@@ -344,21 +351,41 @@ impl Session {
         }
     }
 
-    /// Handles the broker's refusal of the newest attempt.
+    /// Handles a refusal after which the broker leases no slot for any OPEN that the client has sent.
     fn on_refused(&mut self, now: Moment, reason: RefusalReason, placement: &Placement, out: &mut Outbox) {
-        use RefusalReason::{Forbidden, Leaving, Withdrawn};
+        use RefusalReason::{Leaving, Withdrawn};
         let Phase::Asking(asking) = &mut self.phase else { return };
         let Some(sent) = asking.sent else { return };
-        // The hints name hosts that serve the pool.
-        asking.note(now, NoSlot::Refused(reason), !placement.hints.is_empty());
-        let may_have_overtaken = sent.may_have_run && !sent.is_first_refused;
-        if may_have_overtaken && !matches!(reason, Forbidden | Leaving | Withdrawn) && !is_off(Rule::N4) {
-            // Rule N4: the first OPEN may still arrive with the request, and find a slot that has become idle.
+        // The hints name hosts that serve the pool. They are no reason to wait for the one host of `--on` if it is gone.
+        let is_only_host_gone = self.config.hosts.only.is_some()
+            && placement.records == Some(Records::OfOtherHost)
+            && !is_off(Rule::StrangerGivesHope);
+        asking.note(
+            now,
+            NoSlot::Refused(reason),
+            !placement.hints.is_empty() && !is_only_host_gone,
+        );
+        if sent.may_have_run && !matches!(reason, Leaving | Withdrawn) && !is_off(Rule::N4) {
+            // Rule N4: the first OPEN may still arrive with the request, and find a slot that has become idle. A broker
+            // also refuses a guest without looking up whether that OPEN has had a slot.
             asking.refusal = Some(Box::new(placement.clone()));
             if asking.step != Step::Withdrawing {
                 self.send_at = now + self.config.keep_alive_interval();
             }
             return out.push(self.withdrawal());
+        }
+        if sent.may_have_run {
+            match evidence::weigh(now, &sent, placement.records, &self.config) {
+                Evidence::Proof => {}
+                Evidence::Inconclusive => return,
+                Evidence::TooLate => return self.lose(Lost::Closed(ClosedReason::Unknown, String::new())),
+            }
+        }
+        if asking.must_ask_anew(placement) {
+            // With a new attach number, no message about a lease that the broker has forgotten can be mistaken for one
+            // about the next lease.
+            self.attach.0 = self.attach.0.saturating_add(1);
+            return self.start_again(now, Next::Ask);
         }
         asking.sent = None;
         if asking.step == Step::Withdrawing {

@@ -31,7 +31,7 @@ impl Session {
         match &self.phase {
             Phase::Asking(asking) if asking.step == Step::Withdrawing => self.withdraw(now, out),
             Phase::Asking(_) => self.ask(now, out),
-            Phase::Open(hit) if hit.is_resuming => {
+            Phase::Open(hit) if hit.is_resuming && !self.may_finish_without_slot() => {
                 self.ask(now, out);
                 self.update_direct(now, out);
             }
@@ -47,6 +47,15 @@ impl Session {
             Phase::Closing => self.repeat_close(now, out),
             Phase::Ended { .. } => {}
         }
+    }
+
+    /// Whether the client has all its replies, and must not outlast its deadline at a silent worker (rule N6). The
+    /// broker that reported the silence passes CLOSE on.
+    fn may_finish_without_slot(&self) -> bool {
+        self.is_finished()
+            && self.silent_lease.is_some()
+            && self.config.timeout.is_some()
+            && !is_off(Rule::WaitsWhenDone)
     }
 
     /// Sends OPEN or ATTACH, and repeats it until the slot answers.
@@ -75,6 +84,7 @@ impl Session {
             self.attempt.0 = self.attempt.0.saturating_add(1);
         }
         let is_direct_only = self.is_direct_only();
+        let is_repeat = self.sent().is_some();
         let mut packet = None;
         if let Phase::Asking(asking) = &mut self.phase
             && asking.sent.is_none()
@@ -91,12 +101,14 @@ impl Session {
                 confirmed_at: now,
                 may_have_run: packet.is_some(),
                 is_leased: false,
-                is_first_refused: false,
             });
             self.silent_since = now;
         }
         let message = if is_opener {
-            Message::Open(self.open_message(now, packet))
+            Message::Open(Open {
+                is_repeat,
+                ..self.open_message(now, packet)
+            })
         } else {
             Message::Attach(Reattach {
                 hit: self.key,
@@ -122,8 +134,6 @@ impl Session {
         };
         let lease = self.opened.as_ref().map(|opened| (opened.term, opened.dir));
         let (term, dir) = lease.unwrap_or_default();
-        // Addresses can only be reused by other hosts in a cluster where hosts come and go.
-        let wanted_host = if config.hosts.may_join { self.host() } else { None };
         // Rule N6: a new broker may have no record of such an old lease, and must not lease a second slot.
         let is_old = |sent: Sent| sent.may_have_run && now.since(sent.since) >= config.remembered_for();
         Open {
@@ -139,7 +149,7 @@ impl Session {
             moves: self.selector.has_others() && !(self.selector.is_misled && self.phase.step() == Some(Step::Opening)),
             spreads: self.selector.spreads(),
             host: self.host().map_or_else(String::new, |_| config.hosts.here.clone()),
-            wanted_host: wanted_host.unwrap_or_default().to_owned(),
+            wanted_host: self.wanted_host(),
             age_ms: milliseconds(now.since(sent_at)),
             waited_ms: milliseconds(now.since(began_at)),
             spare_ms: Some(spare_ms(config.wait, now.since(began_at))),
@@ -159,6 +169,14 @@ impl Session {
             starts_over: self.exchange.requests.has_beginning(),
             packet: packet.unwrap_or_else(|| Packet::of_ack(self.exchange.replies.ack())),
             ..Open::default()
+        }
+    }
+
+    /// See [`Open::wanted_host`]. Addresses can only be reused by other hosts in a cluster where hosts come and go.
+    fn wanted_host(&self) -> String {
+        match self.host() {
+            Some(host) if self.config.hosts.may_join => host.to_owned(),
+            _ => String::new(),
         }
     }
 
@@ -195,6 +213,8 @@ impl Session {
             Message::Withdraw(Withdraw {
                 hit: self.key,
                 attempt: self.attempt,
+                needs_proof: self.sent().is_some_and(|sent| sent.may_have_run),
+                wanted_host: self.wanted_host(),
             }),
         )
     }

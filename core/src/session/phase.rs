@@ -17,7 +17,7 @@ use std::time::Duration;
 use super::direct::Direct;
 use super::{Config, Ledger, NoSlot, Outcome};
 use crate::protocol::limits::WAIT;
-use crate::protocol::message::{Closed, Placement, RefusalReason, Working};
+use crate::protocol::message::{Closed, Placement, Records, RefusalReason, Working};
 use crate::protocol::{Attempt, Moment, WorkerId};
 
 /// The phase of a client's Hit.
@@ -79,13 +79,11 @@ pub(super) struct Sent {
     pub(super) since: Moment,
     /// When the client sent the first OPEN, or the broker last reported a lease at a silent worker (rule N6).
     pub(super) confirmed_at: Moment,
-    /// Whether the first OPEN carried a request that a slot may have received. A broker drops the request when it puts
-    /// the Hit into its queue. While this is true, the client must not ask another host (rule O6).
+    /// Whether the first OPEN carried a request that a slot may have received. A broker drops the request when it
+    /// queues or refuses that OPEN. While this is true, the client must not ask another host (rule O6).
     pub(super) may_have_run: bool,
     /// Whether the broker's last answer was that the Hit has a slot.
     pub(super) is_leased: bool,
-    /// Whether the broker has refused the first OPEN, which therefore cannot arrive late (rule N4).
-    pub(super) is_first_refused: bool,
 }
 
 /// A lease whose worker is silent, according to its broker (rule N6).
@@ -186,6 +184,15 @@ impl Asking {
         if has_hints || !self.why.has_no_slots() {
             self.last_hope_at = now;
         }
+    }
+
+    /// Whether the broker has withdrawn a repeat because it does not hold the Hit (rule E1). This need not be the newest
+    /// repeat, because no later one can get a slot either. On a slow link, every answer arrives after the next repeat.
+    pub(super) fn must_ask_anew(&self, placement: &Placement) -> bool {
+        let awaits_withdrawal = self.step == Step::Withdrawing || self.refusal.is_some();
+        let is_current = self.sent.is_some_and(|sent| sent.attempt <= placement.attempt);
+        let is_unknown = matches!(placement.records, Some(Records::ReachBack(_)));
+        placement.refusal == Some(RefusalReason::Withdrawn) && is_unknown && is_current && !awaits_withdrawal
     }
 
     /// Records a broker's report of whether the pool has no running server and one is waking up.

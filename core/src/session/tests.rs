@@ -373,7 +373,11 @@ fn events() -> Vec<(&'static str, Event)> {
         ("the user stops the client", |b| b.hit.abandon(&mut b.out)),
         ("no connection to a broker", |b| {
             let attempt = b.hit.attempt;
-            let withdraw = Message::Withdraw(Withdraw { hit: key(), attempt });
+            let withdraw = Message::Withdraw(Withdraw {
+                hit: key(),
+                attempt,
+                ..Withdraw::default()
+            });
             b.hit.on_no_route(b.now, Route::Broker, &withdraw, &mut b.out);
         }),
         ("a new connection to a broker", |b| {

@@ -366,6 +366,7 @@ fn broker_events() -> Vec<(&'static str, Event)> {
             b.receive(Message::Withdraw(Withdraw {
                 hit: key(1),
                 attempt: Attempt(1),
+                ..Withdraw::default()
             }));
             b.receive(Message::Ping(Ping { nonce: 1 }));
         }),

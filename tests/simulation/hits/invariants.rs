@@ -138,6 +138,8 @@ impl Books {
     pub(crate) fn sent(&mut self, message: &Message) -> Verdict {
         match message {
             Message::Close(close) => self.hits[hit_index(close.hit)].closed.push(close.attach.0),
+            // Rule N2: a client that asks with a higher attach number has given up its earlier leases.
+            Message::Open(open) if !open.resume => self.hits[hit_index(open.hit)].closed.extend(1..open.attach.0),
             Message::Closed(message) if message.reason == ClosedReason::Done => {
                 let closed = &self.hits[hit_index(message.hit)].closed;
                 return require(

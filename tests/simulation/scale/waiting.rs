@@ -148,6 +148,7 @@ fn a_broker_asks_a_few_hosts_for_slots_and_only_while_its_clients_wait() {
             Message::Withdraw(Withdraw {
                 hit,
                 attempt: Attempt(1),
+                ..Withdraw::default()
             })
         });
         let moved = Sent {

@@ -265,6 +265,7 @@ fn opening() -> Vec<Sample> {
         is_pinned: true,
         cluster: "shop".into(),
         spare_ms: Some(450),
+        is_repeat: true,
         ..one_shot.clone()
     };
     vec![
@@ -335,7 +336,23 @@ fn answers() -> Vec<Sample> {
                 ..placement.clone()
             }),
         ),
-        sample("WITHDRAW", Message::Withdraw(Withdraw { hit: HIT, attempt })),
+        sample(
+            "PLACEMENT.records",
+            Message::Placement(Placement {
+                refusal: Some(RefusalReason::Withdrawn),
+                records: Some(Records::ReachBack(70_000)),
+                ..placement.clone()
+            }),
+        ),
+        sample(
+            "WITHDRAW",
+            Message::Withdraw(Withdraw {
+                hit: HIT,
+                attempt,
+                needs_proof: true,
+                wanted_host: "beta".into(),
+            }),
+        ),
         sample(
             "WITHDRAW.turned-away",
             Message::TurnedAway(TurnedAway {

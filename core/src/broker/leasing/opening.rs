@@ -1,5 +1,5 @@
-//! Handles OPEN, WITHDRAW and DECLINED. Looks up each Hit's key so that the Hit is leased a slot only once (rules O1
-//! and O4 to O6).
+//! Handles OPEN, WITHDRAW and DECLINED. Looks up each Hit's key so that the Hit is leased a slot only once (rules O1,
+//! O4 to O6, and E1).
 
 use std::time::Duration;
 
@@ -11,8 +11,11 @@ use crate::broker::registry::SlotKey;
 use crate::broker::{Action, Shared};
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{ENDED_KEYS_MAX, TTL};
-use crate::protocol::message::{ClosedReason, DeclineReason, Declined, Message, Open, RefusalReason, Withdraw};
+use crate::protocol::message::{
+    ClosedReason, DeclineReason, Declined, Message, Open, Records, RefusalReason, Withdraw,
+};
 use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Attempt, DirId, HitKey, Moment, Peer};
 use crate::state::LeaseRecord;
 
@@ -49,7 +52,7 @@ impl Leasing {
         // Rule O5: the client's first OPEN went to an earlier runtime directory, or was sent before a reboot. This
         // broker has no records of Hits from that time.
         let is_from_other_dir = open.dir != DirId::default() && open.dir != shared.config.dir && !is_off(Rule::O5);
-        let is_repeated = open.resume || open.age_ms > 0;
+        let is_repeated = open.resume || open.is_repeat || open.age_ms > 0;
         let is_unconfirmed =
             self.recovery.may_be_served(now, hit) || (is_from_other_dir && self.recovery.is_starting(now));
         if is_repeated && is_unconfirmed && !is_off(Rule::O4) {
@@ -63,9 +66,31 @@ impl Leasing {
             return shared.send(from, unknown.closed(hit, open.attach, ""));
         }
         if self.is_stopping {
-            return shared.refuse(from, &open, RefusalReason::Leaving);
+            return shared.refuse_with(from, &open, RefusalReason::Leaving, Some(self.records(now)));
+        }
+        if open.is_repeat && !is_off(Rule::E1) {
+            return self.withdraw_repeat(shared, from, &open);
         }
         self.lease_or_enqueue(shared, from, open);
+    }
+
+    /// Answers the repeat of an OPEN that this broker does not hold (rule E1). The message may be much older than its
+    /// `age_ms` says, so only the client can tell whether the records reach back to its first OPEN.
+    fn withdraw_repeat(&mut self, shared: &mut Shared, from: Peer, open: &Open) {
+        let has_ended = matches!(self.ended_hits.get(open.hit), Some(Outcome::Ended(_)));
+        if !has_ended && !is_off(Rule::N4) {
+            // The first OPEN may still arrive.
+            let withdrawn = Outcome::Withdrawn(open.attempt);
+            self.ended_hits
+                .insert(shared.now, ttl_of(shared, open), open.hit, withdrawn);
+        }
+        shared.refuse_with(from, open, RefusalReason::Withdrawn, Some(self.records(shared.now)));
+    }
+
+    /// How far back this broker would know of a lease for a Hit that it does not hold.
+    fn records(&self, now: Moment) -> Records {
+        let complete_since = self.ended_hits.forgotten_until().max(self.recovery.complete_since());
+        Records::ReachBack(milliseconds(now.since(complete_since)))
     }
 
     /// Whether an unknown Hit may have run, because the broker's records do not reach back to its first OPEN (rule
@@ -73,15 +98,16 @@ impl Leasing {
     fn may_have_run(&self, now: Moment, first_open_at: Moment) -> bool {
         let forgotten_until = self.ended_hits.forgotten_until();
         let is_forgotten = first_open_at < now && forgotten_until > Moment::ZERO && first_open_at <= forgotten_until;
-        (is_forgotten || self.recovery.may_have_missed_open(first_open_at)) && !is_off(Rule::O4)
+        (is_forgotten || first_open_at < self.recovery.complete_since()) && !is_off(Rule::O4)
     }
 
-    /// Call this when dropping an OPEN without leasing a slot. If the OPEN is a repeat, the original may still be in
+    /// Call this when dropping an OPEN without leasing a slot. Unless it is the original, that one may still be in
     /// flight with the request, on a connection that the client has abandoned. This keeps the original from getting a
     /// slot (rule N4).
     pub(in crate::broker) fn bar_earlier_attempts(&mut self, shared: &Shared, open: &Open) {
+        let is_original = open.age_ms == 0 && open.attach == Attach(1);
         // Refused clients must not evict the records of Hits that really ended.
-        if open.age_ms == 0 || self.ended_hits.len() >= ENDED_KEYS_MAX / 2 || is_off(Rule::N4) {
+        if is_original || self.ended_hits.len() >= ENDED_KEYS_MAX / 2 || is_off(Rule::N4) {
             return;
         }
         let is_news = |known| matches!(known, Outcome::Withdrawn(attempt) if attempt < open.attempt);
@@ -99,6 +125,7 @@ impl Leasing {
         let at = shared.now;
         let ttl = ttl_of(shared, &open);
         self.ended_hits.remove(hit);
+        self.recovery.on_leased(hit);
         shared.registry.occupy(slot, hit);
         self.leases.insert(hit, Lease::new(at, slot, ttl, pending));
         let record = Action::Record(LeaseRecord {
@@ -180,7 +207,7 @@ impl Leasing {
     }
 
     pub(in crate::broker) fn on_withdraw(&mut self, shared: &mut Shared, from: Peer, withdraw: &Withdraw) {
-        let Withdraw { hit, attempt } = *withdraw;
+        let Withdraw { hit, attempt, .. } = *withdraw;
         if let Some(lease) = self.leases.get_mut(hit) {
             lease.withdraw(from, attempt);
             let placement = shared.leased_placement(lease.slot(), hit, attempt);
@@ -211,14 +238,14 @@ impl Leasing {
         }
         // An OPEN for this attempt may still arrive, and must not be given a slot.
         let pending = self.queue.give_up(shared.now, hit);
+        let records = if pending.is_some() {
+            Records::Whole
+        } else {
+            self.records(shared.now)
+        };
         let ttl = pending.map_or(TTL.max(silence_max), |pending| ttl_of(shared, &pending.open));
         self.ended_hits.insert(shared.now, ttl, hit, Outcome::Withdrawn(newest));
-        let open = Open {
-            hit,
-            attempt,
-            ..Open::default()
-        };
-        shared.refuse(from, &open, RefusalReason::Withdrawn);
+        shared.confirm_withdrawal(from, withdraw, records);
     }
 
     /// Asks a slot again whether it serves a Hit.

@@ -59,7 +59,7 @@ impl Leasing {
             if is_leased {
                 self.end_lease(shared, head.hit, ClosedReason::Done, None);
             } else {
-                if self.ended_hits.get(head.hit).is_none() {
+                if self.ended_hits.get(head.hit).is_none() && self.recovery.slot_of(head.hit).is_none() {
                     // An earlier broker leased this Hit. If its client repeats OPEN, it must not be given a slot.
                     let end = End::with_unknown_requests(ClosedReason::Done).of(head.attach);
                     self.ended_hits.insert_end(shared.now, TTL, head.hit, end);
@@ -83,7 +83,7 @@ impl Leasing {
         if let Some(lease) = lease {
             lease.on_closed(&closed);
         }
-        if is_leased || closed.reason == ClosedReason::HandlerEnded {
+        if is_leased || (closed.reason == ClosedReason::HandlerEnded && closed.started > 0) {
             self.ended_hits.insert_cause(closed);
         }
     }

@@ -61,6 +61,10 @@ impl Leasing {
             // Another slot is serving the Hit, so this message is stale.
             return;
         }
+        if self.recovery.is_superseded(slot, last) {
+            // The slot is waiting in vain, and will report the end itself. The client must not resume the Hit there.
+            return shared.registry.occupy(slot, hit);
+        }
         let old = self.leases.remove(hit);
         if let Some(old) = &old {
             self.free_slot(shared, old.slot(), hit);
@@ -97,44 +101,62 @@ impl Leasing {
     /// Finds out what happened to the Hits that may belong to this slot, and answers their clients. `last` is the
     /// slot's newest Hit, from REGISTER or from the state file of a dead worker.
     fn resolve_slot(&mut self, shared: &mut Shared, slot: SlotKey, last: Option<&LastHit>) {
-        // The client may have another slot by now, from this broker or an earlier one (rule O3).
-        let is_current = |last: &&LastHit| match self.leases.get(last.key) {
-            Some(lease) => lease.slot() == slot,
-            None => !self.recovery.is_superseded(slot, last),
-        };
-        if let Some(last) = last.filter(is_current)
+        if let Some(last) = last
             && let Some(reason) = last.over
         {
-            let ttl = Duration::from_millis(last.ttl_ms.into()).max(TTL);
+            self.record_end(shared.now, slot, last, reason);
+        }
+        for (hit, lease) in self.recovery.resolve(slot..=slot) {
+            match last.filter(|last| last.key == hit) {
+                // The client resumes the Hit in this slot.
+                Some(last) if last.over.is_none() => continue,
+                Some(_) if !is_off(Rule::E4) => {}
+                _ if lease.was_served => {
+                    let end = End::with_unknown_requests(ClosedReason::Done);
+                    self.ended_hits.insert_end(shared.now, lease.ttl, hit, end);
+                }
+                // Rule E4: the slot's last lease never arrived there, so the Hit may be given another slot.
+                _ => Self::revoke(shared, hit),
+            }
+            self.answer_postponed(shared, hit);
+        }
+    }
+
+    /// Remembers how a slot's newest Hit ended. Only the slot that has the lease can prove that nothing ran, because the
+    /// Hit may have moved on from any other (rule E3).
+    fn record_end(&mut self, now: Moment, slot: SlotKey, last: &LastHit, reason: ClosedReason) {
+        let hit = last.key;
+        let ttl = Duration::from_millis(last.ttl_ms.into()).max(TTL);
+        let is_proof = match self.leases.get(hit) {
+            Some(lease) if lease.slot() == slot => true,
+            Some(_) => return,
+            None => last.started > 0 || self.recovery.holds_lease(slot, hit) || is_off(Rule::E3),
+        };
+        if is_proof {
             self.ended_hits
-                .insert_end(shared.now, ttl, last.key, End::with_requests(reason, last));
+                .insert_end(now, ttl, hit, End::with_requests(reason, last));
             self.ended_hits.insert_cause(Closed {
-                hit: last.key,
+                hit,
                 attach: last.attach,
                 reason,
                 started: last.started,
                 answered: last.answered,
                 note: last.cause.clone(),
             });
+            return;
         }
-        for (hit, was_served) in self.recovery.resolve(slot..=slot) {
-            // If the slot is still serving the Hit, the client resumes it there. If the Hit is not the slot's newest
-            // one, its lease never arrived, so the Hit may be given another slot.
-            if last.is_none_or(|last| last.over.is_some() || last.key != hit) {
-                let end = was_served.then(|| End::with_unknown_requests(ClosedReason::Done));
-                if end.is_none() {
-                    Self::revoke(shared, hit);
-                }
-                self.resolve_hit(shared, hit, end);
-            }
+        let has_moved = self.queue.get(hit).is_some()
+            || self.recovery.slot_of(hit).is_some_and(|other| other != slot)
+            || self.recovery.is_superseded(slot, last);
+        if !has_moved {
+            // Either the slot offered this Hit itself, or the broker no longer has its lease.
+            let end = End::with_unknown_requests(reason).of(last.attach);
+            self.ended_hits.insert_end(now, ttl, hit, end);
         }
     }
 
-    /// Records how a Hit ended, then handles its postponed OPEN. `end` is `None` if the Hit never started.
-    fn resolve_hit(&mut self, shared: &mut Shared, hit: HitKey, end: Option<End>) {
-        if let Some(end) = end {
-            self.ended_hits.insert_end(shared.now, TTL, hit, end);
-        }
+    /// Handles the OPEN that was waiting for the broker to learn what happened to this Hit.
+    fn answer_postponed(&mut self, shared: &mut Shared, hit: HitKey) {
         if let Some(pending) = self.recovery.take_postponed(hit) {
             let (client, open) = pending.into_open(shared.now);
             self.on_open(shared, client, open);
@@ -143,8 +165,10 @@ impl Leasing {
 
     /// Ends the Hits that may belong to a dead worker. It is unknown which of their requests ran.
     pub(super) fn end_unconfirmed(&mut self, shared: &mut Shared, worker: Member) {
-        for (hit, _) in self.recovery.resolve(slots_of(worker)) {
-            self.resolve_hit(shared, hit, Some(End::with_unknown_requests(ClosedReason::WorkerDied)));
+        for (hit, lease) in self.recovery.resolve(slots_of(worker)) {
+            let end = End::with_unknown_requests(ClosedReason::WorkerDied);
+            self.ended_hits.insert_end(shared.now, lease.ttl, hit, end);
+            self.answer_postponed(shared, hit);
         }
     }
 

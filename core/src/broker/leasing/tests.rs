@@ -267,7 +267,11 @@ fn declined(attempt: u32, reason: DeclineReason, serving: Option<HitKey>) -> Mes
 
 fn withdraw(attempt: u32) -> Message {
     let (hit, attempt) = (key(1), Attempt(attempt));
-    Message::Withdraw(Withdraw { hit, attempt })
+    Message::Withdraw(Withdraw {
+        hit,
+        attempt,
+        ..Withdraw::default()
+    })
 }
 
 const STATES: [&str; 9] = [

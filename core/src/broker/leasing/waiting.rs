@@ -12,7 +12,7 @@ use crate::broker::stepping_back::Hold;
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{LEADS_PER_INTERVAL, WAITING_PER_BROKER_MAX};
 use crate::protocol::mesh::{PoolNews, Room, Want};
-use crate::protocol::message::{Hint, Message, Open, Placement, RefusalReason, Released};
+use crate::protocol::message::{Hint, Message, Open, Placement, Records, RefusalReason, Released};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::{earliest, milliseconds};
 use crate::protocol::{HitKey, Member, Moment, Peer};
@@ -319,6 +319,7 @@ impl Leasing {
             attempt: pending.open.attempt,
             refusal: Some(RefusalReason::Busy),
             hints: vec![Hint { host, idle }],
+            records: Some(Records::Whole),
             ..Placement::default()
         };
         shared.send(pending.client, Message::Placement(placement));
@@ -327,7 +328,7 @@ impl Leasing {
     /// Refuses a client that has left the queue.
     fn refuse(&mut self, shared: &mut Shared, pending: &PendingOpen, reason: RefusalReason) {
         self.withdraw(shared, pending);
-        shared.refuse(pending.client, &pending.open, reason);
+        shared.refuse_with(pending.client, &pending.open, reason, Some(Records::Whole));
     }
 
     /// Withdraws the OPEN of a client that is about to ask another host. If the client has repeated the OPEN in the

@@ -48,3 +48,23 @@ fn a_client_that_returns_without_a_farewell_gets_a_new_lease() {
     bench.route("slot", Command::Opened, 2);
     assert_eq!(bench.forwarded.last(), Some(&(peer("client"), Command::Opened)));
 }
+
+/// Rules N4 and E1.
+#[test]
+fn the_first_open_gets_no_slot_after_its_client_asked_anew_and_fell_silent() {
+    let mut bench = Bench::new();
+    bench.open(
+        "client",
+        Open {
+            attach: Attach(2),
+            age_ms: 0,
+            ..open(1, 3)
+        },
+    );
+    for _ in 0..4 {
+        bench.advance(INTERVAL);
+    }
+    bench.register("slot", 1, None);
+    bench.open("other", open(1, 1));
+    assert_eq!(bench.machine.hits(), 0);
+}

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::protocol::message::{AckPoint, Closed, ClosedReason, Hint, Message, Open, Opened, Placement, RefusalReason};
+use crate::protocol::message::{
+    AckPoint, Closed, ClosedReason, Hint, Message, Open, Opened, Placement, Records, RefusalReason,
+};
 use crate::protocol::route::Route;
 use crate::protocol::{Attach, Attempt, DirId, Moment, SlotId, WorkerId};
 use crate::session::tests::{Bench, INTERVAL, config, key};
@@ -461,4 +463,65 @@ fn a_client_without_a_request_stops_waiting_for_a_silent_worker() {
         }
         assert_eq!(bench.hit.outcome(), Some(&outcome));
     }
+}
+
+/// Rule E2. A broker refuses a guest's key without looking up its Hit.
+#[test]
+fn a_forbidden_repetition_does_not_prove_that_the_request_never_ran() {
+    let mut bench = bench();
+    bench.pass(INTERVAL);
+    assert!(open(&mut bench).is_repeat);
+    bench.receive(refused(2, RefusalReason::Forbidden, &[("beta", 1)]));
+    assert!(matches!(&bench.out[..], [(_, Message::Withdraw(withdraw))] if withdraw.needs_proof));
+    assert_eq!((bench.hit.host(), bench.hit.ledger().maybe), (None, 1));
+}
+
+/// Rule E2. Brokers up to 0.12.0 do not describe their records.
+#[test]
+fn a_confirmed_withdrawal_counts_only_as_far_as_the_records_reach() {
+    let kept = config().ttl * 2;
+    let shorter = kept.saturating_sub(INTERVAL);
+    let cases = [
+        (shorter, None, 0),
+        (kept, None, 1),
+        (shorter, Some(Records::ReachBack(u32::MAX)), 0),
+        (kept, Some(Records::ReachBack(u32::MAX)), 1),
+        (shorter, Some(Records::ReachBack(1000)), 1),
+        (shorter, Some(Records::OfOtherHost), 1),
+        (kept * 100, Some(Records::Whole), 0),
+    ];
+    for (pause, records, may_have_run) in cases {
+        let mut bench = bench();
+        bench.now += pause;
+        bench.hit.on_tick(bench.now, &mut bench.out);
+        bench.receive(Message::Placement(Placement {
+            hit: key(),
+            attempt: Attempt(1),
+            refusal: Some(RefusalReason::Withdrawn),
+            records,
+            ..Placement::default()
+        }));
+        assert_eq!(bench.hit.ledger().maybe, may_have_run, "{pause:?}, {records:?}");
+        let has_no_slot = matches!(bench.hit.outcome(), Some(Outcome::NoSlot(_)));
+        assert_eq!(has_no_slot, may_have_run == 0, "{pause:?}, {records:?}");
+    }
+}
+
+/// Rule E1.
+#[test]
+fn a_client_on_a_slow_link_asks_anew_once_although_it_has_repeated_open_again() {
+    let mut bench = bench();
+    bench.pass(INTERVAL);
+    bench.pass(INTERVAL);
+    for attempt in [2, 3] {
+        bench.receive(Message::Placement(Placement {
+            hit: key(),
+            attempt: Attempt(attempt),
+            refusal: Some(RefusalReason::Withdrawn),
+            records: Some(Records::ReachBack(u32::MAX)),
+            ..Placement::default()
+        }));
+        assert_eq!((bench.hit.attach, bench.hit.attempt), (Attach(2), Attempt(4)));
+    }
+    assert!(!open(&mut bench).is_repeat && bench.hit.host().is_none());
 }

@@ -1,0 +1,50 @@
+//! Decides whether a refusal proves that the request in a client's first OPEN never ran (rule E2).
+
+use std::time::Duration;
+
+use super::Config;
+use super::phase::Sent;
+use crate::protocol::Moment;
+use crate::protocol::message::{Placement, Records, RefusalReason};
+use crate::protocol::mutation::{Rule, is_off};
+
+/// The worth of a broker's word that it has no record of a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Evidence {
+    /// The records cover the whole time since the first OPEN.
+    Proof,
+    /// They may not. A later answer may do better, because this one can be stale or come from the wrong host.
+    Inconclusive,
+    /// The first OPEN is older than any broker's records.
+    TooLate,
+}
+
+/// Whether this refusal comes from a broker that had the first OPEN itself, and dropped its request. That stays true
+/// however late the client reads it.
+pub(super) fn is_first_hand(sent: &Sent, refusal: &Placement) -> bool {
+    if refusal.records == Some(Records::Whole) && !is_off(Rule::HeldLeaseUnproven) {
+        return refusal.attempt >= sent.attempt;
+    }
+    // WITHDRAW has the attempt of the last OPEN, so its confirmation does not show that this OPEN arrived.
+    let answers_open = refusal.refusal != Some(RefusalReason::Withdrawn);
+    answers_open && refusal.attempt == sent.attempt && !is_off(Rule::FirstRefusalUnproven)
+}
+
+/// Judges any other refusal. `now` is when the client reads it, so every pause and delay on the way counts against it.
+pub(super) fn weigh(now: Moment, sent: &Sent, records: Option<Records>, config: &Config) -> Evidence {
+    let age = match records {
+        Some(_) => now.since(sent.since),
+        // Needed by: clients that wait for a silent worker under a broker up to 0.12.0, which never says `Whole`.
+        None => now.since(sent.confirmed_at),
+    };
+    if age >= config.records_kept_for() && !is_off(Rule::E2) && !is_off(Rule::O5) {
+        return Evidence::TooLate;
+    }
+    match records {
+        Some(Records::OfOtherHost) => Evidence::Inconclusive,
+        Some(Records::ReachBack(ms)) if Duration::from_millis(ms.into()) < age && !is_off(Rule::LostRecordsCount) => {
+            Evidence::Inconclusive
+        }
+        Some(Records::ReachBack(_) | Records::Whole) | None => Evidence::Proof,
+    }
+}
