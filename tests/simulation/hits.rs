@@ -15,7 +15,7 @@ mod nodes;
 mod plan;
 mod scenarios;
 mod slow_links;
-mod trace;
+pub(crate) mod trace;
 mod world;
 
 use plan::Plan;

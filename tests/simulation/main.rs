@@ -19,6 +19,7 @@ mod leadership;
 mod queues;
 mod resources;
 mod scale;
+mod search;
 mod seeds;
 mod streams;
 

@@ -1,0 +1,85 @@
+//! Places a few faults at the transitions of one Hit, and runs the Hit again for each placement. See `search/README.md`.
+
+mod broker;
+mod client;
+mod explore;
+mod faults;
+mod judge;
+#[cfg(debug_assertions)]
+mod mutations;
+mod network;
+mod plan;
+mod scenario;
+mod situation;
+mod worker;
+mod world;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use explore::{Coverage, Search};
+use plan::Plan;
+use world::{Detail, World};
+
+/// The bound for each scenario and each number of faults.
+const RUNS_PER_LEVEL_MAX: usize = 35_000;
+
+/// With up to this many faults, all plans must fit within the bound.
+const COMPLETE_DEPTH: usize = 2;
+
+/// Runs a plan with a trace, and panics if it breaks a promise.
+fn replay(plan: &Plan) {
+    // Keeps the other thread's lines out of the trace.
+    let _stdout = std::io::stdout().lock();
+    if let Err(broken) = World::run(plan, Detail::Trace) {
+        panic!(
+            "\"{plan}\" breaks \"{}\": {}\nto replay it: ZHIT_SIM_PLAN='{plan}' cargo test --test simulation search::one_fault",
+            broken.invariant, broken.detail
+        );
+    }
+}
+
+fn expect_no_failure(search: &Search) -> Coverage {
+    search.run().unwrap_or_else(|failure| {
+        let plan = failure.shrink().plan;
+        replay(&plan);
+        panic!("\"{plan}\" failed, but not when it was repeated: the search is not deterministic")
+    })
+}
+
+/// Searches all scenarios on two threads. The bound may cut off only the levels beyond [`COMPLETE_DEPTH`].
+fn search_all(depth: usize) {
+    let next = AtomicUsize::new(0);
+    let work = || {
+        while let Some(&scenario) = scenario::ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let coverage = expect_no_failure(&Search::of_all_faults(scenario, depth, RUNS_PER_LEVEL_MAX));
+            println!("{}: {coverage:?}", scenario.name);
+            let left_out: usize = coverage.left_out.iter().take(COMPLETE_DEPTH + 1).sum();
+            assert_eq!(left_out, 0, "the scenario {} has outgrown the bound", scenario.name);
+        }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(work);
+        work();
+    });
+}
+
+#[test]
+fn one_fault_breaks_no_promise() {
+    if let Ok(text) = std::env::var("ZHIT_SIM_PLAN") {
+        let plan = text
+            .parse()
+            .unwrap_or_else(|why| panic!("cannot read ZHIT_SIM_PLAN: {why}"));
+        return replay(&plan);
+    }
+    search_all(1);
+}
+
+#[test(wide("many runs"))]
+fn two_faults_break_no_promise() {
+    search_all(2);
+}
+
+#[test(release("many runs"))]
+fn a_sample_of_three_and_four_faults_breaks_no_promise() {
+    search_all(4);
+}

@@ -1,0 +1,274 @@
+//! Runs real sessions, and imitates `src/driver.rs`.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, WAIT};
+use zhit_core::protocol::route::Route;
+use zhit_core::protocol::{HitKey, Message, Moment};
+use zhit_core::session::{Config, Hosts, Outbox, Session};
+
+use super::broker::HOST_NAMES;
+use super::judge;
+use super::network::{Event, Node};
+use super::scenario::{Cluster, Scenario, Writes};
+use super::worker::{self, POOL};
+use super::world::{Transition, World, ms};
+
+/// Faults are aimed at this client, but the requests of all clients are judged.
+pub(super) const SUBJECT: usize = 0;
+
+/// That client's Hit.
+pub(super) const HIT: HitKey = key(SUBJECT);
+
+const fn key(client: usize) -> HitKey {
+    let mut bytes = [client as u8 + 1; 16];
+    // The trace shows the last two bytes as the Hit's number.
+    bytes[14] = 0;
+    bytes[15] = client as u8;
+    HitKey::from_bytes(bytes)
+}
+
+pub(super) struct Client {
+    pub(super) session: Session,
+    /// How long its first request runs.
+    pub(super) work: Duration,
+    /// For each of its requests that has run, the worker.
+    pub(super) runs: Vec<usize>,
+    pub(super) has_exited: bool,
+    pub(super) next_tick: Option<Moment>,
+    pub(super) starts_at: Moment,
+    written: u8,
+    /// The messages that are built, but not sent yet.
+    outbox: Outbox,
+    /// The host that the client has dialled.
+    host: Option<usize>,
+    lacks_broker_since: Option<Moment>,
+}
+
+impl Client {
+    pub(super) fn subject(starts_at: Moment, scenario: &Scenario) -> Self {
+        let mut config = config(scenario);
+        if scenario.cluster == Cluster::Pinned {
+            config.hosts.only = Some(HOST_NAMES[0].to_owned());
+        }
+        Self::new(starts_at, SUBJECT, config, scenario.work)
+    }
+
+    /// A client that only occupies a slot of this host.
+    pub(super) fn bystander(starts_at: Moment, index: usize, scenario: &Scenario, host: usize, work: Duration) -> Self {
+        let mut config = config(scenario);
+        config.hosts.only = Some(HOST_NAMES[host].to_owned());
+        config.wait = Some(WAIT);
+        Self::new(starts_at, index, config, work)
+    }
+
+    fn new(starts_at: Moment, index: usize, config: Config, work: Duration) -> Self {
+        Self {
+            session: Session::open(starts_at, key(index), config),
+            work,
+            runs: Vec::new(),
+            has_exited: false,
+            next_tick: Some(starts_at),
+            starts_at,
+            written: 0,
+            outbox: Outbox::new(),
+            host: None,
+            lacks_broker_since: None,
+        }
+    }
+
+    pub(super) fn is_under_way(&self, now: Moment) -> bool {
+        self.starts_at <= now && !self.has_exited
+    }
+
+    /// The host that a fault strikes.
+    pub(super) fn target_host(&self) -> usize {
+        self.host.unwrap_or(0)
+    }
+
+    fn slot(&self) -> Option<Node> {
+        let (_, slot) = self.session.slot()?;
+        Some(Node::Slot(worker::index_of(slot.worker)))
+    }
+
+    /// Reads the replies, and writes the next request when the last one is answered.
+    fn exchange(&mut self, now: Moment, index: usize, scenario: &Scenario) {
+        let session = &mut self.session;
+        while let Some(piece) = session.next_reply() {
+            session.consumed(piece.bytes.len() as u64, piece.end.is_some());
+        }
+        let is_due = session.is_open() || scenario.writes == Writes::WithOpen;
+        if is_due && session.room().is_some() && !session.is_outstanding() {
+            self.written += 1;
+            session.write(now, Bytes::from(vec![index as u8, self.written]), true);
+            if self.written == scenario.requests {
+                session.complete();
+            }
+        }
+    }
+}
+
+fn config(scenario: &Scenario) -> Config {
+    let hosts = if scenario.is_remote() {
+        Hosts {
+            here: "web".to_owned(),
+            others: HOST_NAMES.map(str::to_owned).to_vec(),
+            may_join: true,
+            only: None,
+        }
+    } else {
+        Hosts {
+            here: HOST_NAMES[0].to_owned(),
+            ..Hosts::default()
+        }
+    };
+    Config {
+        pool: POOL.to_owned(),
+        wait: scenario.wait,
+        timeout: scenario.timeout,
+        routing: scenario.routing,
+        hosts,
+        ..Config::default()
+    }
+}
+
+/// The address of a host, if it has a broker. `None` names the client's own machine.
+fn address_of(scenario: &Scenario, name: Option<&str>) -> Option<usize> {
+    match name {
+        Some(name) => HOST_NAMES.iter().position(|known| *known == name),
+        None if scenario.is_remote() => None,
+        None => Some(0),
+    }
+}
+
+pub(super) fn on_event(world: &mut World, index: usize, event: Event) {
+    let now = world.net.now;
+    let client = &mut world.clients[index];
+    let was_queued = client.session.was_queued();
+    let next_turn = match event {
+        Event::Tick => None,
+        // The answer to what the client sends now can arrive before it looks at the clock.
+        Event::Wake => Some(now + ms(1)),
+        // The driver reads all waiting messages before its next turn.
+        _ => Some(now),
+    };
+    match event {
+        Event::Message(delivery) => {
+            let route = match delivery.from {
+                Node::Slot(_) => Route::Direct,
+                _ => Route::Broker,
+            };
+            if index == SUBJECT {
+                world.judge.on_client_read(&delivery.message);
+            }
+            client
+                .session
+                .on_message(now, route, delivery.message, &mut client.outbox);
+        }
+        Event::Connected => {
+            client.session.on_route(now);
+            if index == SUBJECT {
+                world.pass(Transition::Did("the client has reconnected"));
+            }
+        }
+        Event::Tick => turn(world, index),
+        _ => {}
+    }
+    if index == SUBJECT && !was_queued && world.subject().session.was_queued() {
+        world.pass(Transition::Did("the client has joined a queue"));
+    }
+    send_outbox(world, index);
+    let client = &mut world.clients[index];
+    client.next_tick = next_turn.or_else(|| client.session.next_deadline());
+    if client.session.outcome().is_some() && client.outbox.is_empty() {
+        client.has_exited = true;
+        client.next_tick = None;
+        world.net.disconnect(Node::Client(index));
+        judge::on_exit(world, index);
+    }
+}
+
+fn turn(world: &mut World, index: usize) {
+    let now = world.net.now;
+    let client = &mut world.clients[index];
+    client.exchange(now, index, &world.scenario);
+    client.session.on_tick(now, &mut client.outbox);
+    if client.session.direct_endpoint().is_some()
+        && let Some(slot) = client.slot()
+    {
+        let is_connected = world.connect(Node::Client(index), slot).is_some();
+        let session = &mut world.clients[index].session;
+        if is_connected {
+            session.on_direct_route(now);
+        } else if session.is_direct() {
+            session.on_direct_lost(now);
+        }
+    }
+}
+
+/// Sends one message after another, until the client is paused.
+fn send_outbox(world: &mut World, index: usize) {
+    let me = Node::Client(index);
+    while world.is_running(me) {
+        follow_host(world, index);
+        let Some((_, message)) = world.clients[index].outbox.first() else {
+            return;
+        };
+        let transition = match message {
+            Message::Open(open) if open.is_repeat => Transition::Repeats,
+            _ => Transition::Sends(me.role(), message.command()),
+        };
+        if index == SUBJECT && world.subject().host.is_some() && world.pass(transition) {
+            continue;
+        }
+        let (route, message) = world.clients[index].outbox.remove(0);
+        send(world, index, route, &message);
+    }
+}
+
+/// Says farewell to a host that the session has left, and dials the next one.
+fn follow_host(world: &mut World, index: usize) {
+    let me = Node::Client(index);
+    if let Some((name, messages)) = world.clients[index].session.take_farewell()
+        && let Some(host) = address_of(&world.scenario, name.as_deref())
+    {
+        for message in messages {
+            world.send(me, Node::Broker(host), message);
+        }
+    }
+    let client = &mut world.clients[index];
+    let host = address_of(&world.scenario, client.session.host());
+    if client.host != host {
+        client.host = host;
+        client.lacks_broker_since = None;
+        world.net.disconnect(me);
+    }
+}
+
+fn send(world: &mut World, index: usize, route: Route, message: &Message) {
+    let now = world.net.now;
+    let to = match route {
+        Route::Broker => world.clients[index].host.map(Node::Broker),
+        Route::Direct => world.clients[index].slot(),
+    };
+    let is_sent = to.is_some_and(|to| world.send(Node::Client(index), to, message.clone()));
+    if index == SUBJECT && to.is_some() {
+        world.judge.on_client_sent(message);
+    }
+    let client = &mut world.clients[index];
+    if !is_sent {
+        client.session.on_no_route(now, route, message, &mut client.outbox);
+    }
+    if route == Route::Direct {
+        return;
+    }
+    if is_sent {
+        client.lacks_broker_since = None;
+        return;
+    }
+    let since = *client.lacks_broker_since.get_or_insert(now);
+    if client.outbox.is_empty() && (to.is_none() || now.since(since) >= BROKER_ABSENCE_MAX) {
+        client.session.on_unreachable(now, &mut client.outbox);
+    }
+}

@@ -1,0 +1,123 @@
+//! Chooses the plans to run, and shrinks one that fails.
+
+use std::collections::HashSet;
+
+use support::rng::Rng;
+
+use super::plan::{Fault, Plan, Strike};
+use super::scenario::Scenario;
+use super::world::{Detail, Transition, World};
+use crate::seeds::BrokenPromise;
+
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub(super) plan: Plan,
+    pub(super) broken: BrokenPromise,
+}
+
+/// What a search has covered.
+#[derive(Debug, Default)]
+pub(super) struct Coverage {
+    /// The number of runs with no fault, one fault, and so on.
+    pub(super) runs: Vec<usize>,
+    /// Likewise, the plans that were left out to stay within the bound.
+    pub(super) left_out: Vec<usize>,
+}
+
+/// A breadth-first search, which adds one fault at each level.
+pub(super) struct Search {
+    scenario: Scenario,
+    /// The candidates for the first fault, the second one, and so on.
+    levels: Vec<Vec<Fault>>,
+    /// The only kind of transition at which each of the first faults may strike.
+    aims: Vec<Transition>,
+    /// Whether to skip a transition whose situation has been seen.
+    prunes: bool,
+    runs_per_level_max: usize,
+}
+
+impl Search {
+    /// Tries every fault in every new situation. A level with too many plans is sampled.
+    pub(super) fn of_all_faults(scenario: Scenario, depth: usize, runs_per_level_max: usize) -> Self {
+        Self {
+            scenario,
+            levels: vec![Fault::all_for(&scenario); depth],
+            aims: Vec::new(),
+            prunes: depth > 1,
+            runs_per_level_max,
+        }
+    }
+
+    /// Tries these faults, in this order, at every combination of transitions.
+    pub(super) fn of_sequence(scenario: Scenario, faults: &[Fault]) -> Self {
+        Self {
+            scenario,
+            levels: faults.iter().map(|fault| vec![*fault]).collect(),
+            aims: Vec::new(),
+            prunes: false,
+            runs_per_level_max: usize::MAX,
+        }
+    }
+
+    /// Restricts the first faults to these transitions, which keeps a long sequence cheap.
+    pub(super) fn aimed_at(mut self, aims: &[Transition]) -> Self {
+        self.aims = aims.to_vec();
+        self
+    }
+
+    /// Stops at the first plan that breaks a promise.
+    pub(super) fn run(&self) -> Result<Coverage, Box<Failure>> {
+        let mut coverage = Coverage::default();
+        let mut seen = HashSet::new();
+        let mut plans = vec![Plan::without_faults(self.scenario)];
+        for depth in 0..=self.levels.len() {
+            coverage
+                .left_out
+                .push(plans.len().saturating_sub(self.runs_per_level_max));
+            sample(&mut plans, self.runs_per_level_max);
+            coverage.runs.push(plans.len());
+            let (detail, next_faults) = match self.levels.get(depth) {
+                Some(faults) => (Detail::Situations, &faults[..]),
+                None => (Detail::Verdict, &[][..]),
+            };
+            for plan in std::mem::take(&mut plans) {
+                harness::note_progress();
+                let situations = match World::run(&plan, detail) {
+                    Ok(situations) => situations,
+                    Err(broken) => return Err(Box::new(Failure { plan, broken })),
+                };
+                for (after, situation) in situations.into_iter().enumerate() {
+                    let is_aimed_at = self.aims.get(depth).is_none_or(|aim| *aim == situation.transition);
+                    if is_aimed_at && (!self.prunes || seen.insert(situation)) {
+                        plans.extend(next_faults.iter().map(|&fault| plan.with(Strike { fault, after })));
+                    }
+                }
+            }
+        }
+        Ok(coverage)
+    }
+}
+
+/// Keeps `count` of the plans, and the same ones each time.
+fn sample(plans: &mut Vec<Plan>, count: usize) {
+    let mut rng = Rng::new(1);
+    while plans.len() > count {
+        plans.swap_remove(rng.within(0..plans.len() as u64) as usize);
+    }
+}
+
+impl Failure {
+    /// Removes faults for as long as some placement of the others breaks the same promise.
+    pub(super) fn shrink(self) -> Self {
+        for index in 0..self.plan.strikes.len() {
+            let mut faults = self.plan.faults();
+            faults.remove(index);
+            if let Err(smaller) = Search::of_sequence(self.plan.scenario, &faults).run()
+                && smaller.broken.invariant == self.broken.invariant
+            {
+                return smaller.shrink();
+            }
+        }
+        self
+    }
+}

@@ -1,0 +1,149 @@
+//! The faults that each rule exists for. Every placement of them must pass, and one must fail without the rule.
+
+use zhit_core::protocol::mutation::{Rule, switch_off};
+
+use super::expect_no_failure;
+use super::explore::Search;
+use super::judge::{ENDS, IN_TIME, NEVER_RAN, NO_NEEDLESS_LOSS, NOT_REVOKED, ONCE};
+use super::plan::Fault::{
+    KillBroker, KillBrokerAndDelayWorker, KillServer, KillWorker, LateMessages, PauseBroker, PauseClient,
+    PauseClientBeforeTick, PauseWorker, Reboot, ReuseAddress, WrapLog,
+};
+use super::plan::Plan;
+use super::plan::Span::{Long, Short};
+use super::scenario::{DEADLINES, LONG, PINNED, PLAIN, QUEUED, REMOTE, REMOTE_WAIT};
+use super::world::{Detail, Transition, World};
+
+fn needs(rule: Rule, promise: &str, search: &Search) {
+    expect_no_failure(search);
+    switch_off(Some(rule));
+    let result = search.run();
+    switch_off(None);
+    let failure = result.expect_err("the search does not notice that the rule is off");
+    assert_eq!(failure.broken.invariant, promise, "{}", failure.plan);
+}
+
+#[test]
+fn a_client_that_sleeps_in_the_queue_does_not_confuse_two_leases() {
+    needs(Rule::E1, ONCE, &Search::of_sequence(QUEUED, &[PauseClient(Long)]));
+}
+
+#[test]
+fn a_pause_just_before_a_repeated_open_gets_no_second_slot() {
+    needs(
+        Rule::E1,
+        ONCE,
+        &Search::of_sequence(PINNED, &[Reboot, PauseClient(Long)]),
+    );
+}
+
+#[test]
+fn the_withdrawal_of_a_forgotten_hit_proves_nothing() {
+    let search = Search::of_sequence(DEADLINES, &[KillBroker, PauseClientBeforeTick(Long)]);
+    needs(Rule::E2, NEVER_RAN, &search);
+}
+
+#[test]
+fn a_withdrawal_after_a_reboot_proves_nothing() {
+    let search = Search::of_sequence(REMOTE_WAIT, &[Reboot, PauseClientBeforeTick(Short)]);
+    needs(Rule::LostRecordsCount, NEVER_RAN, &search);
+}
+
+#[test]
+fn a_withdrawal_at_another_host_proves_nothing() {
+    needs(
+        Rule::StrangerConfirms,
+        NEVER_RAN,
+        &Search::of_sequence(REMOTE_WAIT, &[ReuseAddress]),
+    );
+}
+
+#[test]
+fn another_hosts_refusal_of_a_repeat_proves_nothing() {
+    needs(
+        Rule::StrangerRefuses,
+        ONCE,
+        &Search::of_sequence(REMOTE, &[ReuseAddress]),
+    );
+}
+
+#[test]
+fn a_client_stops_waiting_for_its_only_host_if_that_was_replaced() {
+    needs(
+        Rule::StrangerGivesHope,
+        ENDS,
+        &Search::of_sequence(PINNED, &[ReuseAddress]),
+    );
+}
+
+#[test]
+fn a_dead_slot_does_not_speak_for_a_hit_that_has_moved() {
+    let search = Search::of_sequence(LONG, &[KillWorker, KillBrokerAndDelayWorker]);
+    needs(Rule::E3, ONCE, &search.aimed_at(&[Transition::SLOT_LEASED]));
+}
+
+#[test]
+fn recovery_does_not_revoke_a_hit_that_ran() {
+    needs(
+        Rule::E4,
+        NOT_REVOKED,
+        &Search::of_sequence(DEADLINES, &[KillServer, KillBroker]),
+    );
+}
+
+#[test]
+fn a_paused_broker_reads_a_late_open_before_it_forgets() {
+    let search = Search::of_sequence(PINNED, &[LateMessages(Short), PauseBroker(Long)]);
+    needs(Rule::ForgetsInPause, NEVER_RAN, &search);
+}
+
+#[test]
+fn a_client_with_a_deadline_and_all_its_replies_does_not_wait_for_a_paused_worker() {
+    let search = Search::of_sequence(DEADLINES, &[PauseBroker(Short), PauseWorker(Long)]);
+    needs(Rule::WaitsWhenDone, IN_TIME, &search);
+}
+
+// Reporting a loss is always safe, so the following tests guard against too much caution.
+
+#[test]
+fn a_hit_that_has_not_begun_survives_its_worker() {
+    needs(Rule::O3, NO_NEEDLESS_LOSS, &Search::of_sequence(PLAIN, &[KillWorker]));
+}
+
+#[test]
+fn a_client_that_stayed_awake_at_a_stopped_worker_moves_on_when_it_dies() {
+    let search = Search::of_sequence(REMOTE, &[PauseWorker(Long), KillWorker]);
+    needs(Rule::HeldLeaseUnproven, NO_NEEDLESS_LOSS, &search);
+}
+
+#[test]
+fn a_dead_slot_proves_that_nothing_ran_however_old_its_lease_is() {
+    let search = Search::of_sequence(PLAIN, &[PauseWorker(Long), KillWorker, KillBroker]);
+    let aims = [
+        Transition::SLOT_LEASED,
+        Transition::TTL_PASSED,
+        Transition::PREVIOUS_FAULT,
+    ];
+    needs(Rule::OldLeaseIgnored, NO_NEEDLESS_LOSS, &search.aimed_at(&aims));
+}
+
+#[test]
+fn a_client_whose_first_open_reached_another_host_moves_on() {
+    needs(
+        Rule::FirstRefusalUnproven,
+        NO_NEEDLESS_LOSS,
+        &Search::of_sequence(REMOTE, &[ReuseAddress]),
+    );
+}
+
+#[test]
+fn a_failure_shrinks_to_the_faults_that_it_needs_and_replays_from_its_text() {
+    switch_off(Some(Rule::E1));
+    let search = Search::of_sequence(QUEUED, &[WrapLog, PauseClient(Long)]);
+    let failure = search.run().unwrap_err();
+    assert_eq!(failure.plan.strikes.len(), 2);
+    let failure = failure.shrink();
+    assert_eq!(failure.plan.faults(), [PauseClient(Long)]);
+    let plan: Plan = failure.plan.to_string().parse().unwrap();
+    assert_eq!(World::run(&plan, Detail::Verdict), Err(failure.broken));
+}

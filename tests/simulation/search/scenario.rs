@@ -1,0 +1,154 @@
+//! The set-ups in which the search places its faults.
+
+use std::time::Duration;
+
+use zhit_core::protocol::route::Routing;
+
+/// Where the client runs, and which hosts it may ask.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cluster {
+    /// On the only host.
+    Local,
+    /// On a machine without a broker, beside two hosts that DNS lists.
+    Remote,
+    /// Likewise, but with `--on` for the first host.
+    Pinned,
+}
+
+/// When the client writes its first request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Writes {
+    /// At once, so that the first OPEN carries it.
+    WithOpen,
+    /// When it has a slot, like a listener that relays its caller.
+    AfterOpened,
+}
+
+/// One Hit and its surroundings.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Scenario {
+    pub(super) name: &'static str,
+    pub(super) cluster: Cluster,
+    pub(super) routing: Routing,
+    pub(super) writes: Writes,
+    pub(super) requests: u8,
+    /// How long the first request runs.
+    pub(super) work: Duration,
+    pub(super) wait: Option<Duration>,
+    pub(super) timeout: Option<Duration>,
+    /// How long other Hits occupy all slots at the start.
+    pub(super) busy_for: Option<Duration>,
+    /// Whether the handlers are servers, which can die without their workers.
+    pub(super) has_servers: bool,
+}
+
+pub(super) const SHORT_WORK: Duration = Duration::from_millis(5);
+
+/// Longer than a lease counts as recent.
+const LONG_WORK: Duration = Duration::from_secs(35);
+
+const WAIT: Option<Duration> = Some(Duration::from_secs(4));
+
+/// Long enough for the client to repeat OPEN in the queue.
+const BRIEFLY: Option<Duration> = Some(Duration::from_millis(1500));
+
+pub(super) const PLAIN: Scenario = Scenario {
+    name: "plain",
+    cluster: Cluster::Local,
+    routing: Routing::Auto,
+    writes: Writes::WithOpen,
+    requests: 1,
+    work: SHORT_WORK,
+    wait: None,
+    timeout: None,
+    busy_for: None,
+    has_servers: false,
+};
+
+pub(super) const DEADLINES: Scenario = Scenario {
+    name: "deadlines",
+    wait: WAIT,
+    timeout: Some(Duration::from_secs(20)),
+    requests: 2,
+    has_servers: true,
+    ..PLAIN
+};
+
+pub(super) const QUEUED: Scenario = Scenario {
+    name: "queued",
+    busy_for: BRIEFLY,
+    ..PLAIN
+};
+
+/// The client's wait ends before a slot becomes idle.
+pub(super) const FULL: Scenario = Scenario {
+    name: "full",
+    wait: WAIT,
+    busy_for: Some(Duration::from_secs(6)),
+    ..PLAIN
+};
+
+pub(super) const LONG: Scenario = Scenario {
+    name: "long",
+    routing: Routing::Broker,
+    work: LONG_WORK,
+    ..PLAIN
+};
+
+pub(super) const LONG_DIRECT: Scenario = Scenario {
+    name: "long-direct",
+    writes: Writes::AfterOpened,
+    work: LONG_WORK,
+    has_servers: true,
+    ..PLAIN
+};
+
+pub(super) const REMOTE: Scenario = Scenario {
+    name: "remote",
+    cluster: Cluster::Remote,
+    ..PLAIN
+};
+
+pub(super) const REMOTE_WAIT: Scenario = Scenario {
+    name: "remote-wait",
+    wait: WAIT,
+    ..REMOTE
+};
+
+pub(super) const RELAYED: Scenario = Scenario {
+    name: "relayed",
+    routing: Routing::Broker,
+    writes: Writes::AfterOpened,
+    busy_for: BRIEFLY,
+    ..REMOTE
+};
+
+pub(super) const PINNED: Scenario = Scenario {
+    name: "pinned",
+    cluster: Cluster::Pinned,
+    ..PLAIN
+};
+
+pub(super) const ALL: [Scenario; 10] = [
+    PLAIN,
+    DEADLINES,
+    QUEUED,
+    FULL,
+    LONG,
+    LONG_DIRECT,
+    REMOTE,
+    REMOTE_WAIT,
+    RELAYED,
+    PINNED,
+];
+
+impl Scenario {
+    pub(super) fn is_remote(&self) -> bool {
+        self.cluster != Cluster::Local
+    }
+
+    /// The cluster has two workers in all, with one slot each.
+    pub(super) fn workers_per_host(&self) -> usize {
+        if self.is_remote() { 1 } else { 2 }
+    }
+}

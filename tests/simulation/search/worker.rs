@@ -1,0 +1,353 @@
+//! A worker with one real slot and a real state file in memory. Its handler only takes time.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use zhit::runtime::state::{WorkerFile, WorkerInfo};
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
+use zhit_core::protocol::message::{Channel, LastHit, Register};
+use zhit_core::protocol::time::earliest;
+use zhit_core::protocol::{HitKey, Incarnation, Message, Moment, SlotId, Status, WorkerId};
+use zhit_core::slot::admission::{Admission, Resources};
+use zhit_core::slot::connection::Reserved;
+use zhit_core::slot::{Action, End, Next, Slot};
+use zhit_core::state::{Step, WorkerState};
+
+use super::client::HIT;
+use super::network::{Delivery, Event, Node};
+use super::scenario::SHORT_WORK;
+use super::world::{Transition, World, ms};
+use super::{broker, judge};
+
+pub(super) const POOL: &str = "default";
+
+const GRACE: Duration = ms(10_000);
+const WORKER_STARTS_IN: Duration = ms(300);
+const SERVER_STARTS_IN: Duration = ms(500);
+
+#[derive(Default)]
+pub(super) struct Server {
+    /// Set until the worker notices the death.
+    pub(super) has_died: bool,
+    /// When its replacement will be ready.
+    starting_until: Option<Moment>,
+}
+
+impl Server {
+    /// Returns whether the server had died, and starts another one if so.
+    fn notice_death(&mut self, now: Moment) -> bool {
+        if self.has_died {
+            self.starting_until = Some(now + SERVER_STARTS_IN);
+        }
+        std::mem::take(&mut self.has_died)
+    }
+}
+
+impl Resources for Server {
+    fn has_room(&self) -> bool {
+        true
+    }
+
+    fn has_caller(&self) -> bool {
+        false
+    }
+
+    fn can_serve(&self) -> bool {
+        self.starting_until.is_none()
+    }
+
+    fn reserve(&mut self, _needs_program: bool) -> Reserved {
+        if self.can_serve() {
+            Reserved::NotNeeded
+        } else {
+            Reserved::No
+        }
+    }
+
+    fn cancel_reservation(&mut self) {}
+
+    fn failure(&self) -> Option<String> {
+        None
+    }
+}
+
+pub(super) struct Worker {
+    pub(super) host: usize,
+    /// The control thread's heartbeat.
+    pub(super) me: Register,
+    pub(super) is_alive: bool,
+    /// `None` once it has been deleted.
+    pub(super) file: Option<WorkerFile>,
+    pub(super) slot: Slot,
+    pub(super) server: Server,
+    /// When the running request ends.
+    pub(super) busy_until: Option<Moment>,
+    pub(super) next_tick: Option<Moment>,
+    admission: Admission,
+    /// The Hit that the file names.
+    recorded: Option<HitKey>,
+    /// What the slot has decided, but not done yet.
+    actions: VecDeque<Action>,
+}
+
+impl Worker {
+    pub(super) fn is_at_rest(&self) -> bool {
+        !self.is_alive || (self.slot.serving().is_none() && self.actions.is_empty())
+    }
+
+    pub(super) fn state(&self) -> Option<WorkerState> {
+        let mut state = self.file.as_ref()?.state(self.me.member())?;
+        state.alive = self.is_alive;
+        Some(state)
+    }
+
+    /// What the state file says about this Hit.
+    pub(super) fn record_of(&self, hit: HitKey) -> Option<LastHit> {
+        if self.recorded != Some(hit) {
+            return None;
+        }
+        self.state()?.slots.pop()?.last
+    }
+
+    fn on_message(&mut self, now: Moment, delivery: Delivery, out: &mut Vec<Action>) {
+        if let Node::Client(_) = delivery.from {
+            return self.slot.on_direct(now, delivery.peer(), &delivery.message, out);
+        }
+        match delivery.message {
+            Message::Open(open) => _ = self.admission.on_open(now, open, &mut self.slot, &mut self.server, out),
+            Message::Close(close) => self
+                .admission
+                .on_close(now, close, &mut self.slot, &mut self.server, out),
+            message => self.slot.on_message(now, message, out),
+        }
+    }
+
+    fn on_tick(&mut self, now: Moment, out: &mut Vec<Action>) {
+        self.server.starting_until.take_if(|until| *until <= now);
+        self.admission.register_if_recovered(now, &mut self.slot, &self.server);
+        if self.busy_until.take_if(|until| *until <= now).is_some() {
+            let hit = self.slot.hit().expect("a handler has a Hit");
+            if self.server.notice_death(now) {
+                let next = Next::Nothing("the server crashed".to_owned());
+                hit.on_end(now, End { reply: None, next }, out);
+            } else {
+                hit.on_output(Channel::Body, Bytes::from_static(b"ok"));
+                hit.on_end(now, End::replied((Status::Ok, String::new())), out);
+            }
+        }
+        self.slot.on_tick(now, out);
+    }
+
+    /// Makes the running request end in the next tick.
+    fn interrupt(&mut self, now: Moment) {
+        if self.busy_until.is_some() {
+            self.busy_until = Some(now);
+            self.next_tick = Some(now);
+        }
+    }
+}
+
+pub(super) const fn index_of(worker: WorkerId) -> usize {
+    worker.0 as usize - 1
+}
+
+pub(super) fn start(world: &mut World, host: usize) {
+    let index = world.workers.len();
+    let id = WorkerId(index as u32 + 1);
+    let me = Register {
+        slot: SlotId::new(id, 0),
+        incarnation: Incarnation(1),
+        pool: POOL.to_owned(),
+        slots: 1,
+        ..Register::default()
+    };
+    let slot_register = Register {
+        slot: SlotId::new(id, 1),
+        ..me.clone()
+    };
+    let mut slot = Slot::new(slot_register, INTERVAL, LIVENESS);
+    slot.set_endpoints(vec!["ipc://slot".to_owned(), "tcp://slot".to_owned()]);
+    let info = WorkerInfo {
+        slots: 1,
+        pool: POOL.to_owned(),
+        votes: true,
+    };
+    world.workers.push(Worker {
+        host,
+        file: Some(WorkerFile::in_memory(me.incarnation, &info)),
+        me,
+        is_alive: true,
+        slot,
+        server: Server::default(),
+        busy_until: None,
+        next_tick: Some(world.net.now),
+        admission: Admission::default(),
+        recorded: None,
+        actions: VecDeque::new(),
+    });
+    world
+        .net
+        .schedule(Duration::ZERO, Node::Control(index), Event::Heartbeat);
+}
+
+/// Ends a worker's process. Its broker notices, and a supervisor starts another one.
+pub(super) fn exit(world: &mut World, index: usize) {
+    vanish(world, index);
+    broker::notice_exit(world, index);
+    let host = world.workers[index].host;
+    world
+        .net
+        .schedule(WORKER_STARTS_IN, Node::Supervisor, Event::StartWorker { host });
+}
+
+pub(super) fn vanish(world: &mut World, index: usize) {
+    judge::on_handler_lost(world, index);
+    world.workers[index].is_alive = false;
+    world.workers[index].next_tick = None;
+    world.net.disconnect(Node::Slot(index));
+    world.net.disconnect(Node::Control(index));
+}
+
+pub(super) fn kill_server(world: &mut World, index: usize) {
+    judge::on_handler_lost(world, index);
+    world.workers[index].server.has_died = true;
+    world.workers[index].interrupt(world.net.now);
+}
+
+pub(super) fn on_control_event(world: &mut World, index: usize, event: &Event) {
+    let me = Node::Control(index);
+    match event {
+        Event::Heartbeat => world.net.schedule(INTERVAL, me, Event::Heartbeat),
+        Event::Connected => {}
+        _ => return,
+    }
+    let worker = &world.workers[index];
+    world.send(me, Node::Broker(worker.host), Message::Register(worker.me.clone()));
+}
+
+pub(super) fn on_slot_event(world: &mut World, index: usize, event: Event) {
+    let now = world.net.now;
+    let worker = &mut world.workers[index];
+    let mut out = Vec::new();
+    match event {
+        Event::Message(delivery) => worker.on_message(now, *delivery, &mut out),
+        Event::Tick => worker.on_tick(now, &mut out),
+        Event::Connected => worker.slot.register_again(now),
+        Event::Sigterm => {
+            worker.me.draining = true;
+            worker.slot.drain(now, &mut out);
+            world.net.schedule(GRACE, Node::Slot(index), Event::GraceOver);
+        }
+        Event::GraceOver => {
+            worker.slot.abandon(now, &mut out);
+            judge::on_handler_lost(world, index);
+        }
+        _ => {}
+    }
+    world.workers[index].actions.extend(out);
+    perform(world, index);
+}
+
+/// Performs one action after another, until the worker is killed or paused.
+fn perform(world: &mut World, index: usize) {
+    while world.is_running(Node::Slot(index)) {
+        let worker = &mut world.workers[index];
+        if worker.actions.is_empty() {
+            let mut out = Vec::new();
+            worker.slot.flush(world.net.now, &mut out);
+            worker.actions.extend(out);
+        }
+        if let Some(action) = worker.actions.pop_front() {
+            perform_one(world, index, action);
+        } else if worker.slot.has_left() {
+            leave(world, index);
+        } else {
+            let handler_due = earliest(worker.busy_until, worker.server.starting_until);
+            worker.next_tick = earliest(worker.slot.next_deadline(), handler_due);
+            return;
+        }
+    }
+}
+
+fn perform_one(world: &mut World, index: usize, action: Action) {
+    let me = Node::Slot(index);
+    let now = world.net.now;
+    match action {
+        Action::Send(message) => {
+            let is_sent = world.send(me, Node::Broker(world.workers[index].host), message);
+            if !is_sent {
+                world.workers[index].slot.on_no_route(now);
+            }
+        }
+        Action::SendDirect(peer, message) => {
+            if !world.net.reply(me, peer, message)
+                && let Some(hit) = world.workers[index].slot.hit()
+            {
+                hit.on_direct_disconnected(peer);
+            }
+        }
+        Action::Start { .. } => start_request(world, index),
+        Action::Stop => world.workers[index].interrupt(now),
+        Action::Record(step) => record(world, index, step),
+        _ => {}
+    }
+}
+
+fn leave(world: &mut World, index: usize) {
+    let worker = &world.workers[index];
+    worker.file.as_ref().unwrap().leave();
+    let goodbye = Register {
+        leaves: true,
+        ..worker.me.clone()
+    };
+    world.send(
+        Node::Control(index),
+        Node::Broker(worker.host),
+        Message::Register(goodbye),
+    );
+    exit(world, index);
+}
+
+fn start_request(world: &mut World, index: usize) {
+    let now = world.net.now;
+    let worker = &mut world.workers[index];
+    let hit = worker.slot.hit().expect("a request has a Hit");
+    if hit.client_can_start_over() && worker.server.notice_death(now) {
+        let next = Next::NotBegun("no server works".to_owned());
+        let mut out = Vec::new();
+        hit.on_end(now, End { reply: None, next }, &mut out);
+        return worker.actions.extend(out);
+    }
+    let body = hit.next_input().expect("a request has input").bytes;
+    let client = usize::from(body[0]);
+    let request = body[1];
+    let work = if request == 1 {
+        world.clients[client].work
+    } else {
+        SHORT_WORK
+    };
+    worker.busy_until = Some(now + work);
+    judge::on_run(world, client, request, index);
+}
+
+fn record(world: &mut World, index: usize, step: Step) {
+    let worker = &mut world.workers[index];
+    worker.file.as_ref().unwrap().slot(1).write(step);
+    let transition = match step {
+        Step::Leased { key, .. } => {
+            worker.recorded = Some(key);
+            Transition::SLOT_LEASED
+        }
+        Step::Started(_) => Transition::Did("the slot has recorded a start"),
+        Step::Answered(_) => Transition::Did("the slot has recorded a reply"),
+        Step::Ended(_) => Transition::Did("the slot has recorded the end"),
+        Step::Attached(_) | Step::Lent | Step::NotLent => Transition::Did("the slot has recorded who has the Hit"),
+    };
+    if worker.recorded == Some(HIT) {
+        if let Step::Leased { attach, .. } = step {
+            judge::on_leased(world, index, attach);
+        }
+        world.pass(transition);
+    }
+}
