@@ -512,14 +512,8 @@ impl Machine {
     }
 
     /// Records why other hosts cannot be reached, and logs their refusals. `cause_of` returns a host's cause, if known.
-    pub fn check_causes(&mut self, mut cause_of: impl FnMut(&str) -> Option<UnreachableCause>, out: &mut Vec<Action>) {
-        self.mesh.check_refusals(
-            |host| match cause_of(host)? {
-                UnreachableCause::Refused { refusal, own_key } => Some(refusal.explain(host, own_key)),
-                _ => None,
-            },
-            out,
-        );
+    pub fn check_causes(&mut self, cause_of: impl FnMut(&str) -> Option<UnreachableCause>, out: &mut Vec<Action>) {
+        self.mesh.check_causes(cause_of, out);
     }
 
     /// Returns the connection to use and the message to send, wrapped in RELAY if the recipient is behind another

@@ -29,6 +29,7 @@ mod shortages;
 mod stacks;
 mod tiers;
 mod tls;
+mod unreachable;
 mod upgrade;
 mod users;
 
@@ -69,6 +70,7 @@ fn main() -> ExitCode {
         stacks::trials(),
         tiers::trials(),
         tls::trials(),
+        unreachable::trials(),
         upgrades,
         users::trials(),
     ];

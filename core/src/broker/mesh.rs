@@ -23,6 +23,7 @@ use crate::protocol::mesh::{Greeting, LayoutDigest, News, PoolNews, Relay};
 use crate::protocol::message::{Disconnect, Message, ServerState};
 use crate::protocol::time::{Moment, earliest, milliseconds};
 use crate::text::human::span;
+use crate::unreachable::UnreachableCause;
 
 /// A broker repeats GREET after this many NEWS periods. The recipient keeps sending NEWS for twice as long.
 const NEWS_PER_GREETING: u32 = 10;
@@ -98,6 +99,8 @@ struct Link {
     unanswered_since: Option<Moment>,
     /// Set once the host's different layout has been logged.
     has_other_layout: bool,
+    /// What the last check found while the host was down.
+    cause: Option<UnreachableCause>,
     /// Why the host refuses this broker.
     refusal: Option<String>,
     /// The refusal from the previous turn of connection attempts, which has already been logged.
@@ -160,6 +163,7 @@ impl Link {
         self.record_message(now);
         self.answers_as = None;
         self.earlier_refusal = None;
+        self.cause = None;
         let was_up = std::mem::replace(&mut self.is_up, true);
         (!was_up).then(|| Notice::Joined(self.term()))
     }
@@ -345,8 +349,12 @@ impl Mesh {
         });
     }
 
-    /// Logs why unreachable hosts refuse this broker. `refusal_of` returns a host's reason, if any.
-    pub(super) fn check_refusals(&mut self, mut refusal_of: impl FnMut(&str) -> Option<String>, out: &mut Vec<Action>) {
+    /// Records why hosts are down, and logs their refusals. `cause_of` returns a host's cause, if known.
+    pub(super) fn check_causes(
+        &mut self,
+        mut cause_of: impl FnMut(&str) -> Option<UnreachableCause>,
+        out: &mut Vec<Action>,
+    ) {
         let mut unreachable = self.links.iter_mut().filter(|(_, link)| !link.is_up);
         for (host, link) in unreachable.by_ref().take(REFUSALS_MAX) {
             let other = link.answers_as.as_ref();
@@ -355,7 +363,11 @@ impl Mesh {
                     "its address leads to a host that calls itself {other}; correct the address, or set ZHIT_HOST there"
                 )
             });
-            let refusal = refusal_of(host).or(other);
+            link.cause = cause_of(host);
+            let refusal = match link.cause {
+                Some(UnreachableCause::Refused { refusal, own_key }) => Some(refusal.explain(host, own_key)),
+                _ => other,
+            };
             let is_logged = refusal == link.refusal || refusal == link.earlier_refusal;
             if !is_logged && let Some(why) = &refusal {
                 out.push(Action::Log(host.clone(), Notice::Refuses(why.clone())));
@@ -363,7 +375,10 @@ impl Mesh {
             link.refusal = refusal;
         }
         // An earlier finding about the other hosts can no longer be confirmed.
-        unreachable.for_each(|(_, link)| link.refusal = None);
+        for (_, link) in unreachable {
+            link.cause = None;
+            link.refusal = None;
+        }
     }
 
     /// Handles GREET on an incoming connection. The sender receives NEWS from now on.
@@ -506,10 +521,14 @@ impl Mesh {
             Some(Link { refusal: Some(why), .. }) => why.clone(),
             Some(link) => {
                 let silent = span(now.since(link.last_message_at));
-                if link.greeting.is_some() {
+                let silence = if link.greeting.is_some() {
                     format!("its broker has not answered {here} for {silent}")
                 } else {
                     format!("its broker has never answered {here}, which has tried for {silent}")
+                };
+                match &link.cause {
+                    Some(cause) => cause.after(&silence),
+                    None => silence,
                 }
             }
         };
