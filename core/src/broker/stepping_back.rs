@@ -41,8 +41,8 @@ pub(super) struct Hold {
     /// Whether a client's interval ends early if it has no more time to [spare](Open::spare_ms). Not beside a refused
     /// release, which is known to be at fault, whereas crashes may be due to bad input.
     heeds_waits: bool,
-    /// Set beside a worker whose program exits with 126 or 127, or whose disk is full. The same clients are held, but
-    /// never for less than the interval, because their requests would almost certainly fail.
+    /// Set beside a worker whose program exits with 126 or 127, or whose disk is full, if a healthy worker is known. The
+    /// same clients are held, but never for less than the interval, because their requests would almost certainly fail.
     is_beside_broken: bool,
 }
 
@@ -87,12 +87,14 @@ impl Shared {
         } else {
             Healthy::Busy
         };
+        // A new broker only assumes a healthy worker elsewhere. That must not hide the real error from a short wait.
+        let knows_healthy = here != Healthy::Absent || self.other_hosts.have_healthy(pool);
         Hold {
             interval: self.config.interval,
             here,
             is_healthy_elsewhere: self.is_new() || self.other_hosts.have_healthy(pool),
             heeds_waits: !self.registry.has_refused(pool),
-            is_beside_broken: self.registry.has_broken(pool),
+            is_beside_broken: knows_healthy && self.registry.has_broken(pool),
         }
     }
 

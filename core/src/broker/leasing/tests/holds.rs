@@ -248,6 +248,19 @@ fn a_short_wait_gets_a_broken_worker_only_if_none_is_healthy() {
 }
 
 #[test]
+fn a_new_broker_that_knows_no_healthy_worker_gives_a_short_wait_the_broken_one() {
+    let mut scene = Scene::new(&[Local::NotFound], Beta::Absent, Caller::Local);
+    scene.bench.machine.shared.started_at = scene.bench.now;
+    scene.deliver(Open {
+        moves: true,
+        spare_ms: Some(50),
+        ..open(1, 1)
+    });
+    scene.bench.advance(INTERVAL / 16);
+    assert_eq!(scene.bench.sent(), ["PLACEMENT (queued) to client", "OPEN to w1.1"]);
+}
+
+#[test]
 fn a_guest_is_held_as_long_as_others_although_it_repeats_open() {
     check(&[
         (MIXED, Beta::Absent, Caller::Guest, None, "slot at 1000"),
