@@ -134,7 +134,7 @@ _zhit() {
 
     case "${cmd}" in
         zhit)
-            opts="-h -V --cluster --host --key --layout --help --version broker worker client broadcast ping status serve listen top metrics reload drain resume check keygen completions help"
+            opts="-v -h -V --cluster --host --key --layout --verbose --help --version broker worker client broadcast ping status serve listen top metrics reload drain resume check keygen completions help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -164,7 +164,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__broadcast)
-            opts="-S -N -q -h -V --cluster --host --key --layout --pool --all --to --except --dry-run --expect --strict --stream --cancel --batch --stop-after --allow-none --timeout --fold --no-names --quiet --format --json --progress --joblog --interval --liveness --patience --help --version"
+            opts="-v -S -N -q -h -V --cluster --host --key --layout --verbose --pool --all --to --except --dry-run --expect --strict --stream --cancel --batch --stop-after --allow-none --timeout --fold --no-names --quiet --format --json --progress --joblog --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -250,7 +250,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__broker)
-            opts="-h -V --cluster --host --key --layout --takeover --force --stop --grace --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --takeover --force --stop --grace --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -296,7 +296,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__check)
-            opts="-h -V --cluster --host --key --layout --format --json --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --format --json --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -330,7 +330,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__client)
-            opts="-h -V --cluster --host --key --layout --lines --fail-fast --replay --pool --on --wait --timeout --ttl --label --route --format --json --exit-status --progress --wide-pipes --local --builtin --handler --framing --kill-memory --request-end --reply-end --fail-on-stderr --init --interrupt --exit-wait --add-newline --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --methods --call --new --object --last --into --no-empty --hold --open --hit --close --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --lines --fail-fast --replay --pool --on --wait --timeout --ttl --label --route --format --json --exit-status --progress --wide-pipes --local --builtin --handler --framing --kill-memory --request-end --reply-end --fail-on-stderr --init --interrupt --exit-wait --add-newline --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --methods --call --new --object --last --into --no-empty --hold --open --hit --close --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -484,7 +484,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__completions)
-            opts="-h -V --cluster --host --key --layout --help --version bash zsh fish"
+            opts="-v -h -V --cluster --host --key --layout --verbose --help --version bash zsh fish"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -514,7 +514,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__drain)
-            opts="-h -V --cluster --host --key --layout --force --wait --format --json --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --force --wait --format --json --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -790,7 +790,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__keygen)
-            opts="-y -h -V --cluster --host --key --layout --out --help --version"
+            opts="-v -y -h -V --cluster --host --key --layout --verbose --out --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -824,7 +824,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__listen)
-            opts="-h -V --cluster --host --key --layout --pool --framing --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --pool --framing --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -918,7 +918,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__metrics)
-            opts="-h -V --cluster --host --key --layout --wait --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --wait --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -952,7 +952,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__ping)
-            opts="-h -V --cluster --host --key --layout --count --interval --wait --wait-ready --workers --hits --vote --hops --request --pool --format --json --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --count --interval --wait --wait-ready --workers --hits --vote --hops --request --pool --format --json --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1014,7 +1014,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__reload)
-            opts="-h -V --cluster --host --key --layout --all --except --layout-only --pool --wait --format --json --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --all --except --layout-only --pool --wait --format --json --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1060,7 +1060,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__resume)
-            opts="-h -V --cluster --host --key --layout --format --json --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --format --json --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1094,7 +1094,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__serve)
-            opts="-h -V --cluster --host --key --layout --listen --pool --per-request --reload --watch --connect --framing --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --listen --pool --per-request --reload --watch --connect --framing --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1300,7 +1300,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__top)
-            opts="-h -V --cluster --host --key --layout --pool --interval --count --wait --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --pool --interval --count --wait --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1346,7 +1346,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__worker)
-            opts="-h -V --cluster --host --key --layout --pool --server --connect --builtin --framing --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --pool --server --connect --builtin --framing --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

@@ -2,7 +2,7 @@
 # ZHIT_GENERATE=1 cargo test --test repository
 # Print an optspec for argparse to handle cmd's options that are independent of any subcommand.
 function __fish_zhit_global_optspecs
-    string join \n cluster= host= key= layout= h/help V/version
+    string join \n cluster= host= key= layout= v/verbose h/help V/version
 end
 
 function __fish_zhit_needs_command
@@ -27,9 +27,10 @@ function __fish_zhit_using_subcommand
 end
 
 complete -c zhit -n "__fish_zhit_needs_command" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_needs_command" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_needs_command" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_needs_command" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_needs_command" -l layout -d 'File that describes the cluster' -r -F
+complete -c zhit -n "__fish_zhit_needs_command" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_needs_command" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_needs_command" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "broker" -d 'Route requests between the clients and workers of this host'
@@ -50,20 +51,21 @@ complete -c zhit -n "__fish_zhit_needs_command" -f -a "keygen" -d 'Create a key 
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "completions" -d 'Print the completion script for bash, zsh or fish'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l grace -d 'Time for running Hits to finish after SIGTERM, if no worker can start a new broker [default: 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l takeover -d 'Replace the running broker even if it was started by hand'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l force -d 'With --takeover: kill the running broker instead of asking it to exit'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l stop -d 'Ask the running broker to exit, and wait for it'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l pool -d 'Pool that this worker joins [default: default]' -r
@@ -107,6 +109,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-env -d 'Pass 
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l server -d 'Start CMD once, as a server for all Hits'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reuse -d 'Keep the program, and its state, for later Hits'
@@ -124,7 +127,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l ignore-chmod -d 'Ma
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l replay -d 'Replay a Hit recorded by zhit worker --record and compare the replies' -r -F
@@ -170,6 +173,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l close -d 'End the H
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each line of stdin as a request'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l fail-fast -d 'Send no more requests after one has failed'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l json -d 'Short for --format json'
@@ -190,7 +194,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l open -d 'Open a Hit
 complete -c zhit -n "__fish_zhit_using_subcommand client" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l pool -d 'Pool whose workers to ask [default: the layout\'s, or default]' -r
@@ -211,6 +215,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l joblog -d 'Write
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l all -d 'Ask the workers of all pools'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l dry-run -d 'List the workers that would be asked, and run nothing'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l strict -d 'Count a worker without --on-broadcast or --broadcast-to-server as failed'
@@ -224,7 +229,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l json -d 'Short f
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand ping" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l count -d 'Number of pings [default: 1, or 100 with --hops]' -r
@@ -237,6 +242,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand ping" -l pool -d 'Show only th
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
 json\t''
 prometheus\t'metrics of this host'"
+complete -c zhit -n "__fish_zhit_using_subcommand ping" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l hits -d 'List the Hits of all hosts or of TARGET: what each is doing, for how long, and for whom'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l vote -d 'Show which workers of this host consider the broker hung'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l hops -d 'Reserve a slot, and measure round trips to the broker and the slot, in microseconds'
@@ -244,7 +250,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand ping" -l json -d 'Short for --
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand status" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l count -d 'Number of pings [default: 1, or 100 with --hops]' -r
@@ -257,6 +263,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand status" -l pool -d 'Show only 
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
 json\t''
 prometheus\t'metrics of this host'"
+complete -c zhit -n "__fish_zhit_using_subcommand status" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l hits -d 'List the Hits of all hosts or of TARGET: what each is doing, for how long, and for whom'
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l vote -d 'Show which workers of this host consider the broker hung'
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l hops -d 'Reserve a slot, and measure round trips to the broker and the slot, in microseconds'
@@ -264,7 +271,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand status" -l json -d 'Short for 
 complete -c zhit -n "__fish_zhit_using_subcommand status" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand status" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l listen -d 'Unix socket to create for callers, or HOST:PORT' -r
@@ -315,6 +322,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-env -d 'Pass t
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l per-request -d 'Run CMD anew for each request'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reload -d 'Restart the server when a file in CMD changes'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
@@ -335,7 +343,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ignore-chmod -d 'Mak
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l pool -d 'The only pool that callers can use [default: they can choose one]' -r
@@ -355,29 +363,32 @@ complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-clients -d 'The
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l insecure -d 'Let other machines connect without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand top" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand top" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l pool -d 'Show only this pool [default: all pools]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l interval -d 'Time between updates [default: 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l count -d 'Without a terminal: number of updates [default: no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l wait -d 'How long to wait for each answer [default: 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand top" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand top" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand top" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l wait -d 'How long to wait for the broker [default: 5s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand reload" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l except -d 'With --all: skip this host, for example because it is down (repeatable)' -r
@@ -385,52 +396,58 @@ complete -c zhit -n "__fish_zhit_using_subcommand reload" -l pool -d 'Reload onl
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l wait -d 'How long to wait for each host [default: 1m]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l all -d 'Reload all hosts in turn, waiting for each host\'s trials to end'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l layout-only -d 'Reread the layout, but replace only servers whose settings have changed'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand drain" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l wait -d 'How long to wait for the running Hits [default: no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l force -d 'Drain the host even if that leaves a pool without slots'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand resume" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand check" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand check" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
+complete -c zhit -n "__fish_zhit_using_subcommand check" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand check" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand check" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l out -d 'File for the secret key [default: ~/.config/zhit/key]' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s y -d 'Print the public half of the key that you already have'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand completions" -l host -d 'Name of this host [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand completions" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -l layout -d 'File that describes the cluster' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand completions" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "broker" -d 'Route requests between the clients and workers of this host'
