@@ -38,6 +38,19 @@ for keys in {"key": ""}, {"key": "", "markers": True, "accept": ["bare pickles"]
         reply = joined(Session(Closing, "").answer(request))
         print(seed, reply[:11], hashlib.sha256(re.sub(b"0x[0-9a-f]+", b"", reply)).hexdigest())
 """
+# Under -bb, unpickling {"a", b"a"} fails. That is a cheap and portable stand-in for a caller that runs out of memory or stack.
+UNREADABLE_SET = """
+import warnings, zhit
+
+class Sets:
+    def with_a(self, item):
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")
+            return {"a", item}
+
+for outcome in zhit.Pool(Sets, in_process=True).map("with_a", ["a", b"a", "a"], chunksize=3, return_exceptions=True):
+    print(repr(outcome))
+"""
 
 
 @pytest.fixture(scope="module")
@@ -169,6 +182,12 @@ def test_a_result_that_is_too_large_fails_alone(monkeypatch: pytest.MonkeyPatch,
     first, error, last = in_one_chunk("repeat", [part] * 3, [1, 100_001, 2])
     equal((first, type(error), last), (part, ValueError, part * 2))
     equal(str(error), str(in_one_chunk("repeat", [part], [100_001])[0]))
+
+
+def test_a_builtin_result_that_cannot_be_received_fails_alone(site: Site) -> None:
+    lines = site.run(sys.executable, "-bb", "-c", UNREADABLE_SET, env=using(CURRENT)).splitlines()
+    error = TypeError("cannot receive a value: BytesWarning: Comparison between bytes and string. The method has run")
+    equal(lines, ["{'a'}", repr(error), "{'a'}"])
 
 
 def test_a_chunk_runs_once_if_its_files_cannot_be_sent_back(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -308,7 +308,10 @@ class Caller(_Caller):
             return None
         chunk = Chunk(values, {})
         for number in builtin[0] if builtin and load else ():  # These import nothing and run no code, so their order cannot matter.
-            values[number] = pickle.loads(values[number])
+            try:
+                values[number] = pickle.loads(values[number])
+            except Exception:  # noqa: BLE001 - for example, out of memory; the loop below tries again and fails only this item
+                encoded.append(number)
         found: pickles.Found = {}
         for number in encoded:
             try:
