@@ -28,7 +28,7 @@ pub(super) fn log_sent(message: &Message) {
         Message::Placement(placement) => match (placement.refusal, placement.ahead) {
             (Some(reason), _) => debug!(hit = %placement.hit.id(), "leased no slot: {}", reason.describe()),
             (None, Some(ahead)) => {
-                debug!(hit = %placement.hit.id(), "the client is number {} in the queue", u64::from(ahead) + 1)
+                debug!(hit = %placement.hit.id(), "the client is number {} in the queue", u64::from(ahead) + 1);
             }
             (None, None) => {}
         },

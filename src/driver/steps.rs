@@ -2,7 +2,7 @@
 //! remembers what it has already logged.
 
 use tracing::debug;
-use zhit_core::protocol::message::{Channel, Packet, Placement};
+use zhit_core::protocol::message::{Channel, Packet, Placement, RefusalReason};
 use zhit_core::protocol::route::Route;
 use zhit_core::protocol::stream::Piece;
 use zhit_core::protocol::{HitId, Message};
@@ -27,6 +27,8 @@ pub(super) struct HitSteps {
     asked_host: String,
     contact: BrokerContact,
     last_placement: String,
+    /// Set if the broker does not hold the Hit, so that the next OPEN starts over (rule E1).
+    is_withdrawn: bool,
     slot: String,
     route: Option<Route>,
     /// The last request whose end was sent.
@@ -64,7 +66,7 @@ impl HitSteps {
                 debug!(hit = %self.hit, "asking {host} to resume the Hit");
             }
             self.contact = BrokerContact::Resuming;
-        } else if self.asked_host != host || self.contact != BrokerContact::Connected {
+        } else if self.asked_host != host || self.contact != BrokerContact::Connected || self.is_withdrawn {
             if session.is_opener() {
                 debug!(hit = %self.hit, "asking {host} for a slot of pool {}", session.config.pool);
             } else {
@@ -73,6 +75,7 @@ impl HitSteps {
             host.clone_into(&mut self.asked_host);
             self.contact = BrokerContact::Connected;
             self.last_placement.clear();
+            self.is_withdrawn = false;
         }
     }
 
@@ -119,6 +122,7 @@ impl HitSteps {
     pub(super) fn on_broker_message(&mut self, session: &Session, message: &Message) {
         match message {
             Message::Placement(placement) if !session.is_open() => {
+                self.is_withdrawn = placement.refusal == Some(RefusalReason::Withdrawn);
                 if let Some(text) = describe(placement, host_of(session)) {
                     self.log_placement(text);
                 }
@@ -239,9 +243,35 @@ fn describe(placement: &Placement, host: &str) -> Option<String> {
     };
     let idle = placement.hints.iter().filter(|hint| hint.idle > 0);
     let others: Vec<&str> = idle.map(|hint| hint.host.as_str()).collect();
-    if others.is_empty() {
+    // A withdrawal may list other hosts too, but the client asks the same one again.
+    if others.is_empty() || reason == RefusalReason::Withdrawn {
         Some(format!("{host}: {}", reason.describe()))
     } else {
         Some(format!("{host} refers the Hit to {}", others.join(" or ")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zhit_core::protocol::message::Hint;
+
+    use super::*;
+
+    #[test]
+    fn a_withdrawal_is_not_a_referral() {
+        for (reason, expected) in [
+            (RefusalReason::Busy, "alpha refers the Hit to beta"),
+            (RefusalReason::Withdrawn, "alpha: the Hit is no longer in the queue"),
+        ] {
+            let placement = Placement {
+                refusal: Some(reason),
+                hints: vec![Hint {
+                    host: "beta".to_owned(),
+                    idle: 1,
+                }],
+                ..Placement::default()
+            };
+            assert_eq!(describe(&placement, "alpha").as_deref(), Some(expected));
+        }
     }
 }

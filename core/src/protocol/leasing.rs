@@ -248,7 +248,7 @@ wire_enum! {
         Forbidden = 5,
         /// The client's key has reached its limit of Hits on this host.
         Limit = 6,
-        /// The client has sent WITHDRAW.
+        /// The client has sent WITHDRAW, or has repeated an OPEN that the broker does not hold (rule E1).
         Withdrawn = 7,
     }
 }
@@ -263,7 +263,7 @@ impl RefusalReason {
             Self::QueueFull => "the queue is full",
             Self::Forbidden => "the key may not use the pool",
             Self::Limit => "the key has reached its limit of Hits",
-            Self::Withdrawn => "the client has left the queue",
+            Self::Withdrawn => "the Hit is no longer in the queue",
         }
     }
 }

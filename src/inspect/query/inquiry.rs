@@ -70,7 +70,7 @@ impl Answer {
             Self::Unsupported => Some("it has an older release of zhit".to_owned()),
             Self::Unreachable(reason) => Some(reason.clone()),
             Self::Silent(waited) => Some(format!("no answer within {}", span(*waited))),
-Self::Unconnected(waited, cause) => Some(cause.after(&Self::Silent(*waited).silence_reason()?)),
+            Self::Unconnected(waited, cause) => Some(cause.after(&Self::Silent(*waited).silence_reason()?)),
         }
     }
 
