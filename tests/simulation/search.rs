@@ -11,6 +11,7 @@ mod network;
 mod plan;
 mod scenario;
 mod situation;
+mod web;
 mod worker;
 mod world;
 

@@ -9,10 +9,10 @@ use zhit_core::protocol::limits::{INTERVAL, LIVENESS, PATIENCE, TTL};
 use zhit_core::protocol::{DirId, Message, Moment, Term};
 use zhit_core::state::{LeaseRecord, WorkerState};
 
-use super::client::HIT;
+use super::client::is_subjects;
 use super::network::{Delivery, Event, Node};
 use super::world::{Transition, World, ms};
-use super::{judge, worker};
+use super::{judge, web, worker};
 
 /// The names in the layout, by address.
 pub(super) const HOST_NAMES: [&str; 2] = ["alpha", "beta"];
@@ -200,7 +200,7 @@ fn perform(world: &mut World, host: usize, actions: Vec<Action>) {
     world.hosts[host].actions.extend(actions);
     while world.is_running(me) {
         if let Some(Action::Send(_, message)) = world.hosts[host].actions.front()
-            && message.head().hit == HIT
+            && is_subjects(message.head().hit)
             && world.pass(Transition::Sends(me.role(), message.command()))
         {
             continue;
@@ -231,7 +231,7 @@ fn perform_one(world: &mut World, index: usize, action: Action) {
         Action::Record(lease) => {
             host.log.push(lease);
             match lease.slot {
-                _ if lease.key != HIT => {}
+                _ if !is_subjects(lease.key) => {}
                 Some((member, _)) => {
                     let worker = worker::index_of(member.worker);
                     world.leased_worker = Some(worker);
@@ -240,7 +240,11 @@ fn perform_one(world: &mut World, index: usize, action: Action) {
                 }
                 None => {
                     world.note(format_args!("{me} revokes the lease"));
-                    judge::on_revoked(world, index);
+                    if world.has_listener() {
+                        web::judge::on_revoked(world);
+                    } else {
+                        judge::on_revoked(world, index);
+                    }
                     world.pass(Transition::Did("the broker has revoked a lease"));
                 }
             }

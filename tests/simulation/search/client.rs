@@ -29,6 +29,17 @@ const fn key(client: usize) -> HitKey {
     HitKey::from_bytes(bytes)
 }
 
+/// The key of a further Hit of the subject, which only a listener needs.
+pub(super) const fn subjects_key(number: u8) -> HitKey {
+    let mut bytes = *HIT.as_bytes();
+    bytes[14] = number;
+    HitKey::from_bytes(bytes)
+}
+
+pub(super) const fn is_subjects(hit: HitKey) -> bool {
+    hit.as_bytes()[0] == HIT.as_bytes()[0]
+}
+
 pub(super) struct Client {
     pub(super) session: Session,
     /// How long its first request runs.
@@ -40,7 +51,7 @@ pub(super) struct Client {
     pub(super) starts_at: Moment,
     written: u8,
     /// The messages that are built, but not sent yet.
-    outbox: Outbox,
+    pub(super) outbox: Outbox,
     /// The host that the client has dialled.
     host: Option<usize>,
     lacks_broker_since: Option<Moment>,
@@ -109,7 +120,7 @@ impl Client {
     }
 }
 
-fn config(scenario: &Scenario) -> Config {
+pub(super) fn config(scenario: &Scenario) -> Config {
     let hosts = if scenario.is_remote() {
         Hosts {
             here: "web".to_owned(),
@@ -208,7 +219,7 @@ fn turn(world: &mut World, index: usize) {
 }
 
 /// Sends one message after another, until the client is paused.
-fn send_outbox(world: &mut World, index: usize) {
+pub(super) fn send_outbox(world: &mut World, index: usize) {
     let me = Node::Client(index);
     while world.is_running(me) {
         follow_host(world, index);

@@ -7,7 +7,7 @@ use super::network::{Event, Node};
 use super::plan::{Fault, Span};
 use super::scenario::SHORT_WORK;
 use super::world::{World, ms};
-use super::{broker, worker};
+use super::{broker, web, worker};
 
 const CLIENT: Node = Node::Client(SUBJECT);
 
@@ -42,6 +42,7 @@ pub(super) fn strike(world: &mut World, fault: Fault) {
             world.hosts[host].name = "gamma";
             broker::boot(world, host, Duration::ZERO);
         }
+        Fault::KillListener => web::listener::kill(world),
         Fault::OtherHits => world.add_other_hits(now, host, SHORT_WORK),
         Fault::WrapLog => world.hosts[host].forget_leases_before(now.before(LOG_COVERS_MIN)),
         Fault::PauseClient(span) => world.net.pause(CLIENT, span.duration()),
@@ -61,6 +62,7 @@ pub(super) fn strike(world: &mut World, fault: Fault) {
         Fault::KillWorker
         | Fault::KillWorkerAndItsMessages
         | Fault::KillServer
+        | Fault::PauseServer(_)
         | Fault::TerminateWorker
         | Fault::PauseWorker(_) => strike_worker(world, fault),
     }
@@ -77,6 +79,8 @@ fn strike_worker(world: &mut World, fault: Fault) {
             world.net.lose_messages_of(Node::Slot(index));
             worker::exit(world, index);
         }
+        Fault::PauseServer(span) => world.net.pause(Node::Server(index), span.duration()),
+        Fault::KillServer if world.has_listener() => web::server::kill(world, index),
         Fault::KillServer => worker::kill_server(world, index),
         Fault::TerminateWorker => world.net.schedule(Duration::ZERO, Node::Slot(index), Event::Sigterm),
         Fault::PauseWorker(span) => {

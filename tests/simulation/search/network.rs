@@ -8,7 +8,7 @@ use zhit_core::protocol::{Message, Moment, Peer, Term};
 
 pub(super) const START: Moment = Moment::from_micros(1_000_000_000);
 
-const LATENCY: Duration = Duration::from_micros(100);
+pub(super) const LATENCY: Duration = Duration::from_micros(100);
 
 /// Rule N4 relies on the transport's heartbeats, which close an abandoned connection before an OPEN with a request can
 /// outlast the broker's memory. No other message needs such a bound.
@@ -21,6 +21,8 @@ pub(super) enum Node {
     /// A worker's control thread.
     Control(usize),
     Slot(usize),
+    /// A worker's server, in a scenario with a listener.
+    Server(usize),
     Client(usize),
     /// Stands for the systems that start processes, and never pauses.
     Supervisor,
@@ -32,6 +34,7 @@ impl Node {
             Self::Broker(_) => "broker",
             Self::Control(_) => "worker",
             Self::Slot(_) => "slot",
+            Self::Server(_) => "server",
             Self::Client(_) => "client",
             Self::Supervisor => "supervisor",
         }
@@ -41,7 +44,11 @@ impl Node {
 impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Broker(index) | Self::Control(index) | Self::Slot(index) | Self::Client(index) => {
+            Self::Broker(index)
+            | Self::Control(index)
+            | Self::Slot(index)
+            | Self::Server(index)
+            | Self::Client(index) => {
                 write!(f, "{} {index}", self.role())
             }
             Self::Supervisor => f.write_str(self.role()),
@@ -75,6 +82,8 @@ pub(super) enum Event {
     Heartbeat,
     Sigterm,
     GraceOver,
+    CallerArrives,
+    CallerLeaves,
     StartBroker {
         host: usize,
     },

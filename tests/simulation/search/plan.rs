@@ -36,9 +36,12 @@ pub(super) enum Fault {
     /// What the worker has just sent is lost.
     KillWorkerAndItsMessages,
     KillServer,
+    /// The pauses of the client also strike a listener.
+    KillListener,
     /// SIGTERM.
     TerminateWorker,
     PauseWorker(Span),
+    PauseServer(Span),
     PauseBroker(Span),
     /// The client reads its messages first when it wakes up.
     PauseClient(Span),
@@ -90,6 +93,11 @@ impl Fault {
             if scenario.is_remote() {
                 all.extend([Self::Outage(span), Self::LateMessages(span), Self::Stall(span)]);
             }
+        }
+        if scenario.web.is_some() {
+            // These two test a session's evidence, which the other scenarios cover.
+            all.retain(|fault| !matches!(fault, Self::WrapLog | Self::PauseClientBeforeTick(Span::Short)));
+            all.extend([Self::KillListener, Self::PauseServer(Span::Long)]);
         }
         all
     }

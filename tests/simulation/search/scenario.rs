@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use zhit_core::protocol::route::Routing;
 
+use super::web::setup::Setup;
+
 /// Where the client runs, and which hosts it may ask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cluster {
@@ -40,6 +42,8 @@ pub(super) struct Scenario {
     pub(super) busy_for: Option<Duration>,
     /// Whether the handlers are servers, which can die without their workers.
     pub(super) has_servers: bool,
+    /// Set if the subject is a listener's caller.
+    pub(super) web: Option<Setup>,
 }
 
 pub(super) const SHORT_WORK: Duration = Duration::from_millis(5);
@@ -63,6 +67,7 @@ pub(super) const PLAIN: Scenario = Scenario {
     timeout: None,
     busy_for: None,
     has_servers: false,
+    web: None,
 };
 
 pub(super) const DEADLINES: Scenario = Scenario {
@@ -129,7 +134,85 @@ pub(super) const PINNED: Scenario = Scenario {
     ..PLAIN
 };
 
-pub(super) const ALL: [Scenario; 10] = [
+const SERVED: Setup = Setup {
+    lends: false,
+    has_earlier_caller: false,
+    has_crash: false,
+    flaw: None,
+};
+
+const LENT: Setup = Setup { lends: true, ..SERVED };
+
+/// A listener passes its caller's connection to a leased slot, which serves it.
+pub(super) const WEB: Scenario = Scenario {
+    name: "web",
+    routing: Routing::Broker,
+    has_servers: true,
+    web: Some(SERVED),
+    ..PLAIN
+};
+
+/// The slot has offered itself, so the broker does not know the Hit at first.
+pub(super) const WEB_OFFER: Scenario = Scenario {
+    name: "web-offer",
+    wait: WAIT,
+    timeout: DEADLINES.timeout,
+    web: Some(Setup {
+        has_earlier_caller: true,
+        ..SERVED
+    }),
+    ..WEB
+};
+
+/// A slot that has offered itself lends the connection to its server.
+pub(super) const WEB_LENT: Scenario = Scenario {
+    name: "web-lent",
+    web: Some(Setup {
+        has_earlier_caller: true,
+        ..LENT
+    }),
+    ..WEB
+};
+
+/// The slot takes the connection back at the request's deadline.
+pub(super) const WEB_LATE: Scenario = Scenario {
+    name: "web-late",
+    work: Duration::from_secs(2),
+    timeout: BRIEFLY,
+    web: Some(LENT),
+    ..WEB
+};
+
+/// The server crashes before it takes the loan, so the slot hands the connection back unread.
+pub(super) const WEB_RETURNED: Scenario = Scenario {
+    name: "web-returned",
+    wait: WAIT,
+    web: Some(Setup {
+        has_crash: true,
+        ..LENT
+    }),
+    ..WEB
+};
+
+/// The slot hands the connection back with the request that it has read, and the listener relays that.
+pub(super) const WEB_STRANDED: Scenario = Scenario {
+    name: "web-stranded",
+    web: Some(Setup {
+        has_crash: true,
+        ..SERVED
+    }),
+    ..WEB
+};
+
+/// The caller gets *Busy*.
+pub(super) const WEB_FULL: Scenario = Scenario {
+    name: "web-full",
+    wait: WAIT,
+    busy_for: FULL.busy_for,
+    ..WEB
+};
+
+pub(super) const ALL: [Scenario; 17] = [
     PLAIN,
     DEADLINES,
     QUEUED,
@@ -140,6 +223,13 @@ pub(super) const ALL: [Scenario; 10] = [
     REMOTE_WAIT,
     RELAYED,
     PINNED,
+    WEB,
+    WEB_OFFER,
+    WEB_LENT,
+    WEB_LATE,
+    WEB_RETURNED,
+    WEB_STRANDED,
+    WEB_FULL,
 ];
 
 impl Scenario {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use zhit_core::protocol::limits::{INTERVAL, TTL};
 
-use super::client::{HIT, SUBJECT};
+use super::client::{SUBJECT, is_subjects};
 use super::network::Node;
 use super::world::{Transition, World};
 
@@ -22,6 +22,7 @@ impl Situation {
         add_client(world, &mut hasher);
         add_records(world, &mut hasher);
         add_network(world, &mut hasher);
+        world.web.summarize(&mut hasher);
         Self {
             transition,
             summary: hasher.finish(),
@@ -46,13 +47,13 @@ fn add_records(world: &World, hasher: &mut DefaultHasher) {
     host.name.hash(hasher);
     (host.term.0 > 1).hash(hasher);
     (host.boots > 1).hash(hasher);
-    if let Some(lease) = host.log.iter().rfind(|lease| lease.key == HIT) {
+    if let Some(lease) = host.log.iter().rfind(|lease| lease.key == world.hit()) {
         lease.slot.is_some().hash(hasher);
         (world.net.now.since(lease.at) > TTL * 2).hash(hasher);
     }
     let mut records = BTreeSet::new();
     for worker in &world.workers {
-        if let Some(last) = worker.record_of(HIT) {
+        if let Some(last) = worker.record_of(world.hit()) {
             records.insert([
                 worker.is_alive,
                 worker.me.draining,
@@ -71,6 +72,7 @@ fn add_network(world: &World, hasher: &mut DefaultHasher) {
         Node::Client(SUBJECT),
         Node::Broker(world.subject().target_host()),
         Node::Slot(world.leased_worker.unwrap_or(0)),
+        Node::Server(world.leased_worker.unwrap_or(0)),
     ];
     for node in parties {
         magnitude(net.runs_from(node).since(net.now)).hash(hasher);
@@ -78,7 +80,7 @@ fn add_network(world: &World, hasher: &mut DefaultHasher) {
     }
     let mut readers = BTreeSet::new();
     for (to, message) in net.in_flight() {
-        if message.head().hit == HIT {
+        if is_subjects(message.head().hit) {
             readers.insert(to.role());
         }
     }

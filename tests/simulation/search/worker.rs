@@ -14,17 +14,17 @@ use zhit_core::slot::connection::Reserved;
 use zhit_core::slot::{Action, End, Next, Slot};
 use zhit_core::state::{Step, WorkerState};
 
-use super::client::HIT;
+use super::client::is_subjects;
 use super::network::{Delivery, Event, Node};
 use super::scenario::SHORT_WORK;
 use super::world::{Transition, World, ms};
-use super::{broker, judge};
+use super::{broker, judge, web};
 
 pub(super) const POOL: &str = "default";
 
-const GRACE: Duration = ms(10_000);
+pub(super) const GRACE: Duration = ms(10_000);
 const WORKER_STARTS_IN: Duration = ms(300);
-const SERVER_STARTS_IN: Duration = ms(500);
+pub(super) const SERVER_STARTS_IN: Duration = ms(500);
 
 #[derive(Default)]
 pub(super) struct Server {
@@ -186,6 +186,9 @@ pub(super) fn start(world: &mut World, host: usize) {
         recorded: None,
         actions: VecDeque::new(),
     });
+    if world.has_listener() {
+        web::slot::start(world, index);
+    }
     world
         .net
         .schedule(Duration::ZERO, Node::Control(index), Event::Heartbeat);
@@ -207,6 +210,9 @@ pub(super) fn vanish(world: &mut World, index: usize) {
     world.workers[index].next_tick = None;
     world.net.disconnect(Node::Slot(index));
     world.net.disconnect(Node::Control(index));
+    if world.has_listener() {
+        web::slot::on_worker_ended(world, index);
+    }
 }
 
 pub(super) fn kill_server(world: &mut World, index: usize) {
@@ -270,7 +276,7 @@ fn perform(world: &mut World, index: usize) {
     }
 }
 
-fn perform_one(world: &mut World, index: usize, action: Action) {
+pub(super) fn perform_one(world: &mut World, index: usize, action: Action) {
     let me = Node::Slot(index);
     let now = world.net.now;
     match action {
@@ -294,7 +300,7 @@ fn perform_one(world: &mut World, index: usize, action: Action) {
     }
 }
 
-fn leave(world: &mut World, index: usize) {
+pub(super) fn leave(world: &mut World, index: usize) {
     let worker = &world.workers[index];
     worker.file.as_ref().unwrap().leave();
     let goodbye = Register {
@@ -344,7 +350,7 @@ fn record(world: &mut World, index: usize, step: Step) {
         Step::Ended(_) => Transition::Did("the slot has recorded the end"),
         Step::Attached(_) | Step::Lent | Step::NotLent => Transition::Did("the slot has recorded who has the Hit"),
     };
-    if worker.recorded == Some(HIT) {
+    if worker.recorded.is_some_and(is_subjects) {
         if let Step::Leased { attach, .. } = step {
             judge::on_leased(world, index, attach);
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use zhit_core::protocol::head::Command;
 use zhit_core::protocol::limits::{INTERVAL, TTL};
-use zhit_core::protocol::{Message, Moment};
+use zhit_core::protocol::{HitKey, Message, Moment};
 
 use super::broker::{self, HOST_NAMES, Host};
 use super::client::{self, Client, HIT, SUBJECT};
@@ -15,6 +15,7 @@ use super::network::{Delivery, Event, Network, Node, START};
 use super::plan::{Plan, Strike};
 use super::scenario::Scenario;
 use super::situation::Situation;
+use super::web::{self, LISTENER, Web};
 use super::worker::{self, Worker};
 use crate::hits::trace::message_text;
 use crate::seeds::{BrokenPromise, require};
@@ -75,6 +76,7 @@ pub(super) struct World {
     pub(super) hosts: Vec<Host>,
     pub(super) workers: Vec<Worker>,
     pub(super) clients: Vec<Client>,
+    pub(super) web: Web,
     /// The worker of the Hit's latest lease.
     pub(super) leased_worker: Option<usize>,
     pub(super) judge: Judge,
@@ -99,12 +101,19 @@ impl World {
                 format!("the client's outcome is {:?}", world.subject().session.outcome())
             })?;
             world.step();
+            if world.has_listener() {
+                web::after_step(&mut world);
+            }
             world.judge.take_verdict()?;
         }
         for host in &world.hosts {
             host.machine.as_ref().unwrap().check_invariants();
         }
-        judge::check_outcomes(&world)?;
+        if world.has_listener() {
+            web::judge::check_answer(&world)?;
+        } else {
+            judge::check_outcomes(&world)?;
+        }
         Ok(world.situations)
     }
 
@@ -116,6 +125,7 @@ impl World {
             hosts: Vec::new(),
             workers: Vec::new(),
             clients: vec![Client::subject(START + ms(100), &scenario)],
+            web: Web::default(),
             leased_worker: None,
             judge: Judge::default(),
             detail,
@@ -124,6 +134,9 @@ impl World {
             counted: Vec::new(),
             situations: Vec::new(),
         };
+        if let Some(setup) = scenario.web {
+            web::start(&mut world, setup);
+        }
         let host_count = if scenario.is_remote() { 2 } else { 1 };
         for (host, name) in HOST_NAMES[..host_count].iter().enumerate() {
             world.hosts.push(Host::named(name));
@@ -149,6 +162,15 @@ impl World {
         &self.clients[SUBJECT]
     }
 
+    pub(super) const fn has_listener(&self) -> bool {
+        self.scenario.web.is_some()
+    }
+
+    /// The subject's latest Hit.
+    pub(super) fn hit(&self) -> HitKey {
+        self.web.listener.hit.unwrap_or(HIT)
+    }
+
     pub(super) fn note(&self, text: fmt::Arguments<'_>) {
         if self.detail == Detail::Trace {
             println!("{:9.4} {text}", self.net.now.since(START).as_secs_f64());
@@ -158,6 +180,7 @@ impl World {
     fn is_at_rest(&self) -> bool {
         self.clients.iter().all(|client| client.has_exited)
             && self.workers.iter().all(Worker::is_at_rest)
+            && self.web.is_at_rest()
             && self.hosts.iter().all(Host::is_at_rest)
             && self.net.in_flight().all(|(_, message)| message.head().hit.is_none())
     }
@@ -166,8 +189,10 @@ impl World {
         match node {
             Node::Broker(host) => self.hosts[host].machine.is_some(),
             Node::Slot(index) | Node::Control(index) => self.workers[index].is_alive,
+            LISTENER if self.web.listener.is_dead => false,
             Node::Client(index) => !self.clients[index].has_exited,
-            Node::Supervisor => true,
+            // A server outlives its worker for a moment, and has no threads afterwards.
+            Node::Server(_) | Node::Supervisor => true,
         }
     }
 
@@ -224,7 +249,7 @@ impl World {
     fn concerns_hit(&self, delivery: &Delivery) -> bool {
         match &delivery.message {
             Message::Register(_) => Some(delivery.from) == self.leased_worker.map(Node::Slot),
-            message => message.head().hit == HIT,
+            message => client::is_subjects(message.head().hit),
         }
     }
 
@@ -245,6 +270,9 @@ impl World {
         match (node, event) {
             (Node::Broker(host), event) => broker::on_event(self, host, event),
             (Node::Control(index), event) => worker::on_control_event(self, index, &event),
+            (Node::Slot(index), event) if self.has_listener() => web::slot::on_event(self, index, event),
+            (LISTENER, event) if self.has_listener() => web::listener::on_event(self, event),
+            (Node::Server(index), event) => web::server::on_event(self, index, &event),
             (Node::Slot(index), event) => worker::on_slot_event(self, index, event),
             (Node::Client(index), event) => client::on_event(self, index, event),
             (Node::Supervisor, Event::StartBroker { host }) => {
@@ -252,6 +280,7 @@ impl World {
                 self.pass(Transition::Did("a broker has started"));
             }
             (Node::Supervisor, Event::StartWorker { host }) => worker::start(self, host),
+            (Node::Supervisor, Event::CallerLeaves) => web::on_caller_leaves(self),
             (Node::Supervisor, _) => {
                 self.net.schedule(TTL + INTERVAL, node, Event::TtlPassed);
                 self.pass(Transition::TTL_PASSED);
@@ -261,11 +290,19 @@ impl World {
 
     /// Passes a transition, and returns whether a fault has struck.
     pub(super) fn pass(&mut self, transition: Transition) -> bool {
-        if !self.subject().is_under_way(self.net.now) || self.counted.contains(&transition) {
+        if !self.subject().is_under_way(self.net.now)
+            || self.counted.contains(&transition)
+            || (self.has_listener() && self.web.skips(transition))
+        {
             return false;
         }
         match transition {
-            Transition::Did(_) => self.counted.clear(),
+            Transition::Did(what) => {
+                if self.has_listener() && transition != Transition::PREVIOUS_FAULT {
+                    self.note(format_args!("{what}"));
+                }
+                self.counted.clear();
+            }
             _ => self.counted.push(transition),
         }
         let Some(strike) = self.strikes.last_mut() else {
