@@ -191,7 +191,7 @@ impl Config {
 
     /// Every broker keeps the record of an ended Hit for this long, whatever its own heartbeats are (rule O4).
     fn records_kept_for(&self) -> Duration {
-        (self.ttl * 2).max(self.remembered_for())
+        self.ttl * 2
     }
 
     /// How often a waiting client sends a message.

@@ -147,9 +147,9 @@ pub(super) fn authorise_member(shared: &mut Shared, leasing: &Leasing, from: Pee
 }
 
 /// Handles `--on` from a client that may not use a drained host. Returns whether its OPEN was refused. A repeated OPEN
-/// may already have a slot (rule O6), so it is unpinned instead of refused.
+/// may already have a slot (rule O6), so it is unpinned instead of refused. So is a waiting client that asks anew.
 fn refuses_pin(shared: &mut Shared, leasing: &Leasing, from: Peer, open: &mut Open) -> bool {
-    let is_first = !open.resume && open.age_ms == 0 && leasing.owner_of(open.hit).is_none();
+    let is_first = !open.resume && open.age_ms == 0 && !open.was_queued && leasing.owner_of(open.hit).is_none();
     let is_refused = std::mem::take(&mut open.is_pinned) && is_first && shared.is_drained(&open.pool);
     if is_refused {
         let placement = Placement {

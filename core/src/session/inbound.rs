@@ -284,7 +284,7 @@ impl Session {
                 sent.is_leased = placement.refusal.is_none() && placement.ahead.is_none();
                 if placement.silent_slot.is_some() {
                     // After a longer gap, this message may be older than the broker's memory.
-                    if now.since(sent.confirmed_at) < self.config.records_kept_for() {
+                    if now.since(sent.confirmed_at) < self.config.remembered_for() * 2 {
                         sent.confirmed_at = now;
                     }
                     if !only_closes {
@@ -356,7 +356,8 @@ impl Session {
         use RefusalReason::{Leaving, Withdrawn};
         let Phase::Asking(asking) = &mut self.phase else { return };
         let Some(sent) = asking.sent else { return };
-        // The hints name hosts that serve the pool. They are no reason to wait for the one host of `--on` if it is gone.
+        // The hints name hosts that serve the pool. They are no reason to wait for the one host of `--on` if it is
+        // gone.
         let is_only_host_gone = self.config.hosts.only.is_some()
             && placement.records == Some(Records::OfOtherHost)
             && !is_off(Rule::StrangerGivesHope);
@@ -413,6 +414,7 @@ impl Session {
         if let Phase::Asking(asking) = &mut self.phase {
             asking.step = Step::Opening;
             asking.sent = None;
+            asking.refusal = None;
         } else {
             self.phase = Phase::Asking(Asking::new(now, waited));
         }

@@ -186,8 +186,9 @@ impl Asking {
         }
     }
 
-    /// Whether the broker has withdrawn a repeat because it does not hold the Hit (rule E1). This need not be the newest
-    /// repeat, because no later one can get a slot either. On a slow link, every answer arrives after the next repeat.
+    /// Whether the broker has withdrawn a repeat because it does not hold the Hit (rule E1). This need not be the
+    /// newest repeat, because no later one can get a slot either. On a slow link, every answer arrives after the next
+    /// repeat.
     pub(super) fn must_ask_anew(&self, placement: &Placement) -> bool {
         let awaits_withdrawal = self.step == Step::Withdrawing || self.refusal.is_some();
         let is_current = self.sent.is_some_and(|sent| sent.attempt <= placement.attempt);
