@@ -109,7 +109,9 @@ impl Judge {
             // Order holds only within a queue. Even so, the other host's invitation must have gone to the earlier
             // client, unless that one was away.
             let missed_invitation = match (invited_at, self.missed_at.get(earlier)) {
-                (Some(invited_at), Some(missed_at)) => invited_at.since(*missed_at) <= self.bound,
+                (Some(invited_at), Some(missed_at)) => {
+                    invited_at.since(*missed_at).max(missed_at.since(invited_at)) <= self.bound
+                }
                 _ => false,
             };
             if !self.invited.contains(earlier) && !missed_invitation {
