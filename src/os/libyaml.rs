@@ -4,8 +4,6 @@
 use std::mem::MaybeUninit;
 use std::ops::Range;
 
-use unsafe_libyaml as sys;
-
 /// The tokens that decide what an alias means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TokenKind {
@@ -30,34 +28,36 @@ pub(crate) struct Token {
 /// Returns the tokens up to the end of the text, or up to its first syntax error.
 pub(crate) fn scan(text: &str) -> Vec<Token> {
     let mut tokens = Vec::new();
-    let mut parser = MaybeUninit::<sys::yaml_parser_t>::uninit();
+    let mut parser = MaybeUninit::<unsafe_libyaml::yaml_parser_t>::uninit();
     let parser = parser.as_mut_ptr();
     // SAFETY: The parser is initialised first, never moves, and is deleted while `text` is still borrowed. A token is
     // read only after a successful scan has filled it in, and is deleted once.
     unsafe {
-        if sys::yaml_parser_initialize(parser).fail {
+        if unsafe_libyaml::yaml_parser_initialize(parser).fail {
             return tokens;
         }
-        sys::yaml_parser_set_encoding(parser, sys::YAML_UTF8_ENCODING);
-        sys::yaml_parser_set_input_string(parser, text.as_ptr(), text.len() as u64);
-        let mut token = MaybeUninit::<sys::yaml_token_t>::uninit();
+        unsafe_libyaml::yaml_parser_set_encoding(parser, unsafe_libyaml::YAML_UTF8_ENCODING);
+        unsafe_libyaml::yaml_parser_set_input_string(parser, text.as_ptr(), text.len() as u64);
+        let mut token = MaybeUninit::<unsafe_libyaml::yaml_token_t>::uninit();
         let mut is_at_end = false;
-        while !is_at_end && sys::yaml_parser_scan(parser, token.as_mut_ptr()).ok {
+        while !is_at_end && unsafe_libyaml::yaml_parser_scan(parser, token.as_mut_ptr()).ok {
             let scanned = token.assume_init_ref();
-            is_at_end = scanned.type_ == sys::YAML_STREAM_END_TOKEN;
+            is_at_end = scanned.type_ == unsafe_libyaml::YAML_STREAM_END_TOKEN;
             tokens.extend(convert(scanned));
-            sys::yaml_token_delete(token.as_mut_ptr());
+            unsafe_libyaml::yaml_token_delete(token.as_mut_ptr());
         }
-        sys::yaml_parser_delete(parser);
+        unsafe_libyaml::yaml_parser_delete(parser);
     }
     tokens
 }
 
-fn convert(token: &sys::yaml_token_t) -> Option<Token> {
+fn convert(token: &unsafe_libyaml::yaml_token_t) -> Option<Token> {
     let kind = match token.type_ {
-        sys::YAML_ANCHOR_TOKEN => TokenKind::Anchor,
-        sys::YAML_ALIAS_TOKEN => TokenKind::Alias,
-        sys::YAML_DOCUMENT_START_TOKEN | sys::YAML_DOCUMENT_END_TOKEN => TokenKind::DocumentMarker,
+        unsafe_libyaml::YAML_ANCHOR_TOKEN => TokenKind::Anchor,
+        unsafe_libyaml::YAML_ALIAS_TOKEN => TokenKind::Alias,
+        unsafe_libyaml::YAML_DOCUMENT_START_TOKEN | unsafe_libyaml::YAML_DOCUMENT_END_TOKEN => {
+            TokenKind::DocumentMarker
+        }
         _ => return None,
     };
     Some(Token {

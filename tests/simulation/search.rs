@@ -1,4 +1,5 @@
-//! Places a few faults at the transitions of one Hit, and runs the Hit again for each placement. See `search/README.md`.
+//! Places a few faults at the transitions of one Hit, and runs the Hit again for each placement. See
+//! `search/README.md`.
 
 mod broker;
 mod client;

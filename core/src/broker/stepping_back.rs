@@ -41,8 +41,9 @@ pub(super) struct Hold {
     /// Whether a client's interval ends early if it has no more time to [spare](Open::spare_ms). Not beside a refused
     /// release, which is known to be at fault, whereas crashes may be due to bad input.
     heeds_waits: bool,
-    /// Set beside a worker whose program exits with 126 or 127, or whose disk is full, if a healthy worker is known. The
-    /// same clients are held, but never for less than the interval, because their requests would almost certainly fail.
+    /// Set beside a worker whose program exits with 126 or 127, or whose disk is full, if a healthy worker is known.
+    /// The same clients are held, but never for less than the interval, because their requests would almost certainly
+    /// fail.
     is_beside_broken: bool,
 }
 

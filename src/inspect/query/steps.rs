@@ -22,9 +22,10 @@ impl InquirySteps {
             }
             self.0.insert(recipient.clone(), None);
             let (host, question) = recipient;
-            match question {
-                Question::End(hit, _) => debug!(%hit, "asking {host} to end the Hit"),
-                _ => debug!("asking {host} about {}", subject(*question)),
+            if let Question::End(hit, _) = question {
+                debug!(%hit, "asking {host} to end the Hit");
+            } else {
+                debug!("asking {host} about {}", subject(*question));
             }
         }
     }

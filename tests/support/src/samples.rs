@@ -93,6 +93,7 @@ pub fn samples() -> Vec<Sample> {
     .collect()
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of samples")]
 fn registry() -> Vec<Sample> {
     let last = LastHit {
         key: HIT,
@@ -279,6 +280,7 @@ fn opening() -> Vec<Sample> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of samples")]
 fn answers() -> Vec<Sample> {
     let attempt = Attempt(2);
     let placement = Placement {

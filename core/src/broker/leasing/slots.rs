@@ -122,8 +122,8 @@ impl Leasing {
         }
     }
 
-    /// Remembers how a slot's newest Hit ended. Only the slot that has the lease can prove that nothing ran, because the
-    /// Hit may have moved on from any other (rule E3).
+    /// Remembers how a slot's newest Hit ended. Only the slot that has the lease can prove that nothing ran, because
+    /// the Hit may have moved on from any other (rule E3).
     fn record_end(&mut self, now: Moment, slot: SlotKey, last: &LastHit, reason: ClosedReason) {
         let hit = last.key;
         let ttl = Duration::from_millis(last.ttl_ms.into()).max(TTL);

@@ -117,20 +117,20 @@ mod tests {
             ("Registry::pools", |registry| pool(registry).idle.clear()),
             ("Registry::pools", |registry| _ = pool(registry).failed.insert(WORKER)),
             ("Registry::pools", |registry| {
-                _ = pool(registry).on_demand.insert(WORKER)
+                _ = pool(registry).on_demand.insert(WORKER);
             }),
             ("Registry::pools", |registry| registry.pools.clear()),
             ("Registry::peers", |registry| registry.peers.clear()),
             ("Registry::peers", |registry| {
-                _ = registry.peers.insert(peer("old"), (WORKER, 1))
+                _ = registry.peers.insert(peer("old"), (WORKER, 1));
             }),
             ("Registry::private", |registry| {
-                _ = registry.private.insert(WORKER, "other".to_owned())
+                _ = registry.private.insert(WORKER, "other".to_owned());
             }),
             ("Worker::busy", |registry| worker(registry).busy = 0),
             ("Worker::idle", |registry| worker(registry).idle.clear()),
             ("Worker::listed", |registry| {
-                worker(registry).leased_at = Moment::from_micros(1)
+                worker(registry).leased_at = Moment::from_micros(1);
             }),
             ("Worker::listed", |registry| worker(registry).is_draining = true),
         ];
