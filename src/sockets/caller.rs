@@ -564,6 +564,8 @@ impl Caller {
     /// Tells the client that the Hit is over.
     pub fn end(&mut self, over: &Over) {
         self.reason = Some(over.text.clone());
+        // If this worker dies now, the listener must not move a caller that was told that nothing ran.
+        super::handover::set_begun(&self.stream, true);
         tell(&mut self.stream, self.framing, over);
         self.close();
     }
