@@ -265,7 +265,10 @@ impl World {
         let plan = &self.plan;
         let brokers_die = !plan.broker_deaths.is_empty();
         match &client.outcome {
-            Some(Outcome::Lost(Lost::Closed(ClosedReason::Unknown, _))) if !client.was_served => true,
+            // Rule E2: a client that slept for two ttls after it sent its request cannot learn that it never ran.
+            Some(Outcome::Lost(Lost::Closed(ClosedReason::Unknown, _))) if !client.was_served => {
+                !plan.suspends_host || client.ended_at.since(client.plan.starts_at) < client.plan.ttl * 2
+            }
             // The ttl and the deadline did expire while the host was suspended, which the user sees too (rules A3, O5).
             Some(Outcome::Lost(Lost::Unconfirmed) | Outcome::Deadline) if plan.suspends_host => false,
             // When brokers die, a reply can legitimately miss the deadline that the user chose (rule A2).

@@ -1,5 +1,6 @@
 //! The faults that each rule exists for. Every placement of them must pass, and one must fail without the rule.
 
+use zhit_core::protocol::head::Command;
 use zhit_core::protocol::mutation::{Rule, switch_off};
 
 use super::expect_no_failure;
@@ -99,8 +100,12 @@ fn a_paused_broker_reads_a_late_open_before_it_forgets() {
 
 #[test]
 fn a_client_with_a_deadline_and_all_its_replies_does_not_wait_for_a_paused_worker() {
-    let search = Search::of_sequence(DEADLINES, &[PauseBroker(Short), PauseWorker(Long)]);
-    needs(Rule::WaitsWhenDone, IN_TIME, &search);
+    let search = Search::of_sequence(DEADLINES, &[PauseWorker(Short), PauseBroker(Short), PauseWorker(Long)]);
+    let aims = [
+        Transition::Reads("broker", Command::Opened),
+        Transition::Reads("slot", Command::Data),
+    ];
+    needs(Rule::WaitsWhenDone, IN_TIME, &search.aimed_at(&aims));
 }
 
 // Reporting a loss is always safe, so the following tests guard against too much caution.
