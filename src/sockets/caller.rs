@@ -564,7 +564,7 @@ impl Caller {
     /// Tells the client that the Hit is over.
     pub fn end(&mut self, over: &Over) {
         self.reason = Some(over.text.clone());
-        // If this worker dies now, the listener must not move a caller that was told that nothing ran.
+        // If this worker dies now, the listener must not move a caller that believes that nothing ran.
         super::handover::set_begun(&self.stream, true);
         tell(&mut self.stream, self.framing, over);
         self.close();
@@ -635,7 +635,19 @@ pub fn keep_tail(tail: &mut BytesMut, bytes: &[u8], most: usize) {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::net::UnixStream;
+
     use super::*;
+    use crate::sockets::handover::has_begun;
+
+    #[test]
+    fn a_caller_whose_hit_is_over_can_no_longer_move() {
+        let (connection, _client) = UnixStream::pair().unwrap();
+        let mut caller = Caller::new(Moment::ZERO, connection.into(), SocketFraming::Zhit, None);
+        assert!(!has_begun(&caller));
+        caller.end(&Over::new(Exit::Lost, "nothing ran"));
+        assert!(has_begun(&caller));
+    }
 
     #[test]
     fn the_hint_of_a_sandbox_follows_the_message_of_the_program() {
