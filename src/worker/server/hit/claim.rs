@@ -359,9 +359,7 @@ impl Claim {
 
     /// Adds an event to the Hit's [`Proof`], and reports once it shows that the server works.
     pub fn judge(&self, event: HitEvent) {
-        let mut proof = self.proof.get();
-        let passes = proof.on(clock::now(), event);
-        self.proof.set(proof);
+        let passes = self.add_to_proof(event);
         // Replies are evidence even if they are read after the server's death, but silence is not.
         let is_void = matches!(event, HitEvent::End | HitEvent::Tick | HitEvent::BlockingTick) && self.has_died();
         if passes
@@ -370,6 +368,23 @@ impl Claim {
         {
             servers.on_succeeded(self.id);
         }
+    }
+
+    /// The server itself has marked the Hit as over. Like a reply, that is evidence even if the server has died since.
+    pub fn report_finished(&self) {
+        if self.add_to_proof(HitEvent::End)
+            && let Some(servers) = self.of_hit()
+        {
+            servers.on_succeeded(self.id);
+        }
+    }
+
+    /// Returns whether the Hit passes with this event.
+    fn add_to_proof(&self, event: HitEvent) -> bool {
+        let mut proof = self.proof.get();
+        let passes = proof.on(clock::now(), event);
+        self.proof.set(proof);
+        passes
     }
 
     /// Tells the Hit's [`Proof`] that time has passed.

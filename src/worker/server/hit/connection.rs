@@ -226,8 +226,11 @@ impl RunningHandler for ServerConnection {
     }
 
     fn retire(&mut self, now: Moment) {
+        // Judge first, because the server may crash as soon as it learns that the Hit is over.
+        if self.late().is_none() {
+            self.line.claim.judge(HitEvent::End);
+        }
         self.dialogue.retire(now, &mut self.line);
-        self.judge_if_closing();
     }
 
     fn stop(&mut self, now: Moment, _why: Status, grace: Duration) {

@@ -16,7 +16,6 @@ use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, Shutdown};
 use zhit_core::dialogue::{Line as _, during};
-use zhit_core::fleet::HitEvent;
 use zhit_core::frame::{self, Frame};
 use zhit_core::lender::{Activity, Begun, Cause, Lender, LoanEnd, Phase, Requests, View, Word};
 use zhit_core::protocol::limits::CALLER_BYTES_MAX;
@@ -156,7 +155,7 @@ fn after_loan(mut returned: Returned, mut server: Box<ServerConnection>) -> (Ret
     line.on_successes(returned.answered.requests - returned.answered.failed);
     if returned.end.phase == Phase::Over && returned.end.has_caller_left() {
         // The thread has answered all requests, so a crash can only have happened while it freed the Hit's state.
-        line.claim.judge(HitEvent::End);
+        line.claim.report_finished();
     }
     if returned.end.was_taken() && returned.end.cause == Cause::LineEnded {
         line.claim.report_lost_request();

@@ -325,6 +325,15 @@ impl World {
         }
     }
 
+    /// Lets time pass without Hits or faults.
+    fn settle(&mut self) {
+        for _ in 0..STEPS {
+            NOW.set(now() + Duration::from_millis(100));
+            self.step_control();
+            self.observe(false);
+        }
+    }
+
     /// Reloads, and lets Hits succeed until the new version has passed its trial.
     fn reload_successfully(&mut self) {
         self.reload();
@@ -423,6 +432,27 @@ fn no_message_denies_an_old_server_that_still_runs() {
         }
     }
     assert!(claims > SEEDS, "only {claims} messages were checked");
+}
+
+/// The control thread can notice a crash before the slot notices the end of the Hit.
+#[test]
+fn a_hit_on_a_dead_server_passes_a_trial_only_if_the_server_finished_it() {
+    for (is_finished, expected) in [(true, Outcome::Done), (false, Outcome::OnTrial)] {
+        let mut world = World::with_upkeep(Rng::new(0), Upkeep::default());
+        world.reload_successfully();
+        world.reload();
+        world.settle();
+        let (_, claim) = world.servers.connect(1).unwrap().into_parts();
+        claim.judge(HitEvent::Successes(1));
+        let process = claim.info.as_ref().unwrap();
+        process.end.set((Status::Signal(6), String::new())).unwrap();
+        if is_finished {
+            claim.report_finished();
+        }
+        drop(claim);
+        world.settle();
+        assert_eq!(world.servers.condition().renewal.0, expected);
+    }
 }
 
 /// A Hit on an address can outlive the reload to a preloaded server, whose later reloads swap the first position with
