@@ -323,9 +323,15 @@ impl Session {
         let is_newest = placement.attempt == self.attempt;
         if let Some(reason) = placement.refusal {
             if let Some(sent) = &mut asking.sent
+                && sent.may_have_run
                 && evidence::is_first_hand(sent, placement)
             {
                 sent.may_have_run = false;
+                if !is_newest {
+                    // The client may now leave this host, but its broker has only just begun to answer.
+                    asking.last_hope_at = now;
+                    self.silent_since = now;
+                }
             }
             // Only a refusal of the newest attempt means that nothing is leased (rule O6).
             if is_newest || asking.must_ask_anew(placement) {
