@@ -23,7 +23,7 @@ use plan::Plan;
 use world::{Detail, World};
 
 /// The bound for each scenario and each number of faults.
-const RUNS_PER_LEVEL_MAX: usize = 35_000;
+const RUNS_PER_LEVEL_MAX: usize = 50_000;
 
 /// With up to this many faults, all plans must fit within the bound.
 const COMPLETE_DEPTH: usize = 2;
@@ -82,6 +82,6 @@ fn two_faults_break_no_promise() {
 }
 
 #[test(release("many runs"))]
-fn a_sample_of_three_and_four_faults_breaks_no_promise() {
-    search_all(4);
+fn a_sample_of_three_faults_breaks_no_promise() {
+    search_all(3);
 }

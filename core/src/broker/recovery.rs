@@ -170,6 +170,13 @@ impl Recovery {
             .is_some_and(|lease| lease.slot == slot && lease.holds_lease)
     }
 
+    /// Whether the records show that another unregistered slot has the Hit's latest lease.
+    pub(super) fn is_leased_elsewhere(&self, slot: SlotKey, hit: HitKey) -> bool {
+        self.unconfirmed
+            .get(&hit)
+            .is_some_and(|lease| lease.slot != slot && lease.holds_lease)
+    }
+
     /// Records that a Hit has started over under this broker. Its earlier slot must not revoke the new lease (rule E4).
     pub(super) fn on_leased(&mut self, hit: HitKey) {
         self.remove(hit);

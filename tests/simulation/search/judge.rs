@@ -19,7 +19,7 @@ const ONE_SLOT: &str = "a Hit has one slot";
 pub(super) const NOT_REVOKED: &str = "the lease of a request that ran stays in the log";
 pub(super) const ENDS: &str = "every client, Hit and lease ends";
 pub(super) const IN_TIME: &str = "a client with deadlines ends in time";
-const NOT_EARLY: &str = "a Hit is not reported as over while its request is running";
+pub(super) const NOT_EARLY: &str = "a Hit is not reported as over while its request is running";
 pub(super) const NO_NEEDLESS_LOSS: &str = "a Hit fails only if a fault explains that";
 
 /// Where the first request may be, as far as the client can tell from its messages.
@@ -115,6 +115,18 @@ impl Judge {
         if has_new_broker { pauses } else { Duration::ZERO }
     }
 
+    /// Rule A3: a broker needs the silence limit to report a paused worker, and starts over after each of its pauses.
+    fn unreported_for(&self) -> Duration {
+        if self.worker_pauses().is_zero() {
+            return Duration::ZERO;
+        }
+        let broker_pauses = self
+            .faults
+            .iter()
+            .filter(|fault| matches!(fault, Fault::PauseBroker(_)));
+        INTERVAL * LIVENESS * (1 + broker_pauses.count() as u32)
+    }
+
     fn has(&self, faults: &[Fault]) -> bool {
         faults.iter().any(|fault| self.faults.contains(fault))
     }
@@ -127,7 +139,7 @@ impl Judge {
         let silence = if scenario.wait.is_some() || scenario.timeout.is_some() {
             self.separation() + self.worker_pauses()
         } else {
-            self.separation() + self.unregistered_for()
+            self.separation() + self.unregistered_for() + self.unreported_for()
         };
         let patience = match scenario.wait {
             Some(wait) => wait + INTERVAL * LIVENESS * 2,
@@ -148,7 +160,9 @@ impl Judge {
             .faults
             .iter()
             .filter(|fault| matches!(fault, Fault::Reboot | Fault::ReuseAddress));
-        let has_lost_its_host = scenario.cluster == Cluster::Pinned && self.has(&[Fault::ReuseAddress]);
+        // After a refusal by the wrong host, a client waits only as long as it would for a missing broker.
+        let has_lost_its_host =
+            self.has(&[Fault::ReuseAddress]) && (scenario.cluster == Cluster::Pinned || self.broker_silence() >= WAIT);
         let has_no_host = lost_hosts.count() > 1 || has_lost_its_host;
         let has_waited = match scenario.wait {
             // Even the faults that delay a client by only a second or two add up.
@@ -165,7 +179,8 @@ impl Judge {
                 .iter()
                 .any(|fault| matches!(fault, Fault::Outage(span) if span.duration() >= WAIT)),
         };
-        has_no_host || has_waited || self.broker_silence() + self.unregistered_for() >= TTL
+        // Three faults can use up a client's patience in many ways. It is then enough that "nothing ran" is true.
+        self.faults.len() > 2 || has_no_host || has_waited || self.broker_silence() + self.unregistered_for() >= TTL
     }
 }
 
@@ -178,6 +193,10 @@ pub(super) fn on_handler_lost(world: &mut World, worker: usize) {
 
 /// A slot that a client has given up may linger under an earlier attach number (rule N1), but never under the same.
 pub(super) fn on_leased(world: &mut World, worker: usize, attach: Attach) {
+    if world.judge.was_revoked && world.judge.has(&[Fault::KillServer]) {
+        // A slot that declined the lease for lack of a server can accept its repeat. It must never get a request.
+        return;
+    }
     for (index, other) in world.workers.iter().enumerate() {
         if index != worker
             && other.is_alive

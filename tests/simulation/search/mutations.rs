@@ -5,14 +5,14 @@ use zhit_core::protocol::mutation::{Rule, switch_off};
 
 use super::expect_no_failure;
 use super::explore::Search;
-use super::judge::{ENDS, IN_TIME, NEVER_RAN, NO_NEEDLESS_LOSS, NOT_REVOKED, ONCE};
+use super::judge::{ENDS, IN_TIME, NEVER_RAN, NO_NEEDLESS_LOSS, NOT_EARLY, NOT_REVOKED, ONCE};
 use super::plan::Fault::{
     KillBroker, KillBrokerAndDelayWorker, KillServer, KillWorker, LateMessages, PauseBroker, PauseClient,
     PauseClientBeforeTick, PauseWorker, Reboot, ReuseAddress, WrapLog,
 };
 use super::plan::Plan;
 use super::plan::Span::{Long, Short};
-use super::scenario::{DEADLINES, LONG, PINNED, PLAIN, QUEUED, REMOTE, REMOTE_WAIT};
+use super::scenario::{DEADLINES, LONG, LONG_DIRECT, PINNED, PLAIN, QUEUED, REMOTE, REMOTE_WAIT};
 use super::world::{Detail, Transition, World};
 
 fn needs(rule: Rule, promise: &str, search: &Search) {
@@ -81,6 +81,17 @@ fn a_client_stops_waiting_for_its_only_host_if_that_was_replaced() {
 fn a_dead_slot_does_not_speak_for_a_hit_that_has_moved() {
     let search = Search::of_sequence(LONG, &[KillWorker, KillBrokerAndDelayWorker]);
     needs(Rule::E3, ONCE, &search.aimed_at(&[Transition::SLOT_LEASED]));
+}
+
+#[test]
+fn a_slot_whose_server_was_dead_does_not_end_the_hit_in_its_next_slot() {
+    let search = Search::of_sequence(LONG_DIRECT, &[KillServer, KillWorker, KillBrokerAndDelayWorker]);
+    let aims = [
+        Transition::SLOT_LEASED,
+        Transition::Reads("broker", Command::Closed),
+        Transition::Reads("slot", Command::Data),
+    ];
+    needs(Rule::E3, NOT_EARLY, &search.aimed_at(&aims));
 }
 
 #[test]

@@ -130,6 +130,8 @@ impl Leasing {
         let is_proof = match self.leases.get(hit) {
             Some(lease) if lease.slot() == slot => true,
             Some(_) => return,
+            // A state file still shows a start if the server then turned out to be dead, so even such a Hit can move.
+            None if self.recovery.is_leased_elsewhere(slot, hit) && !is_off(Rule::E3) => return,
             None => last.started > 0 || self.recovery.holds_lease(slot, hit) || is_off(Rule::E3),
         };
         if is_proof {
