@@ -126,10 +126,10 @@ fn check_status(member: &Member, worker: &Worker) {
     }
 }
 
-/// Checks that Ctrl-C sends a cancellation to each worker that was reported as hung.
+/// Checks that Ctrl-C sends a cancellation to each worker that hung before it reported the end of its command.
 fn check_cancellations(coordinator: &Coordinator, actions: &[Action]) {
     for member in coordinator.members() {
-        if let Some(BroadcastVerdict::Hung(_)) = member.verdict {
+        if matches!(member.verdict, Some(BroadcastVerdict::Hung(_))) && !member.has_unread_output {
             let is_told = actions.iter().any(|action| match action {
                 Action::Send(_, Message::Cancel(cancel)) => cancel.members.contains(&member.id),
                 _ => false,
