@@ -160,10 +160,10 @@ impl Judge {
             .faults
             .iter()
             .filter(|fault| matches!(fault, Fault::Reboot | Fault::ReuseAddress));
-        // After a refusal by the wrong host, a client waits only as long as it would for a missing broker.
-        let has_lost_its_host =
-            self.has(&[Fault::ReuseAddress]) && (scenario.cluster == Cluster::Pinned || self.broker_silence() >= WAIT);
-        let has_no_host = lost_hosts.count() > 1 || has_lost_its_host;
+        let has_lost_its_host = scenario.cluster == Cluster::Pinned && self.has(&[Fault::ReuseAddress]);
+        // A client that has had no answer for `WAIT` gives up as soon as a second fault leaves it without a broker.
+        let has_found_no_broker = self.broker_silence() >= WAIT && self.faults.len() > 1;
+        let has_no_host = lost_hosts.count() > 1 || has_lost_its_host || has_found_no_broker;
         let has_waited = match scenario.wait {
             // Even the faults that delay a client by only a second or two add up.
             Some(wait) => {
