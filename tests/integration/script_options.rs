@@ -139,6 +139,8 @@ fn a_worker_warns_only_if_its_broker_dies() {
         host.worker().wait_for_stderr("serves pool");
         host.take_broker().end_by(signal);
         host.worker().wait_for_stderr(&format!("{level} the broker has exited"));
+        // A killed broker leaves its socket behind, and only its successor removes it.
+        host.wait_for_slots(1);
         host.stop();
     }
 }
