@@ -22,8 +22,8 @@ use explore::{Coverage, Search};
 use plan::Plan;
 use world::{Detail, World};
 
-/// The bound for each scenario and each number of faults.
-const RUNS_PER_LEVEL_MAX: usize = 50_000;
+/// The bound for each scenario and each number of faults. It keeps the release tier at about ten minutes.
+const RUNS_PER_LEVEL_MAX: usize = 32_000;
 
 /// With up to this many faults, all plans must fit within the bound.
 const COMPLETE_DEPTH: usize = 2;

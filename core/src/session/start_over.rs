@@ -4,7 +4,7 @@ use crate::protocol::message::{Closed, ClosedReason};
 
 /// How many times a client asks for another slot if each one is lost before the Hit begins. Without a limit, a client
 /// without `--wait` could retry forever.
-const SLOTS_ENDED_MAX: u32 = 20;
+pub(super) const SLOTS_ENDED_MAX: u32 = 20;
 
 /// What a client does about CLOSED. Every decision but the first one loses the Hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,10 +84,16 @@ fn is_slot_gone(closed: &Closed, client: Situation) -> bool {
 /// Brokers of older releases do not know that a Hit can start over, and answer its OPEN with the end of the last slot.
 // Needed by: clients of a broker that has not been upgraded to Hits that start over.
 fn is_end_repeated(closed: &Closed, client: Situation) -> bool {
-    let is_starting_over = client.slots_ended > 0 && client.stage == Stage::Waiting;
-    // The broker has ended an unused Hit (rule N7). That can happen at each reconnection.
-    let was_unreachable = closed.reason == ClosedReason::Done && closed.started == 0;
-    is_starting_over && !was_unreachable && closed.reason != ClosedReason::Unknown
+    if client.slots_ended == 0 || client.stage != Stage::Waiting {
+        return false;
+    }
+    match closed.reason {
+        ClosedReason::Unknown => false,
+        ClosedReason::HandlerEnded => true,
+        // The next slot can also end before its OPENED arrives, and a broker can end an unused Hit at each reconnection
+        // (rule N7). It then knows that nothing started. If an old broker claims the same, `SLOTS_ENDED_MAX` applies.
+        _ => closed.started != 0,
+    }
 }
 
 #[cfg(test)]
@@ -120,7 +126,7 @@ mod tests {
 
     /// The reason in CLOSED, the last request that started, the note, the client, and the decision.
     #[rustfmt::skip]
-    const TABLE: [(ClosedReason, u64, &str, Situation, Decision); 24] = [
+    const TABLE: [(ClosedReason, u64, &str, Situation, Decision); 26] = [
         (WorkerDied,   0,           "",         OPEN,                                                   StartOver),
         (WorkerLeft,   0,           "",         OPEN,                                                   StartOver),
         (Unknown,      SEQ_UNKNOWN, "",         OPEN,                                                   StartOver),
@@ -140,8 +146,10 @@ mod tests {
         (WorkerDied,   0,           "",         Situation { slots_ended: SLOTS_ENDED_MAX - 1, ..OPEN }, StartOver),
         (WorkerDied,   0,           "",         Situation { slots_ended: SLOTS_ENDED_MAX, ..OPEN },     TooManySlots),
         (WorkerDied,   0,           "",         WAITING,                                                StartOver),
-        (WorkerDied,   0,           "",         WAITING_AGAIN,                                          EndRepeated),
-        (WorkerDied,   0,           "",         Situation { has_other_hosts: true, ..WAITING_AGAIN },   StartOver),
+        (WorkerDied,   0,           "",         WAITING_AGAIN,                                          StartOver),
+        (HandlerEnded, 0,           "",         WAITING_AGAIN,                                          EndRepeated),
+        (WorkerDied,   SEQ_UNKNOWN, "",         WAITING_AGAIN,                                          EndRepeated),
+        (WorkerDied,   SEQ_UNKNOWN, "",         Situation { has_other_hosts: true, ..WAITING_AGAIN },   StartOver),
         (Unknown,      SEQ_UNKNOWN, "",         WAITING_AGAIN,                                          StartOver),
         (Done,         0,           "",         WAITING_AGAIN,                                          StartOver),
         (Done,         SEQ_UNKNOWN, "",         WAITING_AGAIN,                                          EndRepeated),

@@ -861,6 +861,10 @@ fn a_client_leaves_a_broker_that_does_not_let_it_start_over() {
         if bench.hit.selector.has_others() {
             assert_eq!((bench.phase().as_str(), bench.hit.host()), ("Opening", Some("beta")));
         } else {
+            for attach in 3..=start_over::SLOTS_ENDED_MAX + 1 {
+                assert_eq!(bench.phase(), "Opening");
+                bench.receive(died(attach, 0));
+            }
             assert_eq!(bench.phase(), "Ended (closed)");
         }
         assert_eq!(bench.hit.ledger().maybe, 0);

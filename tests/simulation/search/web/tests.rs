@@ -79,3 +79,10 @@ fn a_caller_whose_request_has_not_begun_survives_its_worker_and_its_server() {
 fn a_request_that_a_server_has_read_goes_to_no_other() {
     expect_noticed(Flaw::AlwaysResends, ONCE, WEB, &[KillServer]);
 }
+
+/// The second slot dies before the listener has heard from it. Its end is news, and no repeat of the first slot's.
+#[test]
+fn a_caller_survives_two_workers_and_a_broker() {
+    let plan = "web KillWorker@7 KillBroker@15 KillWorkerAndItsMessages@0";
+    World::run(&plan.parse().unwrap(), Detail::Verdict).unwrap();
+}
