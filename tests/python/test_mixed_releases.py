@@ -7,7 +7,15 @@ import pytest
 from support import ROOT, equal
 
 PREVIOUS = (ROOT / "tests/commit-of-previous-release").read_text().split()[-1]
-COMMITS = {"0.4.0": "f3f2e052", "0.5.0": "884339da", "0.7.0": "c59304d7", "0.9.0": "e4e5c994", "0.10.0": "2a2b32f3", "previous": PREVIOUS}
+COMMITS = {
+    "0.4.0": "f3f2e052",
+    "0.5.0": "884339da",
+    "0.7.0": "c59304d7",
+    "0.9.0": "e4e5c994",
+    "0.10.0": "2a2b32f3",
+    "0.11.0": "40459572",
+    "previous": PREVIOUS,
+}
 GIT = pytest.mark.needs("git")
 OLDER = [GIT, pytest.mark.release]  # These repeat the tests with the previous release.
 CURRENT = ROOT / "python"
@@ -182,7 +190,7 @@ def previous_and(*older):
     return [pytest.param("previous", marks=GIT), *(pytest.param(name, marks=OLDER) for name in older)]
 
 
-@pytest.fixture(params=previous_and("0.4.0", "0.5.0", "0.7.0", "0.9.0", "0.10.0"))
+@pytest.fixture(params=previous_and("0.4.0", "0.5.0", "0.7.0", "0.9.0", "0.10.0", "0.11.0"))
 def release(request):
     return request.param
 
@@ -227,7 +235,7 @@ def test_the_package_is_replaced_under_a_running_process(site, previous):
     replace(site, previous, CURRENT, UPGRADE)
 
 
-@pytest.mark.parametrize("release", previous_and("0.5.0", "0.7.0", "0.9.0", "0.10.0"))
+@pytest.mark.parametrize("release", previous_and("0.5.0", "0.7.0", "0.9.0", "0.10.0", "0.11.0"))
 @pytest.mark.parametrize("name", ["old_page", "old_server"])
 def test_an_executor_uses_servers_of_the_other_release(site, previous, name):
     replace(site, *((previous, CURRENT) if name == "old_page" else (CURRENT, previous)), EXECUTOR)
