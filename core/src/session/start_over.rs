@@ -84,16 +84,11 @@ fn is_slot_gone(closed: &Closed, client: Situation) -> bool {
 /// Brokers of older releases do not know that a Hit can start over, and answer its OPEN with the end of the last slot.
 // Needed by: clients of a broker that has not been upgraded to Hits that start over.
 fn is_end_repeated(closed: &Closed, client: Situation) -> bool {
-    if client.slots_ended == 0 || client.stage != Stage::Waiting {
-        return false;
-    }
-    match closed.reason {
-        ClosedReason::Unknown => false,
-        ClosedReason::HandlerEnded => true,
-        // The next slot can also end before its OPENED arrives, and a broker can end an unused Hit at each reconnection
-        // (rule N7). It then knows that nothing started. If an old broker claims the same, `SLOTS_ENDED_MAX` applies.
-        _ => closed.started != 0,
-    }
+    let is_starting_over = client.slots_ended > 0 && client.stage == Stage::Waiting;
+    // The next slot can also end before its OPENED arrives, and a broker can end an unused Hit at each reconnection
+    // (rule N7). It then knows that nothing started. If an old broker claims the same, `SLOTS_ENDED_MAX` applies.
+    let may_be_news = closed.started == 0 || closed.reason == ClosedReason::Unknown;
+    is_starting_over && !may_be_news
 }
 
 #[cfg(test)]
@@ -147,7 +142,7 @@ mod tests {
         (WorkerDied,   0,           "",         Situation { slots_ended: SLOTS_ENDED_MAX, ..OPEN },     TooManySlots),
         (WorkerDied,   0,           "",         WAITING,                                                StartOver),
         (WorkerDied,   0,           "",         WAITING_AGAIN,                                          StartOver),
-        (HandlerEnded, 0,           "",         WAITING_AGAIN,                                          EndRepeated),
+        (HandlerEnded, 0,           "",         WAITING_AGAIN,                                          StartOver),
         (WorkerDied,   SEQ_UNKNOWN, "",         WAITING_AGAIN,                                          EndRepeated),
         (WorkerDied,   SEQ_UNKNOWN, "",         Situation { has_other_hosts: true, ..WAITING_AGAIN },   StartOver),
         (Unknown,      SEQ_UNKNOWN, "",         WAITING_AGAIN,                                          StartOver),
