@@ -85,12 +85,14 @@ fn a_caller_with_a_short_wait_gets_a_failing_slot_from_any_host() {
 #[test(wide("real time"))]
 fn a_caller_with_a_short_wait_is_spared_a_worker_whose_program_is_missing() {
     let mut site = fragile_deployment("exit 127");
+    // A hold lasts one interval. Even on a busy machine, the client must give up before then.
+    site.change("hosts:", "timing: {interval: 4s}\nhosts:");
     site.start();
     let [alpha, beta] = site.hosts();
     let clients = occupy(beta);
     make_step_back(alpha, "alpha");
     for caller in [alpha, beta] {
-        caller.client(&["--wait", "400ms", "x"]).run().code(5);
+        caller.client(&["--wait", "2s", "x"]).run().code(5);
     }
     release(beta, clients);
     site.0.stop();
