@@ -116,7 +116,7 @@ fn excuses_relay(world: &World, pauses: &Pauses) -> bool {
     // Rule N6: a paused worker keeps a new broker from answering.
     let unregistered_for = if has_new_broker { pauses.worker } else { Duration::ZERO };
     let has_lost_records = has_new_broker && faults.contains(&Fault::OtherHits);
-    // The slot has died after it answered the listener, but before it answered the broker. See the README.
+    // The slot has died after it answered the listener, but before it answered the broker (rule O3).
     let has_missed_move = world.web.evidence.revoked_leases > 0 && faults.len() > 1;
     has_lost_records || has_missed_move || pauses.listener + pauses.broker + unregistered_for >= TTL
 }

@@ -145,9 +145,11 @@ impl SlotThread {
         };
         served.caller.turn(self.io.now, &mut served.session, &mut served.outbox);
         if let Some(answer) = served.caller.end {
-            self.io
-                .tasks
-                .push(Task::Dismiss(Rc::clone(&served.caller.connection), answer));
+            let connection = &served.caller.connection;
+            if !served.has_begun {
+                self.io.tasks.push(Task::Mark(Rc::clone(connection)));
+            }
+            self.io.tasks.push(Task::Dismiss(Rc::clone(connection), answer));
         }
         let is_silent = served.outbox.is_empty();
         for (_, message) in served.outbox.drain(..) {
