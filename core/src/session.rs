@@ -189,11 +189,6 @@ impl Config {
         self.ttl.max(self.silence_max())
     }
 
-    /// Every broker keeps the record of an ended Hit for this long, whatever its own heartbeats are (rule O4).
-    fn records_kept_for(&self) -> Duration {
-        self.ttl * 2
-    }
-
     /// How often a waiting client sends a message.
     fn keep_alive_interval(&self) -> Duration {
         self.interval.min(self.ttl / 3)

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::protocol::limits::{ENDED_KEYS_MAX, SEQ_UNKNOWN};
+use crate::protocol::limits::{ENDED_KEYS_MAX, SEQ_UNKNOWN, records_kept_for};
 use crate::protocol::message::{Closed, ClosedReason, LastHit, Message, Open};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attach, Attempt, HitKey, Moment};
@@ -152,9 +152,9 @@ impl EndedHits {
         self.outcomes.get(&key).map(|(outcome, _)| *outcome)
     }
 
-    /// Remembers a Hit for two ttls after it ended at `at` (rule O4).
+    /// Remembers a Hit that ended at `at` (rule O4).
     pub(super) fn insert(&mut self, at: Moment, ttl: Duration, key: HitKey, outcome: Outcome) {
-        let until = at + ttl * 2;
+        let until = at + records_kept_for(ttl);
         self.outcomes.insert(key, (outcome, until));
         self.order.push_back((key, at, until));
         if self.order.len() > ENDED_KEYS_MAX {
@@ -242,5 +242,23 @@ impl EndedHits {
 
     pub(super) fn len(&self) -> usize {
         self.order.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Clients rely on this time (rule E2).
+    #[test]
+    fn a_hit_with_a_short_ttl_is_remembered_for_thirty_seconds() {
+        let mut hits = EndedHits::default();
+        let key = HitKey::default();
+        let end = End::with_unknown_requests(ClosedReason::Done);
+        hits.insert_end(Moment::ZERO, Duration::from_secs(1), key, end);
+        hits.expire(Moment::ZERO + Duration::from_secs(29));
+        assert_eq!(hits.get(key), Some(Outcome::Ended(end)));
+        hits.expire(Moment::ZERO + Duration::from_secs(30));
+        assert_eq!(hits.get(key), None);
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::lease::hits_of_slots;
 use super::queue::PendingOpen;
 use super::registry::SlotKey;
-use crate::protocol::limits::{TTL, WAITING_PER_BROKER_MAX};
+use crate::protocol::limits::{TTL, WAITING_PER_BROKER_MAX, records_kept_for};
 use crate::protocol::message::LastHit;
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attach, HitId, HitKey, Member, Moment, SlotId};
@@ -58,7 +58,7 @@ pub(super) struct Unconfirmed {
 
 /// Whether a client may still repeat the OPEN of this lease (rule O4).
 fn is_recent(now: Moment, lease: &LeaseRecord) -> bool {
-    lease.at + lease.ttl.max(TTL) * 2 > now
+    lease.at + records_kept_for(lease.ttl) > now
 }
 
 impl Recovery {

@@ -225,7 +225,7 @@ pub enum Records {
     #[n(0)]
     Whole,
     /// The broker has no record of a lease. It has lost none for this many milliseconds, except those that expired
-    /// after two ttls (rule O4).
+    /// under rule O4.
     #[n(1)]
     ReachBack(#[n(0)] u32),
     /// The client has reached the wrong host, which knows nothing about the one that had its address before.

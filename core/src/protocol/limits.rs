@@ -75,6 +75,12 @@ pub const PATIENCE: Duration = Duration::from_secs(5);
 /// How long a Hit outlives its silent client (`ttl`).
 pub const TTL: Duration = Duration::from_secs(15);
 
+/// How long a broker remembers an ended Hit with this ttl (rule O4). A short ttl does not shorten that time, because
+/// the client needs the records to outlast the replacement of a broker (rule E2).
+pub fn records_kept_for(ttl: Duration) -> Duration {
+    ttl.max(TTL) * 2
+}
+
 /// A hung broker is replaced within this many silence limits (interval × liveness), which covers detection, the vote,
 /// and the start of the next broker. A Hit must survive a silence of this length.
 pub const BROKER_REPLACED_WITHIN: u32 = 3;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::Config;
 use super::phase::Sent;
 use crate::protocol::Moment;
+use crate::protocol::limits::records_kept_for;
 use crate::protocol::message::{Placement, Records, RefusalReason};
 use crate::protocol::mutation::{Rule, is_off};
 
@@ -37,7 +38,12 @@ pub(super) fn weigh(now: Moment, sent: &Sent, records: Option<Records>, config: 
         // Needed by: clients that wait for a silent worker under a broker up to 0.12.0, which never says `Whole`.
         None => now.since(sent.confirmed_at),
     };
-    if age >= config.records_kept_for() && !is_off(Rule::E2) && !is_off(Rule::O5) {
+    let kept_for = match records {
+        Some(_) => records_kept_for(config.ttl),
+        // A broker up to 0.12.0 may forget a Hit with a short ttl sooner.
+        None => config.ttl * 2,
+    };
+    if age >= kept_for && !is_off(Rule::E2) && !is_off(Rule::O5) {
         return Evidence::TooLate;
     }
     match records {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use support::rng::Rng;
 use zhit_core::protocol::Moment;
+use zhit_core::protocol::limits::records_kept_for;
 use zhit_core::protocol::route::Routing;
 
 use super::slow_links::Wire;
@@ -354,7 +355,7 @@ impl Plan {
         let client = &mut self.clients[index];
         (client.ttl, client.wait) = (rng.millis(4000..5000), Duration::from_secs(60));
         let from = client.starts_at + Duration::from_micros(10);
-        let until = from + client.ttl * 3 + rng.millis(1500..6000);
+        let until = from + client.ttl + records_kept_for(client.ttl) + rng.millis(1500..6000);
         self.heals_at = self.heals_at.max(until);
         let node = Node::Client(index);
         self.cuts.push(Cut { node, from, until });

@@ -7,7 +7,7 @@ use std::time::Duration;
 use support::rng::{Rng, mix};
 use zhit_core::broker;
 use zhit_core::protocol::head::{Command, Encoded, Head};
-use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS, records_kept_for};
 use zhit_core::protocol::message::ClosedReason;
 use zhit_core::protocol::route::{Route, Routing};
 use zhit_core::protocol::{DirId, HitKey, Message, Moment, Peer, Term};
@@ -265,9 +265,9 @@ impl World {
         let plan = &self.plan;
         let brokers_die = !plan.broker_deaths.is_empty();
         match &client.outcome {
-            // Rule E2: a client that slept for two ttls after it sent its request cannot learn that it never ran.
+            // Rule E2: a client that slept for longer than the records last cannot learn that its request never ran.
             Some(Outcome::Lost(Lost::Closed(ClosedReason::Unknown, _))) if !client.was_served => {
-                !plan.suspends_host || client.ended_at.since(client.plan.starts_at) < client.plan.ttl * 2
+                !plan.suspends_host || client.ended_at.since(client.plan.starts_at) < records_kept_for(client.plan.ttl)
             }
             // The ttl and the deadline did expire while the host was suspended, which the user sees too (rules A3, O5).
             Some(Outcome::Lost(Lost::Unconfirmed) | Outcome::Deadline) if plan.suspends_host => false,

@@ -507,6 +507,25 @@ fn a_confirmed_withdrawal_counts_only_as_far_as_the_records_reach() {
     }
 }
 
+/// Rule E2. Replacing a broker can take longer than two short ttls.
+#[test]
+fn a_short_ttl_does_not_shorten_the_records_of_a_broker_that_describes_them() {
+    for (records, may_have_run) in [(Some(Records::ReachBack(u32::MAX)), 0), (None, 1)] {
+        let mut bench = bench();
+        bench.hit.config.ttl = INTERVAL;
+        bench.now += INTERVAL * 10;
+        bench.hit.on_tick(bench.now, &mut bench.out);
+        bench.receive(Message::Placement(Placement {
+            hit: key(),
+            attempt: Attempt(1),
+            refusal: Some(RefusalReason::Withdrawn),
+            records,
+            ..Placement::default()
+        }));
+        assert_eq!(bench.hit.ledger().maybe, may_have_run, "{records:?}");
+    }
+}
+
 /// Rule E1.
 #[test]
 fn a_client_on_a_slow_link_asks_anew_once_although_it_has_repeated_open_again() {
