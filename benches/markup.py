@@ -19,8 +19,8 @@ def listing(names: Sequence[str]) -> str:
     return f"{', '.join(names[:-1])} and {names[-1]}" if len(names) > 1 else names[0]
 
 
-def link(heading: str) -> str:
-    return f"[{heading}](#{heading.lower().replace(' ', '-')})"
+def link(heading: str, text: str = "") -> str:
+    return f"[{text or heading}](#{heading.lower().replace(' ', '-')})"
 
 
 def paragraph(words: str) -> str:

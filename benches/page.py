@@ -1,6 +1,6 @@
 """The text of docs/benchmarks.md. Each sentence either comes from the figures, or holds whatever they are.
 
-A table has one baseline, and its ratios go through a `Tally`, which feeds the summary.
+A table prints the ratios for one baseline, but all its peers go through a `Tally`, which feeds the summary.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from pool import CALLS, PROCESSES, THREADS, recovery
 from pool import measure as pool
 from programs import measure as programs
 from programs import peers
-from ratios import CONFIDENCE, LEAST_ROUNDS, NARROW, UNCLEAR, Ratio
+from ratios import CONFIDENCE, LEAST_ROUNDS, NARROW, UNCLEAR, Figure, Ratio
 from real import measure as real
 from records import Record
 from rounds import FAULTS, MEDIUM_BYTES, MOST_ROUNDS, OTHER_ROWS, README_ROWS, SMALL_BYTES, TIMEOUT_SECONDS, Figures, Sizes
@@ -62,6 +62,7 @@ def cells(figures: Mapping[str, float], subjects: Iterable[str], show: Callable[
 
 def times_table(tally: Tally, rows: Mapping[str, Figures], baseline: str, *others: str, ours: str = "zhit") -> str:
     def line(name: str, times: Figures) -> list[str]:
+        tally.other_times(name, times["zhit"], times, others)
         return [name, *cells(times, ("zhit", baseline, *others)), tally.times(name, baseline, times["zhit"], times[baseline])]
 
     return table([ours, baseline, *others, f"zhit / {baseline}"], (line(name, times) for name, times in rows.items()))
@@ -70,6 +71,7 @@ def times_table(tally: Tally, rows: Mapping[str, Figures], baseline: str, *other
 def rates_table(tally: Tally, rows: Mapping[str, Figures], baseline: str, *others: str, ours: str = "zhit") -> str:
     def line(name: str, rates: Figures) -> list[str]:
         ratio = tally.rates(name, baseline, rates["zhit"], rates[baseline])
+        tally.other_rates(name, rates["zhit"], rates, others)
         return [name, *cells(rates, ("zhit", baseline, *others), per_second), ratio]
 
     return table([ours, baseline, *others, "time ratio"], (line(name, rates) for name, rates in rows.items()))
@@ -89,10 +91,7 @@ def c_section(results: c.Results, sizes: Sizes, tally: Tally) -> Iterator[str]:
     )
     head = [*(NAMES.get(subject, subject) for subject in c.SUBJECTS), f"`--processes` / {c.HAPROXY}"]
     yield table(head, (line(name, times) for name, times in results.times.items()))
-    yield paragraph(
-        "zhit hands the connection to the server, so a call takes the same path as on a plain socket, and noise can put either ahead. "
-        "One core can beat two, because no message has to wake an idle core."
-    )
+    yield "zhit hands the connection to the server, so a call takes the same path as on a plain socket."
     beside = Ratio.of(results.beside_hang["beside"], results.beside_hang["without"])
     yield paragraph(
         f"Not counting the server, zhit uses {megabytes(results.idle[c.PROCESSES])} when idle and "
@@ -109,9 +108,9 @@ def c_section(results: c.Results, sizes: Sizes, tally: Tally) -> Iterator[str]:
 
 
 def rpc_section(results: rpc.Results, sizes: Sizes, tally: Tally) -> Iterator[str]:
-    def ratios(peer: str, name: str) -> Iterator[str]:
-        for language, rows in results.items():
-            yield tally.times(f"{name}, from {language}", peer, rows[name]["zhit"], rows[name][peer])
+    for language, rows in results.items():
+        for name, times in rows.items():
+            tally.other_times(f"{name}, from {language}", times["zhit"], times, rpc.PEERS)
 
     names = list(results[rpc.PYTHON])
     clients = [(language, subject) for language, subjects in rpc.CLIENTS.items() for subject in subjects]
@@ -130,11 +129,9 @@ def rpc_section(results: rpc.Results, sizes: Sizes, tally: Tally) -> Iterator[st
         (f"{subject}, {language}" for language, subject in clients),
         ([name, *(duration(results[language][name][subject]) for language, subject in clients)] for name in names),
     )
-    for peer in rpc.PEERS:
-        yield table(results, ([name, *ratios(peer, name)] for name in names), corner=f"zhit / {peer}")
     yield paragraph(
         "With Ice and gRPC, all web requests share one connection. The gRPC server is synchronous. Ice has no streams, so it sends "
-        "overlapping 1 MB calls. The allocator runs with its default settings."
+        "overlapping 1 MB calls."
     )
 
 
@@ -153,6 +150,12 @@ def python_section(results: pool.Results, sizes: Sizes, tally: Tally) -> Iterato
     columns = {"call": "call", "web request": "web request", "reply": f"reply of {MEDIUM_BYTES // 1000} KB", "large": "large body"}
     ratios = [tally.times(title, pool.PINNED, speed[name]["zhit"], speed[name][pool.PINNED]) for name, title in columns.items()]
     ratios.append(tally.rates("PDFs", pool.PINNED, speed["pdfium"]["zhit"], speed["pdfium"][pool.PINNED]))
+    others = [peer for peer in pool.PEERS if peer not in ("zhit", "lock", pool.PINNED)]
+    for name, title in columns.items():
+        # The next table counts pebble's web request.
+        uncounted = [peer for peer in others if (name, peer) != ("web request", "pebble")]
+        tally.other_times(title, speed[name]["zhit"], speed[name], uncounted)
+    tally.other_rates("PDFs", speed["pdfium"]["zhit"], speed["pdfium"], others)
     yield table([*columns.values(), "PDFs per second", "memory"], [*map(line, pool.PEERS), [f"time, zhit / {pool.PINNED}", *ratios, "–"]])
     yield paragraph(
         f"For the PDFs, {THREADS} threads open one-page files with pypdfium2 and render each {CALLS} times. Memory is the most that a "
@@ -179,6 +182,12 @@ def recovery_section(results: recovery.Results, sizes: Sizes, tally: Tally) -> I
         outcomes = (results[fault].get(peer, "–") for fault in FAULTS)
         return [NAMES.get(peer, peer), *(outcome if isinstance(outcome, str) else duration(outcome) for outcome in outcomes)]
 
+    for fault, outcomes in results.items():
+        times = {peer: outcome for peer, outcome in outcomes.items() if isinstance(outcome, Figure)}
+        if "zhit" in times:
+            others = [peer for peer in times if peer not in ("zhit", recovery.PRELOADED)]
+            tally.other_times(f"recovery from a {fault}", times["zhit"], times, others)
+
     yield paragraph(
         "Each pool has a single process, so only a replacement can answer. If a pool does not recover within "
         f"{sizes.fault_seconds} s, the cell says what happens instead."
@@ -194,7 +203,6 @@ def real_section(rows: dict[real.Load, Figures], sizes: Sizes, tally: Tally) -> 
     def line(load: real.Load, times: Figures) -> Iterator[str]:
         yield from (str(load), *cells(times, others))
         for peer in real.OURS:
-            yield duration(times[peer])
             yield tally.times(f"{NAMES[peer]}, {load}", real.STANDARD, times[peer], times[real.STANDARD])
 
     others = real.DIRECT, real.STANDARD
@@ -205,7 +213,7 @@ def real_section(rows: dict[real.Load, Figures], sizes: Sizes, tally: Tally) -> 
         "[reference cycles](python-reference.md#reference-cycles) afterwards, and `gc.freeze()` in `setup` lets it skip the imported "
         "libraries."
     )
-    head = [*others, *(title for peer in real.OURS for title in (NAMES[peer], "ratio"))]
+    head = [*others, *(f"{NAMES[peer]}, ratio" for peer in real.OURS)]
     yield table(head, (list(line(load, times)) for load, times in rows.items()))
 
 
@@ -233,6 +241,7 @@ def jobs_section(rows: dict[jobs.Batch, Figures], sizes: Sizes, tally: Tally) ->
     def line(batch: jobs.Batch, rates: Figures) -> Iterator[str]:
         yield from (str(batch), *cells(rates, others, per_second))
         for ours in jobs.OURS:
+            tally.other_rates(f"{NAMES[ours]}, {batch}", rates[ours], rates, ["pebble"])
             yield per_second(rates[ours])
             yield tally.rates(f"{NAMES[ours]}, {batch}", jobs.BASELINE, rates[ours], rates[jobs.BASELINE])
 
@@ -290,16 +299,17 @@ def programs_section(results: programs.Results, sizes: Sizes, tally: Tally) -> I
         programs.FRESH: "`zhit client` without `--reuse`, measured once",
         programs.PROCESS: "a process per call, measured once",
     }
+    tally.other_times("exiftool", results.seconds[programs.SERVE], results.seconds, (peers.PYEXIFTOOL, peers.VENDORED))
     yield paragraph(
         f"One caller reads the tags of a small JPEG file {sizes.exiftool_calls} times with `exiftool -j`. With zhit, each call is a "
-        "separate Hit, without a sandbox. The CPU time covers all processes, including their start-up."
+        "separate Hit, without a sandbox. The CPU time covers all processes, including their startup."
     )
     yield table(("CPU time", "ratio to the pipe"), (line(*entry) for entry in titles.items() if entry[0] in results.seconds))
     (early, first), (late, last) = (pick(results.snapshots.items()) for pick in (min, max))
     yield paragraph(
-        f"Between Hit {early:,} and Hit {late:,} from {programs.SLOTS} callers, zhit goes from {megabytes(first.zhit_bytes)} and "
-        f"{first.zhit_files} open files to {megabytes(last.zhit_bytes)} and {last.zhit_files}, and exiftool from "
-        f"{megabytes(first.program_bytes)} to {megabytes(last.program_bytes)}."
+        f"Over {late - early:,} Hits, zhit grows by {megabytes(max(0, last.zhit_bytes - first.zhit_bytes))} and "
+        f"{max(0, last.zhit_files - first.zhit_files)} open files, and exiftool by "
+        f"{megabytes(max(0, last.program_bytes - first.program_bytes))}."
     )
 
 
@@ -372,7 +382,7 @@ def method(parts: Sequence[Part], conditions: Sequence[str]) -> Iterator[str]:
         "mean that noise hid a real one. Ratios compare figures from the same round, so they can differ from the ratio of the medians."
     )
     yield paragraph(
-        f"Each *web request* is simulated and uses one [Hit](start.md#terms). A *call* echoes {SMALL_BYTES} bytes, and a *large body* "
+        f"Each *web request* is simulated and uses one [Hit](glossary.md). A *call* echoes {SMALL_BYTES} bytes, and a *large body* "
         f"echoes {megabytes(parts[0].record.sizes.large_bytes)}. With several requests at once, a time is the wall time per request. "
         f"*Recovery* lasts from a call that crashes or hangs until a replacement has served a new request, with a {TIMEOUT_SECONDS} s "
         "deadline and core files disabled."

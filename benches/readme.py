@@ -7,10 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from jobs import measure as jobs
-from markup import duration, megabytes, paragraph, table
-from pool import measure as pool
-from ratios import Figure, Ratio
+from markup import duration, paragraph, table
+from ratios import UNCLEAR, Ratio
 from records import Record
 from rounds import Figures
 from rpc import measure as rpc
@@ -18,38 +16,28 @@ from shell import measure as shell
 
 BEGIN = "<!-- benches/run.py writes the rest of this section. -->\n"
 NEXT_SECTION = "\n## "
-SECTIONS = {"rpc", "python", "jobs", "shell"}  # The README needs these.
+SECTIONS = {"rpc", "shell"}  # The README needs these.
 
 
-def line(title: str, times: Figures, rival: str, ours: str = "zhit") -> list[str]:
-    return [title, duration(times[ours]), f"{rival} {duration(times[rival])}", Ratio.of(times[ours], times[rival]).text]
+def line(title: str, times: Figures, rival: str) -> list[str]:
+    ratio = Ratio.of(times["zhit"], times[rival])
+    shown = ratio.text if ratio.verdict == UNCLEAR else f"{ratio.value:.2f}"
+    return [title, duration(times["zhit"]), f"{rival} {duration(times[rival])}", shown]
 
 
 def lines(records: Mapping[str, Record]) -> Iterator[list[str]]:
     from_python, commands, sizes = records["rpc"].results[rpc.PYTHON], records["shell"].results, records["shell"].sizes
-    rates = records["jobs"].results[jobs.IN_README]
-    per_job = {peer: Figure.of([1 / one for one in rate.rounds]) for peer, rate in rates.items()}
     broadcast = shell.broadcast_title(sizes.broadcast_workers)
-    yield line("call from Python to C++", from_python[rpc.CALL], rpc.ICE)
-    yield line(f"web request with {rpc.CALLS} such calls", from_python[rpc.WEB_REQUEST], rpc.ICE)
-    yield line("web request to `zhit.Pool`", records["python"].results.speed[pool.IN_README], pool.PINNED)
-    yield line(f"{jobs.IN_README.milliseconds} ms job, on two processes", per_job, jobs.BASELINE, ours="zhit.Executor")
     yield line("shell command that calls `cat`", commands[shell.CALL], shell.GEARMAN)
-    yield line(f"{megabytes(sizes.large_bytes)} through `cat`", commands[shell.FROM_FILE], shell.SOCAT)
     yield line(broadcast, commands[broadcast], shell.PDSH)
+    yield line(f"web request with {rpc.CALLS} calls from Python to C++", from_python[rpc.WEB_REQUEST], rpc.ICE)
 
 
 def costs(records: Mapping[str, Record]) -> str:
-    one_job = records["python"].results.speed[pool.IN_README]["pebble"]
     blocks = [
-        paragraph(
-            "In these [benchmarks](docs/benchmarks.md), a ratio below 1 means that zhit is faster. Its margin of error is in parentheses."
-        ),
+        "In these [benchmarks](docs/benchmarks.md), a ratio below 1 means that zhit is faster.",
         table(["zhit", "alternative", "ratio"], lines(records), corner="time per"),
-        paragraph(
-            "Ice uses TCP, while zhit uses a Unix socket. *Pinned pebble* is a process pool that keeps an object in one process, as zhit "
-            f"does. If the request fits into one job, pebble takes {duration(one_job)}."
-        ),
+        paragraph("In the last row, both reuse their threads, which is not zhit's default. Ice uses TCP, and zhit a Unix socket."),
     ]
     return "\n\n".join(blocks)
 

@@ -1,21 +1,13 @@
-"""Counts the ratios that the page prints, so that its summary always agrees with its tables."""
+"""Counts zhit's wins and losses against every peer on the page, so that its summary always agrees with its tables."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import log
 
-from markup import link, listing, paragraph, table
+from markup import link, paragraph, table
 from ratios import FASTER, SLOWER, UNCLEAR, VERDICTS, Figure, Ratio
-
-# For whether zhit has wins, and whether it has losses.
-SENTENCES = {
-    (True, False): "zhit wins or ties against {}.",
-    (True, True): "Against {}, the winner depends on the task.",
-    (False, False): "There is no clear difference from {}.",
-    (False, True): "zhit loses or ties against {}.",
-}
 
 
 @dataclass(frozen=True)
@@ -28,7 +20,7 @@ class Comparison:
 
 @dataclass(frozen=True)
 class Tally:
-    """The comparisons of one section. Each method records one, and returns the text for its cell."""
+    """The comparisons of one section. `times` and `rates` record one, and return the text for its cell."""
 
     heading: str
     comparisons: list[Comparison] = field(default_factory=list)
@@ -41,6 +33,17 @@ class Tally:
     def rates(self, name: str, baseline: str, ours: Figure, theirs: Figure) -> str:
         """Twice the rate is half the time."""
         return self.times(name, baseline, theirs, ours)
+
+    def other_times(self, name: str, ours: Figure, times: Mapping[str, Figure], peers: Iterable[str]) -> None:
+        """Counts peers whose ratio the table does not print. Those without a figure in this row are skipped."""
+        for peer in peers:
+            if peer in times:
+                self.times(name, peer, ours, times[peer])
+
+    def other_rates(self, name: str, ours: Figure, rates: Mapping[str, Figure], peers: Iterable[str]) -> None:
+        for peer in peers:
+            if peer in rates:
+                self.rates(name, peer, ours, rates[peer])
 
 
 def having(verdict: str, comparisons: Sequence[Comparison]) -> list[Comparison]:
@@ -55,14 +58,15 @@ def cell(verdict: str, comparisons: Sequence[Comparison]) -> str:
     largest = max(found, key=lambda one: abs(log(one.ratio.value)))
     factor = max(largest.ratio.value, 1 / largest.ratio.value)
     digits = 2 if factor < 1.1 else 1 if factor < 10 else 0
-    return f"{len(found)}, {'up to' if len(found) > 1 else 'by'} {factor:.{digits}f}× ({largest.name})"
+    return f"{len(found)}, {'up to' if len(found) > 1 else 'by'} {factor:.{digits}f}× ({link(largest.heading, largest.name)})"
 
 
-def overall(by_baseline: Mapping[str, Sequence[Comparison]]) -> str:
-    """Groups the baselines by whether zhit has any wins, and any losses."""
-    outcomes = {baseline: (bool(having(FASTER, ones)), bool(having(SLOWER, ones))) for baseline, ones in by_baseline.items()}
-    groups = ((sentence, [name for name, one in outcomes.items() if one == outcome]) for outcome, sentence in SENTENCES.items())
-    return " ".join(sentence.format(listing(names)) for sentence, names in groups if names)
+def overall(comparisons: Sequence[Comparison]) -> str:
+    wins, losses = (len(having(verdict, comparisons)) for verdict in (FASTER, SLOWER))
+    return (
+        f"Of {len(comparisons)} comparisons, zhit wins {wins} and loses {losses}. The table counts them for each peer, and names the "
+        "largest win and loss. A plain socket, a lock and the work alone don't count as peers."
+    )
 
 
 def blocks(comparisons: Sequence[Comparison]) -> Iterator[str]:
@@ -72,12 +76,11 @@ def blocks(comparisons: Sequence[Comparison]) -> Iterator[str]:
         return (losses - wins) / max(1, losses + wins)
 
     def line(baseline: str, ones: Sequence[Comparison]) -> list[str]:
-        sections = ", ".join(map(link, dict.fromkeys(one.heading for one in ones)))
-        return [f"**{baseline}**: {sections}", *(cell(verdict, ones) for verdict in VERDICTS)]
+        return [baseline, *(cell(verdict, ones) for verdict in VERDICTS)]
 
     groups: dict[str, list[Comparison]] = {}
     for one in comparisons:
         groups.setdefault(one.baseline, []).append(one)
     if ranked := {baseline: groups[baseline] for baseline in sorted(groups, key=balance)}:
-        yield paragraph(f"{overall(ranked)} The table counts the comparisons, and names the largest win and loss.")
-        yield table((f"zhit is {FASTER}", UNCLEAR, f"zhit is {SLOWER}"), (line(*entry) for entry in ranked.items()), corner="baseline")
+        yield paragraph(overall(comparisons))
+        yield table((f"zhit is {FASTER}", UNCLEAR, f"zhit is {SLOWER}"), (line(*entry) for entry in ranked.items()), corner="peer")

@@ -44,7 +44,6 @@ BATCHES = (
     Batch("map", 0, CHUNKSIZE, 500 * CHUNKSIZE),
     Batch("map", 0, CHUNKSIZE, 200 * CHUNKSIZE, returns_dataclasses=True),
 )
-IN_README = next(batch for batch in BATCHES if batch.function == "map" and batch.milliseconds == 2)
 
 
 def measure(plan: Plan, python: Path) -> dict[Batch, Figures]:
@@ -54,9 +53,9 @@ def measure(plan: Plan, python: Path) -> dict[Batch, Figures]:
         def turn(batch: Batch, scale: float, peer: str) -> float:
             return float(everyone[peer].ask("batch", *batch._replace(jobs=math.ceil(batch.jobs * scale))))
 
-        def row(plan: Plan, batch: Batch) -> Figures:
+        def row(batch: Batch) -> Figures:
             return plan.medians(f"{batch} in Python", PEERS, partial(turn, batch, plan.scale), PAIRS)
 
         for peer in PEERS:
             turn(BATCHES[0], plan.scale / 4, peer)  # Warms up.
-        return {batch: row(plan.for_row(batch == IN_README), batch) for batch in BATCHES}
+        return {batch: row(batch) for batch in BATCHES}

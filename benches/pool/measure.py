@@ -31,7 +31,6 @@ TURN_SECONDS = {"call": 0.15, "web request": 0.2, "reply": 0.15, "large": 0.2, "
 PAIR = ("zhit", "pebble")  # Only these get large results.
 FULL = ("zhit", PINNED, "pebble")  # Only these get full pools.
 SANDBOXED = "zhit with a sandbox"
-IN_README = "web request"
 RESULT_SECONDS = 0.3
 POLL_SECONDS = 0.1
 
@@ -107,8 +106,6 @@ def running(python: Path, program: str, module: str, *arguments: str) -> Iterato
 
 
 def measure_speed(plan: Plan, everyone: dict[str, Pages], row: str, *arguments: int) -> Figures:
-    plan = plan.for_row(row == IN_README)
-
     def turn(scale: float, peer: str) -> float:
         return float(everyone[peer].ask(row, TURN_SECONDS[row] * scale, *arguments))
 

@@ -25,7 +25,7 @@ WARM_STREAM_BYTES = 100_000_000
 PYTHON, JAVA, DOTNET = "Python", "Java", ".NET"
 ICE, GRPC = PEERS = ("Ice", "gRPC")
 SUBJECTS = ("zhit", *PEERS)
-CALL, WEB_REQUEST = IN_README = ("call", "web request")  # From Python.
+CALL, WEB_REQUEST = "call", "web request"
 CLIENTS = {PYTHON: SUBJECTS, JAVA: SUBJECTS, DOTNET: ("zhit",)}
 
 Client = tuple[str, str]  # Its language and subject.
@@ -93,7 +93,7 @@ def measure(plan: Plan) -> Results:
         for row, load in loads(plan.sizes).items():
             for languages in (PYTHON,), (JAVA, DOTNET):
                 group = {key: client for key, client in clients.items() if key[0] in languages}
-                row_plan = plan.for_row(PYTHON in languages and row in IN_README)
+                row_plan = plan.for_row(PYTHON in languages and row == WEB_REQUEST)
                 times = measure_row(row_plan, f"{row} from {' and '.join(languages)}", load, group)
                 for language in languages:
                     results[language][row] = {"zhit": times[language, "zhit"], **{peer: times[languages[0], peer] for peer in PEERS}}

@@ -107,7 +107,7 @@ def body_rows(plan: Plan, site: Servers) -> list[Row]:
     }
     piped = {subject: command.between_pipes() for subject, command in commands.items()}
     reply = body.read_bytes()
-    return [Row(FROM_FILE, commands, reply, is_in_readme=True), Row("large body between two pipes", piped, reply)]
+    return [Row(FROM_FILE, commands, reply), Row("large body between two pipes", piped, reply)]
 
 
 def encrypted_rows(plan: Plan, site: Servers) -> list[Row]:

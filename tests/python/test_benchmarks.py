@@ -110,11 +110,18 @@ def test_the_summary_counts_for_each_baseline_and_names_the_extremes(load):
         tally.times(name, "one", figure([seconds] * 6), figure([1] * 6))
     assert tally.rates("rate", "other", figure([10] * 6), figure([20] * 6)) == "2.00 (2.00–2.00)"
     opening, table = summary.blocks(tally.comparisons)
-    assert opening.startswith("Against one, the winner depends on the task. zhit loses or ties against other.")
+    assert opening.startswith("Of 5 comparisons, zhit wins 2 and loses 2.")
     assert table.splitlines()[2:] == [
-        "| **one**: [Some jobs](#some-jobs) | 2, up to 4.0× (large win) | 1 | 1, by 1.04× (loss) |",
-        "| **other**: [Some jobs](#some-jobs) | – | – | 1, by 2.0× (rate) |",
+        "| one | 2, up to 4.0× ([large win](#some-jobs)) | 1 | 1, by 1.04× ([loss](#some-jobs)) |",
+        "| other | – | – | 1, by 2.0× ([rate](#some-jobs)) |",
     ]
+
+
+def test_the_summary_counts_a_peer_whose_ratio_is_not_printed(load: Callable[[str], Any]) -> None:
+    tally, figure = load("summary").Tally("Round trips"), load("ratios").Figure.of
+    times = {"zhit": figure([2] * 6), "baseline": figure([4] * 6), "other": figure([1] * 6)}
+    load("page").times_table(tally, {"call": times}, "baseline", "other", "not measured")
+    assert {one.baseline: one.ratio.verdict for one in tally.comparisons} == {"baseline": "faster", "other": "slower"}
 
 
 def test_the_rows_of_the_readme_run_at_full_length_and_a_plan_records_its_limits(benches):
@@ -176,19 +183,23 @@ def generated(load, records):
 @pytest.mark.parametrize(
     ("factor", "noise", "cell", "opening"),
     [
-        (0.5, 0, "0.50 (0.50–0.50)", "zhit wins or ties against {}. The table"),
-        (2, 0, "2.00 (2.00–2.00)", "zhit loses or ties against {}. The table"),
-        (1.13, 0.4, "no clear difference", "There is no clear difference from {}. The table"),
+        (0.5, 0, "0.50 (0.50–0.50)", "zhit wins 120 and loses 0."),
+        (2, 0, "2.00 (2.00–2.00)", "zhit wins 0 and loses 120."),
+        (1.13, 0.4, "no clear difference", "zhit wins 0 and loses 0."),
     ],
 )
 def test_the_page_the_chart_and_the_readme_give_the_same_verdict(load, factor, noise, cell, opening):
     page, chart, costs = generated(load, simulated_records(load, factor, noise))
-    assert opening.format("Ice, gRPC, pinned pebble, pebble, ProcessPoolExecutor, gearman, socat and pdsh") in page.replace("\n", " ")
-    assert page.partition("## Method")[2].count(f"| {cell} ") == 78
+    summary, _, sections = page.partition("## Method")
+    assert f"Of 120 comparisons, {opening}" in summary
+    peers = [line.split("|")[1].strip() for line in summary.splitlines() if line.startswith("|")][2:]
+    assert ", ".join(peers) == "Ice, gRPC, pinned pebble, pebble, ProcessPoolExecutor, managers, Pyro5, RPyC, gearman, socat, pdsh"
+    assert sections.count(f"| {cell} ") == 30
     assert chart.count(f">{cell}<") == 48
     assert ('class="slower"' in chart) == (factor == 2)
-    assert [line.endswith(f"| {cell} |") for line in costs.splitlines() if line.startswith("|")][2:] == [True] * 7
-    assert len(costs.split()) <= 200
+    without_margin = cell.partition(" (")[0]
+    assert [line.endswith(f"| {without_margin} |") for line in costs.splitlines() if line.startswith("|")][2:] == [True] * 3
+    assert len(costs.split()) <= 110
 
 
 def test_the_page_shows_ordinary_results_once_they_are_measured(load: Callable[[str], Any]) -> None:
