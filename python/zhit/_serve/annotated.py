@@ -1,4 +1,4 @@
-"""Describes a class from its annotations, for the `types` key in the reply to `list` (docs/calls.md).
+"""Describes a class from its annotations, for the `types` key in the reply to `list` (libraries/call-extensions.md).
 
 Default values are left out because they may be secret."""
 

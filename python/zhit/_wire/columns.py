@@ -1,4 +1,4 @@
-"""Rebuilds a list of records from its columns (docs/calls.md)."""
+"""Rebuilds a list of records from its columns (libraries/call-extensions.md)."""
 
 from __future__ import annotations
 

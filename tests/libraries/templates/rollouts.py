@@ -47,7 +47,7 @@ class Cell(NamedTuple):
         return self.preload and not self.stop_first
 
     def keeps_old_release(self) -> bool:
-        """The table in docs/maintain.md lists the other cells."""
+        """The table in src/worker/README.md lists the other cells."""
         has_server = not self.sleeps and self.processes > self.stop_first
         lasts = self.max_hits is None or (self.max_hits > 1 and self.release in UNSTARTABLE)
         return self.has_fallback() or (has_server and lasts)
