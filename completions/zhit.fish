@@ -84,13 +84,13 @@ raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l warm -d 'With --framing, --request-end or --reply-end: keep N processes ready for each slot, so that no Hit waits for a start' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l request-end -d 'Command after each request, such as \'echo {mark}\'' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l init -d 'Hidden request at start-up, to set modes, load libraries or discard a banner' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l init -d 'Hidden request at startup, to set modes, load libraries or discard a banner' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reset -d 'Hidden request between two Hits; implies --reuse' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l slots -d 'Number of Hits to serve at the same time [default: the layout\'s, or 1]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l on-broadcast -d 'Shell command that answers zhit broadcast' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l processes -d 'Keep N processes of CMD, which share the slots [default slots: N]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l processes -d 'Keep N processes of CMD, with one slot each by default' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l min-processes -d 'Keep N processes, even 0; start the rest on demand' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l shrink-after -d 'With --min-processes or --reuse: end a process after this time without a Hit [default: 5m]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-memory -d 'Replace a process whose resident memory exceeds this, such as 500MiB' -r
@@ -158,7 +158,7 @@ u32\t'the length as 4 bytes (big endian), then the bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l kill-memory -d 'Kill the --handler at once if its memory exceeds this, such as 2GiB' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l request-end -d 'Command after each request, such as \'echo {mark}\'' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l init -d 'Hidden request at start-up, to set modes, load libraries or discard a banner' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l init -d 'Hidden request at startup, to set modes, load libraries or discard a banner' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-read -d 'Let the sandbox read and run this file, or anything under this directory' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l allow-write -d 'Like --allow-read, and the sandbox may also create, change and remove files there' -r -F
@@ -275,7 +275,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l host -d 'Name of thi
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l listen -d 'Unix socket to create for callers, or HOST:PORT' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l pool -d 'Join this pool, and use its keys in the layout [default: a private pool]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l pool -d 'Join this pool, and use its settings in the layout [default: a private pool]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l watch -d 'Like --reload, plus this file or directory; repeatable' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l connect -d 'Use an already running server instead of CMD: its Unix socket, or HOST:PORT' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l framing -d 'Protocol of the server and its callers, or of a program\'s pipes [default: zhit]' -r -f -a "lines\t'each request and each reply is one line'
@@ -297,10 +297,10 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-clients -d 'The 
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l warm -d 'With --framing, --request-end or --reply-end: keep N processes ready for each slot, so that no Hit waits for a start' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l request-end -d 'Command after each request, such as \'echo {mark}\'' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reply-end -d 'What the program prints after each reply [default: {mark}]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l init -d 'Hidden request at start-up, to set modes, load libraries or discard a banner' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l init -d 'Hidden request at startup, to set modes, load libraries or discard a banner' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reset -d 'Hidden request between two Hits; implies --reuse' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l exit-wait -d 'How long the program may run after the end of its input [default: 1s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l slots -d 'Concurrent Hits, or programs [default: one per process]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l slots -d 'Concurrent callers [default: one per process]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l on-broadcast -d 'Shell command that answers zhit broadcast' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l processes -d 'Number of processes [default: the layout\'s, or 1]' -r

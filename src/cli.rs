@@ -134,7 +134,7 @@ const COMMON: &str = "Options for all commands";
 
 /// Run a library or program in separate processes, with crash isolation and a reserved thread for each unit of work
 ///
-/// A unit of work is called a Hit, and a worker's threads are called slots. A client reserves one slot for its Hit,
+/// A unit of work is called a Hit, and each of a worker's slots serves one Hit at a time. A client reserves a slot,
 /// waiting if all are busy, and sends its requests there in order. Each host has a broker that tracks free slots;
 /// workers start it automatically.
 #[derive(Debug, Parser)]
@@ -217,8 +217,8 @@ enum CommandArgs {
     /// With --broadcast-to-server, its server answers instead. A worker with neither flag returns statistics, and adds
     /// a warning unless the request is "stats". zhit prints the last part of each command's stderr.
     ///
-    /// zhit waits until each worker answers, exits, hangs or becomes unreachable, then explains any missing answers and
-    /// prints the totals.
+    /// zhit waits until each worker answers, exits, freezes or becomes unreachable, then explains any missing answers
+    /// and prints the totals. Without --timeout, it can wait forever for a blocked command.
     Broadcast(broadcast::BroadcastArgs),
     /// Show the broker, workers and slots
     ///

@@ -20,8 +20,6 @@ const NO_CALL: [&str; 8] = [
 #[command(next_help_heading = "Call a library's methods")]
 pub(super) struct CallArgs {
     /// List the methods of a C, C++ or Python server
-    ///
-    /// Like streams, this needs a server from zhit 0.4.0 or later.
     #[arg(long, conflicts_with_all = ["requests", "call", "object", "into"], conflicts_with_all = NO_CALL)]
     methods: bool,
     /// Call a method with name=TEXT, name:=JSON or name@FILE

@@ -38,8 +38,7 @@ pub(super) struct PingArgs {
     wait: Duration,
     /// Before the first ping, wait up to this long until a worker is ready
     ///
-    /// The worker must be on TARGET's host (by default, this one). On a machine outside the cluster that has no broker,
-    /// workers on any host count, but without --pool or --workers, zhit waits the full time first.
+    /// The worker must be on TARGET's host (by default, this one). On a machine outside the cluster, add --workers 1.
     #[arg(long, value_name = "TIME", value_parser = Span::read)]
     pub(super) wait_ready: Option<Duration>,
     /// With --wait-ready: wait for N workers, across all hosts or on TARGET

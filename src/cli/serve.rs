@@ -38,9 +38,9 @@ pub(super) struct ServeArgs {
     /// If the path contains a colon but no slash, such as a:1, write ./a:1.
     #[arg(long, value_name = "PATH", value_parser = values::listen_address(), required_unless_present = "pool")]
     listen: Option<ServerAddress>,
-    /// Join this pool, and use its keys in the layout [default: a private pool]
+    /// Join this pool, and use its settings in the layout [default: a private pool]
     ///
-    /// The pool's keys supply defaults for CMD, --listen and the other flags. All workers in the pool share its Hits,
+    /// These settings supply defaults for CMD, --listen and the other flags. All workers in the pool share its Hits,
     /// including workers on other hosts. Without --pool, the server handles only connections to this socket.
     #[arg(long, value_name = "NAME", value_parser = Name::read)]
     pool: Option<String>,
@@ -107,7 +107,7 @@ fn with_own_defaults(flag: Arg) -> Arg {
                 .help(TIMEOUT_HELP)
                 .long_help(format!("{TIMEOUT_HELP}\n\n{TIMEOUT_DETAILS}"));
         }
-        "slots" => "Concurrent Hits, or programs [default: one per process]",
+        "slots" => "Concurrent callers [default: one per process]",
         "processes" => "Number of processes [default: the layout's, or 1]",
         _ => return flag,
     };

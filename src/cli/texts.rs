@@ -202,7 +202,8 @@ pub(super) fn after_help(command: &str) -> String {
     listed(examples(command).take(SHORT_EXAMPLES))
 }
 
-/// All examples, shown below the flags in `--help`. `zhit --help` also lists the exit codes.
+/// All examples, shown below the flags in `--help`. `zhit --help` also lists the exit codes, and the other commands
+/// point to it.
 pub(super) fn after_long_help(command: &str) -> String {
     let mut text = listed(examples(command));
     if command == "zhit" {
@@ -210,6 +211,11 @@ pub(super) fn after_long_help(command: &str) -> String {
         for (code, meaning) in Exit::TABLE {
             let _ = write!(text, "\n  {code:<6} {meaning}");
         }
+    } else {
+        let _ = write!(
+            text,
+            "\n\nSee zhit --help for the exit codes, and man zhit-{command} for more."
+        );
     }
     text
 }

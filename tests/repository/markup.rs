@@ -47,6 +47,9 @@ fn first_phrase(text: &str) -> (String, usize) {
     {
         return (format!("[{page}]({page}.md)"), word.len() + 1);
     }
+    if let Some((page, anchor)) = word.split_once("(1)#") {
+        return (format!("[{page}]({page}.md#{anchor})"), word.len());
+    }
     if let Some(guide) = word.strip_prefix("docs/") {
         return (format!("[{word}](../{guide})"), word.len());
     }
@@ -103,5 +106,13 @@ fn man_pages_and_guides_become_links() {
     assert_eq!(
         markup("See zhit-layout(5), ptrace(2) (docs/maintain.md#trials)."),
         "See [zhit-layout](zhit-layout.md), ptrace(2) ([docs/maintain.md#trials](../maintain.md#trials))."
+    );
+}
+
+#[test]
+fn a_link_to_a_man_page_can_name_a_section() {
+    assert_eq!(
+        markup("zhit-worker(1)#sandbox."),
+        "[zhit-worker](zhit-worker.md#sandbox)."
     );
 }

@@ -56,11 +56,17 @@ fn markdown(name: &str, blocks: &[Block]) -> String {
                 if section == "SEE ALSO" {
                     break;
                 }
-                if section == "NAME" {
+                // These open the page, and need no heading below its title.
+                if matches!(section, "NAME" | "SYNOPSIS" | "DESCRIPTION") {
+                    continue;
+                }
+                if section == "EXIT CODES" {
+                    page += "\n## Exit codes\n\nSee [the table](../troubleshoot.md#exit-codes).\n";
                     continue;
                 }
                 format!("## {}", capitalized(heading))
             }
+            _ if section == "EXIT CODES" => continue,
             Block::Subsection(heading) => format!("### {}", markup(heading)),
             Block::Term(_, term) if section == "NOTES" => format!("### {}", markup(&plain(term))),
             Block::Term(level, term) if section == "COMMANDS" => format!("{}- {}", indent(*level), inline(term)),

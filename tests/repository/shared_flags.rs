@@ -1,11 +1,19 @@
-//! Replaces a flag's entry with a link if another command's Markdown reference already has the same entry.
+//! Replaces a flag's entry with a link if another command's Markdown reference already has the same entry. If only its
+//! possible values are the same, just their descriptions are replaced.
 
 use std::collections::BTreeMap;
 
 use crate::man_page::{Block, Words, plain};
 
 /// The man pages that share flags. A flag is described on the first page that has it.
-const SHARING: [&str; 5] = ["zhit-broker", "zhit-worker", "zhit-client", "zhit-listen", "zhit-serve"];
+const SHARING: [&str; 6] = [
+    "zhit-broker",
+    "zhit-worker",
+    "zhit-client",
+    "zhit-listen",
+    "zhit-serve",
+    "zhit-broadcast",
+];
 
 /// Returns the blocks of the man page `name`. Shared flags are replaced with links at the end of their group of
 /// options.
@@ -13,20 +21,54 @@ pub(crate) fn linked(name: &str, pages: &BTreeMap<&str, Vec<Block>>) -> Vec<Bloc
     let position = SHARING.iter().position(|page| *page == name).unwrap_or(0);
     let earlier = &SHARING[..position];
     let mut blocks = Vec::new();
-    let mut shared: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    let mut shared: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for entry in entries(&pages[name]) {
         if matches!(entry[0], Block::Section(_) | Block::Subsection(_)) {
             for (owner, flags) in std::mem::take(&mut shared) {
-                blocks.push(link(owner, &flags));
+                blocks.push(link(&owner, &flags));
             }
         }
-        let has_entry = |page: &&&str| entries(&pages[**page]).any(|other| other == entry);
-        match (flag(entry), earlier.iter().find(has_entry)) {
-            (Some(flag), Some(owner)) => shared.entry(owner).or_default().push(flag),
-            _ => blocks.extend_from_slice(entry),
+        let Some(flag) = flag(entry) else {
+            blocks.extend_from_slice(entry);
+            continue;
+        };
+        let (description, values) = split_values(entry);
+        let has_values = |other: &[Block]| !values.is_empty() && values.iter().all(|block| other.contains(block));
+        if let Some(owner) = find_section(earlier, pages, |other| other == entry) {
+            shared.entry(owner).or_default().push(flag);
+        } else if let Some(owner) = find_section(earlier, pages, has_values) {
+            blocks.extend_from_slice(description);
+            blocks.push(link_to_values(&owner, values));
+        } else {
+            blocks.extend_from_slice(entry);
         }
     }
     blocks
+}
+
+/// The first section of the named pages that has a matching entry, such as `zhit-worker(1)#sandbox`.
+fn find_section(
+    names: &[&str],
+    pages: &BTreeMap<&str, Vec<Block>>,
+    matches: impl Fn(&[Block]) -> bool,
+) -> Option<String> {
+    for name in names {
+        let mut anchor = String::new();
+        for entry in entries(&pages[name]) {
+            if let Block::Section(heading) | Block::Subsection(heading) = &entry[0] {
+                anchor = heading.to_lowercase().replace(' ', "-").replace(':', "");
+            } else if matches(entry) {
+                return Some(format!("{name}(1)#{anchor}"));
+            }
+        }
+    }
+    None
+}
+
+/// Splits a flag's entry into its description and the list of its possible values.
+fn split_values(entry: &[Block]) -> (&[Block], &[Block]) {
+    let start = entry.iter().position(|block| matches!(block, Block::Term(1.., _)));
+    entry.split_at(start.unwrap_or(entry.len()))
 }
 
 /// Each top-level block, together with the indented blocks below it.
@@ -44,8 +86,19 @@ fn flag(entry: &[Block]) -> Option<String> {
 }
 
 fn link(owner: &str, flags: &[String]) -> Block {
-    let text = format!("See {owner}(1) for {}.", flags.join(", "));
+    let text = format!("See {owner} for {}.", flags.join(", "));
     Block::Paragraph(0, vec![Words { text, is_name: false }])
+}
+
+fn link_to_values(owner: &str, values: &[Block]) -> Block {
+    let mut names = Vec::new();
+    for block in values {
+        if let Block::Term(_, term) = block {
+            names.push(plain(term));
+        }
+    }
+    let text = format!("See {owner} for the values: {}.", names.join(", "));
+    Block::Paragraph(1, vec![Words { text, is_name: false }])
 }
 
 #[test]
@@ -56,6 +109,6 @@ fn only_identical_flags_become_links() {
     };
     let pages = BTreeMap::from([("zhit-broker", page("One.")), ("zhit-worker", page("Another."))]);
     assert_eq!(linked("zhit-broker", &pages), pages["zhit-broker"]);
-    let wanted = ".SH OPTIONS\n.TP\n--wait TIME\nAnother.\n.PP\nSee zhit-broker(1) for --ttl.\n.SH NOTES\n";
+    let wanted = ".SH OPTIONS\n.TP\n--wait TIME\nAnother.\n.PP\nSee zhit-broker(1)#options for --ttl.\n.SH NOTES\n";
     assert_eq!(linked("zhit-worker", &pages), crate::man_page::read(wanted));
 }

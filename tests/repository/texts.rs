@@ -216,8 +216,8 @@ fn page(command: &Command, zhit: &Command) -> Vec<u8> {
         }
         entry(&mut page, option);
     }
-    page.control("SS", ["Global options"])
-        .text([roman("See zhit(1), which also lists the exit codes.")]);
+    page.control("SS", ["Global options and exit codes"])
+        .text([roman("See zhit(1).")]);
     if name == "worker" {
         let environment = include_str!("../../man/source/handler-environment.txt");
         section(&mut page, "ENVIRONMENT OF CMD", cli::pairs(environment));
@@ -248,8 +248,7 @@ fn page(command: &Command, zhit: &Command) -> Vec<u8> {
     }
     let mut objects = json_objects(name).peekable();
     if objects.peek().is_some() {
-        page.control("SH", ["JSON"])
-            .text([roman("Each line is one object. Later releases may add keys.")]);
+        page.control("SH", ["JSON"]).text([roman("Each line is one object.")]);
     }
     for (when, keys) in objects {
         page.control("PP", []).text(styled(when));
@@ -307,12 +306,19 @@ fn end(mut page: Roff, name: &str, zhit: &Command) -> Vec<u8> {
     page.render().into_bytes()
 }
 
-/// Adds a NOTES section about rare cases, if the command has a file in `man/source/notes/`.
+/// Adds the command's file in `man/source/notes/`, if it has one. The file's last part becomes the NOTES section about
+/// rare cases. Each earlier part becomes a list, whose title is its first line.
 fn notes(page: &mut Roff, name: &str) {
     let path = format!("{}/man/source/notes/{name}.txt", env!("CARGO_MANIFEST_DIR"));
-    if let Ok(text) = std::fs::read_to_string(path) {
-        section(page, "NOTES", cli::pairs(text.leak()));
+    let Ok(text) = std::fs::read_to_string(path) else {
+        return;
+    };
+    let text: &'static str = text.leak();
+    let (lists, notes) = text.rsplit_once("\n\n").unwrap_or(("", text));
+    for (title, list) in parts(lists) {
+        section(page, title, cli::pairs(list));
     }
+    section(page, "NOTES", cli::pairs(notes));
 }
 
 /// The visible options, in the order of `--help`.

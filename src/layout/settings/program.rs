@@ -62,7 +62,7 @@ fn of_requests() -> Vec<Setting> {
             .details(
                 "One program serves all requests of a Hit. zhit writes the request, a newline if it lacks one, and then TEXT and a \
                  newline. {mark} is a new random number of 15 digits each time. TEXT must make the program print the --reply-end. If the \
-                 latter contains {mark}, zhit also sends TEXT once at start-up, to skip a banner; otherwise, use --init. \
+                 latter contains {mark}, zhit also sends TEXT once at startup, to skip a banner; otherwise, use --init. \
                  docs/programs.md lists the settings for sqlite3, bash, Python and others.\n\n\
                  Anyone who may send requests to an interpreter can run code as the worker's user, so consider --sandbox.",
             ),
@@ -88,7 +88,7 @@ fn of_lifecycle() -> Vec<Setting> {
     vec![
         GROUP
             .setting("init", Change::Reload, value::<HiddenText>("TEXT", |all| &mut all.program.init))
-            .help("Hidden request at start-up, to set modes, load libraries or discard a banner")
+            .help("Hidden request at startup, to set modes, load libraries or discard a banner")
             .details(
                 "zhit drops its stdout and any banner, and logs its stderr. If the request fails, the program has failed to start. With \
                  --framing, zhit cannot tell a banner from a reply, so the program must not print one.",

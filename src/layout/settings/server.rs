@@ -47,7 +47,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .setting("processes", Change::Restart, value::<Count<1, SLOTS_MAX>>("N", |all| &mut all.upkeep.processes))
             .shown_default(1.to_string())
             .listing(Listing::Short)
-            .help("Keep N processes of CMD, which share the slots [default slots: N]")
+            .help("Keep N processes of CMD, with one slot each by default")
             .details(
                 "Each process gets its index in $ZHIT_PROCESS and its slot count in $ZHIT_SLOTS. With one slot per process, a \
                  crash or hang affects only one Hit.",
@@ -57,7 +57,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .listing(Listing::Short)
             .help("Keep N processes, even 0; start the rest on demand")
             .details(
-                "The worker begins with N processes, and at least one. A process's start-up time counts towards --wait, but never towards \
+                "The worker begins with N processes, and at least one. A process's startup time counts towards --wait, but never towards \
                  a deadline.",
             ),
         GROUP
@@ -82,7 +82,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .details(
                 "This also works for programs that are not servers. A process's descendants count towards the limit and are killed with \
                  it. Named files do not count, and memory shared between forks counts once. A server that exceeds the limit during \
-                 start-up fails to start.",
+                 startup fails to start.",
             ),
         GROUP
             .setting("max_hits", Change::Reload, value::<AtLeastOne>("N", |all| &mut all.upkeep.max_hits))
@@ -102,7 +102,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .help("Load the code once, and fork each process from it")
             .details(
                 "The process that loads the code is the template. A new process then costs milliseconds, and all processes share the \
-                 loaded data. The server must use zhit.h, zhit.hpp, zhit.serve or zhit.host. Start-up fails if the template holds \
+                 loaded data. The server must use zhit.h, zhit.hpp, zhit.serve or zhit.host. Startup fails if the template holds \
                  something that the processes cannot share, such as a connection. A reload starts a new template.",
             ),
         GROUP

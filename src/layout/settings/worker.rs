@@ -39,16 +39,14 @@ pub(super) fn declarations() -> Vec<Setting> {
         GROUP
             .setting("slots", Change::Restart, value::<Count<1, SLOTS_MAX>>("N", |all| &mut all.worker.slots))
             .listing(Listing::Short)
-            .help("Number of Hits to serve at the same time [default: the layout's, or 1]")
-            .details("Each slot is a thread of the worker."),
+            .help("Number of Hits to serve at the same time [default: the layout's, or 1]"),
         GROUP
             .setting("grace", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.worker.grace))
             .help("Time for running Hits to finish after SIGTERM [default: the layout's, or 10s]")
             .details(
-                "A program that zhit stops, for example at a deadline, receives SIGKILL this long after SIGTERM. A server counts as hung \
-                 if a Hit runs this long past a deadline or a disconnect. With one slot per process, --kill-after applies to \
-                 deadlines instead. When an exiting worker's grace ends, a request's program or a broadcast's command that is still \
-                 running receives SIGTERM, and SIGKILL half a second later.",
+                "A program that zhit stops, for example at a deadline, receives SIGKILL this long after SIGTERM. When an exiting \
+                 worker's grace ends, a request's program or a broadcast's command that is still running receives SIGTERM, and \
+                 SIGKILL half a second later. docs/time-limits.md lists the other uses of this period.",
             ),
         GROUP
             .setting("add_newline", Change::Reload, switch(|all| &mut all.worker.adds_newline))
