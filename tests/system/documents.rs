@@ -4,6 +4,11 @@
 //! The words after `sh` list the tools that the script needs, except for `tier=default`, `tier=release` and `alone`,
 //! which control when it runs. The release tier reruns every script that needs `python3` with the oldest supported
 //! Python.
+//!
+//! A script must print exactly what is shown. For examples whose output varies, see [`sessions`].
+
+mod output;
+mod sessions;
 
 use std::fs;
 use std::path::Path;
@@ -32,6 +37,16 @@ struct Block {
     /// The info string after the opening fence, such as `sh python3`.
     kind: &'static str,
     text: String,
+}
+
+impl Block {
+    fn has_mark(&self, mark: &str) -> bool {
+        self.kind.split_whitespace().any(|word| word == mark)
+    }
+
+    fn is_output_of(&self, previous: &Self) -> bool {
+        self.kind == "text" && self.heading == previous.heading
+    }
 }
 
 /// A script of a document, and the output that the document shows.
@@ -81,7 +96,8 @@ pub(crate) fn trials() -> Vec<Test> {
     documents.push(("readme".to_owned(), &*readme.leak()));
     documents.push(("python_library".to_owned(), PYTHON_LIBRARY));
     documents.push(("recipes".to_owned(), RECIPES));
-    let scripts = documents.into_iter().flat_map(|(name, text)| scripts(&name, text));
+    let scripts = documents.iter().flat_map(|(name, text)| scripts(name, text));
+    let sessions = documents.iter().flat_map(|(name, text)| sessions::trials(name, text));
     let others = [
         test(&[], every_recipe_is_tested).default_tier(),
         test(&["php"], the_php_example_answers_503_if_no_listener_runs),
@@ -93,6 +109,8 @@ pub(crate) fn trials() -> Vec<Test> {
     others
         .into_iter()
         .chain(scripts.flat_map(|script| script.trials()))
+        .chain(sessions)
+        .chain(output::trials())
         .collect()
 }
 
@@ -118,7 +136,7 @@ fn scripts(document: &str, text: &'static str) -> Vec<Script> {
     for pair in blocks.windows(2) {
         let [script, printed] = pair else { continue };
         let mut words = script.kind.split_whitespace();
-        if words.next() != Some("sh") || printed.kind != "text" || printed.heading != script.heading {
+        if words.next() != Some("sh") || !printed.is_output_of(script) || sessions::includes(script) {
             continue;
         }
         number = if script.heading == heading { number + 1 } else { 1 };

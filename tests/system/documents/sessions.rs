@@ -1,0 +1,108 @@
+//! Runs the examples that readers paste into a terminal. A session consists of an `sh session` block and the
+//! `sh continued` blocks after it, which all run in one shell. Each block must succeed and print the `text` block that
+//! follows it, if any, by the rules in [`output`].
+
+use harness::Test;
+use rustix::process::Signal;
+use support::cluster::addresses;
+use support::host::{Host, try_signal};
+
+use super::{Block, DEFAULT_TIER, bash, blocks, output};
+use crate::{name_of, named};
+
+/// Words after `sh` that make a block part of a session.
+const FIRST: &str = "session";
+const CONTINUED: &str = "continued";
+
+/// The sessions show the output of a machine named `laptop`.
+const PREAMBLE: &str = "set -eu
+export ZHIT_HOST=laptop
+trap 'kill -KILL $(jobs -p) 2>/dev/null || :' EXIT
+";
+
+/// Printed on stdout and stderr after each block.
+const SEPARATOR: &str = "--- end of block ---";
+
+/// On a busy machine, the workers may elect a broker before the session's own has started. The takeover is harmless,
+/// but would show up in the output of a later command.
+const AWAIT_BROKER: &str = "until zhit ping \"$ZHIT_HOST\" >/dev/null 2>&1; do sleep 0.05; done";
+
+/// A layout setting that keeps `zhit ping` from reporting a worker that a busy machine has stalled.
+const PATIENT_TIMING: &str = "timing: {liveness: 30, patience: 30s}";
+
+struct Step {
+    commands: String,
+    shown: String,
+}
+
+pub(super) fn includes(block: &Block) -> bool {
+    block.has_mark(FIRST) || block.has_mark(CONTINUED)
+}
+
+/// Creates a test for each session of a document, named after the heading above its first block.
+pub(super) fn trials(document: &str, text: &'static str) -> Vec<Test> {
+    let blocks = blocks(text);
+    let mut sessions: Vec<(&Block, Vec<Step>)> = Vec::new();
+    for (index, block) in blocks.iter().enumerate().filter(|(_, block)| includes(block)) {
+        if block.has_mark(FIRST) {
+            sessions.push((block, Vec::new()));
+        }
+        let shown = blocks.get(index + 1).filter(|next| next.is_output_of(block));
+        let (_, steps) = sessions.last_mut().expect("`sh continued` must follow `sh session`");
+        steps.push(Step {
+            commands: block.text.clone(),
+            shown: shown.map(|shown| shown.text.clone()).unwrap_or_default(),
+        });
+    }
+    let mut trials = Vec::new();
+    for (first, steps) in sessions {
+        let name = format!("manual::{document}::{}", name_of(first.heading));
+        let mut trial = named(name, &[], move || run(&steps));
+        if first.has_mark(DEFAULT_TIER) {
+            trial = trial.default_tier();
+        }
+        trials.push(trial);
+    }
+    trials
+}
+
+fn run(steps: &[Step]) {
+    let host = Host::new();
+    let ended = bash(&host, &script(steps)).code(0);
+    let text = ended.text();
+    let printed: Vec<_> = text.split(SEPARATOR).zip(ended.stderr.split(SEPARATOR)).collect();
+    assert_eq!(printed.len(), steps.len() + 1, "the session ended early:\n{text}");
+    for (Step { commands, shown }, (stdout, stderr)) in steps.iter().zip(printed) {
+        assert!(
+            output::matches(shown, stdout, stderr),
+            "the commands:\n{commands}\nmust print:\n{shown}\ntheir stdout:\n{stdout}\ntheir stderr:\n{stderr}"
+        );
+    }
+    // These brokers would exit by themselves, but only after several seconds.
+    for pid in host.elected_brokers() {
+        try_signal(pid, Signal::TERM);
+    }
+    host.wait_for_elected_broker_to_exit();
+    host.stop();
+}
+
+/// Joins the steps into one script, and moves its hosts to an address that no other test uses.
+fn script(steps: &[Step]) -> String {
+    let awaits_hang = steps.iter().any(|step| step.commands.contains("kill -STOP"));
+    let print_separator = format!("echo '{SEPARATOR}'; echo '{SEPARATOR}' >&2");
+    let mut lines = vec![PREAMBLE];
+    for step in steps {
+        for line in step.commands.lines() {
+            lines.push(line);
+            if line.starts_with("zhit broker &") {
+                lines.push(AWAIT_BROKER);
+            } else if line.starts_with("cluster: ") && !awaits_hang {
+                lines.push(PATIENT_TIMING);
+            }
+        }
+        lines.push(&print_separator);
+    }
+    let reserved = addresses(&["laptop"]);
+    let (address, _) = reserved[0].split_once(':').expect("a port");
+    lines.join("\n").replace("127.0.0.1", address)
+}
