@@ -1,4 +1,4 @@
-"""Each server in docs/start.md and docs/c.md answers the .NET code that follows it. The README quotes from the first."""
+"""Each server in docs/c.md answers the .NET code that follows it. The README quotes from the first."""
 # needs: bash cc c++ dotnet
 
 import re
@@ -7,7 +7,8 @@ import shutil
 import fixtures
 from support import LIBRARIES, ROOT, Site, equal, eventually
 
-EXAMPLES = [("docs/start.md", "dice", "cpp"), ("docs/c.md", "counter", "c"), ("docs/c.md", "notes", "cpp")]
+EXAMPLES = [("dice", "cpp"), ("counter", "c"), ("notes", "cpp")]
+HEADERS = ["zhit.h", "zhit_methods.h", "zhit.hpp"]
 
 
 def code(document: str, language: str) -> str:
@@ -17,14 +18,13 @@ def code(document: str, language: str) -> str:
 
 
 for language in "cpp", "csharp":
-    assert code("README.md", language) in code("docs/start.md", language), f"the README's {language} differs from docs/start.md"
+    assert code("README.md", language) in code("docs/c.md", language), f"the README's {language} differs from docs/c.md"
 
-for document, name, language in EXAMPLES:
-    text = (ROOT / document).read_text()
-    server, script, page = re.findall(r"^```\w+\n(.*?)^```", text[text.index(f"```{language}\n") :], re.MULTILINE | re.DOTALL)[:3]
+for name, language in EXAMPLES:
+    text = (ROOT / "docs/c.md").read_text().partition(f"`{name}.{language}`")[2]
+    server, script, page = re.findall(r"^```\w+\n(.*?)^```", text, re.MULTILINE | re.DOTALL)[:3]
     with Site() as site:
-        headers = [] if "-I" in script else ["zhit.h", "zhit_methods.h", "zhit.hpp"]
-        files = {f"{name}.{language}": server, **{header: (LIBRARIES / "c" / header).read_text() for header in headers}}
+        files = {f"{name}.{language}": server, **{header: (LIBRARIES / "c" / header).read_text() for header in HEADERS}}
         compiles, _, serves = script.partition("\n")
         shutil.copy(fixtures.by_script(compiles, files) / name, site.folder)
         site.run("bash", "-euc", serves)

@@ -23,14 +23,15 @@ def check_session(site: Site, serve: str, session: str) -> None:
         equal(site.run("bash", "-euc", command), output)
 
 
-for document, name in ("docs/start.md", "dice"), ("docs/c.md", "notes"):
+for name in "dice", "notes":
     with Site() as site:
-        compiles, _, serves = block(document, "sh", after="```cpp").partition("\n")
+        source, script, session = (block("docs/c.md", kind, after=f"`{name}.cpp`") for kind in ("cpp", "sh", "console c++"))
+        compiles, _, serves = script.partition("\n")
         # example/manual.py compiles the same files, so the two tests share one build.
-        headers = [] if "-I" in compiles else ["zhit.h", "zhit_methods.h", "zhit.hpp"]
-        files = {f"{name}.cpp": block(document, "cpp"), **{header: (LIBRARIES / "c" / header).read_text() for header in headers}}
+        headers = ["zhit.h", "zhit_methods.h", "zhit.hpp"]
+        files = {f"{name}.cpp": source, **{header: (LIBRARIES / "c" / header).read_text() for header in headers}}
         shutil.copy(fixtures.by_script(compiles, files) / name, site.folder)
-        check_session(site, serves, block(document, "console c++"))
+        check_session(site, serves, session)
 
 with Site() as site:
     site.env["PYTHONPATH"] = str(ROOT / "python")
