@@ -145,7 +145,7 @@ class Case:
                 return printed.splitlines()[-1].partition(" in ")[0]
             room = site.folder / "room"
             room.mkdir()
-            for name in "examples", "libraries":
+            for name in "examples", "examples.yaml", "libraries":
                 (room / name).symlink_to(self.tree / name)
             printed = site.run("bash", "-c", self.source, env={"PYTHONPATH": str(ROOT / "python")}, cwd=room, seconds=CASE_SECONDS)
             equal(printed, self.prints)
@@ -202,6 +202,8 @@ def scripts(tree: Path) -> Iterator[Case]:
     for document in (path for pattern in DOCUMENTS for path in sorted(tree.glob(pattern))):
         found = list(blocks(document))
         for (heading, kind, script), (next_heading, next_kind, prints) in zip(found, found[1:]):
+            if {"session", "continued"} & set(kind.split()):
+                continue  # Their output has pids and times, which only tests/system can compare.
             if kind.split()[:1] == ["sh"] and (next_heading, next_kind) == (heading, "text"):
                 yield Case(f"{tree.name}/manual/{document.stem}/{heading}", tree, preamble + script, prints=prints)
 
