@@ -298,7 +298,7 @@ enum CommandArgs {
     Keygen(keygen::KeygenArgs),
     /// Print the completion script for bash, zsh or fish
     ///
-    /// The Debian package installs these scripts, but pip and cargo do not. Load the script in your shell's start-up
+    /// The Debian package installs these scripts, but pip and cargo do not. Load the script in your shell's startup
     /// file; in zsh, do so after compinit.
     Completions(completions::CompletionsArgs),
 }

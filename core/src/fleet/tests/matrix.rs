@@ -77,7 +77,7 @@ impl Cell {
         cells
     }
 
-    /// The table in docs/maintain.md lists the other cells.
+    /// The table in src/worker/README.md lists the other cells.
     fn is_safe(self) -> bool {
         let Policy {
             preload,

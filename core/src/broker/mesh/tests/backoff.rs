@@ -97,7 +97,7 @@ fn the_rate_of_attempts_is_bounded_and_every_host_gets_its_turn() {
         let mut cluster = Cluster::new("alpha", others);
         cluster.advance(INTERVAL * 6);
         cluster.opened.clear();
-        // The bound in docs/hosts.md.
+        // The bound in man/source/notes/broker.txt.
         let seconds = 4 * others.div_ceil(DIALLED_HOSTS_MAX) + 4;
         for _ in 0..seconds {
             cluster.advance(INTERVAL);
