@@ -184,8 +184,7 @@ impl HttpServer<'_> {
         // After an error, accepting pauses for a moment.
         let mut until = socket.is_none().then_some(now + INTERVAL / 4);
         for client in &self.clients {
-            let (reads, writes) = client.interests();
-            poll.connection(client, Interest::READ.when(reads) | Interest::WRITE.when(writes));
+            poll.connection(client, client.interest());
             until = earliest(until, Some(client.next_deadline()));
         }
         poll.wait(until.map(|until| until.since(now)))?;
@@ -195,11 +194,11 @@ impl HttpServer<'_> {
 }
 
 impl Client {
-    /// Whether to wait for bytes to read, and for room to write.
-    fn interests(&self) -> (bool, bool) {
+    /// The events to poll the connection for.
+    fn interest(&self) -> Interest {
         match &self.phase {
-            Phase::Asking(..) => (true, false),
-            Phase::Leaving(leaving) => leaving.interests(),
+            Phase::Asking(..) => Interest::READ,
+            Phase::Leaving(leaving) => leaving.interest(),
         }
     }
 

@@ -29,6 +29,7 @@ use super::proxied::Proxied;
 use super::shared::Shared;
 use super::table::{Descriptor, Watched, events};
 use crate::driver::{Driver, WAIT_MIN};
+use crate::net::Interest;
 use crate::os::random_key;
 use crate::sockets::{Leaving, ending, handover};
 
@@ -392,16 +393,19 @@ impl CallerPhase {
 
 impl Watched for CallerPhase {
     fn descriptors(&self) -> [Descriptor<'_>; 2] {
-        let watch = |connection, interests| Some((connection, Some(events(interests))));
+        let watch = |connection, interest| Some((connection, Some(events(interest))));
         match self {
-            Self::New(caller) => [watch(caller.connection.as_fd(), (!caller.is_postponed(), false)), None],
-            Self::Waiting(waiting) => [watch(waiting.connection.as_fd(), (false, false)), None],
+            Self::New(caller) => {
+                let interest = Interest::READ.when(!caller.is_postponed());
+                [watch(caller.connection.as_fd(), interest), None]
+            }
+            Self::Waiting(waiting) => [watch(waiting.connection.as_fd(), Interest::NONE), None],
             Self::Proxied(proxied) => {
                 let Proxied { caller, driver, .. } = &**proxied;
-                let slot = driver.slot_signal().and_then(|signal| watch(signal, (true, false)));
-                [watch(caller.as_fd(), caller.interests(&driver.session)), slot]
+                let slot = driver.slot_signal().and_then(|signal| watch(signal, Interest::READ));
+                [watch(caller.as_fd(), caller.interest(&driver.session)), slot]
             }
-            Self::Leaving(leaving) => [watch(leaving.as_fd(), leaving.interests()), None],
+            Self::Leaving(leaving) => [watch(leaving.as_fd(), leaving.interest()), None],
             Self::Passed(passed) => [
                 passed.connection.as_ref().map(|connection| (connection.as_fd(), None)),
                 None,

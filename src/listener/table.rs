@@ -14,6 +14,7 @@ use rustix::io::{Errno, retry_on_intr};
 use tracing::warn;
 use zhit_core::protocol::time::{Moment, earliest};
 
+use crate::net::Interest;
 use crate::os::{clock, flood};
 
 /// The maximum number of events that one wait returns.
@@ -213,10 +214,10 @@ fn update(
 }
 
 /// Converts interest in reading and writing to epoll flags.
-pub(super) fn events((reads, writes): (bool, bool)) -> EventFlags {
+pub(super) fn events(interest: Interest) -> EventFlags {
     let mut events = EventFlags::empty();
-    events.set(EventFlags::IN, reads);
-    events.set(EventFlags::OUT, writes);
+    events.set(EventFlags::IN, interest.contains(Interest::READ));
+    events.set(EventFlags::OUT, interest.contains(Interest::WRITE));
     events
 }
 

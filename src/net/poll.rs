@@ -33,6 +33,11 @@ impl Interest {
     pub const fn when(self, wanted: bool) -> Self {
         if wanted { self } else { Self::NONE }
     }
+
+    /// Whether these events include all of `other`.
+    pub const fn contains(self, other: Self) -> bool {
+        self.0.contains(other.0)
+    }
 }
 
 impl BitOr for Interest {

@@ -20,6 +20,7 @@ use zhit_core::{Exit, frame};
 
 use super::leaving::Leaving;
 use super::stream::Stream;
+use crate::net::Interest;
 use crate::runtime::START_WORKER;
 
 /// How many bytes of its handler's standard error a failed request reports to the client.
@@ -554,7 +555,7 @@ impl Caller {
     /// When to call `turn` next if no event occurs before then.
     pub fn next_deadline(&self, session: &Session) -> Option<Moment> {
         // Once the client has disconnected, a poll no longer reports the bytes that remain to be read.
-        let has_last_bytes = self.has_left() && self.interests(session).0;
+        let has_last_bytes = self.has_left() && self.interest(session).contains(Interest::READ);
         let at_once = has_last_bytes.then_some(Moment::ZERO);
         let others = earliest(self.idle_at(session), self.last_bytes_until());
         let due = earliest(earliest(at_once, self.late_at()), others);
@@ -591,10 +592,10 @@ impl Caller {
         Leaving::new(now, self.stream)
     }
 
-    /// Whether to poll for bytes to read, and for room to write.
-    pub fn interests(&self, session: &Session) -> (bool, bool) {
+    /// The events to poll the connection for.
+    pub fn interest(&self, session: &Session) -> Interest {
         let reads = !self.is_over() && !self.stream.has_ended() && self.piece.is_none() && self.room(session) > 0;
-        (reads, self.stream.unwritten() > 0)
+        Interest::READ.when(reads) | Interest::WRITE.when(self.stream.unwritten() > 0)
     }
 }
 

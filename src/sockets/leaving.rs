@@ -11,6 +11,7 @@ use zhit_core::protocol::{Moment, SocketFraming};
 
 use super::caller::tell;
 use super::stream::Stream;
+use crate::net::Interest;
 
 /// How long the client may take to close the connection after it has read everything.
 const LINGER: Duration = Duration::from_secs(1);
@@ -107,9 +108,9 @@ impl Leaving {
         self.moved_at
     }
 
-    /// Whether to poll for bytes to read, and for room to write.
-    pub const fn interests(&self) -> (bool, bool) {
-        (!self.stream.has_ended(), self.stream.unwritten() > 0)
+    /// The events to poll the connection for.
+    pub fn interest(&self) -> Interest {
+        Interest::READ.when(!self.stream.has_ended()) | Interest::WRITE.when(self.stream.unwritten() > 0)
     }
 }
 

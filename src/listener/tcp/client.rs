@@ -18,6 +18,7 @@ use super::tls::{Encryption, explain};
 use crate::listener::greeting::{PROXY_REFUSAL, is_proxy_header};
 use crate::listener::guest::Guest;
 use crate::listener::table::{Descriptor, Watched, events};
+use crate::net::Interest;
 use crate::os::flood;
 use crate::sockets::{Leaving, Stream};
 
@@ -114,20 +115,24 @@ impl Watched for Client {
         // With no events of interest, leave the descriptor out of epoll, which would otherwise report a hang-up
         // repeatedly.
         let watch = |fd, events: EventFlags| Some((fd, Some(events).filter(|events| !events.is_empty())));
-        let writes = |stream: &Stream| stream.unwritten() > 0;
+        let writes = |stream: &Stream| Interest::WRITE.when(stream.unwritten() > 0);
         match self {
-            Self::Greeting(Greeting { stream, .. }) => [watch(stream.as_fd(), events((true, writes(stream)))), None],
+            Self::Greeting(Greeting { stream, .. }) => {
+                [watch(stream.as_fd(), events(Interest::READ | writes(stream))), None]
+            }
             Self::Bridged(Bridge {
                 stream, inner, framing, ..
             }) => {
-                let reads = |from: &Stream, to: &Stream| !from.has_ended() && to.unwritten() < CALLER_BYTES_MAX;
-                let mut outer = events((reads(stream, inner), writes(stream)));
+                let reads = |from: &Stream, to: &Stream| {
+                    Interest::READ.when(!from.has_ended() && to.unwritten() < CALLER_BYTES_MAX)
+                };
+                let mut outer = events(reads(stream, inner) | writes(stream));
                 // Detect a disconnect even while we are not reading from the client.
                 outer.set(EventFlags::RDHUP, *framing == SocketFraming::Zhit);
-                let of_inner = events((reads(inner, stream), writes(inner)));
+                let of_inner = events(reads(inner, stream) | writes(inner));
                 [watch(stream.as_fd(), outer), watch(inner.as_fd(), of_inner)]
             }
-            Self::Leaving(leaving) => [watch(leaving.as_fd(), events(leaving.interests())), None],
+            Self::Leaving(leaving) => [watch(leaving.as_fd(), events(leaving.interest())), None],
             Self::Closed => [None, None],
         }
     }

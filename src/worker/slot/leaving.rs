@@ -5,7 +5,7 @@ use std::time::Duration;
 use tracing::warn;
 use zhit_core::protocol::Moment;
 
-use crate::net::{Interest, Poll};
+use crate::net::Poll;
 use crate::os::{clock, flood};
 use crate::sockets::Leaving;
 use crate::worker::python_pool;
@@ -74,8 +74,7 @@ impl LeavingClients {
 
     pub(super) fn wait_for<'a>(&'a self, now: Moment, poll: &mut Poll<'a>) {
         for leaving in self.0.iter().filter(|leaving| quiet_until(leaving, now).is_none()) {
-            let (reads, writes) = leaving.interests();
-            poll.fd(leaving, Interest::READ.when(reads) | Interest::WRITE.when(writes));
+            poll.fd(leaving, leaving.interest());
         }
     }
 }

@@ -183,8 +183,7 @@ impl Served {
 
     /// The connection events that require a turn.
     pub(super) fn interest(&self) -> Interest {
-        let (reads, writes) = self.caller.interests(&self.session);
-        Interest::READ.when(reads || !self.has_begun()) | Interest::WRITE.when(writes)
+        self.caller.interest(&self.session) | Interest::READ.when(!self.has_begun())
     }
 
     /// When the next turn is due if no event arrives.
