@@ -42,8 +42,10 @@ pub struct Caller {
     input: Bytes,
     /// Bytes of a request that the session has not taken yet, and whether the request ends with them.
     piece: Option<(Bytes, bool)>,
-    /// The last bytes of the current handler's standard error, and the worker's note about the request.
-    remarks: [BytesMut; 2],
+    /// The last bytes of the current handler's standard error.
+    stderr_tail: BytesMut,
+    /// The worker's note about the current request.
+    note: BytesMut,
     /// Why a received frame is invalid.
     wrong: Option<String>,
     /// The last progress report sent to the client, and the number of the request that it belongs to.
@@ -57,8 +59,7 @@ pub struct Caller {
     first_idle_max: Option<Duration>,
     /// With `raw`: when the client closed the connection. Its last bytes still go to the handler.
     left_at: Option<Moment>,
-    /// `None` until the Hit is over, then the reason that the client was given. Empty if no reason was needed.
-    reason: Option<String>,
+    hit_state: HitState,
     /// The maximum number of request bytes in flight to the handler.
     under_way_max: usize,
     /// The time limit for each request.
@@ -66,6 +67,16 @@ pub struct Caller {
     upload: Option<Upload>,
     /// Whether the current reply is an error raised by a method. `None` until its body begins.
     has_raised: Option<bool>,
+}
+
+/// Whether the Hit is over for the client.
+#[derive(Debug)]
+enum HitState {
+    Active,
+    /// The Hit ended normally or the client disconnected, so no reason was needed.
+    Ended,
+    /// The Hit ended, and the client was given this reason.
+    EndedWithReason(String),
 }
 
 /// The requests that the client has stopped.
@@ -117,7 +128,8 @@ impl Caller {
             decoder: Decoder::default(),
             input: Bytes::new(),
             piece: None,
-            remarks: Default::default(),
+            stderr_tail: BytesMut::new(),
+            note: BytesMut::new(),
             wrong: None,
             told: None,
             stops: Stops::default(),
@@ -125,7 +137,7 @@ impl Caller {
             idle_max,
             first_idle_max: idle_max,
             left_at: None,
-            reason: None,
+            hit_state: HitState::Active,
             under_way_max: CALLER_BYTES_MAX,
             timeout: None,
             upload: None,
@@ -274,7 +286,7 @@ impl Caller {
             self.left_at.get_or_insert(now);
         } else {
             session.abandon(out);
-            self.reason.get_or_insert_default();
+            self.mark_ended();
         }
     }
 
@@ -446,11 +458,12 @@ impl Caller {
         let is_done_well = piece.end == Some(Status::Ok);
         match piece.channel {
             Channel::Body => self.give_body(piece.bytes, is_done_well),
-            Channel::Stderr => keep_tail(&mut self.remarks[0], &piece.bytes, STDERR_TAIL_BYTES),
-            Channel::Note => keep_tail(&mut self.remarks[1], &piece.bytes, NOTE_BYTES_MAX),
+            Channel::Stderr => keep_tail(&mut self.stderr_tail, &piece.bytes, STDERR_TAIL_BYTES),
+            Channel::Note => keep_tail(&mut self.note, &piece.bytes, NOTE_BYTES_MAX),
         }
         let Some(status) = piece.end else { return };
-        let [stderr, note] = std::mem::take(&mut self.remarks);
+        let stderr = std::mem::take(&mut self.stderr_tail);
+        let note = std::mem::take(&mut self.note);
         if !is_done_well {
             // With `raw`, the reason appears only in the worker's log.
             if self.framing == SocketFraming::Zhit {
@@ -564,7 +577,7 @@ impl Caller {
 
     /// Tells the client that the Hit is over.
     pub fn end(&mut self, over: &Over) {
-        self.reason = Some(over.text.clone());
+        self.hit_state = HitState::EndedWithReason(over.text.clone());
         // If this worker dies now, the listener must not move a caller that believes that nothing ran.
         super::handover::set_begun(&self.stream, true);
         tell(&mut self.stream, self.framing, over);
@@ -572,19 +585,29 @@ impl Caller {
     }
 
     fn close(&mut self) {
-        self.reason.get_or_insert_default();
+        self.mark_ended();
         self.stream.close_output();
         self.stream.flush();
     }
 
+    /// Records that the Hit is over, and keeps any reason that the client was already given.
+    fn mark_ended(&mut self) {
+        if !self.is_over() {
+            self.hit_state = HitState::Ended;
+        }
+    }
+
     /// The reason that the client was given for the end of the Hit. Empty if the Hit ended normally.
     pub fn reason(&self) -> &str {
-        self.reason.as_deref().unwrap_or_default()
+        match &self.hit_state {
+            HitState::EndedWithReason(reason) => reason,
+            HitState::Active | HitState::Ended => "",
+        }
     }
 
     /// Whether the Hit is over for this client. If so, call [`leave`](Self::leave).
     pub const fn is_over(&self) -> bool {
-        self.reason.is_some()
+        !matches!(self.hit_state, HitState::Active)
     }
 
     /// Returns the connection, whose client may still read its last reply.
