@@ -3,6 +3,7 @@
 //! The accept test pauses between these steps, unless a new process announces its readiness on the connection.
 
 use std::io;
+use std::ops::ControlFlow;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
@@ -186,10 +187,10 @@ impl AcceptTest {
         address: Option<&ServerAddress>,
         has_waiting: bool,
         wait_max: Duration,
-    ) -> Result<Self, Finding> {
+    ) -> ControlFlow<Finding, Self> {
         let accept_test = self.listen(now);
         if now < accept_test.check_at {
-            return Ok(accept_test);
+            return ControlFlow::Continue(accept_test);
         }
         accept_test.advance(now, address, has_waiting, wait_max)
     }
@@ -200,48 +201,67 @@ impl AcceptTest {
         address: Option<&ServerAddress>,
         has_waiting: bool,
         wait_max: Duration,
-    ) -> Result<Self, Finding> {
-        let works = |connection| Finding::Works {
-            connection,
-            has_said_so: self.ready == Ready::Heard,
-        };
+    ) -> ControlFlow<Finding, Self> {
+        let has_said_so = self.ready == Ready::Heard;
         let mut began_at = self.began_at;
         let next_pause = (now.since(began_at) / PAUSES).clamp(PAUSE_MIN, PAUSE_MAX);
         let (step, pause) = match self.step {
-            Step::Connecting(begun, until) => {
-                let connect = || address.map_or(Ok(None), |address| dial::connect(address, wait_max));
-                let begun = begun.map_or_else(connect, |begun| Ok(Some(begun)));
-                let begun = begun.map_err(Finding::Unreachable)?;
-                let is_established = begun.as_ref().map_or(Ok(false), dial::is_established);
-                match begun {
-                    Some(connection) if is_established.map_err(Finding::Unreachable)? => {
-                        (Step::Taken(connection), KEPT_FOR)
-                    }
-                    begun if now >= until => return Err(Finding::Unreachable(timed_out(begun.is_some()))),
-                    begun => (Step::Connecting(begun, until), next_pause),
-                }
-            }
+            Step::Connecting(begun, until) => match continue_connecting(now, begun, until, address, wait_max) {
+                Ok(step @ Step::Taken(_)) => (step, KEPT_FOR),
+                Ok(step) => (step, next_pause),
+                Err(error) => return ControlFlow::Break(Finding::Unreachable(error)),
+            },
             Step::Queued(connection) if has_waiting && self.ready == Ready::Expected => {
                 (Step::Queued(connection), PAUSE_MAX)
             }
             Step::Queued(connection) if has_waiting => (Step::Queued(connection), next_pause),
             Step::Queued(connection) => (Step::Taken(connection), self.kept_for),
-            Step::Taken(connection) if !dial::is_open(&connection) => return Err(Finding::Closes),
-            Step::Taken(connection) if !self.must_close => return Err(works(Some(connection))),
+            Step::Taken(connection) if !dial::is_open(&connection) => return ControlFlow::Break(Finding::Closes),
+            Step::Taken(connection) if !self.must_close => {
+                return ControlFlow::Break(Finding::Works {
+                    connection: Some(connection),
+                    has_said_so,
+                });
+            }
             Step::Taken(connection) => {
                 began_at = now;
                 (close(connection), PAUSE_MIN)
             }
             Step::Closing(connection) if self.listens => (Step::Closing(connection), PAUSE_MAX),
             Step::Closing(connection) if dial::is_silent(&connection) => (Step::Closing(connection), next_pause),
-            Step::Closing(_) => return Err(works(None)),
+            Step::Closing(_) => {
+                return ControlFlow::Break(Finding::Works {
+                    connection: None,
+                    has_said_so,
+                });
+            }
         };
-        Ok(Self {
+        ControlFlow::Continue(Self {
             step,
             began_at,
             check_at: now + pause,
             ..self
         })
+    }
+}
+
+/// Returns [`Step::Taken`] once the connection is established, and [`Step::Connecting`] until then.
+fn continue_connecting(
+    now: Moment,
+    mut begun: Option<OwnedFd>,
+    until: Moment,
+    address: Option<&ServerAddress>,
+    wait_max: Duration,
+) -> io::Result<Step> {
+    if begun.is_none()
+        && let Some(address) = address
+    {
+        begun = dial::connect(address, wait_max)?;
+    }
+    match begun {
+        Some(connection) if dial::is_established(&connection)? => Ok(Step::Taken(connection)),
+        begun if now >= until => Err(timed_out(begun.is_some())),
+        begun => Ok(Step::Connecting(begun, until)),
     }
 }
 
@@ -259,7 +279,7 @@ mod tests {
 
     use super::*;
 
-    fn check_at(now: Moment, accept_test: AcceptTest) -> Result<AcceptTest, Finding> {
+    fn check_at(now: Moment, accept_test: AcceptTest) -> ControlFlow<Finding, AcceptTest> {
         accept_test.check(now, None, false, Duration::ZERO)
     }
 
@@ -270,14 +290,14 @@ mod tests {
             let mut accept_test = AcceptTest::of_process(Moment::ZERO, ours.into(), true).believing(false);
             for _ in 0..times {
                 server.write_all(&READY).unwrap();
-                accept_test = check_at(Moment::ZERO, accept_test).unwrap();
+                accept_test = check_at(Moment::ZERO, accept_test).continue_value().unwrap();
             }
             server.set_nonblocking(true).unwrap();
             assert_eq!(server.read(&mut [0]).unwrap(), 0);
-            accept_test = check_at(Moment::ZERO, accept_test).unwrap();
+            accept_test = check_at(Moment::ZERO, accept_test).continue_value().unwrap();
             assert!(accept_test.awaited().is_some());
             drop(server);
-            let finding = check_at(Moment::ZERO, accept_test).unwrap_err();
+            let finding = check_at(Moment::ZERO, accept_test).break_value().unwrap();
             assert!(matches!(finding, Finding::Works { has_said_so: true, .. }));
         }
     }
@@ -288,8 +308,8 @@ mod tests {
         let accept_test = AcceptTest::of_process(Moment::ZERO, ours.into(), false);
         server.write_all(&READY).unwrap();
         drop(server);
-        let accept_test = check_at(Moment::ZERO, accept_test).unwrap();
-        let finding = check_at(Moment::ZERO + KEPT_FOR, accept_test).unwrap_err();
+        let accept_test = check_at(Moment::ZERO, accept_test).continue_value().unwrap();
+        let finding = check_at(Moment::ZERO + KEPT_FOR, accept_test).break_value().unwrap();
         assert!(matches!(finding, Finding::Closes));
     }
 
@@ -299,7 +319,7 @@ mod tests {
         let (ours, mut server) = UnixStream::pair().unwrap();
         let accept_test = AcceptTest::of_process(Moment::ZERO, ours.into(), true).believing(false);
         server.write_all(b"hello").unwrap();
-        let accept_test = check_at(Moment::ZERO, accept_test).unwrap();
+        let accept_test = check_at(Moment::ZERO, accept_test).continue_value().unwrap();
         assert!(accept_test.awaited().is_none());
         assert_eq!(accept_test.next_deadline(), Moment::ZERO + KEPT_FOR);
     }
@@ -312,7 +332,10 @@ mod tests {
         let mut accept_test = AcceptTest::of_process(Moment::ZERO, ours.into(), true);
         let mut check = |now, has_waiting| {
             let before = std::mem::replace(&mut accept_test, AcceptTest::of_address(now, false));
-            accept_test = before.check(now, None, has_waiting, Duration::ZERO).unwrap();
+            accept_test = before
+                .check(now, None, has_waiting, Duration::ZERO)
+                .continue_value()
+                .unwrap();
             accept_test.waits_for(now)
         };
         let started = Moment::ZERO + Duration::from_secs(9);

@@ -1,5 +1,6 @@
 //! Finds out whether new servers work, and whether running ones still accept their connections.
 
+use std::ops::ControlFlow;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
@@ -165,7 +166,7 @@ fn check(
         }
     };
     let finding = match checked {
-        Ok(accept_test) => {
+        ControlFlow::Continue(accept_test) => {
             let (waited, must_close) = accept_test.waits_for(now);
             // Look for a debugger only once the patience has run out, because the check takes milliseconds and most
             // servers start before then.
@@ -179,7 +180,7 @@ fn check(
             news.push(News::Symptom(id, symptom));
             return Progress::Continues(accept_test);
         }
-        Err(finding) => finding,
+        ControlFlow::Break(finding) => finding,
     };
     // A Hit must never get a process that is already too large. The next turn reports its exit.
     if process.as_ref().is_some_and(|process| process.is_over_memory_limit()) {
