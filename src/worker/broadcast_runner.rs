@@ -44,6 +44,15 @@ pub(super) struct BroadcastRunner {
 
 type Output = Vec<(BroadcastId, Channel, Bytes)>;
 
+/// What limits the output of the running handler.
+#[derive(Clone, Copy)]
+pub(super) enum OutputLimit {
+    /// The output must fit in one reply.
+    ReplySize,
+    /// The output may have any length, but the stream accepts only `room` more bytes for now.
+    Stream { room: usize },
+}
+
 /// The broadcast in progress.
 struct Running {
     id: BroadcastId,
@@ -78,7 +87,7 @@ impl BroadcastRunner {
     }
 
     /// Starts a broadcast; no other may be running. Returns the answer if it is available immediately.
-    pub(super) fn run(&mut self, now: Moment, ask: Ask, room: Option<usize>) -> Option<Answer> {
+    pub(super) fn run(&mut self, now: Moment, ask: Ask, limit: OutputLimit) -> Option<Answer> {
         let worker = &self.worker;
         let id = ask.id;
         let file = worker.presence.file();
@@ -144,14 +153,13 @@ impl BroadcastRunner {
             origin,
             last_grace_until: None,
         });
-        self.turn(now, room)
+        self.turn(now, limit)
     }
 
-    /// Advances the broadcast, and returns its answer once it has finished. `room` is how much output an unlimited
-    /// stream can accept now. If it is `None`, the size limit for replies applies instead.
-    pub(super) fn turn(&mut self, now: Moment, room: Option<usize>) -> Option<Answer> {
+    /// Advances the broadcast, and returns its answer once it has finished.
+    pub(super) fn turn(&mut self, now: Moment, limit: OutputLimit) -> Option<Answer> {
         let running = self.running.as_mut()?;
-        let ended = running.turn(now, room, self.worker.reloadable().grace, &mut self.output);
+        let ended = running.turn(now, limit, self.worker.reloadable().grace, &mut self.output);
         if running.is_cut_off(now, ended.as_ref()) {
             // Without an answer, the issuer reports that this worker left. An answer "cancelled" would make it skip the
             // remaining batches.
@@ -159,19 +167,19 @@ impl BroadcastRunner {
             self.running = None;
             return None;
         }
-        let ended = ended?;
+        let (status, note) = ended?;
         let running = self.running.take()?;
-        Some(self.finish(now, running, ended, room))
+        Some(self.finish(now, running, status, note, limit))
     }
 
     /// Logs the end of a broadcast whose handler has finished, and builds its answer.
-    fn finish(&self, now: Moment, mut running: Running, ended: Reply, room: Option<usize>) -> Answer {
-        if room.is_some() && running.is_streamed && running.reply.len() > running.reply_max {
+    fn finish(&self, now: Moment, mut running: Running, status: Status, note: String, limit: OutputLimit) -> Answer {
+        if running.is_unlimited(limit) && running.is_reply_too_long() {
             // The whole reply was already streamed.
             running.reply = Vec::new();
         }
-        let is_too_long = running.reply.len() > running.reply_max;
-        running.log_end(now, if is_too_long { Status::Refused } else { ended.0 }, &self.worker);
+        let is_too_long = running.is_reply_too_long();
+        running.log_end(now, if is_too_long { Status::Refused } else { status }, &self.worker);
         let advice = match self.worker.fixed.settings.on_broadcast() {
             OnBroadcast::Command(_) if running.is_streamed => {
                 "for unlimited output, keep the pipe of --stream open, and use zhit 0.10.0 or later on both hosts"
@@ -186,19 +194,28 @@ impl BroadcastRunner {
         let may_have_missed_request = running.handler.may_have_missed_request();
         let mut failed_servers = running.handler.failed_servers();
         // An oversized reply counts as a failure of the whole worker, not of individual servers.
-        failed_servers.retain(|_| !is_too_long);
+        if is_too_long {
+            failed_servers.clear();
+        }
         // Rule O9: do not send the answer until all of the handler's processes have exited.
         drop(running.handler);
         self.worker.presence.file().end_broadcast();
         fault::at(Point::BroadcastOver);
         // Keep the note about a signal only if it may concern the memory limit. Other such notes merely repeat the
         // status.
-        let has_limit = self.worker.reloadable().kill_memory.is_some();
-        let kill = (has_limit && ended.0 == Status::Signal(SIGKILL)).then(|| ended.1.clone());
-        let (status, note, body) = conclude(ended, (running.reply, running.reply_max), stderr.trim(), advice);
+        let has_memory_limit = self.worker.reloadable().kill_memory.is_some();
+        let memory_note = if has_memory_limit && status == Status::Signal(SIGKILL) {
+            Some(note.clone())
+        } else {
+            None
+        };
+        let (status, note, body) = conclude(status, note, running.reply, running.reply_max, stderr.trim(), advice);
         let has_failed = matches!(status, Status::Exit(_) | Status::Signal(_)) && failed_servers.is_empty();
         let sandbox = if has_failed { self.worker.sandbox.as_ref() } else { None };
-        let mut note = kill.unwrap_or_else(|| explain(sandbox, note));
+        let mut note = match memory_note {
+            Some(memory_note) => memory_note,
+            None => explain(sandbox, note),
+        };
         if !note.is_empty() && !running.warning.is_empty() {
             // The issuer prints a warning line by line, but the reason for a failure on one line.
             note += if status.is_ok() { "\n" } else { "; " };
@@ -249,9 +266,9 @@ impl BroadcastRunner {
     }
 
     /// Adds the handler's events to `poll`.
-    pub(super) fn wait_for<'a>(&'a self, room: Option<usize>, poll: &mut Poll<'a>) {
+    pub(super) fn wait_for<'a>(&'a self, limit: OutputLimit, poll: &mut Poll<'a>) {
         if let Some(running) = &self.running {
-            running.handler.wait_for(running.readable(room), poll);
+            running.handler.wait_for(running.readable(limit), poll);
         }
     }
 
@@ -289,18 +306,27 @@ impl Running {
         }
     }
 
+    /// Whether the output may exceed the size limit for replies.
+    const fn is_unlimited(&self, limit: OutputLimit) -> bool {
+        self.is_streamed && matches!(limit, OutputLimit::Stream { .. })
+    }
+
+    const fn is_reply_too_long(&self) -> bool {
+        self.reply.len() > self.reply_max
+    }
+
     /// How many bytes to read from the handler. A slow reader holds back the command only if its output is streamed.
-    const fn readable(&self, room: Option<usize>) -> usize {
-        match room {
-            Some(room) if self.is_streamed => room,
+    const fn readable(&self, limit: OutputLimit) -> usize {
+        match limit {
+            OutputLimit::Stream { room } if self.is_streamed => room,
             _ => usize::MAX,
         }
     }
 
     /// Advances the handler. Returns the reply's status and note once the handler has finished.
-    fn turn(&mut self, now: Moment, room: Option<usize>, grace: Duration, streamed: &mut Output) -> Option<Reply> {
+    fn turn(&mut self, now: Moment, limit: OutputLimit, grace: Duration, streamed: &mut Output) -> Option<Reply> {
         let mut done = TurnResult::default();
-        let readable = self.readable(room);
+        let readable = self.readable(limit);
         self.handler.turn(now, readable, &mut done);
         for remark in &done.advice {
             self.warning += remark.text();
@@ -311,7 +337,7 @@ impl Running {
                 streamed.push((self.id, channel, bytes.clone()));
             }
             match channel {
-                Channel::Body if self.reply.len() <= self.reply_max => self.reply.extend_from_slice(&bytes),
+                Channel::Body if !self.is_reply_too_long() => self.reply.extend_from_slice(&bytes),
                 Channel::Stderr if !self.is_streamed => keep_tail(&mut self.stderr, &bytes, STDERR_SHOWN_BYTES),
                 // A reply that exceeds the limit is either streamed or refused, so there is no need to store the rest.
                 Channel::Body | Channel::Stderr | Channel::Note => {}
@@ -320,8 +346,7 @@ impl Running {
         if let Some(end) = done.end {
             return end.reply;
         }
-        let is_unlimited = room.is_some() && self.is_streamed;
-        if self.reply.len() > self.reply_max && !is_unlimited {
+        if self.is_reply_too_long() && !self.is_unlimited(limit) {
             self.handler.stop(now, Status::Refused, grace);
         }
         // The handler already received all its input, so only the reader can hold it up.
@@ -349,8 +374,10 @@ fn origin_of(ask: &Ask) -> &'static str {
 /// Builds the answer's status, note and body after the handler has finished. An oversized reply is refused even if the
 /// handler succeeded.
 fn conclude(
-    (status, note): Reply,
-    (reply, reply_max): (Vec<u8>, usize),
+    status: Status,
+    note: String,
+    reply: Vec<u8>,
+    reply_max: usize,
     stderr: &str,
     advice: &str,
 ) -> (Status, String, Bytes) {
@@ -379,7 +406,7 @@ mod tests {
     use super::*;
 
     fn concluded(status: Status, body: &[u8], stderr: &str) -> (Status, String, Bytes) {
-        conclude((status, "why".to_owned()), (body.to_vec(), 4), stderr, "advice")
+        conclude(status, "why".to_owned(), body.to_vec(), 4, stderr, "advice")
     }
 
     #[test]

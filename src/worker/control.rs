@@ -17,7 +17,7 @@ use zhit_core::protocol::time::milliseconds;
 use zhit_core::protocol::{Message, Moment, Term, Timing};
 use zhit_core::text::human::count;
 
-use super::broadcast_runner::BroadcastRunner;
+use super::broadcast_runner::{BroadcastRunner, OutputLimit};
 use super::reload::Reloads;
 use super::server::Supervisor;
 use super::shared::{ShutdownOrder, Worker};
@@ -222,10 +222,18 @@ impl Control {
         Ok(())
     }
 
+    /// What limits the running broadcast's output now.
+    fn output_limit(&self, now: Moment) -> OutputLimit {
+        match self.broadcasts.output_room(now) {
+            Some(room) => OutputLimit::Stream { room },
+            None => OutputLimit::ReplySize,
+        }
+    }
+
     /// Collects the running broadcast's answer, starts the next broadcast, and sends all answers that are due.
     fn turn_broadcasts(&mut self) -> Result<(), NetError> {
         let now = clock::now();
-        let done = self.runner.turn(now, self.broadcasts.output_room(now));
+        let done = self.runner.turn(now, self.output_limit(now));
         self.on_broadcast_turn(now, done);
         self.broadcasts.on_tick(now, self.runner.state(), &mut self.actions);
         while !self.actions.is_empty() {
@@ -235,7 +243,7 @@ impl Control {
                         self.send(&Message::Answer(answer))?;
                     }
                     answers::Action::Run(ask) => {
-                        let done = self.runner.run(now, ask, self.broadcasts.output_room(now));
+                        let done = self.runner.run(now, ask, self.output_limit(now));
                         self.on_broadcast_turn(now, done);
                     }
                     answers::Action::Stop(id) => self.runner.stop(now, id),
@@ -500,8 +508,8 @@ impl Control {
         let broker = self.link.watch(&mut poll, true);
         let stopped = poll.fd(&self.waker, Interest::READ);
         let ended: Vec<_> = ends.iter().map(|end| poll.fd(end, Interest::READ)).collect();
-        let room = self.broadcasts.output_room(clock::now());
-        self.runner.wait_for(room, &mut poll);
+        let limit = self.output_limit(clock::now());
+        self.runner.wait_for(limit, &mut poll);
         self.servers.wait_for(&mut poll);
         let ready = poll.wait(Some(timeout))?;
         if ready.readable(stopped) {
