@@ -108,17 +108,24 @@ impl Backlogs {
     }
 }
 
-/// Builds the usage report from each waiting caller's pool, label and start time.
-pub(super) fn usage(now: Moment, mut callers: Vec<(&str, &str, Moment)>, busy: impl Iterator<Item = SlotId>) -> Usage {
+/// A caller that is waiting for a new Hit.
+pub(super) struct WaitingCaller<'a> {
+    pub(super) pool: &'a str,
+    pub(super) label: &'a str,
+    pub(super) since: Moment,
+}
+
+/// Builds the usage report from the waiting callers and the busy slots.
+pub(super) fn usage(now: Moment, mut callers: Vec<WaitingCaller<'_>>, busy: impl Iterator<Item = SlotId>) -> Usage {
     let mut lengths = BTreeMap::<&str, u32>::new();
-    for (pool, ..) in &callers {
-        *lengths.entry(pool).or_default() += 1;
+    for caller in &callers {
+        *lengths.entry(caller.pool).or_default() += 1;
     }
-    callers.sort_by_key(|(.., since)| *since);
-    let describe = |(pool, label, since): (&str, &str, Moment)| Waiting {
-        pool: pool.to_owned(),
-        waited_ms: milliseconds(now.since(since)),
-        label: label.to_owned(),
+    callers.sort_by_key(|caller| caller.since);
+    let describe = |caller: WaitingCaller<'_>| Waiting {
+        pool: caller.pool.to_owned(),
+        waited_ms: milliseconds(now.since(caller.since)),
+        label: caller.label.to_owned(),
         pid: std::process::id(),
         ..Waiting::default()
     };

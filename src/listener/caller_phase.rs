@@ -19,6 +19,7 @@ use zhit_core::protocol::{HitKey, Moment, SocketFraming};
 use zhit_core::session::{Config, Leave, Outcome, Session};
 use zhit_core::{Exit, frame};
 
+use super::backlogs::WaitingCaller;
 use super::counts::{Hit, log_failure};
 use super::greeting::{Greeted, Greeting, has_left};
 use super::guest::Counted;
@@ -58,6 +59,13 @@ pub(super) struct Waiting {
     /// The caller stays in the [backlog](zhit_core::backlog), without contacting a broker, until its turn comes or
     /// until this time.
     in_backlog_until: Option<Moment>,
+}
+
+/// A connection that its slot handed back.
+pub(super) struct ReturnedConnection {
+    pub(super) connection: OwnedFd,
+    /// The bytes that the slot had already read from it.
+    pub(super) read: Bytes,
 }
 
 /// How a client begins to wait for a slot.
@@ -140,8 +148,16 @@ impl CallerPhase {
                     if let Some((opened, worker)) =
                         shared.pass_by_offer(now, connection.as_fd(), &config, Duration::ZERO)
                     {
-                        let slot = (&opened, worker);
-                        return Self::Passed(Passed::new((now, now), slot, connection, config, guest, shared.options));
+                        return Self::Passed(Passed::new(
+                            now,
+                            Duration::ZERO,
+                            &opened,
+                            worker,
+                            connection,
+                            config,
+                            guest,
+                            shared.options,
+                        ));
                     }
                 }
                 Some(Turn::Ask) => {}
@@ -152,12 +168,13 @@ impl CallerPhase {
         } else {
             Start::Asks(wanted)
         };
-        Self::wait_for_slot(now, (connection, Bytes::new()), guest, config, start, shared)
+        Self::wait_for_slot(now, connection, Bytes::new(), guest, config, start, shared)
     }
 
     fn wait_for_slot(
         now: Moment,
-        (connection, read): (OwnedFd, Bytes),
+        connection: OwnedFd,
+        read: Bytes,
         guest: Counted,
         config: Config,
         start: Start,
@@ -218,10 +235,11 @@ impl CallerPhase {
             debug!(hit = %caller.driver.session.key().id(), "the caller takes a slot's offer, and continues as Hit {}", opened.hit.id());
             shared.backlogs.add_wait(&config.pool, waited);
             let config = caller.driver.session.config;
-            let slot = (&opened, worker);
             return Self::Passed(Passed::new(
-                (caller.since, now),
-                slot,
+                now,
+                waited,
+                &opened,
+                worker,
                 caller.connection,
                 config,
                 caller.guest,
@@ -245,22 +263,24 @@ impl CallerPhase {
     }
 
     /// Returns the pool, label and start time of a caller that is waiting for a new Hit.
-    pub(super) fn waits_for<'a>(&'a self, options: &'a ListenOptions) -> Option<(&'a str, &'a str, Moment)> {
-        match self {
-            Self::New(caller) => caller.waits_for(options),
-            _ => self
-                .standing()
-                .map(|(config, since, _)| (&*config.pool, &*config.label, since)),
+    pub(super) fn waits_for<'a>(&'a self, options: &'a ListenOptions) -> Option<WaitingCaller<'a>> {
+        if let Self::New(caller) = self {
+            return caller.waits_for(options);
         }
+        let (config, since, _) = self.standing()?;
+        Some(WaitingCaller {
+            pool: &config.pool,
+            label: &config.label,
+            since,
+        })
     }
 
-    /// Handles an event for a passed connection. `handed_back` holds the connection that the slot returned and the
-    /// bytes it had read.
+    /// Handles an event for a passed connection. `handed_back` accompanies [`Event::HandedBack`].
     pub(super) fn on_passed_event(
         self,
         now: Moment,
         event: Event<'_>,
-        handed_back: Option<(OwnedFd, Bytes)>,
+        handed_back: Option<ReturnedConnection>,
         shared: &mut Shared<'_>,
     ) -> Self {
         let Self::Passed(mut passed) = self else { return self };
@@ -278,18 +298,23 @@ impl CallerPhase {
                 Self::Closed(None)
             }
             Some(Action::Move) => {
-                let Some(returned) = handed_back.or_else(|| Some((passed.connection.take()?, Bytes::new()))) else {
+                let (connection, read) = if let Some(returned) = handed_back {
+                    (returned.connection, returned.read)
+                } else if let Some(copy) = passed.connection.take() {
+                    (copy, Bytes::new())
+                } else {
                     return Self::Closed(None);
                 };
                 debug!(hit = %passed.machine.key().id(), "the slot cannot serve the caller, which gets a new Hit");
-                handover::set_begun(&returned.0, false);
-                if !returned.1.is_empty() {
+                handover::set_begun(&connection, false);
+                if !read.is_empty() {
                     // The listener will proxy this connection, so the slot should make no offer afterwards.
                     passed.config.listener = 0;
                 }
                 Self::wait_for_slot(
                     now,
-                    returned,
+                    connection,
+                    read,
                     passed.guest,
                     passed.config,
                     Start::Moves(passed.waited),
@@ -459,12 +484,14 @@ impl Waiting {
             && self.read.is_empty()
             && shared.hears_slots
         {
-            let slot = (opened, shared.workers.watch(opened.slot.worker));
+            let worker = shared.workers.watch(opened.slot.worker);
             if self.pass(inbox, opened, shared.options) {
                 let config = session.config.clone();
                 let passed = Passed::new(
-                    (self.since, now),
-                    slot,
+                    now,
+                    now.since(self.since),
+                    opened,
+                    worker,
                     self.connection,
                     config,
                     self.guest,
@@ -478,13 +505,7 @@ impl Waiting {
         }
         debug!(hit = %self.driver.session.key().id(), "relaying the caller's requests");
         self.driver.session.raise_reply_credit(now);
-        let proxied = Proxied::new(
-            now,
-            (self.connection, self.read),
-            self.driver,
-            self.guest,
-            shared.options,
-        );
+        let proxied = Proxied::new(now, self.connection, self.read, self.driver, self.guest, shared.options);
         CallerPhase::Proxied(proxied).turn(now, shared)
     }
 

@@ -12,7 +12,7 @@ use zhit_core::protocol::message::ClosedReason;
 use zhit_core::protocol::{HitKey, Message, Moment};
 
 use super::backlogs;
-use super::caller_phase::CallerPhase;
+use super::caller_phase::{CallerPhase, ReturnedConnection};
 use super::counts::Hit;
 use super::guest::Guest;
 use super::newcomer::Newcomer;
@@ -30,6 +30,12 @@ pub(super) struct Clients<'a> {
     /// The number of turns that clients have been given.
     #[cfg(test)]
     pub(super) turns: usize,
+}
+
+/// The pool that a client is waiting for, and since when.
+struct PoolWait {
+    pool: String,
+    since: Moment,
 }
 
 impl<'a> Clients<'a> {
@@ -68,27 +74,30 @@ impl<'a> Clients<'a> {
         let caller = CallerPhase::New(Newcomer::new(now, connection, guest, self.shared.options));
         let id = self.table.new_id();
         let next = caller.turn(now, &mut self.shared);
-        self.store(id, (None, None), next);
+        self.store(id, None, None, next);
     }
 
     /// Applies `step` to a client and stores the resulting phase.
     fn change(&mut self, id: Id, step: impl FnOnce(CallerPhase, Moment, &mut Shared<'a>) -> CallerPhase) {
         if let Some(caller) = self.table.take(id) {
-            let ticket = caller.standing().map(|(config, since, _)| (config.pool.clone(), since));
+            let waited = caller.standing().map(|(config, since, _)| PoolWait {
+                pool: config.pool.clone(),
+                since,
+            });
             let now = clock::now();
             let hit = caller.hit();
             let next = step(caller, now, &mut self.shared);
-            self.store(id, (hit, ticket), next);
+            self.store(id, hit, waited, next);
         }
     }
 
     /// Stores a client. Every change goes through here, so that no count can miss one. `before` is the client's
     /// previous Hit, and `waited` says which pool it was waiting for, and since when.
-    fn store(&mut self, id: Id, (before, waited): (Option<Hit>, Option<(String, Moment)>), next: CallerPhase) {
+    fn store(&mut self, id: Id, before: Option<Hit>, waited: Option<PoolWait>, next: CallerPhase) {
         let backlogs = &mut self.shared.backlogs;
         if let Some((config, since, standing)) = next.standing() {
             backlogs.set(config.pool.clone(), (since, id), standing);
-        } else if let Some((pool, since)) = waited {
+        } else if let Some(PoolWait { pool, since }) = waited {
             backlogs.set(pool, (since, id), Standing::Gone);
         }
         if before != next.hit() {
@@ -250,7 +259,8 @@ impl<'a> Clients<'a> {
     pub(super) fn on_handed_back(&mut self, key: HitKey, connection: OwnedFd, read: Bytes) {
         if let Some(id) = self.shared.hits.client_of(key) {
             self.change(id, |client, now, shared| {
-                client.on_passed_event(now, Event::HandedBack, Some((connection, read)), shared)
+                let returned = ReturnedConnection { connection, read };
+                client.on_passed_event(now, Event::HandedBack, Some(returned), shared)
             });
         }
     }

@@ -13,6 +13,7 @@ use zhit_core::protocol::{HitKey, Moment, SocketFraming};
 use zhit_core::session::{Config, HitName, Leave};
 use zhit_core::text::one_line;
 
+use super::backlogs::WaitingCaller;
 use super::counts::log_failure;
 use super::greeting::{Greeted, Greeting, Options};
 use super::guest::Guest;
@@ -157,18 +158,25 @@ impl Newcomer {
     }
 
     /// Returns the pool, label and start time of a client that is waiting for a new Hit because of a limit.
-    pub(super) fn waits_for<'a>(&'a self, options: &'a ListenOptions) -> Option<(&'a str, &'a str, Moment)> {
+    pub(super) fn waits_for<'a>(&'a self, options: &'a ListenOptions) -> Option<WaitingCaller<'a>> {
         let Phase::Postponed { requested, since, .. } = &self.phase else {
             return None;
         };
         let pool = options.pool.as_ref().or(requested.pool.as_ref());
         let pool = pool.unwrap_or(&options.hit.pool);
-        (requested.hit.is_none() && self.guest.may_use(pool).is_ok()).then_some((pool, &requested.label, *since))
+        if requested.hit.is_some() || self.guest.may_use(pool).is_err() {
+            return None;
+        }
+        Some(WaitingCaller {
+            pool,
+            label: &requested.label,
+            since: *since,
+        })
     }
 
     /// Handles a client that leaves without a Hit. If it was waiting for a new one, it counts as turned away.
     pub(super) fn give_up(&self, shared: &mut Shared<'_>) {
-        if let Some((pool, ..)) = self.waits_for(shared.options) {
+        if let Some(WaitingCaller { pool, .. }) = self.waits_for(shared.options) {
             shared.brokers.report_turned_away(pool);
         }
     }

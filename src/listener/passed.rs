@@ -49,11 +49,13 @@ pub(super) fn handover(opened: &Opened, config: &Config, waited: Duration, optio
 }
 
 impl Passed {
-    /// Tracks a connection that waited from `since` until `now` and was passed to the slot that sent `opened`. `worker`
-    /// is the slot's worker, if this process can detect its death.
+    /// Tracks a connection that was just passed to the slot that sent `opened`. `worker` is the slot's worker, if this
+    /// process can detect its death.
     pub(super) fn new(
-        (since, now): (Moment, Moment),
-        (opened, worker): (&Opened, Option<Member>),
+        now: Moment,
+        waited: Duration,
+        opened: &Opened,
+        worker: Option<Member>,
         connection: OwnedFd,
         config: Config,
         guest: Counted,
@@ -64,7 +66,7 @@ impl Passed {
             machine: PassedConnection::new(now, opened, worker, options.framing, config.timeout, &options.timing),
             connection: Some(connection),
             config,
-            waited: now.since(since),
+            waited,
             guest,
             framing: options.framing,
         })

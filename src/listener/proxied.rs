@@ -26,7 +26,8 @@ impl Proxied {
     /// Starts proxying for a client. `read` holds any bytes that were read from the connection after the options.
     pub(super) fn new(
         now: Moment,
-        (connection, read): (OwnedFd, Bytes),
+        connection: OwnedFd,
+        read: Bytes,
         driver: Driver,
         guest: Counted,
         options: &ListenOptions,

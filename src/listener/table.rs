@@ -45,10 +45,17 @@ pub(super) trait Watched {
     fn is_closed(&self) -> bool;
 }
 
+/// What epoll currently watches for a descriptor.
+#[derive(Clone, Copy)]
+struct EpollEntry {
+    fd: RawFd,
+    events: EventFlags,
+}
+
 struct Entry<T> {
     /// `None` while the client is taken out for its turn.
     client: Option<T>,
-    in_epoll: [Option<(RawFd, EventFlags)>; 2],
+    in_epoll: [Option<EpollEntry>; 2],
     /// Keeps the connection out of epoll, which would otherwise report the hang-up repeatedly.
     has_hung_up: bool,
     due: Option<Moment>,
@@ -197,19 +204,22 @@ fn update(
     epoll: &OwnedFd,
     id: Id,
     descriptor: Descriptor<'_>,
-    in_epoll: &mut Option<(RawFd, EventFlags)>,
+    in_epoll: &mut Option<EpollEntry>,
 ) -> rustix::io::Result<()> {
     // If the descriptor was closed, the kernel has already removed its entry.
-    in_epoll.take_if(|(number, _)| descriptor.is_none_or(|(fd, _)| fd.as_raw_fd() != *number));
+    in_epoll.take_if(|entry| descriptor.is_none_or(|(fd, _)| fd.as_raw_fd() != entry.fd));
     let Some((fd, wanted)) = descriptor else { return Ok(()) };
     let data = EventData::new_u64(id.0);
-    match (in_epoll.map(|(_, events)| events), wanted) {
+    match (in_epoll.map(|entry| entry.events), wanted) {
         (before, wanted) if before == wanted => {}
         (None, Some(events)) => epoll::add(epoll, fd, data, events)?,
         (Some(_), Some(events)) => epoll::modify(epoll, fd, data, events)?,
         (_, None) => epoll::delete(epoll, fd)?,
     }
-    *in_epoll = wanted.map(|events| (fd.as_raw_fd(), events));
+    *in_epoll = wanted.map(|events| EpollEntry {
+        fd: fd.as_raw_fd(),
+        events,
+    });
     Ok(())
 }
 

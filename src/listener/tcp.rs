@@ -23,7 +23,7 @@ use zhit_core::protocol::SocketFraming;
 use zhit_core::protocol::time::{Moment, earliest};
 use zhit_core::text::human::count;
 
-use self::client::{Admitted, Client, Turned, log};
+use self::client::{Admitted, Client, log};
 use self::tls::{Certificates, Expiry, GuestList};
 use super::options::ListenOptions;
 use super::table::{Id, Table, Watched as _};
@@ -235,7 +235,7 @@ impl Bridges {
                 .as_mut()
                 .map(|certificates| certificates.begin(now))
                 .transpose();
-            let turned = match tls {
+            let (client, admitted) = match tls {
                 Ok(tls) => Client::new(now, fd, from, tls, self.framing),
                 Err(error) => {
                     log(now, &format!("cannot begin TLS with {from}: {error}"));
@@ -243,22 +243,25 @@ impl Bridges {
                 }
             };
             let id = self.table.new_id();
-            self.store(id, turned);
+            self.store(id, client, admitted);
             self.drive(id);
         }
     }
 
     fn drive(&mut self, id: Id) {
         if let Some(client) = self.table.take(id) {
-            self.store(id, client.turn(clock::now(), self.framing));
+            let (client, admitted) = client.turn(clock::now(), self.framing);
+            self.store(id, client, admitted);
         }
     }
 
     /// Stores a client after its turn, and tells the listener about it.
-    fn store(&mut self, id: Id, (client, admitted): Turned) {
+    fn store(&mut self, id: Id, client: Client, admitted: Option<Admitted>) {
         let is_news = admitted.is_some() || client.is_closed();
-        // This fails only if the listener exits.
-        let _ = admitted.map(|admitted| self.admitted.send(admitted));
+        if let Some(admitted) = admitted {
+            // This fails only if the listener exits.
+            let _ = self.admitted.send(admitted);
+        }
         if client.is_closed() {
             self.count.fetch_sub(1, Ordering::AcqRel);
         }
