@@ -25,7 +25,7 @@ use self::paths::Link;
 use self::resolved::Resolved;
 use self::sqlite::ReservedNumber;
 use crate::layout::{Allowed, Handler, Place};
-use crate::os::confinement::{Confinement, Grant, Guards};
+use crate::os::confinement::{Confinement, Grant, Guards, PathGrant};
 use crate::os::spawn::{FIRST_OTHER_FD, KEEPER_VARIABLE};
 use crate::os::{path_of, remove_tree, signals, start_dir};
 use crate::runtime::TemporaryBase;
@@ -155,7 +155,7 @@ impl Sandbox {
     /// # Errors
     /// A system error, as a message for the user.
     pub fn enclose(&self, command: &mut Command, scratch: Option<&Path>) -> Result<Cell, String> {
-        self.enclose_with(command, Role::Alone, |_| Some((scratch?.to_owned(), Grant::Write)))
+        self.enclose_with(command, Role::Alone, |_| Some(Grant::Write.for_path(scratch?)))
     }
 
     /// Like [`enclose`](Self::enclose), for a server.
@@ -165,8 +165,8 @@ impl Sandbox {
     pub fn enclose_server(&self, command: &mut Command, role: Role<'_>) -> Result<Cell, String> {
         self.enclose_with(command, role, |home| match role {
             Role::Alone => None,
-            Role::Template => Some((home.path.parent()?.to_owned(), Grant::Write)),
-            Role::CopyOf(template) => Some((template.path.clone(), Grant::Read)),
+            Role::Template => Some(Grant::Write.for_path(home.path.parent()?)),
+            Role::CopyOf(template) => Some(Grant::Read.for_path(&template.path)),
         })
     }
 
@@ -175,7 +175,7 @@ impl Sandbox {
         &self,
         command: &mut Command,
         role: Role<'_>,
-        further: impl Fn(&Home) -> Option<(PathBuf, Grant)>,
+        further: impl Fn(&Home) -> Option<PathGrant>,
     ) -> Result<Cell, String> {
         let mut enclose = || {
             let home = self.new_home(role)?;
@@ -289,12 +289,7 @@ impl Sandbox {
         Ok(Arc::new(home))
     }
 
-    fn enclose_in(
-        &self,
-        home: Arc<Home>,
-        command: &mut Command,
-        further: Option<(PathBuf, Grant)>,
-    ) -> io::Result<Cell> {
+    fn enclose_in(&self, home: Arc<Home>, command: &mut Command, further: Option<PathGrant>) -> io::Result<Cell> {
         let dir = std::path::absolute(start_dir())?;
         if command.get_program().as_encoded_bytes().contains(&b'/') {
             let mut absolute = Command::new(dir.join(command.get_program()));
@@ -312,18 +307,22 @@ impl Sandbox {
             .env("TMPDIR", path)
             .env("ZHIT_SANDBOX", "1");
 
-        let resolved = home.resolved.clone().map_or_else(|| self.resolve(), Ok)?;
+        let resolved = match &home.resolved {
+            Some(resolved) => resolved.clone(),
+            None => self.resolve()?,
+        };
         // The first program to run in this directory is the server. Keep it readable, because a debugger needs its
         // symbols.
         let program = path_of(command.get_program()).and_then(|path| resolved.resolve(&path));
         let programs = [program.clone(), home.program.get_or_init(|| program).clone()];
-        let own = [path, Path::new("/dev/null")].into_iter();
-        let grants: Vec<_> = (self.system.iter().map(|path| (path.clone(), Grant::Read)))
-            .chain(own.map(|path| (path.to_owned(), Grant::Write)))
-            .chain(further)
-            .chain(programs.into_iter().flatten().map(|path| (path, Grant::Read)))
-            .chain(resolved.grants())
-            .collect();
+        let mut grants: Vec<_> = self.system.iter().map(|path| Grant::Read.for_path(path)).collect();
+        grants.push(Grant::Write.for_path(path));
+        grants.push(Grant::Write.for_path("/dev/null"));
+        grants.extend(further);
+        for program in programs.into_iter().flatten() {
+            grants.push(Grant::Read.for_path(program));
+        }
+        grants.extend(resolved.grants());
         Ok(Cell {
             confinement: Some(self.guards.confine(&grants)?),
             home,

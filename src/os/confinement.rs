@@ -11,6 +11,7 @@
     path = "confinement/no_filter.rs"
 )]
 mod filter;
+mod filter_options;
 
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd};
@@ -28,6 +29,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities, set_no_new_privs};
 
 use self::filter::Filter;
+use self::filter_options::FilterOptions;
 
 /// The flag of `landlock_create_ruleset(2)` that asks for the version.
 const ASK_VERSION: libc::c_uint = 1;
@@ -41,6 +43,23 @@ pub enum Grant {
     Read,
     /// Permission to list, read, execute, create, change and remove files.
     Write,
+}
+
+impl Grant {
+    /// Grants these rights for `path`.
+    pub fn for_path(self, path: impl Into<PathBuf>) -> PathGrant {
+        PathGrant {
+            path: path.into(),
+            grant: self,
+        }
+    }
+}
+
+/// A path, and the rights that a sandbox has there.
+#[derive(Debug)]
+pub struct PathGrant {
+    path: PathBuf,
+    grant: Grant,
 }
 
 /// The guards that all sandboxes of a worker share.
@@ -64,7 +83,12 @@ impl Guards {
             .to_owned());
         }
         let abi = ABI::from(version as i32);
-        let filter = Arc::new(Filter::new(allows_network, ignores_chmod, abi >= ABI::V3)?);
+        let options = FilterOptions {
+            allows_network,
+            ignores_chmod,
+            guards_truncation: abi >= ABI::V3,
+        };
+        let filter = Arc::new(Filter::new(options)?);
         Ok(Self { abi, filter })
     }
 
@@ -77,7 +101,7 @@ impl Guards {
     ///
     /// # Errors
     /// If the kernel refuses a rule.
-    pub fn confine(&self, grants: &[(PathBuf, Grant)]) -> io::Result<Confinement> {
+    pub fn confine(&self, grants: &[PathGrant]) -> io::Result<Confinement> {
         let refused = |error: RulesetError| io::Error::other(error.to_string());
         let all = AccessFs::from_all(self.abi);
         // By default, the crate would silently skip restrictions that the kernel does not support.
@@ -87,7 +111,7 @@ impl Guards {
             ruleset = ruleset.scope(Scope::from_all(self.abi)).map_err(refused)?;
         }
         let mut ruleset = ruleset.create().map_err(refused)?;
-        for (path, grant) in grants {
+        for PathGrant { path, grant } in grants {
             let file = match rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()) {
                 Err(rustix::io::Errno::NOENT | rustix::io::Errno::NOTDIR | rustix::io::Errno::ACCESS) => continue,
                 opened => opened?,

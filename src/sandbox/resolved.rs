@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::paths;
 use crate::layout::Allowed;
-use crate::os::confinement::Grant;
+use crate::os::confinement::{Grant, PathGrant};
 
 #[derive(Debug)]
 pub(super) struct Resolved {
@@ -35,8 +35,8 @@ impl Resolved {
         Self { dir, writable, targets }
     }
 
-    pub(super) fn grants(&self) -> impl Iterator<Item = (PathBuf, Grant)> {
-        self.targets.iter().map(|(_, target, grant)| (target.clone(), *grant))
+    pub(super) fn grants(&self) -> impl Iterator<Item = PathGrant> {
+        self.targets.iter().map(|(_, target, grant)| grant.for_path(target))
     }
 
     /// The target that this allowed path had when the snapshot was taken. Returns `None` if the path is not an allowed

@@ -11,6 +11,8 @@ use seccompiler::{
     sock_filter,
 };
 
+use super::filter_options::FilterOptions;
+
 /// System calls numbered 424 and up have the same number on all architectures.
 const SYS_FCHMODAT2: c_long = 452;
 
@@ -98,11 +100,10 @@ type Test = (u8, SeccompCmpOp, c_int);
 pub(super) struct Filter(BpfProgram);
 
 impl Filter {
-    /// `guards_truncation` says whether Landlock restricts truncation, as it does from ABI 3 on.
-    pub(super) fn new(allows_network: bool, ignores_chmod: bool, guards_truncation: bool) -> Result<Self, String> {
-        let rest = compile(refusals(allows_network, guards_truncation));
+    pub(super) fn new(options: FilterOptions) -> Result<Self, String> {
+        let rest = compile(refusals(options));
         let rest = rest.map_err(|error| format!("cannot build the system call filter: {error}"))?;
-        Ok(Self([other_answers(ignores_chmod), rest].concat()))
+        Ok(Self([other_answers(options.ignores_chmod), rest].concat()))
     }
 
     /// Makes only raw system calls.
@@ -112,11 +113,11 @@ impl Filter {
 }
 
 /// Lists the calls to refuse. An entry applies only if all of its argument tests match.
-fn refusals(allows_network: bool, guards_truncation: bool) -> Vec<(c_long, Vec<Test>)> {
+fn refusals(options: FilterOptions) -> Vec<(c_long, Vec<Test>)> {
     let always = [CHMODS, OLD_CHMODS, OF_ATTRIBUTES, REFUSED].concat();
     let mut all: Vec<_> = always.into_iter().map(|call| (call, vec![])).collect();
     let mut refuse = |call, tests: &[Test]| all.push((call, tests.to_vec()));
-    if allows_network {
+    if options.allows_network {
         refuse(libc::SYS_socket, &[(0, Ne, libc::AF_INET), (0, Ne, libc::AF_INET6)]);
     } else {
         for call in [libc::SYS_socket, libc::SYS_connect, libc::SYS_bind] {
@@ -156,7 +157,7 @@ fn refusals(allows_network: bool, guards_truncation: bool) -> Vec<(c_long, Vec<T
     for &(call, flags) in OPENS {
         // This access mode needs no Landlock right, yet allows ioctls.
         refuse(call, &[(flags, has_flags(libc::O_ACCMODE), libc::O_ACCMODE)]);
-        if !guards_truncation {
+        if !options.guards_truncation {
             refuse(
                 call,
                 &[(
@@ -167,7 +168,7 @@ fn refusals(allows_network: bool, guards_truncation: bool) -> Vec<(c_long, Vec<T
             );
         }
     }
-    if !guards_truncation {
+    if !options.guards_truncation {
         refuse(libc::SYS_truncate, &[]);
     }
     all
