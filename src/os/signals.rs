@@ -246,7 +246,7 @@ where
     before.thread_set_mask().map_err(io::Error::from)?;
     let handle = signals.handle();
     let _ = lend.send(handle.clone());
-    let mut last = (0, Moment::ZERO);
+    let mut last = LastSignal::NONE;
     while !handle.is_closed() && stop.stage() < 2 {
         for Origin { signal, cause, .. } in signals.wait() {
             match signal {
@@ -265,11 +265,25 @@ where
     }
 }
 
+/// The last signal that counted, and when it arrived.
+struct LastSignal {
+    signal: i32,
+    at: Moment,
+}
+
+impl LastSignal {
+    /// No signal has the number 0.
+    const NONE: Self = Self {
+        signal: 0,
+        at: Moment::ZERO,
+    };
+}
+
 /// Whether this is a new signal, and not a repetition of the `last` one.
-fn is_another(last: &mut (i32, Moment), now: Moment, signal: i32) -> bool {
-    let is_another = signal != last.0 || now.since(last.1) >= REPEAT_WITHIN;
+fn is_another(last: &mut LastSignal, now: Moment, signal: i32) -> bool {
+    let is_another = signal != last.signal || now.since(last.at) >= REPEAT_WITHIN;
     if is_another {
-        *last = (signal, now);
+        *last = LastSignal { signal, at: now };
     }
     is_another
 }

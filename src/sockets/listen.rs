@@ -176,9 +176,13 @@ impl Listening {
 
     fn create(path: &Path, mode: u32, group: Option<&str>) -> Result<Self, ListenError> {
         check_free(path)?;
-        let group = group
-            .map(|name| Ok::<_, ListenError>((name, group_id(name)?)))
-            .transpose()?;
+        let group = match group {
+            Some(name) => Some(SocketGroup {
+                name,
+                id: group_id(name)?,
+            }),
+            None => None,
+        };
         // Create the socket under a temporary name, and rename it once its mode and group are set. That name may be
         // longer, and socket addresses are limited in length, so refer to the directory by its descriptor instead of
         // its path.
@@ -327,9 +331,15 @@ fn check_free(path: &Path) -> Result<(), ListenError> {
     }
 }
 
-/// Creates a listening socket under the temporary name `new`. Errors mention `path`, its final name. `group` is the
-/// name and id of its group.
-fn make(path: &Path, new: &Path, mode: u32, group: Option<(&str, u32)>) -> Result<OwnedFd, ListenError> {
+/// The Unix group that owns a socket file.
+#[derive(Clone, Copy)]
+struct SocketGroup<'a> {
+    name: &'a str,
+    id: u32,
+}
+
+/// Creates a listening socket under the temporary name `new`. Errors mention `path`, its final name.
+fn make(path: &Path, new: &Path, mode: u32, group: Option<SocketGroup<'_>>) -> Result<OwnedFd, ListenError> {
     let cannot_make = |error: io::Error| ListenError::from(RuntimeError::io("create the socket", path)(error));
     let bind = || {
         let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
@@ -346,7 +356,7 @@ fn make(path: &Path, new: &Path, mode: u32, group: Option<(&str, u32)>) -> Resul
         },
         _ => cannot_make(error),
     })?;
-    if let Some((name, id)) = group {
+    if let Some(SocketGroup { name, id }) = group {
         crate::os::give_to_group(new, id).map_err(|error| match error.kind() {
             io::ErrorKind::PermissionDenied => ListenError::NotAMember {
                 group: name.to_owned(),

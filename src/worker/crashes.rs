@@ -34,11 +34,11 @@ use zhit_core::text::one_line;
 
 pub(crate) use self::head::{cause_of_kill, describe_end, signal_name};
 use self::head::{describe, is_crash, why_no_stacks};
+pub(crate) use self::stacks::ServerSandbox;
 use self::stacks::Subject;
 use crate::os::spawn::Outfit;
 use crate::os::{Archive, ArchiveLimits, Waker, clock, signals};
 use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
-use crate::sandbox::{Home, Sandbox};
 use crate::sockets::keep_tail;
 use crate::term::shell;
 use crate::worker::handler::{Excess, Exit};
@@ -77,7 +77,7 @@ pub(crate) struct Program {
     dir: PathBuf,
     output: BytesMut,
     /// The server's sandbox and private directory, where the debugger also runs.
-    pub(crate) sandbox: Option<(Arc<Sandbox>, Arc<Home>)>,
+    pub(crate) sandbox: Option<ServerSandbox>,
 }
 
 impl Program {

@@ -31,7 +31,7 @@ fn each_signal_raises_the_stage_and_wakes_the_threads() {
 
 #[test]
 fn the_same_signal_within_50_ms_counts_once() {
-    let mut last = (0, Moment::ZERO);
+    let mut last = LastSignal::NONE;
     let mut is_another = |ms: u64, signal| is_another(&mut last, Moment::from_micros(ms * 1000), signal);
     assert!(is_another(0, SIGTERM));
     assert!(!is_another(1, SIGTERM));

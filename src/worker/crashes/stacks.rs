@@ -33,13 +33,16 @@ pub(super) enum Subject {
     Core { program: PathBuf, file: PathBuf },
 }
 
+/// The sandbox that a server runs in, and the server's private directory.
+#[derive(Clone, Debug)]
+pub(crate) struct ServerSandbox {
+    pub(crate) sandbox: Arc<Sandbox>,
+    pub(crate) home: Arc<Home>,
+}
+
 /// Appends the stacks to a report, or explains why it cannot. The tool parses data that the server wrote, so it runs in
 /// the server's `sandbox`.
-pub(super) fn read(
-    subject: &Subject,
-    sandbox: Option<&(Arc<Sandbox>, Arc<Home>)>,
-    report: &File,
-) -> Result<(), String> {
+pub(super) fn read(subject: &Subject, sandbox: Option<&ServerSandbox>, report: &File) -> Result<(), String> {
     if let Subject::Process { pid, .. } = subject {
         match Stat::of(*pid).map(|stat| stat.state) {
             Some('T') => return Err(format!("it was suspended by a signal; resume it with kill -CONT {pid}")),
@@ -52,7 +55,7 @@ pub(super) fn read(
         Subject::Core { .. } => CORE_FILE_MAX,
     };
     for (name, mut command) in [("gdb", gdb(subject)), ("eu-stack", eu_stack(subject))] {
-        let cell = sandbox.map(|(sandbox, home)| sandbox.enclose_debugger(&mut command, home));
+        let cell = sandbox.map(|ServerSandbox { sandbox, home }| sandbox.enclose_debugger(&mut command, home));
         match cell
             .transpose()
             .and_then(|cell| run(&mut command, cell, report, longest))

@@ -17,7 +17,7 @@ use crate::layout::Handler;
 use crate::os::spawn::{LENDING_VARIABLE, Outfit, TEMPLATE_VARIABLE};
 use crate::os::{WatchedProcess, Words, family, start_dir};
 use crate::sandbox::{Cell, Home, Role};
-use crate::worker::crashes::{Ending, Program};
+use crate::worker::crashes::{Ending, Program, ServerSandbox};
 use crate::worker::handler::{self, Exit, Leader};
 use crate::worker::server::hit::loan::Memory;
 use crate::worker::server::shared::Context;
@@ -189,7 +189,13 @@ impl SupervisedProcess {
         memory: Option<Memory>,
         kill_memory: Option<u64>,
     ) -> io::Result<Self> {
-        program.sandbox = context.sandbox.clone().zip(leader.home().cloned());
+        program.sandbox = match (&context.sandbox, leader.home()) {
+            (Some(sandbox), Some(home)) => Some(ServerSandbox {
+                sandbox: Arc::clone(sandbox),
+                home: Arc::clone(home),
+            }),
+            _ => None,
+        };
         program.update(leader.pid());
         output.pid = leader.pid();
         let mut info = ProcessInfo::new(leader.pid(), memory);
