@@ -43,10 +43,9 @@ impl Backlogs {
     /// Records the broker's permission to keep this pool's later callers in the backlog. The broker grants it when
     /// answering a caller.
     pub(super) fn on_permit(&mut self, now: Moment, pool: &str) {
-        self.pools
-            .get_mut(pool)
-            .into_iter()
-            .for_each(|backlog| backlog.on_permit(now));
+        if let Some(backlog) = self.pools.get_mut(pool) {
+            backlog.on_permit(now);
+        }
     }
 
     /// Revokes that permission, so that all callers of this pool must ask the broker. `None` applies to every pool.
@@ -87,7 +86,9 @@ impl Backlogs {
 
     /// If a report is due, returns it without its `usage`.
     pub(super) fn take_report(&mut self, now: Moment) -> Option<BacklogReport> {
-        self.report_at().filter(|at| *at <= now)?;
+        if now < self.report_at()? {
+            return None;
+        }
         self.is_changed = false;
         self.reported_at = now;
         let full = self.pools.iter().filter(|(_, backlog)| backlog.callers().len() > 0);

@@ -256,9 +256,10 @@ impl CallerPhase {
         let Self::Waiting(caller) = self else { return None };
         let session = &caller.driver.session;
         let was_queued = session.was_queued();
-        let standing = caller
-            .in_backlog_until
-            .map_or(Standing::Asking { was_queued }, |_| Standing::InBacklog);
+        let standing = match caller.in_backlog_until {
+            Some(_) => Standing::InBacklog,
+            None => Standing::Asking { was_queued },
+        };
         session.is_opener().then_some((&session.config, caller.since, standing))
     }
 

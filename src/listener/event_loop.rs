@@ -396,8 +396,10 @@ impl<'a> Listener<'a> {
     /// Accepts a client. Returns whether there was one.
     fn accept(&mut self) -> bool {
         let now = clock::now();
-        let has_room = self.has_room();
-        let Some(connection) = has_room.then(|| self.acceptor.accept(now)).flatten() else {
+        if !self.has_room() {
+            return false;
+        }
+        let Some(connection) = self.acceptor.accept(now) else {
             return false;
         };
         match &self.tcp {

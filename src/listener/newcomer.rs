@@ -116,7 +116,10 @@ impl Newcomer {
         *until = earliest(*until, shared.first_byte_until);
         match greeted {
             Greeted::Begins(requested) => {
-                let default = requested.hit.as_ref().map_or(options.hit.wait, |_| Some(FOUND_WITHIN));
+                let default = match requested.hit {
+                    Some(_) => Some(FOUND_WITHIN),
+                    None => options.hit.wait,
+                };
                 let wait = requested.wait.or(default);
                 let until = now + wait.map_or(Duration::MAX, |wait| wait.max(WAIT_MIN));
                 self.admit(now, requested, until, shared)

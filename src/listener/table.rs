@@ -125,7 +125,9 @@ impl<T: Watched> Table<T> {
         if let Some((_, events)) = &mut descriptors[0] {
             // If the connection is added to epoll again later, the hang-up must be reported again.
             entry.has_hung_up &= events.is_some();
-            events.take_if(|_| entry.has_hung_up);
+            if entry.has_hung_up {
+                *events = None;
+            }
         }
         for (descriptor, in_epoll) in descriptors.into_iter().zip(&mut entry.in_epoll) {
             if let Err(errno) = update(&self.epoll, id, descriptor, in_epoll) {

@@ -362,7 +362,8 @@ impl Caller {
             }
             if self.input.is_empty() {
                 let room = self.room(session);
-                let Some(bytes) = (room > 0).then(|| self.stream.read(room)).flatten() else {
+                let read = if room > 0 { self.stream.read(room) } else { None };
+                let Some(bytes) = read else {
                     self.notice_end(now, session, out);
                     return moved;
                 };

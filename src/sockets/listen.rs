@@ -232,7 +232,9 @@ impl Listening {
     /// Refuses new connections. Those already queued can still be accepted. A socket from the service manager stays
     /// open, because the service's next process will use it.
     pub fn refuse_new(&mut self) {
-        if let Some(file) = self.file.take_if(|_| !self.is_passed_on) {
+        if !self.is_passed_on
+            && let Some(file) = self.file.take()
+        {
             file.remove();
             // This fails only for sockets that do not listen.
             let _ = rustix::net::shutdown(&self.socket, Shutdown::Read);

@@ -289,7 +289,9 @@ impl Entry {
         while stop.stage() == 0 && worker.failed_slots.load(Ordering::Acquire) == 0 {
             self.start_slots(tickets)?;
             self.control.turn(interval)?;
-            if let Some(why) = worker.starting().and_then(|_| worker.servers.failure()) {
+            if worker.starting().is_some()
+                && let Some(why) = worker.servers.failure()
+            {
                 return Err(why.into());
             }
             let mut must_reload = stop.take_reload() | self.control.take_reload();

@@ -212,7 +212,10 @@ impl Worker {
             hits,
             memory_kills: memory_kills().0,
             failures: self.health.read(|health| health.failures(clock::now())),
-            peak_memory: self.reloadable().kill_memory.map_or(0, |_| crate::os::memory::peak()),
+            peak_memory: match self.reloadable().kill_memory {
+                Some(_) => crate::os::memory::peak(),
+                None => 0,
+            },
             ..self.journals.work().clone()
         }
     }

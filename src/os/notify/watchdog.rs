@@ -75,7 +75,9 @@ pub fn start() -> Result<(), String> {
 
 /// The watchdog's timeout, if it is meant for this process and the user wants zhit to feed it.
 fn timeout() -> Option<Duration> {
-    std::env::var_os(SWITCH_VARIABLE).filter(|value| value == "1")?;
+    if std::env::var_os(SWITCH_VARIABLE)? != "1" {
+        return None;
+    }
     let micros: u64 = std::env::var(TIMEOUT_VARIABLE).ok()?.parse().ok()?;
     let is_ours = std::env::var_os(PID_VARIABLE).is_none_or(|pid| pid == std::process::id().to_string().as_str());
     (is_ours && micros > 0).then(|| Duration::from_micros(micros))

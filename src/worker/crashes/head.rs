@@ -88,7 +88,8 @@ pub(super) fn describe(
     };
     let mut text = format!("{now}: the server (pid {pid}) {what}\n");
     let running = hits.iter().filter(|(_, hit)| hit.stage == HitStage::Runs).count();
-    let wait_until = clock::now() + end.map_or(Duration::ZERO, |_| REST_WITHIN);
+    let wait = if end.is_some() { REST_WITHIN } else { Duration::ZERO };
+    let wait_until = clock::now() + wait;
     for (slot, hit) in hits {
         let does = match hit.stage {
             HitStage::Runs => "runs",

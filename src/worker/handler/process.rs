@@ -451,7 +451,11 @@ impl RunningHandler for HandlerProcess {
     }
 
     fn remains(&mut self) -> Option<String> {
-        self.exit().and_then(|_| self.leader.remains())
+        if self.exit().is_some() {
+            self.leader.remains()
+        } else {
+            None
+        }
     }
 
     fn stop(&mut self, now: Moment, why: Status, grace: Duration) {

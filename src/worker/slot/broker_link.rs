@@ -37,9 +37,9 @@ impl BrokerLink {
         }
         let registrations = worker.registrations.load(Ordering::Acquire);
         let is_new = std::mem::replace(&mut self.registrations_seen, registrations) != registrations;
-        if is_new {
+        if is_new && self.reconnect_at.is_some() {
             // This may be another broker, with more room.
-            self.reconnect_at = self.reconnect_at.map(|_| Moment::ZERO);
+            self.reconnect_at = Some(Moment::ZERO);
         }
         Ok(is_new)
     }

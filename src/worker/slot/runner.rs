@@ -153,7 +153,10 @@ impl Runner {
             }
             handler => {
                 self.handler = handler;
-                return self.handler.server().map_or(Reserved::NotNeeded, |_| Reserved::Server);
+                return match self.handler.server() {
+                    Some(_) => Reserved::Server,
+                    None => Reserved::NotNeeded,
+                };
             }
         };
         let Some(connecting) = connecting else {

@@ -57,9 +57,8 @@ impl Served {
         };
         let mut caller =
             Caller::new(now, connection, handover.framing, handover.idle_max).after_loan(first.into(), false);
-        if let Some(limit) = handover
-            .first_request_within()
-            .filter(|_| hit.as_opened().first_seq == 1)
+        if let Some(limit) = handover.first_request_within()
+            && hit.as_opened().first_seq == 1
         {
             caller.expect_request_within(limit);
         }

@@ -89,7 +89,10 @@ impl Coprocess {
 
     /// Tells the reload's test how the start-up ended, once it has. Guests can read the result, so it quotes no output.
     pub(super) fn report_start(&mut self, failure: Option<&Failure>) {
-        let Some(reporter) = self.start_reporter.take_if(|_| self.hidden.is_empty()) else {
+        if !self.hidden.is_empty() {
+            return;
+        }
+        let Some(reporter) = self.start_reporter.take() else {
             return;
         };
         match (failure, &self.phase) {

@@ -98,7 +98,9 @@ impl Coprocess {
             self.history.note(Reason::Ended(cause.clone()));
         }
         // A start-up fails only once the program's children are gone too, because their output may explain the failure.
-        if let Some(exit) = self.process.leader_exit().filter(|_| !self.is_starting()) {
+        if let Some(exit) = self.process.leader_exit()
+            && !self.is_starting()
+        {
             self.history.note(Reason::Ended(self.describe_exit(exit)));
         }
         self.history.reason_to_end(now, circumstances)
