@@ -409,14 +409,20 @@ impl<'a> Listener<'a> {
         true
     }
 
+    /// Until when answers from slots should not wake the listener, or `None` if they should wake it now.
+    fn answers_deferred_until(&self, now: Moment) -> Option<Moment> {
+        let are_needed = self.clients.served() > 0 || self.clients.table.len() > ANSWERS_WAITING_MAX;
+        let until = self.clients.shared.offers.passed_at + ANSWERS_WAIT;
+        if are_needed || now >= until { None } else { Some(until) }
+    }
+
     /// Waits for the next event, at most until `until`. The waker and the `others` also end the wait.
     pub(super) fn wait(&mut self, waker: &Waker, others: &[&dyn AsFd], until: Option<Moment>) -> Result<(), NetError> {
         let now = clock::now();
         let longest = now + self.options.timing.interval / 4;
-        let is_needed = self.clients.served() > 0 || self.clients.table.len() > ANSWERS_WAITING_MAX;
+        let answers_at = self.answers_deferred_until(now);
         let has_room = self.has_room();
         let Clients { table, shared, .. } = &mut self.clients;
-        let answers_at = Some(shared.offers.passed_at + ANSWERS_WAIT).filter(|at| now < *at && !is_needed);
         let deadlines = [
             table.next_deadline(),
             shared.backlogs.next_deadline(),
@@ -425,7 +431,7 @@ impl<'a> Listener<'a> {
             answers_at,
         ];
         let due = deadlines.into_iter().flatten().fold(longest, Moment::min);
-        let socket = has_room.then(|| self.acceptor.watched(now)).flatten();
+        let socket = if has_room { self.acceptor.watched(now) } else { None };
         let mut poll = Poll::new();
         let woken = poll.fd(waker, Interest::READ);
         let events = poll.fd(table, Interest::READ);
@@ -433,10 +439,14 @@ impl<'a> Listener<'a> {
         for other in others {
             poll.fd(other, Interest::READ);
         }
-        let answers = self.answers.as_ref();
-        let handed_back = answers.map(|answers| poll.fd(answers.handed_back(), Interest::READ));
-        let polled_answers = if answers_at.is_none() { answers } else { None };
-        let answers = polled_answers.map(|answers| poll.fd(answers, Interest::READ));
+        let mut handed_back = None;
+        let mut answers = None;
+        if let Some(inbox) = &self.answers {
+            handed_back = Some(poll.fd(inbox.handed_back(), Interest::READ));
+            if answers_at.is_none() {
+                answers = Some(poll.fd(inbox, Interest::READ));
+            }
+        }
         if let Some(predecessor) = &self.predecessor {
             poll.fd(predecessor, Interest::READ);
         }

@@ -512,25 +512,32 @@ impl Caller {
 
     /// Sends a progress report, or drops it if it cannot be sent immediately.
     fn tell_progress(&mut self, session: &Session) {
-        let held = session.is_held_by_debugger().then(|| Progress {
-            done: 0,
-            total: 0,
-            note: "held by a debugger".to_owned(),
-        });
-        let progress = held.as_ref().or_else(|| session.work()?.progress.as_ref());
-        let seq = session.work().map_or(0, |work| work.seq);
-        let is_told = |progress| {
-            self.told
-                .as_ref()
-                .is_some_and(|told| (told.0, &told.1) == (seq, progress))
-        };
-        if self.framing == SocketFraming::Zhit
-            && self.stream.unwritten() == 0
-            && let Some(progress) = progress.filter(|progress| !is_told(*progress))
-        {
-            self.stream.write(frame::progress(progress));
-            self.told = Some((seq, progress.clone()));
+        if self.framing != SocketFraming::Zhit || self.stream.unwritten() > 0 {
+            return;
         }
+        let work = session.work();
+        let progress = if session.is_held_by_debugger() {
+            &Progress {
+                done: 0,
+                total: 0,
+                note: "held by a debugger".to_owned(),
+            }
+        } else if let Some(work) = work
+            && let Some(progress) = &work.progress
+        {
+            progress
+        } else {
+            return;
+        };
+        let seq = work.map_or(0, |work| work.seq);
+        if let Some((told_seq, told_progress)) = &self.told
+            && *told_seq == seq
+            && told_progress == progress
+        {
+            return;
+        }
+        self.stream.write(frame::progress(progress));
+        self.told = Some((seq, progress.clone()));
     }
 
     /// How long the client may be silent now.

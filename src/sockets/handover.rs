@@ -462,17 +462,23 @@ impl ListenerSender {
             self.socket = UnixDatagram::unbound().ok();
         }
         let Some(socket) = &self.socket else { return true };
-        let send = || rustix::net::send(socket, header, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
-        let mut result = (self.pid == Some(pid)).then(send);
-        // After an error, reconnect, because the pid may now belong to another process.
-        if !matches!(result, Some(Ok(_) | Err(Errno::AGAIN))) {
-            let connected = socket.connect(members.join(format!("{ANSWERS}{pid}")));
-            self.pid = connected.ok().map(|()| pid);
-            result = self.pid.map(|_| send());
+        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+        if self.pid == Some(pid) {
+            match rustix::net::send(socket, header, flags) {
+                Ok(_) => return true,
+                Err(Errno::AGAIN) => return false,
+                // Reconnect, because the pid may now belong to another process.
+                Err(_) => {}
+            }
         }
+        if socket.connect(members.join(format!("{ANSWERS}{pid}"))).is_err() {
+            self.pid = None;
+            return true;
+        }
+        self.pid = Some(pid);
         // After any other error, the listener still receives the message through the broker, provided that the broker
         // knows the Hit.
-        result != Some(Err(Errno::AGAIN))
+        rustix::net::send(socket, header, flags) != Err(Errno::AGAIN)
     }
 
     /// Writable when the recipient of the last message has room.

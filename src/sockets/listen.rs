@@ -109,31 +109,21 @@ impl Listening {
 
     /// Listens on a TCP port. Uses an inherited socket for this port if there is one.
     pub fn on_port(address: SocketAddr, inherited: Vec<InheritedSocket>) -> Result<Self, ListenError> {
-        let is_ours = |socket: &InheritedSocket| {
-            let at = getsockname(&socket.socket).and_then(SocketAddr::try_from);
-            // A systemd socket unit that specifies only a port listens on all addresses.
-            let is_there =
-                |at: SocketAddr| at.port() == address.port() && (at.ip() == address.ip() || at.ip().is_unspecified());
-            socket.name == OF_SERVICE_MANAGER || at.is_ok_and(is_there)
+        let cannot_listen = |error: io::Error| match error.kind() {
+            io::ErrorKind::AddrInUse => ListenError::PortTaken(address),
+            _ => ListenError::Port { address, error },
         };
-        let inherited = inherited.into_iter().find(is_ours);
-        let is_passed_on = inherited
-            .as_ref()
-            .is_some_and(|socket| socket.name == OF_SERVICE_MANAGER);
-        let socket = inherited.map_or_else(|| listen_on(address), |inherited| Ok(inherited.socket));
-        let socket = socket.and_then(|socket| {
-            ioctl_fionbio(&socket, true)?;
-            Ok(socket)
-        });
-        match socket {
-            Ok(socket) => Ok(Self {
-                socket,
-                file: None,
-                is_passed_on,
-            }),
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => Err(ListenError::PortTaken(address)),
-            Err(error) => Err(ListenError::Port { address, error }),
-        }
+        let inherited = inherited.into_iter().find(|socket| is_for_port(socket, address));
+        let (socket, is_passed_on) = match inherited {
+            Some(inherited) => (inherited.socket, inherited.name == OF_SERVICE_MANAGER),
+            None => (listen_on(address).map_err(cannot_listen)?, false),
+        };
+        ioctl_fionbio(&socket, true).map_err(|errno| cannot_listen(errno.into()))?;
+        Ok(Self {
+            socket,
+            file: None,
+            is_passed_on,
+        })
     }
 
     /// Whether the listening address has changed, so that the predecessor's socket is not at `path` or, if there is no
@@ -370,6 +360,18 @@ fn make(path: &Path, new: &Path, mode: u32, group: Option<SocketGroup<'_>>) -> R
     fs::set_permissions(new, fs::Permissions::from_mode(mode)).map_err(cannot_make)?;
     rustix::net::listen(&socket, BACKLOG).map_err(|errno| cannot_make(errno.into()))?;
     Ok(socket)
+}
+
+/// Whether a listener on this TCP address should use the inherited socket.
+fn is_for_port(inherited: &InheritedSocket, address: SocketAddr) -> bool {
+    if inherited.name == OF_SERVICE_MANAGER {
+        return true;
+    }
+    let Ok(bound) = getsockname(&inherited.socket).and_then(SocketAddr::try_from) else {
+        return false;
+    };
+    // A systemd socket unit that specifies only a port listens on all addresses.
+    bound.port() == address.port() && (bound.ip() == address.ip() || bound.ip().is_unspecified())
 }
 
 /// A socket that listens on a TCP port.
