@@ -592,16 +592,39 @@ impl Runner {
         self.factory.has_exiting_programs()
     }
 
+    /// The process that serves this slot, or will serve its next Hit.
+    fn serving_pid(&self, server: Option<&ServerConnection>) -> Option<u32> {
+        let current = if let Some(server) = server {
+            server.pid()
+        } else if let Some(handler) = self.handler.get() {
+            handler.pid()
+        } else {
+            None
+        };
+        current.or_else(|| self.worker.servers.pid())
+    }
+
     /// Adds the process and thread that serve this slot, or will serve its next Hit. Corrects the state if the server
     /// is still running a request whose deadline has passed, or has received requests over a lent connection.
     pub(super) fn describe(&self, now: Moment, loan: Option<&Loan>, state: &mut State) {
-        let server = loan.map(Loan::server).or_else(|| self.handler.server());
-        let pid = server.map_or_else(|| self.handler.get()?.pid(), ServerConnection::pid);
-        let thread = server.and_then(|server| server.thread_of(self.slot));
-        (state.pid, state.thread) =
-            thread.unwrap_or_else(|| (pid.or_else(|| self.worker.servers.pid()).unwrap_or(0), 0));
+        let server = match loan {
+            Some(loan) => Some(loan.server()),
+            None => self.handler.server(),
+        };
+        if let Some(server) = server
+            && let Some((pid, thread)) = server.thread_of(self.slot)
+        {
+            state.pid = pid;
+            state.thread = thread;
+        } else {
+            state.pid = self.serving_pid(server).unwrap_or(0);
+            state.thread = 0;
+        }
         state.method = server.map(ServerConnection::method).unwrap_or_default();
-        if let (Some(late), Some(served)) = (server.and_then(ServerConnection::late), self.file.served()) {
+        if let Some(server) = server
+            && let Some(late) = server.late()
+            && let Some(served) = self.file.served()
+        {
             state.seq = served.request;
             state.elapsed_ms = now.since(late.since).as_millis() as u64;
             if state.state == WorkState::Idle {

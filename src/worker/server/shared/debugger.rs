@@ -112,16 +112,35 @@ impl Debugger {
         }
         let mut traced = family::started_by(self.pid);
         traced.retain(|pid| is_traced(*pid));
-        let is_first = |pid: &u32| Stat::of(*pid).is_some_and(|stat| !traced.contains(&stat.parent));
-        // Signal the slot's thread if possible: gdb shows the thread that receives the signal, and kill(2) prefers the
-        // thread whose id it is given. If the Hit runs on the main thread, no thread is named after the slot.
-        let thread = slot.and_then(|slot| traced.iter().find_map(|pid| thread_named(*pid, &slot.to_string())));
-        let is_sent = thread
-            .or_else(|| traced.iter().copied().find(is_first))
-            .and_then(|target| Pid::from_raw(target.try_into().ok()?))
-            .is_some_and(|target| kill_process(target, Signal::ABORT).is_ok());
+        let is_sent = if let Some(target) = Self::abort_target(&traced, slot)
+            && let Ok(target) = i32::try_from(target)
+            && let Some(target) = Pid::from_raw(target)
+        {
+            kill_process(target, Signal::ABORT).is_ok()
+        } else {
+            false
+        };
         self.looks().aborted_at = is_sent.then_some(now);
         is_sent
+    }
+
+    /// The id to send SIGABRT to: the slot's thread, or else the topmost of the `traced` processes.
+    fn abort_target(traced: &[u32], slot: Option<SlotId>) -> Option<u32> {
+        // Signal the slot's thread if possible: gdb shows the thread that receives the signal, and kill(2) prefers the
+        // thread whose id it is given. If the Hit runs on the main thread, no thread is named after the slot.
+        if let Some(slot) = slot
+            && let Some(thread) = traced.iter().find_map(|pid| thread_named(*pid, &slot.to_string()))
+        {
+            return Some(thread);
+        }
+        for &pid in traced {
+            if let Some(stat) = Stat::of(pid)
+                && !traced.contains(&stat.parent)
+            {
+                return Some(pid);
+            }
+        }
+        None
     }
 
     /// Whether SIGABRT was sent to the server running under a tool.

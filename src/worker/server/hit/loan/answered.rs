@@ -127,22 +127,25 @@ impl Reader {
         let is_new = |Word { loan, request, phase }| {
             loan == self.loan && phase == Phase::Idle && request > self.counted && request <= answered
         };
-        let mut lines: Vec<AnsweredRequest> = (0..LINES)
-            .filter_map(|place| page.line(place, is_new))
-            .map(|(word, [began, ended, bytes_in, bytes_out, code])| {
-                let [began_at, ended_at] = [began, ended].map(|at| Moment::from_micros(at).max(self.lent_at).min(now));
-                let took = ended_at.since(began_at);
-                AnsweredRequest {
-                    seq: word.request,
-                    ended_at,
-                    took,
-                    bytes: [bytes_in, bytes_out].map(|bytes| possible(bytes, took.as_micros() as u64 + 1)),
-                    code: u32::try_from(code).unwrap_or(u32::MAX),
-                    reason: (code != 0).then(|| page.failure(word)).flatten(),
-                    call: Call::default(),
-                }
-            })
-            .collect();
+        let mut lines = Vec::new();
+        for place in 0..LINES {
+            let Some((word, [began, ended, bytes_in, bytes_out, code])) = page.line(place, is_new) else {
+                continue;
+            };
+            let began_at = Moment::from_micros(began).max(self.lent_at).min(now);
+            let ended_at = Moment::from_micros(ended).max(self.lent_at).min(now);
+            let took = ended_at.since(began_at);
+            let micros = took.as_micros() as u64 + 1;
+            lines.push(AnsweredRequest {
+                seq: word.request,
+                ended_at,
+                took,
+                bytes: [possible(bytes_in, micros), possible(bytes_out, micros)],
+                code: u32::try_from(code).unwrap_or(u32::MAX),
+                reason: if code == 0 { None } else { page.failure(word) },
+                call: Call::default(),
+            });
+        }
         lines.sort_unstable_by_key(|line| line.seq);
         lines.dedup_by_key(|line| line.seq);
         lines

@@ -110,9 +110,13 @@ impl ForkRequest {
             }
         }
         let mut files: Vec<BorrowedFd<'_>> = vec![their_link.as_fd()];
-        let numbered = numbered.iter().map(|(number, file)| (number.as_str(), file.as_fd()));
-        for (entry, file) in numbered.chain(named.into_iter().filter_map(|(name, file)| Some((name, file?)))) {
-            message.extend([entry.as_bytes(), b"\0"].concat());
+        for (number, file) in &numbered {
+            message.extend([number.as_bytes(), b"\0"].concat());
+            files.push(file.as_fd());
+        }
+        for (name, file) in named {
+            let Some(file) = file else { continue };
+            message.extend([name.as_bytes(), b"\0"].concat());
             files.push(file);
         }
         let channel = template.channel.as_ref().ok_or(io::ErrorKind::BrokenPipe)?;
