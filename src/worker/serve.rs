@@ -1,6 +1,7 @@
 //! Runs a worker: creates its entry in the runtime directory, starts its slots, and lets running Hits finish before it
 //! exits.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 use std::thread;
@@ -24,7 +25,9 @@ use crate::layout::Place;
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::{Context, Interest, KeyChecker, Poll};
 use crate::os::signals::Stop;
-use crate::os::{Waker, WatchedProcess, WatchedThread, clock, family, notify, raise_descriptor_limit, signals};
+use crate::os::{
+    Archive, Waker, WatchedProcess, WatchedThread, clock, family, notify, raise_descriptor_limit, signals,
+};
 use crate::runtime::state::WorkerInfo;
 use crate::runtime::{Presence, RuntimeDir, RuntimeError};
 use crate::sandbox::Sandbox;
@@ -189,11 +192,13 @@ impl Entry {
             pool: fixed.pool.clone(),
             votes: fixed.elects,
         };
-        let sandbox = fixed
-            .settings
-            .sandbox()
-            .map(|allowed| Sandbox::new(allowed, &reloadable.handler, &fixed.place, dir.path()));
-        let sandbox = sandbox.transpose()?.map(Arc::new);
+        let sandbox = match fixed.settings.sandbox() {
+            Some(allowed) => {
+                let sandbox = Sandbox::new(allowed, &reloadable.handler, &fixed.place, dir.path())?;
+                Some(Arc::new(sandbox))
+            }
+            None => None,
+        };
         let presence = Arc::new(Presence::enter(&dir, &info)?);
         pool_mates::join(&presence, &dir, &fixed.pool, &reloadable.handler);
         reloadable.log_default_handler(&fixed.pool);
@@ -201,25 +206,16 @@ impl Entry {
         reloadable.log_doubts(&[]);
         let id = presence.member().worker;
         let mut directories = vec![dir.path().to_owned()];
-        directories.extend(sandbox.as_ref().map(|sandbox| sandbox.parent().to_owned()));
+        if let Some(sandbox) = &sandbox {
+            directories.push(sandbox.parent().to_owned());
+        }
         let health = Arc::new(SharedHealth::new(reloadable.grace, directories, control_waker.clone()));
         let journals = Journals::start(fixed, Arc::clone(&health))?;
         if let Some(log) = &journals.access_log {
             log.add_lost_hits(&dir, presence.member(), &fixed.pool);
         }
-        let crashes_dir = &fixed.settings.records().crashes;
-        let reports = crashes::archive(crashes_dir.clone().unwrap_or_else(|| dir.path().join("crashes")));
-        if let Some(dir) = crashes_dir {
-            let refuse = |error| {
-                format!(
-                    "cannot write reports to {}: {error}; choose another --crashes",
-                    dir.display()
-                )
-            };
-            reports.prepare().map_err(refuse)?;
-        }
         let reports = CrashReports::new(
-            reports,
+            crash_archive(fixed.settings.records().crashes.as_deref(), &dir)?,
             id,
             presence.file().clone(),
             journals.recorder.clone(),
@@ -254,15 +250,16 @@ impl Entry {
             host_drain: HostDrain::new(fixed.slots),
         });
         worker.check_program(&worker.reloadable());
-        let watch = || {
-            BrokerWatcher::new(
+        let watch = if fixed.elects {
+            Some(BrokerWatcher::new(
                 &dir,
                 (fixed.place.clone(), fixed.timing),
                 presence,
                 std::mem::take(&mut handover.started_brokers),
-            )
+            )?)
+        } else {
+            None
         };
-        let watch = fixed.elects.then(watch).transpose()?;
         let control = Control::new(worker, control_waker.clone(), watch)?;
         stop.register(&control_waker);
         Ok(Self {
@@ -450,5 +447,20 @@ impl Entry {
             0 => Ok(()),
             failed => Err(format!("{} failed; see the log for the causes", count(failed.into(), "slot")).into()),
         }
+    }
+}
+
+/// The archive for crash reports. A directory that was `chosen` with `--crashes` must be writable now.
+fn crash_archive(chosen: Option<&Path>, runtime: &RuntimeDir) -> Result<Archive, String> {
+    let Some(dir) = chosen else {
+        return Ok(crashes::archive(runtime.path().join("crashes")));
+    };
+    let archive = crashes::archive(dir.to_owned());
+    match archive.prepare() {
+        Ok(()) => Ok(archive),
+        Err(error) => Err(format!(
+            "cannot write reports to {}: {error}; choose another --crashes",
+            dir.display()
+        )),
     }
 }
