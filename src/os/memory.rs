@@ -169,14 +169,24 @@ impl Meter {
 
     fn measure_once(&mut self, roots: &[u32], limit: u64) -> Usage {
         let tree = self.tree.current(roots).to_vec();
-        let mut all = BTreeMap::new();
+        let mut all: BTreeMap<u32, Counters> = BTreeMap::new();
         for (pid, parent) in &tree {
             // Check for a shared address space before reading the counters. Otherwise an exec between the two steps
             // would cause the parent's memory to be counted twice.
-            let is_same = all.contains_key(parent).then(|| has_memory_of(*pid, *parent)).flatten();
-            let seems_same = |own: &Counters| all.get(parent).is_some_and(|parent| own.is_same_memory(*parent));
-            let is_own = |own: &Counters| !is_same.unwrap_or_else(|| seems_same(own));
-            all.extend(Counters::of(*pid).filter(is_own).map(|counters| (*pid, counters)));
+            let parent_counters = all.get(parent).copied();
+            let kernel_says_shared = match parent_counters {
+                Some(_) => has_memory_of(*pid, *parent),
+                None => None,
+            };
+            let Some(counters) = Counters::of(*pid) else { continue };
+            let is_shared = match (kernel_says_shared, parent_counters) {
+                (Some(is_shared), _) => is_shared,
+                (None, Some(parent_counters)) => counters.is_same_memory(parent_counters),
+                (None, None) => false,
+            };
+            if !is_shared {
+                all.insert(*pid, counters);
+            }
         }
         let peaks = all.values().map(|counters| counters.peak_bytes);
         if self.is_template {
@@ -190,10 +200,17 @@ impl Meter {
             self.last = None;
             return Usage::Within(sum);
         }
-        let stats: BTreeMap<u32, Stat> = all.keys().filter_map(|pid| Some((*pid, Stat::of(*pid)?))).collect();
-        let now = stats.iter().map(|(pid, stat)| (*pid, (all[pid].bytes, stat.faults)));
-        let now = now.collect();
-        if let Some(most) = self.most_since_last(&now).filter(|most| *most <= limit) {
+        let mut start_ticks = BTreeMap::new();
+        let mut current = BTreeMap::new();
+        for (pid, counters) in &all {
+            if let Some(stat) = Stat::of(*pid) {
+                start_ticks.insert(*pid, stat.start_ticks);
+                current.insert(*pid, (counters.bytes, stat.faults));
+            }
+        }
+        if let Some(most) = self.most_since_last(&current)
+            && most <= limit
+        {
             return Usage::Within(most);
         }
         let mut kept = BTreeSet::new();
@@ -201,12 +218,12 @@ impl Meter {
         for (pid, parent) in &tree {
             if kept.contains(parent) || outlives_handler(*pid) {
                 kept.insert(*pid);
-            } else if let Some(stat) = stats.get(pid) {
-                processes.push((*pid, stat.start_ticks));
+            } else if let Some(started) = start_ticks.get(pid) {
+                processes.push((*pid, *started));
             }
         }
         let bytes = exact_sum(processes.iter().map(|(pid, _)| *pid));
-        self.last = Some((bytes, now));
+        self.last = Some((bytes, current));
         // SIGKILL would truncate the core file, and a process that is dumping core no longer grows.
         if bytes <= limit || processes.iter().any(|(pid, _)| is_dumping_core(*pid)) {
             return Usage::Within(bytes.min(limit));
@@ -271,17 +288,29 @@ fn without_files(smaps: &str) -> u64 {
 /// Reads one of a process's `/proc` files; empty if the process has exited or hides the file. Names in it can contain
 /// arbitrary bytes.
 fn read(pid: u32, file: &str) -> String {
-    let of = |id: u32| {
-        String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/task/{id}/{file}")).unwrap_or_default()).into_owned()
-    };
+    if let Some(text) = read_of_thread(pid, pid, file) {
+        return text;
+    }
     // After the main thread has exited, only the other threads show sizes.
-    let has_sizes = |text: &String| text.contains(" kB\n");
-    let others = || {
-        let threads = fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten();
-        let ids = threads.filter_map(|thread| thread.file_name().to_str()?.parse().ok());
-        ids.take(THREADS_MAX).map(of).find(has_sizes)
+    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else {
+        return String::new();
     };
-    Some(of(pid)).filter(has_sizes).or_else(others).unwrap_or_default()
+    let ids = threads
+        .flatten()
+        .filter_map(|thread| thread.file_name().to_str()?.parse().ok());
+    for id in ids.take(THREADS_MAX) {
+        if let Some(text) = read_of_thread(pid, id, file) {
+            return text;
+        }
+    }
+    String::new()
+}
+
+/// Reads one of a thread's `/proc` files. Returns `None` unless it shows sizes.
+fn read_of_thread(pid: u32, thread: u32, file: &str) -> Option<String> {
+    let bytes = fs::read(format!("/proc/{pid}/task/{thread}/{file}")).ok()?;
+    let text = String::from_utf8_lossy(&bytes).into_owned();
+    text.contains(" kB\n").then_some(text)
 }
 
 /// The value of a line such as `RssAnon: 12 kB`.

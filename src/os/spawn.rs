@@ -94,6 +94,12 @@ impl Outfit {
     }
 }
 
+/// The value of a variable that `command` sets, if it is a number.
+fn numeric_variable(command: &Command, wanted: &str) -> Option<i32> {
+    let (_, value) = command.get_envs().find(|(name, _)| *name == wanted)?;
+    value?.to_str()?.parse().ok()
+}
+
 /// Starts the leader of a new process group. The kernel kills this leader (SIGKILL) when the calling *thread* ends.
 ///
 /// Only the program, arguments, environment and directory of `command` are used. If it sets `LISTEN_FDS`, `LISTEN_PID`
@@ -105,17 +111,13 @@ pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Con
     reserve_control_number();
     let parent = getpid();
     let file_limit = original_limit();
-    let number = |wanted: &str| {
-        let (_, number) = command.get_envs().find(|(name, _)| *name == wanted)?;
-        number?.to_str()?.parse::<RawFd>().ok()
+    let inherited = [LENDING_VARIABLE, KEEPER_VARIABLE, TEMPLATE_VARIABLE].map(|name| numeric_variable(command, name));
+    let slots = numeric_variable(command, "ZHIT_SLOTS").unwrap_or(0).unsigned_abs();
+    let file_limit = file_limit.map(|limit| limit_for_slots(limit, slots));
+    let dir = match command.get_current_dir() {
+        Some(dir) => Some(CString::new(dir.as_os_str().as_encoded_bytes())?),
+        None => None,
     };
-    let inherited = [LENDING_VARIABLE, KEEPER_VARIABLE, TEMPLATE_VARIABLE].map(number);
-    let slots = number("ZHIT_SLOTS");
-    let file_limit = file_limit.map(|limit| limit_for_slots(limit, slots.unwrap_or(0).unsigned_abs()));
-    let dir = command
-        .get_current_dir()
-        .map(|dir| CString::new(dir.as_os_str().as_encoded_bytes()));
-    let dir = dir.transpose()?;
     let image = Image::new(command, command.get_envs().any(|(name, _)| name == "LISTEN_FDS"))?;
     let prepare = || {
         let [input, output, errors, control] = &outfit.files;
@@ -152,7 +154,10 @@ pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Con
         if let Some(group_record) = &outfit.group_record {
             write_group(group_record);
         }
-        confinement.map_or(Ok(()), Confinement::enter)
+        match confinement {
+            Some(confinement) => confinement.enter(),
+            None => Ok(()),
+        }
     };
     // SAFETY: the closure makes bare system calls (rustix's linux_raw backend, `syscall`) and builds errors from
     // numbers. Nothing allocates, locks or panics.

@@ -16,15 +16,22 @@ const DEFAULT_PATH: &str = "/bin:/usr/bin";
 /// Places for a configuration file of this name: the user's directory (`$XDG_CONFIG_HOME` or `~/.config`), then the
 /// machine's (`$ZHIT_ETC` or `/etc`).
 pub fn config_places(name: &str) -> Vec<PathBuf> {
-    let config = std::env::var_os("XDG_CONFIG_HOME").filter(|dir| Path::new(dir).is_absolute());
-    let config = config.map(PathBuf::from).or_else(|| {
-        let home = std::env::var_os("HOME").filter(|home| !home.is_empty())?;
-        Some(Path::new(&home).join(".config"))
-    });
-    let own = config.map(|config| config.join(name));
-    let etc = std::env::var_os("ZHIT_ETC").filter(|etc| !etc.is_empty());
-    let etc = etc.map_or_else(|| PathBuf::from("/etc"), typed_path);
-    own.into_iter().chain([etc.join(name)]).collect()
+    let mut places = Vec::new();
+    if let Some(config) = std::env::var_os("XDG_CONFIG_HOME")
+        && Path::new(&config).is_absolute()
+    {
+        places.push(Path::new(&config).join(name));
+    } else if let Some(home) = std::env::var_os("HOME")
+        && !home.is_empty()
+    {
+        places.push(Path::new(&home).join(".config").join(name));
+    }
+    let etc = match std::env::var_os("ZHIT_ETC") {
+        Some(etc) if !etc.is_empty() => typed_path(etc),
+        _ => PathBuf::from("/etc"),
+    };
+    places.push(etc.join(name));
+    places
 }
 
 /// The path that the user meant. Environment files for services and containers are not read by a shell, so a path from

@@ -106,21 +106,23 @@ impl WatchedFiles {
         for named in &self.paths {
             let mut open = vec![named.clone()];
             while let Some(path) = open.pop() {
-                let Some(found) = fs::metadata(&path)
-                    .ok()
-                    .filter(|found| !skipped.contains(&id_of(found)))
-                else {
+                let Ok(found) = fs::metadata(&path) else { continue };
+                if skipped.contains(&id_of(&found)) {
                     continue;
-                };
+                }
                 if found.is_file() && (path == *named || !is_core_file(&path)) {
                     stamps.insert(path, (id_of(&found), found.len(), found.ctime(), found.ctime_nsec()));
                 } else if found.is_dir() && skipped.insert(id_of(&found)) {
-                    let entries = fs::read_dir(&path).into_iter().flatten().flatten();
-                    let mut entries = entries.filter(|entry| !is_ignored(&entry.file_name().to_string_lossy()));
+                    let Ok(entries) = fs::read_dir(&path) else { continue };
+                    let mut entries = entries
+                        .flatten()
+                        .filter(|entry| !is_ignored(&entry.file_name().to_string_lossy()));
                     let before = open.len();
                     open.extend(entries.by_ref().take(room).map(|entry| entry.path()));
                     room -= open.len() - before;
-                    crowded = crowded.or_else(|| entries.next().map(|_| named.as_path()));
+                    if crowded.is_none() && entries.next().is_some() {
+                        crowded = Some(named.as_path());
+                    }
                 }
             }
         }

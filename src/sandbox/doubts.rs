@@ -36,12 +36,18 @@ pub(super) fn of(sandbox: &Sandbox, handler: &Handler, place: &Place, runtime: &
     let mut keys: Vec<_> = place.key.iter().map(|(file, _)| file.clone()).collect();
     keys.extend(config_places("zhit/key"));
     keys.dedup();
-    doubts.extend(keys.iter().filter_map(|key| exposure(&open, "key", key)));
+    for key in &keys {
+        doubts.extend(exposure(&open, "key", key));
+    }
     doubts.extend(exposure(&open, "runtime directory", runtime));
     doubts.extend(exposure(&open, "directories of other sandboxes", base));
-    doubts.extend(place.layout_file().and_then(|file| exposure(&writable, "layout", file)));
+    if let Some(file) = place.layout_file() {
+        doubts.extend(exposure(&writable, "layout", file));
+    }
     let writable: Vec<_> = writable.into_iter().map(|(_, real)| real).collect();
-    doubts.extend(chosen.iter().filter_map(|path| without_effect(path, &writable)));
+    for (path, real) in &chosen {
+        doubts.extend(without_effect(path, real, &writable));
+    }
     // A keeper chooses the command and its paths itself, and its pool warns about `HOME`.
     if allowed.keeper.is_some() {
         return doubts;
@@ -61,12 +67,11 @@ pub(super) fn of(sandbox: &Sandbox, handler: &Handler, place: &Place, runtime: &
                 .to_owned(),
         );
     }
-    let others = allowed
-        .read
-        .iter()
-        .chain(&allowed.write)
-        .filter(|path| !is_own(path, words));
-    doubts.extend(others.filter_map(|path| not_in_home(path, sandbox)));
+    for path in allowed.read.iter().chain(&allowed.write) {
+        if !is_own(path, words) {
+            doubts.extend(not_in_home(path, sandbox));
+        }
+    }
     doubts
 }
 
@@ -118,8 +123,8 @@ fn exposure(open: &[Named<'_>], what: &str, own: &Path) -> Option<String> {
     ))
 }
 
-/// Returns a warning if the sandbox cannot use an allowed path by this name.
-fn without_effect((path, real): &Named<'_>, writable: &[PathBuf]) -> Option<String> {
+/// Returns a warning if the sandbox cannot use an allowed path by this name. `real` is its canonical form.
+fn without_effect(path: &Path, real: &Path, writable: &[PathBuf]) -> Option<String> {
     let is_covered = writable.iter().any(|dir| real.starts_with(dir));
     let why = if !is_covered && paths::resolve(&std::path::absolute(path).ok()?, writable).is_none() {
         "it leads through a directory that the sandbox may change"
