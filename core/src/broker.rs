@@ -312,7 +312,7 @@ impl Machine {
     /// Handles OPEN. `owner` is the layout's name for the sender's key, or empty if there is no key.
     fn on_open(&mut self, from: Peer, owner: String, open: Open) {
         self.last_used_at = self.shared.now;
-        if open.attach == Attach(0) {
+        if open.attach == Attach::NONE {
             // Attach number 0 would open a Hit without a client. The slot would have nobody to answer, and the Hit
             // would never time out.
             return self.shared.send(from, Message::Disconnect(Disconnect::Unexpected));

@@ -130,7 +130,7 @@ pub struct PassedConnection {
 /// [`Event::HandedBack`] and [`Event::WorkerEnded`], if they are due.
 pub fn may_overtake(closed: &Closed) -> bool {
     // An answer to `Action::Ask` has no attach number, and may not know how many requests were started.
-    closed.started == 0 || closed.reason == ClosedReason::WorkerDied || closed.attach == Attach(0)
+    closed.started == 0 || closed.reason == ClosedReason::WorkerDied || closed.attach == Attach::NONE
 }
 
 impl PassedConnection {

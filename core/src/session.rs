@@ -265,7 +265,7 @@ impl Session {
         exchange.requests.keep_beginning(config.leave == Leave::Close);
         Self {
             key,
-            attach: Attach(1),
+            attach: Attach::FIRST,
             client: 0,
             attempt: Attempt(0),
             exchange,

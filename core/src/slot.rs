@@ -145,7 +145,7 @@ impl Slot {
         let last = self.last_hit.as_ref();
         let open = Open {
             hit: key()?,
-            attach: Attach(1),
+            attach: Attach::FIRST,
             ttl_ms: milliseconds(TTL),
             timeout_ms: last.map_or(0, |hit| hit.lease().timeout_ms),
             server_speaks_first: last.is_some_and(|hit| hit.lease().server_speaks_first),
@@ -267,7 +267,7 @@ impl Slot {
     pub fn on_direct(&mut self, now: Moment, from: Peer, message: &Message, out: &mut Vec<Action>) {
         let Head { hit: key, attach, .. } = message.head();
         let is_lease = matches!(message, Message::Open(open) if !open.resume);
-        let is_its = |hit: &&mut Box<Hit>| hit.key() == key && attach != Attach(0) && !is_lease;
+        let is_its = |hit: &&mut Box<Hit>| hit.key() == key && attach != Attach::NONE && !is_lease;
         let Some(hit) = self.hit.as_mut().filter(is_its) else {
             return;
         };
@@ -330,10 +330,9 @@ impl Slot {
     /// it](Self::would_accept). If the CLOSE ends that Hit, the slot takes the lease and reports the end. Otherwise it
     /// would later wait for a client that has already left.
     fn close_waiting(&mut self, now: Moment, waiting: &mut Option<Open>, close: &Close, out: &mut Vec<Action>) {
-        // The broker sends attach number 0.
         let is_end = matches!(close.reason, CloseReason::Done | CloseReason::Abandoned);
         let is_ended =
-            |open: &mut Open| is_end && open.hit == close.hit && [Attach(0), open.attach].contains(&close.attach);
+            |open: &mut Open| is_end && open.hit == close.hit && [Attach::ANY, open.attach].contains(&close.attach);
         if let Some(open) = waiting.take_if(is_ended) {
             self.refuse(now, open, close.note.clone(), out);
         }

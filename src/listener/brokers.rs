@@ -191,7 +191,7 @@ impl<'a> SharedBrokers<'a> {
         // Use attach number 0, so that the broker does not treat this as a sign of life from a client.
         let question = Message::KeepAlive(KeepAlive {
             hit,
-            attach: Attach(0),
+            attach: Attach::NONE,
             ack: AckPoint::default(),
         });
         let sent = self.of(host).and_then(|broker| broker.send_to_broker(&question));

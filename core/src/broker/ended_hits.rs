@@ -32,7 +32,7 @@ pub(super) struct End {
     /// The numbers of the last request started and the last request answered, or `SEQ_UNKNOWN`.
     started: u64,
     answered: u64,
-    /// The client that sent these requests; 0 if unknown.
+    /// The client that sent these requests, or [`Attach::UNKNOWN`].
     pub(super) attach: Attach,
 }
 
@@ -58,7 +58,7 @@ impl End {
     /// Whether this OPEN may be given a slot although the Hit has ended. That is the case if its client knows that
     /// nothing ran and starts over with a higher attach number (rule O3).
     pub(super) fn admits(self, open: &Open) -> bool {
-        !open.resume && self.attach > Attach(0) && open.attach > self.attach
+        !open.resume && self.attach != Attach::UNKNOWN && open.attach > self.attach
     }
 
     /// The end of a Hit for which it is unknown which requests ran.
@@ -68,7 +68,7 @@ impl End {
             own_reason: None,
             started: SEQ_UNKNOWN,
             answered: SEQ_UNKNOWN,
-            attach: Attach(0),
+            attach: Attach::UNKNOWN,
         }
     }
 
@@ -178,7 +178,7 @@ impl EndedHits {
     /// message, or attach later.
     pub(super) fn insert_cause(&mut self, closed: Closed) {
         let has_cause = matches!(closed.reason, ClosedReason::HandlerEnded | ClosedReason::Done);
-        if !has_cause || closed.note.is_empty() || closed.attach == Attach(0) {
+        if !has_cause || closed.note.is_empty() || closed.attach == Attach::HOLDER {
             return;
         }
         let end = End {

@@ -46,7 +46,7 @@ impl Guests {
         }
         if let Some(slot) = leasing.cancel(hit) {
             let why = "your key may no longer use its pool";
-            shared.abandon(slot, hit, Attach(0), why.to_owned());
+            shared.abandon(slot, hit, Attach::ANY, why.to_owned());
         }
     }
 

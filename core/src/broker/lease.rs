@@ -41,7 +41,7 @@ pub(super) struct Lease {
     client: Option<(Attach, Peer)>,
     /// A client that asked to use the Hit and is waiting for an answer.
     candidate: Option<(Attach, Peer)>,
-    /// The holder (`--hold`). Its messages have the attach number 0.
+    /// The holder (`--hold`). Its messages carry [`Attach::HOLDER`].
     holder: Option<Peer>,
     /// The newest attempt that was forwarded to the slot.
     attempt: Attempt,
@@ -159,7 +159,7 @@ impl Lease {
     /// the lease (rule N2).
     pub(super) fn given_up_by(&self, open: &Open) -> Option<Attach> {
         let attach = self.tenure.attach;
-        (!open.resume && attach != Attach(0) && attach < open.attach && !is_off(Rule::N2)).then_some(attach)
+        (!open.resume && attach != Attach::UNKNOWN && attach < open.attach && !is_off(Rule::N2)).then_some(attach)
     }
 
     /// Keeps the newest OPEN of a client that has given up this lease.
@@ -182,7 +182,7 @@ impl Lease {
 
     /// Whether the slot's OPENED or CLOSED with this attach number is about an earlier lease or client (rule N2).
     pub(super) fn is_earlier(&self, attach: Attach) -> bool {
-        (Attach(1)..self.tenure.attach).contains(&attach) && !is_off(Rule::N2)
+        (Attach::FIRST..self.tenure.attach).contains(&attach) && !is_off(Rule::N2)
     }
 
     /// Whether the slot should not serve this attach number, because its client or the broker has given it up (rules N2
@@ -193,7 +193,7 @@ impl Lease {
 
     /// Records what the slot's CLOSED says about the requests (rule N3).
     pub(super) fn on_closed(&mut self, closed: &Closed) {
-        if closed.attach != Attach(0) && !self.is_earlier(closed.attach) && !is_off(Rule::N3) {
+        if closed.attach != Attach::HOLDER && !self.is_earlier(closed.attach) && !is_off(Rule::N3) {
             self.tenure.end = Some(End::of_lease(closed));
         }
     }
@@ -226,9 +226,9 @@ impl Lease {
         &self.owner
     }
 
-    /// The attach number of the client; 0 without a client.
+    /// The attach number of the client, or [`Attach::NONE`].
     pub(super) fn attach(&self) -> Attach {
-        self.client.map_or(Attach(0), |(attach, _)| attach)
+        self.client.map_or(Attach::NONE, |(attach, _)| attach)
     }
 
     /// Sets the client that uses the Hit.
@@ -262,8 +262,8 @@ impl Lease {
         }
         self.tenure.successor.take_if(|pending| pending.open.attempt <= attempt);
         self.attempt = attempt;
-        if self.attach() <= Attach(1) {
-            self.client = Some((Attach(1), client));
+        if self.attach() <= Attach::FIRST {
+            self.client = Some((Attach::FIRST, client));
         }
     }
 
@@ -299,7 +299,7 @@ impl Lease {
             self.listener = 0;
         }
         match self.client {
-            _ if head.attach == Attach(0) => self.holder = Some(from),
+            _ if head.attach == Attach::HOLDER => self.holder = Some(from),
             _ if head.command == Command::Attach => self.candidate = Some((head.attach, from)),
             None => self.client = Some((head.attach, from)),
             // The client may have a new connection.
@@ -312,7 +312,7 @@ impl Lease {
 
     /// Handles the slot's message for a client. Returns the connection of that client.
     pub(super) fn route_to_client(&mut self, head: Head) -> Option<Peer> {
-        if head.attach == Attach(0) {
+        if head.attach == Attach::HOLDER {
             return self.holder;
         }
         let named = |party: Option<(Attach, Peer)>| party.filter(|(attach, _)| *attach == head.attach);
@@ -350,7 +350,7 @@ impl Lease {
 
     /// All clients that must be notified when the Hit ends.
     pub(super) fn clients(&self) -> impl Iterator<Item = (Attach, Peer)> + use<> {
-        let holder = self.holder.map(|holder| (Attach(0), holder));
+        let holder = self.holder.map(|holder| (Attach::HOLDER, holder));
         [self.client, self.candidate, holder].into_iter().flatten()
     }
 }

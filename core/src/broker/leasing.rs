@@ -236,7 +236,7 @@ impl Leasing {
             [] if self.recovery.may_be_named(shared.now, end.hit) => EndResult::Unregistered,
             [] => EndResult::Unknown,
             [(hit, slot)] => {
-                shared.abandon(slot, hit, Attach(0), format!("{} closed it", end.by));
+                shared.abandon(slot, hit, Attach::ANY, format!("{} closed it", end.by));
                 EndResult::Ending
             }
             _ => EndResult::Ambiguous,

@@ -219,6 +219,21 @@ impl fmt::Debug for DirId {
 #[cbor(transparent)]
 pub struct Attach(#[n(0)] pub u32);
 
+// No client has the number 0. What it stands for depends on where it appears, so it has several names.
+impl Attach {
+    /// The number with which a client opens a Hit.
+    pub const FIRST: Self = Self(1);
+    /// In messages from and to the holder (`--hold`).
+    pub const HOLDER: Self = Self(0);
+    /// In a CLOSE from the broker, which ends the Hit whichever client is attached.
+    pub const ANY: Self = Self(0);
+    /// In the broker's records, if it does not know which client used the Hit.
+    pub const UNKNOWN: Self = Self(0);
+    /// No client. Brokers and listeners ask about a Hit with this number, so that the question does not count as a
+    /// client's sign of life.
+    pub const NONE: Self = Self(0);
+}
+
 /// Counts how often a client has sent OPEN for a Hit, from 1 (rule O1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 #[cbor(transparent)]

@@ -42,11 +42,15 @@ impl Session {
     /// Frees a slot that may still wait for this client under an earlier attach number, because the farewell was lost.
     /// Needed by: brokers up to 0.8.0, which lack rule N2.
     pub(super) fn repeat_farewells(&self, out: &mut Outbox) {
-        let has_left_host = self.attach.0 > self.slots_ended + 1;
-        if !has_left_host || is_off(Rule::N2) {
+        // Each slot that ended has used up one attach number. The client gave up any further numbers itself, by leaving
+        // a host (rule N1) or by asking anew (rule E1).
+        let earlier_numbers = self.attach.0.saturating_sub(Attach::FIRST.0);
+        let has_given_up_number = earlier_numbers > self.slots_ended;
+        if !has_given_up_number || is_off(Rule::N2) {
             return;
         }
-        for attach in self.attach.0.saturating_sub(CLOSES_REPEATED_MAX).max(1)..self.attach.0 {
+        let oldest = self.attach.0 - earlier_numbers.min(CLOSES_REPEATED_MAX);
+        for attach in oldest..self.attach.0 {
             let close = Close {
                 hit: self.key,
                 attach: Attach(attach),

@@ -91,7 +91,7 @@ impl Session {
         {
             // The first OPEN carries the first request, unless the broker has just reached a limit. After starting
             // over, the client may have written more than the next slot accepts at once.
-            let is_first = is_opener && self.attach == Attach(1);
+            let is_first = is_opener && self.attach == Attach::FIRST;
             if is_first && !is_direct_only && !asking.why.is_limit_reached() {
                 packet = self.exchange.requests.next_packet(now, self.exchange.replies.ack());
             }
@@ -301,7 +301,7 @@ impl Session {
         out.push(self.close(reason));
         if self.config.leave == Leave::Hold {
             self.phase = Phase::Holder;
-            self.attach = Attach(0);
+            self.attach = Attach::HOLDER;
             self.silent_since = now;
             // Send a heartbeat immediately, so that the broker knows the holder.
             self.send_at = now;

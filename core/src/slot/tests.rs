@@ -775,7 +775,7 @@ fn held() -> Bench {
 fn holder_keepalive() -> Message {
     Message::KeepAlive(KeepAlive {
         hit: key(1),
-        attach: Attach(0),
+        attach: Attach::HOLDER,
         ack: client_ack(1),
     })
 }
@@ -835,7 +835,10 @@ fn a_slot_answers_client_and_holder_until_the_handler_has_ended() {
         other => panic!("{other:?}"),
     });
     let ending = WorkState::Ending;
-    assert_eq!(answers.collect::<Vec<_>>(), [(Attach(0), ending), (Attach(2), ending)]);
+    assert_eq!(
+        answers.collect::<Vec<_>>(),
+        [(Attach::HOLDER, ending), (Attach(2), ending)]
+    );
 }
 
 /// A killed client cannot send CLOSE, and a CLOSE without a broker is lost.

@@ -105,7 +105,7 @@ impl Leasing {
     /// flight with the request, on a connection that the client has abandoned. This keeps the original from getting a
     /// slot (rule N4).
     pub(in crate::broker) fn bar_earlier_attempts(&mut self, shared: &Shared, open: &Open) {
-        let is_original = open.age_ms == 0 && open.attach == Attach(1);
+        let is_original = open.age_ms == 0 && open.attach == Attach::FIRST;
         // Refused clients must not evict the records of Hits that really ended.
         if is_original || self.ended_hits.len() >= ENDED_KEYS_MAX / 2 || is_off(Rule::N4) {
             return;
@@ -217,7 +217,7 @@ impl Leasing {
         let newest = match self.ended_hits.get(hit) {
             // The client has started over since the Hit ended.
             Some(Outcome::Ended(_)) if self.queue.get(hit).is_some() => attempt,
-            Some(Outcome::Ended(end)) => return shared.send(from, self.ended_hits.closed(end, hit, Attach(1))),
+            Some(Outcome::Ended(end)) => return shared.send(from, self.ended_hits.closed(end, hit, Attach::FIRST)),
             Some(Outcome::Withdrawn(before)) => before.max(attempt),
             None => attempt,
         };

@@ -55,7 +55,7 @@ impl Leasing {
         }
         // A slot sends CLOSED to the holder first (attach number 0), and then to the attached client. The second one
         // ends the lease.
-        if head.command == Command::Closed && head.attach != Attach(0) {
+        if head.command == Command::Closed && head.attach != Attach::HOLDER {
             if is_leased {
                 self.end_lease(shared, head.hit, ClosedReason::Done, None);
             } else {
@@ -104,7 +104,8 @@ impl Leasing {
             Some(lease) => {
                 if lease.route_to_slot(from, head) {
                     // Rule N6. Other clients repeat OPEN, and learn about a silent worker from the answer.
-                    if head.command == Command::Attach || (head.command, head.attach) == (Command::KeepAlive, Attach(0))
+                    if head.command == Command::Attach
+                        || (head.command, head.attach) == (Command::KeepAlive, Attach::HOLDER)
                     {
                         let placement = shared.leased_placement(lease.slot(), head.hit, head.attempt);
                         if placement.silent_slot.is_some() {

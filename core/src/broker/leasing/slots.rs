@@ -240,7 +240,7 @@ impl Leasing {
             };
             let mut end = match outcome {
                 // A lower attach number is from an earlier lease of the same Hit.
-                Some(Outcome::Ended(end)) if end.attach == Attach(0) || end.attach >= lease.attach() => end,
+                Some(Outcome::Ended(end)) if end.attach == Attach::UNKNOWN || end.attach >= lease.attach() => end,
                 _ if !lease.may_run() || (state.is_some() && !lease.was_served()) => {
                     End::without_requests(reason_for_end(has_left))
                 }

@@ -1331,7 +1331,7 @@ fn an_open_with_attach_number_0_is_refused() {
     let mut bench = Bench::new();
     bench.register("slot", 1, None);
     let without_client = Open {
-        attach: Attach(0),
+        attach: Attach::NONE,
         ..open(1, 1)
     };
     bench.sent();

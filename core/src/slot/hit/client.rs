@@ -104,7 +104,7 @@ impl Hit {
             Message::Open(_) | Message::Attach(_) | Message::KeepAlive(_) if self.is_over() => {
                 // The handler has not ended yet. Without an answer, the client and the holder would consider the slot
                 // silent.
-                if self.is_attached(attach) || (attach == Attach(0) && self.has_holder()) {
+                if self.is_attached(attach) || (attach == Attach::HOLDER && self.has_holder()) {
                     out.push(Action::send_by(route, self.working(attach)));
                 }
                 Ok(())
@@ -112,7 +112,7 @@ impl Hit {
             _ if self.is_over() => Ok(()),
             Message::Open(open) => self.on_open(now, route, open, out),
             Message::Attach(reattach) => self.on_attach(now, reattach, registration.silence_limit(), out),
-            _ if attach == Attach(0) => {
+            _ if attach == Attach::HOLDER => {
                 self.on_holder(now, message, out);
                 Ok(())
             }
@@ -180,13 +180,13 @@ impl Hit {
         Ok(())
     }
 
-    /// Handles a message with attach number 0: from the holder, or from the broker if the client may never come.
+    /// Handles a message from the holder, or from the broker ([`Attach::ANY`]) if the client may never come.
     fn on_holder(&mut self, now: Moment, message: &Message, out: &mut Vec<Action>) {
         match message {
             Message::KeepAlive(_) if self.has_holder() => {
                 self.holder_heard_at = self.holder_heard_at.map(|_| now);
                 self.client.heartbeat_due_at = None;
-                out.push(Action::Send(self.working(Attach(0))));
+                out.push(Action::Send(self.working(Attach::HOLDER)));
             }
             Message::Close(close) if self.has_holder() || close.reason == CloseReason::Abandoned => {
                 self.end(ClosedReason::Done, close.note.clone(), out);
@@ -227,7 +227,7 @@ impl Hit {
                 // The client must not return to this route.
                 return Ok(());
             }
-        } else if open.attach != Attach(0) || self.opened.client != 0 {
+        } else if open.attach != Attach::NONE || self.opened.client != 0 {
             // The client that sent this OPEN is not attached. Using attempt 0 makes the answer count only for the
             // broker.
             attempt = Attempt(0);

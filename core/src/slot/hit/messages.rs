@@ -80,7 +80,7 @@ impl Hit {
 
     fn closed(&self, attach: Attach, reason: ClosedReason, note: &str) -> Message {
         // The slot no longer knows which requests of an earlier client were answered.
-        let is_earlier = (Attach(1)..self.opened.attach).contains(&attach);
+        let is_earlier = (Attach::FIRST..self.opened.attach).contains(&attach);
         let count = |seq: u64| if is_earlier { SEQ_UNKNOWN } else { seq };
         Message::Closed(Closed {
             hit: self.opened.hit,
@@ -103,7 +103,7 @@ impl Hit {
             return Vec::new();
         };
         let closed = |attach| Action::Send(self.closed(attach, *reason, note));
-        let holder = self.has_holder().then(|| closed(Attach(0)));
+        let holder = self.has_holder().then(|| closed(Attach::HOLDER));
         let through_broker = self
             .unknown_to_broker_until
             .is_none()

@@ -93,7 +93,7 @@ fn holder_and_client_get_the_same_reason_for_the_end() {
     let reason = ClosedReason::HolderGone;
     assert_eq!(
         closed.take(2).collect::<Vec<_>>(),
-        [(Attach(0), reason), (Attach(2), reason)],
+        [(Attach::HOLDER, reason), (Attach(2), reason)],
         "the lease ends with the client's message, so that one comes last"
     );
 }

@@ -107,7 +107,7 @@ impl Broker {
         }
         for action in &out {
             if let Action::Send(_, Message::Close(close)) = action
-                && (close.attach, close.reason) == (Attach(0), CloseReason::Abandoned)
+                && (close.attach, close.reason) == (Attach::ANY, CloseReason::Abandoned)
             {
                 books.closed.insert(close.hit);
             }

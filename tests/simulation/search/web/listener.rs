@@ -369,7 +369,7 @@ fn on_passed_event(world: &mut World, event: PassedEvent<'_>, handed_back: Optio
     if action == Action::Ask {
         let question = KeepAlive {
             hit,
-            attach: Attach(0),
+            attach: Attach::NONE,
             ack: AckPoint::default(),
         };
         world.send(LISTENER, Node::Broker(0), Message::KeepAlive(question));
