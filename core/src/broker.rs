@@ -446,7 +446,7 @@ impl Machine {
             }
             // The client will resolve the address again, and try another host unless its request may have run (rule
             // E2). If it was trying to resume a Hit, that Hit is lost, because the Hit's host is gone.
-            Message::Open(open) if !open.resume && shared.is_other_host(&open.wanted_host) => {
+            Message::Open(open) if open.may_start_hit() && shared.is_other_host(&open.wanted_host) => {
                 let records = (!is_off(Rule::StrangerRefuses)).then_some(Records::OfOtherHost);
                 shared.refuse_with(from, &open, RefusalReason::Leaving, records);
             }

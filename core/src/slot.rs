@@ -266,7 +266,7 @@ impl Slot {
     /// its attach number, and no lease. It drops all others.
     pub fn on_direct(&mut self, now: Moment, from: Peer, message: &Message, out: &mut Vec<Action>) {
         let Head { hit: key, attach, .. } = message.head();
-        let is_lease = matches!(message, Message::Open(open) if !open.resume);
+        let is_lease = matches!(message, Message::Open(open) if open.may_start_hit());
         let is_its = |hit: &&mut Box<Hit>| hit.key() == key && attach != Attach::NONE && !is_lease;
         let Some(hit) = self.hit.as_mut().filter(is_its) else {
             return;
@@ -302,7 +302,7 @@ impl Slot {
             _ if self.ended_hits.iter().any(is_ended) => Some(DeclineReason::Ended),
             Some(_) if !is_off(Rule::DoubleLease) && !is_off(Rule::O7) => Some(DeclineReason::Busy),
             _ if self.registration.is_draining() => Some(DeclineReason::Draining),
-            _ if open.resume => Some(DeclineReason::Unknown),
+            _ if !open.may_start_hit() => Some(DeclineReason::Unknown),
             _ => None,
         }
     }

@@ -58,7 +58,7 @@ impl End {
     /// Whether this OPEN may be given a slot although the Hit has ended. That is the case if its client knows that
     /// nothing ran and starts over with a higher attach number (rule O3).
     pub(super) fn admits(self, open: &Open) -> bool {
-        !open.resume && self.attach != Attach::UNKNOWN && open.attach > self.attach
+        open.may_start_hit() && self.attach != Attach::UNKNOWN && open.attach > self.attach
     }
 
     /// The end of a Hit for which it is unknown which requests ran.

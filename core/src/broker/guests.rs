@@ -113,7 +113,7 @@ impl Guests {
             // A guest could claim any waiting time, so measure its wait from its first OPEN here.
             open.waited_ms = 0;
         }
-        if guest.hits_max.is_some() && !open.resume && !leasing.knows_all_hits(shared.now) {
+        if guest.hits_max.is_some() && open.may_start_hit() && !leasing.knows_all_hits(shared.now) {
             // The guest's Hits cannot be counted against its limit until all slots have reported theirs. The guest will
             // repeat OPEN.
             return false;
@@ -149,8 +149,8 @@ pub(super) fn authorise_member(shared: &mut Shared, leasing: &Leasing, from: Pee
 /// Handles `--on` from a client that may not use a drained host. Returns whether its OPEN was refused. A repeated OPEN
 /// may already have a slot (rule O6), so it is unpinned instead of refused. So is a waiting client that asks anew.
 fn refuses_pin(shared: &mut Shared, leasing: &Leasing, from: Peer, open: &mut Open) -> bool {
-    let is_first = !open.resume && open.age_ms == 0 && !open.was_queued && leasing.owner_of(open.hit).is_none();
-    let is_refused = std::mem::take(&mut open.is_pinned) && is_first && shared.is_drained(&open.pool);
+    let is_new = open.is_new_arrival() && leasing.owner_of(open.hit).is_none();
+    let is_refused = std::mem::take(&mut open.is_pinned) && is_new && shared.is_drained(&open.pool);
     if is_refused {
         let placement = Placement {
             hit: open.hit,

@@ -152,14 +152,15 @@ impl Lease {
 
     /// Whether this OPEN comes from a client or attach number that has since been replaced.
     pub(super) fn supersedes(&self, open: &Open) -> bool {
-        open.attach < self.attach() || (self.tenure.is_taken_over && !open.resume)
+        open.attach < self.attach() || (self.tenure.is_taken_over && open.may_start_hit())
     }
 
     /// If this OPEN shows that its client has given up the lease, returns the attach number under which the client held
     /// the lease (rule N2).
     pub(super) fn given_up_by(&self, open: &Open) -> Option<Attach> {
         let attach = self.tenure.attach;
-        (!open.resume && attach != Attach::UNKNOWN && attach < open.attach && !is_off(Rule::N2)).then_some(attach)
+        (open.may_start_hit() && attach != Attach::UNKNOWN && attach < open.attach && !is_off(Rule::N2))
+            .then_some(attach)
     }
 
     /// Keeps the newest OPEN of a client that has given up this lease.

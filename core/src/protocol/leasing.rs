@@ -1,5 +1,7 @@
 //! Messages with which a client obtains a slot.
 
+use std::time::Duration;
+
 use minicbor::{Decode, Encode};
 
 use super::fields::{self, wire_enum};
@@ -7,6 +9,7 @@ use super::hit::Packet;
 use super::ids::{Attach, Attempt, DirId, HitKey, SlotId, Term, TraceId};
 use super::limits::{HINTS_MAX, LABEL_BYTES_MAX, NAME_BYTES_MAX, ORIGIN_BYTES_MAX, POOLS_COUNTED_MAX};
 use super::ping::{PoolTotals, Usage};
+use super::time::Moment;
 
 /// OPEN: asks for a slot, and may carry the start of the first request. The broker forwards it, and any repeats, to the
 /// slot.
@@ -157,6 +160,80 @@ pub struct Open {
     /// Clients up to 0.12.0 never set this.
     #[cbor(n(31), skip_if = "fields::is_default")]
     pub is_repeat: bool,
+}
+
+/// How an OPEN relates to the earlier ones of its Hit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OpenKind {
+    /// The client has no other OPEN outstanding. It may have been refused before, or have started over.
+    First,
+    /// The client is still waiting for a slot, which an earlier OPEN may have been given.
+    Repeat,
+    /// A repeat after so long without a slot's answer that a new broker may have no record of the lease. Only a broker
+    /// that knows the Hit may [let it start](Open::allow_start) (rule N6).
+    UnansweredRepeat,
+    /// A slot has served the Hit, so it may continue but must not start again.
+    Resume,
+}
+
+impl Open {
+    /// How this OPEN relates to the earlier ones of its Hit.
+    pub fn kind(&self) -> OpenKind {
+        if self.resume {
+            if self.age_ms > 0 && self.dir == DirId::default() {
+                OpenKind::UnansweredRepeat
+            } else {
+                OpenKind::Resume
+            }
+        } else if self.is_repeat || self.age_ms > 0 {
+            OpenKind::Repeat
+        } else {
+            OpenKind::First
+        }
+    }
+
+    /// Whether a slot that is not serving the Hit may start it. True for [`OpenKind::First`] and [`OpenKind::Repeat`].
+    pub const fn may_start_hit(&self) -> bool {
+        !self.resume
+    }
+
+    /// Whether a broker that does not hold the Hit must not lease a slot for this OPEN (rule E1). Clients up to 0.12.0
+    /// send repeats without this restriction.
+    pub const fn forbids_new_lease(&self) -> bool {
+        self.is_repeat
+    }
+
+    /// Whether this counts as the original OPEN, which may carry the first request (rule N4). Unlike
+    /// [`OpenKind::First`], this excludes a client that has started over, and it ignores the flags.
+    pub fn is_original(&self) -> bool {
+        self.age_ms == 0 && self.attach == Attach::FIRST
+    }
+
+    /// Whether the client has only just begun to ask for a slot. Unlike [`OpenKind::First`], this excludes a client
+    /// that has been in a queue, and includes a repeat within the first millisecond.
+    pub const fn is_new_arrival(&self) -> bool {
+        self.may_start_hit() && self.age_ms == 0 && !self.was_queued
+    }
+
+    /// Whether a slot opened the Hit under a runtime directory other than `dir` (rule O5).
+    pub fn is_from_other_dir(&self, dir: DirId) -> bool {
+        self.dir != DirId::default() && self.dir != dir
+    }
+
+    /// When the client sent its first OPEN, assuming that this one was not delayed.
+    pub fn first_sent_at(&self, now: Moment) -> Moment {
+        now.before(Duration::from_millis(self.age_ms.into()))
+    }
+
+    /// Turns an [`OpenKind::UnansweredRepeat`] into an ordinary repeat, once the broker has found the Hit (rule N6).
+    pub const fn allow_start(&mut self) {
+        self.resume = false;
+    }
+
+    /// Keeps the slot from starting the Hit, because it may have served it already.
+    pub const fn forbid_start(&mut self) {
+        self.resume = true;
+    }
 }
 
 /// Identifies a process even if its pid is reused.
@@ -398,3 +475,6 @@ pub struct Released {
     #[cbor(skip)]
     pub hit: HitKey,
 }
+
+#[cfg(test)]
+mod tests;

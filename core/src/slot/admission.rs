@@ -92,7 +92,7 @@ impl Admission {
 
     /// Whether the slot must withdraw its offer before it [handles](Self::on_open) this OPEN.
     pub const fn displaces_offer(open: &Open) -> bool {
-        !open.resume
+        open.may_start_hit()
     }
 
     /// Handles OPEN from the broker. The slot accepts a new Hit only once it has what the Hit needs, because until then

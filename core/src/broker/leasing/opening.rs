@@ -1,8 +1,6 @@
 //! Handles OPEN, WITHDRAW and DECLINED. Looks up each Hit's key so that the Hit is leased a slot only once (rules O1,
 //! O4 to O6, and E1).
 
-use std::time::Duration;
-
 use super::{Leasing, ttl_of};
 use crate::broker::ended_hits::{End, Outcome};
 use crate::broker::lease::Lease;
@@ -12,22 +10,21 @@ use crate::broker::{Action, Shared};
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{ENDED_KEYS_MAX, TTL};
 use crate::protocol::message::{
-    ClosedReason, DeclineReason, Declined, Message, Open, Records, RefusalReason, Withdraw,
+    ClosedReason, DeclineReason, Declined, Message, Open, OpenKind, Records, RefusalReason, Withdraw,
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
-use crate::protocol::{Attach, Attempt, DirId, HitKey, Moment, Peer};
+use crate::protocol::{Attach, Attempt, HitKey, Moment, Peer};
 use crate::state::LeaseRecord;
 
 impl Leasing {
     pub(in crate::broker) fn on_open(&mut self, shared: &mut Shared, from: Peer, mut open: Open) {
         let hit = open.hit;
         let now = shared.now;
-        let is_unanswered = open.age_ms > 0 && open.dir == DirId::default();
-        if open.resume && is_unanswered && self.pool_of(&shared.registry, hit).is_some() {
+        if open.kind() == OpenKind::UnansweredRepeat && self.pool_of(&shared.registry, hit).is_some() {
             // Rule N6: no slot has answered this client. It set `resume` only to guard against a broker that does not
             // know the Hit.
-            open.resume = false;
+            open.allow_start();
         }
         if !is_off(Rule::O1) {
             // Rule O1: look up the key before leasing a slot.
@@ -51,16 +48,14 @@ impl Leasing {
         }
         // Rule O5: the client's first OPEN went to an earlier runtime directory, or was sent before a reboot. This
         // broker has no records of Hits from that time.
-        let is_from_other_dir = open.dir != DirId::default() && open.dir != shared.config.dir && !is_off(Rule::O5);
-        let is_repeated = open.resume || open.is_repeat || open.age_ms > 0;
+        let is_from_other_dir = open.is_from_other_dir(shared.config.dir) && !is_off(Rule::O5);
         let is_unconfirmed =
             self.recovery.may_be_served(now, hit) || (is_from_other_dir && self.recovery.is_starting(now));
-        if is_repeated && is_unconfirmed && !is_off(Rule::O4) {
+        if open.kind() != OpenKind::First && is_unconfirmed && !is_off(Rule::O4) {
             // The Hit may belong to a slot that has not registered yet.
             return self.recovery.postpone(PendingOpen::new(now, from, &open));
         }
-        let first_open_at = now.before(Duration::from_millis(open.age_ms.into()));
-        if open.resume || is_from_other_dir || self.may_have_run(now, first_open_at) {
+        if !open.may_start_hit() || is_from_other_dir || self.may_have_run(now, open.first_sent_at(now)) {
             // Rule O4: the Hit may have run.
             let unknown = End::with_unknown_requests(ClosedReason::Unknown);
             return shared.send(from, unknown.closed(hit, open.attach, ""));
@@ -68,7 +63,7 @@ impl Leasing {
         if self.is_stopping {
             return shared.refuse_with(from, &open, RefusalReason::Leaving, Some(self.records(now)));
         }
-        if open.is_repeat && !is_off(Rule::E1) {
+        if open.forbids_new_lease() && !is_off(Rule::E1) {
             return self.withdraw_repeat(shared, from, &open);
         }
         self.lease_or_enqueue(shared, from, open);
@@ -105,9 +100,8 @@ impl Leasing {
     /// flight with the request, on a connection that the client has abandoned. This keeps the original from getting a
     /// slot (rule N4).
     pub(in crate::broker) fn bar_earlier_attempts(&mut self, shared: &Shared, open: &Open) {
-        let is_original = open.age_ms == 0 && open.attach == Attach::FIRST;
         // Refused clients must not evict the records of Hits that really ended.
-        if is_original || self.ended_hits.len() >= ENDED_KEYS_MAX / 2 || is_off(Rule::N4) {
+        if open.is_original() || self.ended_hits.len() >= ENDED_KEYS_MAX / 2 || is_off(Rule::N4) {
             return;
         }
         let is_news = |known| matches!(known, Outcome::Withdrawn(attempt) if attempt < open.attempt);
@@ -178,8 +172,9 @@ impl Leasing {
             self.wants.on_client(&open.pool);
             return self.serve_queue(shared, &open.pool);
         }
-        // If the slot may have served the Hit, the Hit must not restart.
-        open.resume |= lease.was_served();
+        if lease.was_served() {
+            open.forbid_start();
+        }
         lease.repeat_open(shared.now, PendingOpen::new(shared.now, from, &open));
         self.forward_open(shared, open);
         shared.send(from, placement);
