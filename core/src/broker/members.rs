@@ -125,7 +125,7 @@ impl Members {
     pub(super) fn recover(&mut self, shared: &mut Shared, leasing: &mut Leasing, state: &WorkerState) {
         // If the worker left, its process may still be alive and registered as another worker.
         if !state.alive || state.left {
-            return self.on_ended(shared, leasing, (state.member, state.left), Some(state));
+            return self.on_ended(shared, leasing, state.member, state.left, Some(state));
         }
         self.expect(state);
         // If the worker has died in the meantime, watching its process fails, and the broker notices the death.
@@ -135,72 +135,116 @@ impl Members {
 
     /// Handles REGISTER, by which a worker or slot registers, sends a heartbeat, or leaves.
     pub(super) fn on_register(&mut self, shared: &mut Shared, leasing: &mut Leasing, from: Peer, register: &Register) {
-        let (id, number) = (register.member(), register.slot.number);
         if register.leaves {
-            if number == 0 && leasing.awaits(id) {
-                // A slot's answer is in flight or was lost. The state file will show what happened once the process
-                // exits.
-                shared.registry.drain(id);
-            } else if number == 0 {
-                self.on_ended(shared, leasing, (id, true), None);
-            } else {
-                leasing.on_slot_left(shared, (id, number));
+            self.on_leave(shared, leasing, register);
+            shared.send(from, Message::Disconnect(Disconnect::NotRegistered));
+        } else if let Some(refusal) = self.refusal(shared, leasing, from, register) {
+            if refusal == Disconnect::TooMany {
+                self.refused.insert(slot_key(register));
             }
-            return shared.send(from, Message::Disconnect(Disconnect::NotRegistered));
+            shared.send(from, Message::Disconnect(refusal));
+        } else if register.slot.is_control() {
+            self.register_control(shared, leasing, from, register);
+        } else {
+            self.register_slot(shared, leasing, from, register);
         }
+    }
+
+    fn on_leave(&mut self, shared: &mut Shared, leasing: &mut Leasing, register: &Register) {
+        let id = register.member();
+        if !register.slot.is_control() {
+            leasing.on_slot_left(shared, slot_key(register));
+        } else if leasing.awaits(id) {
+            // A slot's answer is in flight or was lost. The state file will show what happened once the process exits.
+            shared.registry.drain(id);
+        } else {
+            self.on_ended(shared, leasing, id, true, None);
+        }
+    }
+
+    /// Returns the reason to refuse a REGISTER, or `None` to accept it.
+    fn refusal(&self, shared: &Shared, leasing: &Leasing, from: Peer, register: &Register) -> Option<Disconnect> {
         let known = shared.registry.key_of(from);
-        let is_heartbeat = number == 0 && known.is_some();
-        // A slot with a Hit must register, or the Hit is lost.
-        let has_hit = register.last.as_ref().is_some_and(|last| last.over.is_none());
-        let slots_max = if number > 1 && !has_hit {
-            self.slots_max
-        } else {
-            REGISTERED_MAX
-        };
-        let refusal = if leasing.is_stopping() && !is_heartbeat {
-            Some(Disconnect::Leaving)
-        } else if known.is_none() && shared.registry.len() >= slots_max {
-            self.refused.insert((id, number));
-            Some(Disconnect::TooMany)
-        } else if known.is_some_and(|known| known != (id, number)) {
-            Some(Disconnect::Unexpected)
-        } else {
+        let is_heartbeat = register.slot.is_control() && known.is_some();
+        if leasing.is_stopping() && !is_heartbeat {
+            return Some(Disconnect::Leaving);
+        }
+        if known.is_none() && shared.registry.len() >= self.limit_for(register) {
+            return Some(Disconnect::TooMany);
+        }
+        if let Some(known) = known
+            && known != slot_key(register)
+        {
+            return Some(Disconnect::Unexpected);
+        }
+        if let Some(ended) = self.ended.get(&register.member())
+            && ended.fate == Fate::Left
+        {
             // The worker has already left, so this message is stale. If the worker were registered again, it might
             // never be removed, because its process can keep running as another worker.
-            let has_left = self.ended.get(&id).is_some_and(|ended| ended.fate == Fate::Left);
-            has_left.then_some(Disconnect::Leaving)
-        };
-        if let Some(refusal) = refusal {
-            return shared.send(from, Message::Disconnect(refusal));
+            return Some(Disconnect::Leaving);
         }
-        // If the control thread has a new connection, the slots may need new ones too. Sending term 0 makes them
-        // register again.
-        let is_new = number == 0 && !is_heartbeat;
-        let registered = Registered {
-            heard: if is_new { Term(0) } else { register.term },
-            gone: if register.logs {
-                leasing.take_gone(shared.now, &register.pool)
-            } else {
-                Vec::new()
-            },
-            wakes: (number == 0).then(|| shared.registry.wakes(id)),
-            ..shared.registered(register.is_private)
-        };
-        shared.send(from, Message::Registered(registered));
-        if number > 0 && register.term != shared.config.term && !is_off(Rule::L18) {
+        None
+    }
+
+    /// The number of registered connections at which this sender is refused.
+    fn limit_for(&self, register: &Register) -> usize {
+        // Every worker needs its control thread and one slot. A slot with a Hit must register, or the Hit is lost.
+        let is_essential = register.slot.number <= 1;
+        let has_hit = register.last.as_ref().is_some_and(|last| last.over.is_none());
+        if is_essential || has_hit {
+            REGISTERED_MAX
+        } else {
+            self.slots_max
+        }
+    }
+
+    /// Registers a worker's control thread, or handles its heartbeat.
+    fn register_control(&mut self, shared: &mut Shared, leasing: &mut Leasing, from: Peer, register: &Register) {
+        let id = register.member();
+        let mut answer = answer_to(shared, leasing, register);
+        answer.wakes = Some(shared.registry.wakes(id));
+        if shared.registry.key_of(from).is_none() {
+            // If the control thread has a new connection, the slots may need new ones too. Sending term 0 makes them
+            // register again.
+            answer.heard = Term(0);
+        }
+        shared.send(from, Message::Registered(answer));
+        if !register.can_cancel {
+            self.cannot_cancel.insert(id);
+        }
+        let was_responsive = shared.is_responsive(id);
+        self.add_to_registry(shared, from, register);
+        if !was_responsive && shared.is_responsive(id) {
+            // The worker is running again, or its server is accepting connections again.
+            leasing.on_room(shared, &register.pool, 0);
+        } else {
+            leasing.serve_queue(shared, &register.pool);
+        }
+        leasing.wake(shared, &register.pool);
+    }
+
+    fn register_slot(&mut self, shared: &mut Shared, leasing: &mut Leasing, from: Peer, register: &Register) {
+        let answer = answer_to(shared, leasing, register);
+        shared.send(from, Message::Registered(answer));
+        if register.term != shared.config.term && !is_off(Rule::L18) {
             // Rule L18: the slot may still accept a lease from another broker. The answer tells it this broker's term,
             // and it then registers again. If the slot knows a higher term, this broker must exit (rule L10).
             self.highest_term = self.highest_term.max(register.term);
             return;
         }
-        self.refused.remove(&(id, number));
-        if number == 0 && !register.can_cancel {
-            self.cannot_cancel.insert(id);
-        }
+        self.add_to_registry(shared, from, register);
+        leasing.on_registered(shared, slot_key(register), register.last.as_ref());
+        leasing.wake(shared, &register.pool);
+    }
+
+    /// Records an accepted REGISTER, and starts to watch the worker's process if the worker is new.
+    fn add_to_registry(&mut self, shared: &mut Shared, from: Peer, register: &Register) {
+        let id = register.member();
+        self.refused.remove(&slot_key(register));
         if let Some(reentry) = register.reentry {
             self.reentries.insert(id, reentry);
         }
-        let was_responsive = shared.is_responsive(id);
         // An earlier worker with the same number stays registered, because it may still be alive.
         if shared.registry.register(shared.now, from, register) {
             self.expected.remove(&id);
@@ -208,15 +252,6 @@ impl Members {
             let process = (register.pid, register.start_ticks);
             shared.actions.push(Action::Watch(id, process));
         }
-        if number > 0 {
-            leasing.on_registered(shared, (id, number), register.last.as_ref());
-        } else if !was_responsive && shared.is_responsive(id) {
-            // The worker is running again, or its server is accepting connections again.
-            leasing.on_room(shared, &register.pool, 0);
-        } else {
-            leasing.serve_queue(shared, &register.pool);
-        }
-        leasing.wake(shared, &register.pool);
     }
 
     /// Handles the exit of a worker's process. Its slots receive no new Hits. Returns its connections.
@@ -235,7 +270,7 @@ impl Members {
     ) {
         self.ending.remove(&id);
         let has_left = state.is_some_and(|state| state.left);
-        self.on_ended(shared, leasing, (id, has_left), state);
+        self.on_ended(shared, leasing, id, has_left, state);
     }
 
     /// Removes a worker that died or left. For a worker that left, this is called again when its process exits.
@@ -243,7 +278,8 @@ impl Members {
         &mut self,
         shared: &mut Shared,
         leasing: &mut Leasing,
-        (id, has_left): (Member, bool),
+        id: Member,
+        has_left: bool,
         state: Option<&WorkerState>,
     ) {
         self.expected.remove(&id);
@@ -378,6 +414,25 @@ impl Members {
             fate,
             ran,
         })
+    }
+}
+
+/// The slot or control thread that sent this REGISTER.
+const fn slot_key(register: &Register) -> SlotKey {
+    (register.member(), register.slot.number)
+}
+
+/// Builds the answer to an accepted REGISTER.
+fn answer_to(shared: &Shared, leasing: &mut Leasing, register: &Register) -> Registered {
+    let gone = if register.logs {
+        leasing.take_gone(shared.now, &register.pool)
+    } else {
+        Vec::new()
+    };
+    Registered {
+        heard: register.term,
+        gone,
+        ..shared.registered(register.is_private)
     }
 }
 

@@ -494,7 +494,7 @@ impl Registry {
         let before = self.change(id, |worker| {
             worker.last_message_at = now;
             let before = (worker.is_draining, worker.server.0, worker.room());
-            if number == 0 {
+            if register.slot.is_control() {
                 worker.server = (register.server, register.trouble.clone());
                 worker.work = register.work.as_deref().cloned();
                 worker.processes.clone_from(&register.processes);

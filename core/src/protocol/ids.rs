@@ -182,6 +182,11 @@ impl SlotId {
     pub const fn new(worker: WorkerId, number: u32) -> Self {
         Self { worker, number }
     }
+
+    /// Whether this names the worker's control thread, which registers as slot 0 but serves no Hits.
+    pub const fn is_control(self) -> bool {
+        self.number == 0
+    }
 }
 
 impl fmt::Display for SlotId {
