@@ -185,7 +185,8 @@ impl Machine {
     pub fn on_drain_stored(
         &mut self,
         now: Moment,
-        (operator, manage): (Peer, &Manage),
+        operator: Peer,
+        manage: &Manage,
         stored: Result<(), String>,
         out: &mut Vec<Action>,
     ) {
@@ -401,7 +402,8 @@ impl Machine {
     pub fn on_public_message(
         &mut self,
         now: Moment,
-        (from, key): (Peer, Option<PublicKey>),
+        from: Peer,
+        key: Option<PublicKey>,
         mut message: Message,
         out: &mut Vec<Action>,
     ) {
@@ -416,7 +418,7 @@ impl Machine {
             if guests.knows(key) {
                 mesh.compare_cluster(shared, from, &message);
             }
-            if let Some(owner) = guests.authorise(shared, leasing, (from, key), &mut message) {
+            if let Some(owner) = guests.authorise(shared, leasing, from, key, &mut message) {
                 machine.dispatch_public(from, owner, message);
             }
         });

@@ -48,13 +48,16 @@ pub enum BadKey {
     DamagedSecret,
 }
 
-/// Finds a key with this prefix in a text. `other` is the prefix of the other kind of key.
-pub fn parse(text: &str, prefix: &str, other: (&str, BadKey)) -> Result<[u8; BYTES], BadKey> {
+/// Finds a key with this prefix in a text. Fails with `wrong_kind` if it finds only a key with `other_prefix`.
+pub fn parse(text: &str, prefix: &str, other_prefix: &str, wrong_kind: BadKey) -> Result<[u8; BYTES], BadKey> {
     // Word processors replace hyphens with dashes.
     let text = text.to_ascii_lowercase().replace(is_dash, "-");
     let behind = |prefix: &str| text.split_once(&format!("{prefix}1")).map(|(_, rest)| rest);
     let Some(rest) = behind(prefix) else {
-        return Err(behind(other.0).map_or(BadKey::Other, |_| other.1));
+        if behind(other_prefix).is_some() {
+            return Err(wrong_kind);
+        }
+        return Err(BadKey::Other);
     };
     // A key that was sent in a message may contain line breaks.
     let mut data: String = rest
@@ -96,7 +99,7 @@ impl PublicKey {
 impl FromStr for PublicKey {
     type Err = BadKey;
     fn from_str(text: &str) -> Result<Self, BadKey> {
-        parse(text, PUBLIC, (SECRET, BadKey::Secret)).map(Self)
+        parse(text, PUBLIC, SECRET, BadKey::Secret).map(Self)
     }
 }
 

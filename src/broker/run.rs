@@ -303,7 +303,7 @@ impl Loop {
             From::Member(peer) => self.machine.on_member_message(now, peer, message, &mut self.actions),
             From::Public(peer, key) => self
                 .machine
-                .on_public_message(now, (peer, key), message, &mut self.actions),
+                .on_public_message(now, peer, key, message, &mut self.actions),
             From::Host(host) => self.machine.on_host_message(now, &host, message, &mut self.actions),
         }
         self.perform()
@@ -366,7 +366,7 @@ impl Loop {
                     Action::StoreDrain(operator, order) => {
                         let stored = self.drains.store(&order);
                         self.machine
-                            .on_drain_stored(clock::now(), (operator, &order), stored, &mut self.actions);
+                            .on_drain_stored(clock::now(), operator, &order, stored, &mut self.actions);
                     }
                     Action::Reload(order) => self.reload = Some(order),
                     Action::Unwatch(worker) => self.workers.unwatch(worker),

@@ -59,7 +59,7 @@ impl FromStr for KeyPair {
     fn from_str(text: &str) -> Result<Self, BadKey> {
         let lines = text.split(['\n', '\r']);
         let lines: Vec<&str> = lines.map(|line| line.split('#').next().unwrap_or(line)).collect();
-        let secret = parse(&lines.join("\n"), SECRET, (PUBLIC, BadKey::Public));
+        let secret = parse(&lines.join("\n"), SECRET, PUBLIC, BadKey::Public);
         secret.map(Self::of).map_err(|error| match error {
             BadKey::Other => BadKey::NoSecret,
             BadKey::Damaged => BadKey::DamagedSecret,

@@ -220,7 +220,7 @@ impl Coordinator {
             Message::Roster(roster) => self.on_roster(now, host, roster, out),
             Message::Answer(answer) => self.on_answer(now, host, answer, out),
             Message::Condition(m) => {
-                if let Some(place) = self.outstanding((host, m.member))
+                if let Some(place) = self.outstanding(host, m.member)
                     && let Some(verdict) = self.judge(now, place, &m)
                 {
                     self.settle(now, place, verdict, out);
@@ -232,7 +232,7 @@ impl Coordinator {
     }
 
     fn on_answer(&mut self, now: Moment, host: usize, answer: Answer, out: &mut Vec<Action>) {
-        let place = self.outstanding((host, answer.member));
+        let place = self.outstanding(host, answer.member);
         // An issuer that cancels its own broadcast keeps waiting for the command's normal answer, unless the command
         // cannot be stopped.
         if answer.is_about_cancel && self.config.mode != Mode::Cancel && answer.status.is_none_or(Status::is_ok) {
@@ -282,8 +282,8 @@ impl Coordinator {
     }
 
     /// Index of this worker, if it has no result yet.
-    fn outstanding(&self, who: (usize, ids::Member)) -> Option<usize> {
-        let place = *self.places.get(&who)?;
+    fn outstanding(&self, host: usize, worker: ids::Member) -> Option<usize> {
+        let place = *self.places.get(&(host, worker))?;
         let verdict = &self.members[place].verdict;
         let was_lost = matches!(verdict, Some(BroadcastVerdict::Unreachable(_)));
         let again = is_off(Rule::B4) || (was_lost && is_off(Rule::CountedTwice));
@@ -313,7 +313,7 @@ impl Coordinator {
                 if is_old || now.since(self.woke_at) < CHECK_EVERY {
                     return None;
                 }
-                member.judge(now, (silent, stopped), &self.config)
+                member.judge(now, silent, stopped, &self.config)
             }
         }
     }

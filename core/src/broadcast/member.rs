@@ -128,7 +128,8 @@ impl Member {
     pub fn judge(
         &mut self,
         now: Moment,
-        (silent, stopped): (Duration, Duration),
+        silent: Duration,
+        stopped: Duration,
         config: &Config,
     ) -> Option<BroadcastVerdict> {
         let patience = config.patience;

@@ -71,7 +71,8 @@ impl Guests {
         &self,
         shared: &mut Shared,
         leasing: &mut Leasing,
-        (from, key): (Peer, Option<PublicKey>),
+        from: Peer,
+        key: Option<PublicKey>,
         message: &mut Message,
     ) -> Option<String> {
         let Some(key) = key else { return Some(String::new()) };
@@ -88,7 +89,7 @@ impl Guests {
         }
         sign(guest, message);
         let is_allowed = match message {
-            Message::Open(open) => self.authorise_open(shared, leasing, (from, guest), open),
+            Message::Open(open) => self.authorise_open(shared, leasing, from, guest, open),
             Message::TurnedAway(turned_away) => guest.may_use(&turned_away.pool),
             Message::Backlog(report) | Message::PortableBacklog(PortableBacklog { report, .. }) => {
                 report.usage.queues.retain(|queue| guest.may_use(&queue.pool));
@@ -103,7 +104,8 @@ impl Guests {
         &self,
         shared: &mut Shared,
         leasing: &mut Leasing,
-        (from, guest): (Peer, &Principal),
+        from: Peer,
+        guest: &Principal,
         open: &mut Open,
     ) -> bool {
         if !may_be(&self.access, guest, &open.host) {

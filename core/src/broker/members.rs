@@ -331,7 +331,7 @@ impl Members {
             silent: silence >= silence_max,
             ..worker.clone()
         });
-        let mut all = registry.describe(now, (silence_max, patience), max);
+        let mut all = registry.describe(now, silence_max, patience, max);
         all.extend(expected.take(max - all.len()));
         all.sort_by_key(|worker| worker.worker);
         for worker in &mut all {

@@ -20,14 +20,22 @@ pub(super) struct OtherHosts {
     wanted: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// Builds WANT for this host. `waiting` holds the first client's waiting time and [`Want::wakes_enough`], or is `None`
-/// if no client is waiting.
-fn want_message(host: &str, pool: &str, waiting: Option<(Duration, bool)>) -> Action {
+/// What WANT tells another host about the clients that wait here.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WaitingClients {
+    /// How long the first client has waited.
+    pub(super) waited: Duration,
+    /// See [`Want::wakes_enough`].
+    pub(super) wakes_enough: bool,
+}
+
+/// Builds WANT for this host. `waiting` is `None` if no client is waiting.
+fn want_message(host: &str, pool: &str, waiting: Option<WaitingClients>) -> Action {
     let want = Want {
         pool: pool.to_owned(),
         waits: waiting.is_some(),
-        waited_ms: waiting.map_or(0, |(waited, _)| milliseconds(waited)),
-        wakes_enough: waiting.is_some_and(|(_, wakes_enough)| wakes_enough),
+        waited_ms: waiting.map_or(0, |clients| milliseconds(clients.waited)),
+        wakes_enough: waiting.is_some_and(|clients| clients.wakes_enough),
     };
     Action::SendToHost(host.to_owned(), Message::Want(want))
 }
@@ -100,9 +108,8 @@ impl OtherHosts {
         self.wanted.get(pool).is_some_and(|hosts| hosts.contains(host))
     }
 
-    /// Sends WANT to the hosts that serve this pool, unless they already received it in this interval. See
-    /// [`want_message`] for `waiting`.
-    pub(super) fn want(&mut self, now: Moment, pool: &str, waiting: (Duration, bool), out: &mut Vec<Action>) {
+    /// Sends WANT to the hosts that serve this pool, unless they already received it in this interval.
+    pub(super) fn want(&mut self, now: Moment, pool: &str, waiting: WaitingClients, out: &mut Vec<Action>) {
         let places = WANTED_HOSTS_MAX - self.wanted.get(pool).map_or(0, BTreeSet::len);
         if places == 0 {
             return;

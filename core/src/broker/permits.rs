@@ -10,8 +10,9 @@ use crate::protocol::{Moment, Peer};
 
 #[derive(Clone, Debug)]
 struct Permit {
-    /// The listener's number, as in OPEN, and its connection.
-    listener: (u64, Peer),
+    /// The listener's number, as in OPEN.
+    listener: u64,
+    connection: Peer,
     /// Whether the broker is waiting for the answer to RECALL.
     is_recalled: bool,
     /// When the broker forgets the permit.
@@ -25,11 +26,12 @@ pub(super) struct Permits(BTreeMap<String, Permit>);
 impl Permits {
     /// Grants or renews a listener's permit. Returns false if the callers recalled under an earlier permit are still on
     /// their way.
-    pub(super) fn grant(&mut self, now: Moment, pool: &str, listener: (u64, Peer)) -> bool {
+    pub(super) fn grant(&mut self, now: Moment, pool: &str, listener: u64, connection: Peer) -> bool {
         let is_granted = !self.is_recalled(pool);
         if is_granted {
             let permit = Permit {
                 listener,
+                connection,
                 is_recalled: false,
                 // Allow extra time, because the listener only starts its countdown when it reads the message.
                 until: now + PERMIT_LIFETIME * 2,
@@ -42,10 +44,10 @@ impl Permits {
     /// Sends RECALL to the listener that has the permit for this pool, unless that listener's number is `except`.
     pub(super) fn recall(&mut self, shared: &mut Shared, pool: &str, except: u64) {
         let permit = self.0.get_mut(pool);
-        if let Some(permit) = permit.filter(|permit| !permit.is_recalled && permit.listener.0 != except) {
+        if let Some(permit) = permit.filter(|permit| !permit.is_recalled && permit.listener != except) {
             permit.is_recalled = true;
             permit.until = shared.now + shared.config.interval / RECALLS_PER_INTERVAL;
-            shared.send(permit.listener.1, Message::Recall(Recall { pool: pool.to_owned() }));
+            shared.send(permit.connection, Message::Recall(Recall { pool: pool.to_owned() }));
         }
     }
 
@@ -58,7 +60,7 @@ impl Permits {
     /// Handles a listener's answer to RECALL.
     pub(super) fn on_answer(&mut self, pool: &str, from: Peer) {
         let permit = self.0.get(pool);
-        if permit.is_some_and(|permit| permit.is_recalled && permit.listener.1 == from) {
+        if permit.is_some_and(|permit| permit.is_recalled && permit.connection == from) {
             self.0.remove(pool);
         }
     }

@@ -690,7 +690,8 @@ impl Registry {
     pub(super) fn describe(
         &self,
         now: Moment,
-        (silence_max, patience): (Duration, Duration),
+        silence_max: Duration,
+        patience: Duration,
         max: usize,
     ) -> Vec<PongWorker> {
         let describe = |(id, worker): (&Member, &Worker)| PongWorker {

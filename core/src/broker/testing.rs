@@ -33,7 +33,7 @@ pub(super) fn receive(machine: &mut Machine, now: Moment, from: Peer, message: M
     if from.side() == Side::Local {
         machine.on_message(now, from, message, &mut out);
     } else {
-        machine.on_public_message(now, (from, None), message, &mut out);
+        machine.on_public_message(now, from, None, message, &mut out);
     }
     out
 }

@@ -680,7 +680,7 @@ const REQUEST: Word = Word {
 };
 
 /// What the slot sees if this many bytes were read and written for the first request, which has begun at 0.
-fn view(phase: Phase, (input, output): (u64, u64)) -> View {
+fn view(phase: Phase, input: u64, output: u64) -> View {
     View {
         word: REQUEST.with(phase),
         times: RequestTimes {
@@ -708,9 +708,9 @@ fn look_often(timeout: Option<u64>, idle_max: Option<u64>, views: impl Iterator<
 
 #[test]
 fn a_client_is_idle_only_while_no_bytes_move() {
-    let half = std::iter::repeat_n(view(Phase::Read, (5, 0)), 20);
+    let half = std::iter::repeat_n(view(Phase::Read, 5, 0), 20);
     assert_eq!(look_often(None, Some(300), half), Some((300, Cause::Idle)));
-    let uploads = || (1..).map(|bytes| view(Phase::Read, (bytes, 0))).take(20);
+    let uploads = || (1..).map(|bytes| view(Phase::Read, bytes, 0)).take(20);
     assert_eq!(look_often(None, Some(300), uploads()), None);
     // The server has replied early, and reads the rest of the request.
     let rest = uploads().map(|view| View {
@@ -725,7 +725,7 @@ fn a_client_is_idle_only_while_no_bytes_move() {
 fn a_client_that_has_left_loses_nothing_when_the_server_dies() {
     let idle = View {
         has_line_ended: true,
-        ..view(Phase::Idle, (5, 5))
+        ..view(Phase::Idle, 5, 5)
     };
     assert_eq!(look_often(None, None, [idle].into_iter()), Some((0, Cause::LineEnded)));
     let left = View {
@@ -740,7 +740,7 @@ fn a_request_waits_in_its_connection_while_the_server_prepares_itself() {
     let waits = View {
         word: Word::first(7),
         has_unread: true,
-        ..view(Phase::Lent, (0, 0))
+        ..view(Phase::Lent, 0, 0)
     };
     let long = || std::iter::repeat_n(waits, 1000);
     assert_eq!(look_often(None, Some(300), long()), None);
@@ -766,10 +766,10 @@ fn a_request_waits_in_its_connection_while_the_server_prepares_itself() {
 
 #[test]
 fn a_server_that_writes_at_a_deadline_keeps_its_hit() {
-    let busy = || (1..).map(|bytes| view(Phase::Write, (5, bytes))).take(20);
+    let busy = || (1..).map(|bytes| view(Phase::Write, 5, bytes)).take(20);
     assert_eq!(look_often(Some(500), None, busy()), None);
-    let then_runs = busy().chain([view(Phase::Run, (5, 20))]);
+    let then_runs = busy().chain([view(Phase::Run, 5, 20)]);
     assert_eq!(look_often(Some(500), None, then_runs), Some((2000, Cause::Late)));
-    let stopped = std::iter::repeat_n(view(Phase::Write, (5, 1)), 20);
+    let stopped = std::iter::repeat_n(view(Phase::Write, 5, 1), 20);
     assert_eq!(look_often(Some(500), None, stopped), Some((600, Cause::Late)));
 }

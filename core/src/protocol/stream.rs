@@ -101,7 +101,9 @@ const fn after((seq, offset): Place, length: usize, ends: bool) -> Place {
 /// acknowledgement.
 pub fn next_data(
     now: Moment,
-    (hit, attach, direction): (HitKey, Attach, Direction),
+    hit: HitKey,
+    attach: Attach,
+    direction: Direction,
     sender: &mut Sender,
     receiver: &mut Receiver,
 ) -> Option<Data> {
@@ -239,9 +241,9 @@ impl Sender {
     /// Returns the next packet to send, with `ack` for the other direction. Returns `None` if everything was sent or
     /// enough is in flight.
     pub fn next_packet(&mut self, now: Moment, ack: AckPoint) -> Option<Packet> {
-        let from = self.sent;
-        let first = self.kept.get(from.0)?;
-        let (seq, offset) = (first.seq, first.offset + from.1 as u64);
+        let (first_index, first_part) = self.sent;
+        let first = self.kept.get(first_index)?;
+        let (seq, offset) = (first.seq, first.offset + first_part as u64);
         let under_way = self.sent_position - self.acked_position;
         let mut bytes_max = self.pace.packet_bytes_max();
         let is_paced = !is_off(Rule::S5);
@@ -285,9 +287,9 @@ impl Sender {
             }
             self.sent = (self.sent.0 + 1, 0);
         }
-        let body = self.gather(from, bytes);
+        let body = self.gather(first_index, first_part, bytes);
         self.furthest = self.furthest.max(behind);
-        if from == (0, 0) || is_off(Rule::S5) {
+        if (first_index == 0 && first_part == 0) || is_off(Rule::S5) {
             self.stalled_since = now;
         }
         self.pace.on_sent(now, self.acked_position, self.sent_position);
@@ -315,7 +317,7 @@ impl Sender {
 
     /// Returns `bytes` bytes, starting at byte `part` of the piece `index`. Copies them only if they are in several
     /// pieces.
-    fn gather(&self, (index, part): (usize, usize), bytes: usize) -> Bytes {
+    fn gather(&self, index: usize, part: usize, bytes: usize) -> Bytes {
         if let Some(first) = self.kept.get(index).filter(|first| part + bytes <= first.bytes.len()) {
             return first.bytes.slice(part..part + bytes);
         }

@@ -249,8 +249,14 @@ impl Session {
         if !self.takes_packets() {
             return;
         }
-        let to = (self.key, self.attach, Direction::ToSlot);
-        while let Some(data) = next_data(now, to, &mut self.exchange.requests, &mut self.exchange.replies) {
+        while let Some(data) = next_data(
+            now,
+            self.key,
+            self.attach,
+            Direction::ToSlot,
+            &mut self.exchange.requests,
+            &mut self.exchange.replies,
+        ) {
             out.push((self.route(), Message::Data(data)));
         }
     }

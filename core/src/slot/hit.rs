@@ -578,8 +578,15 @@ impl Hit {
         if self.client.route == Some(Peer::SAME_THREAD) && self.requests.has_unsent_credit() {
             self.requests.ack_within(now, Duration::ZERO);
         }
-        let to = (self.opened.hit, self.opened.attach, Direction::ToClient);
-        while let Some(data) = next_data(now, to, &mut self.replies, &mut self.requests) {
+        let Opened { hit, attach, .. } = self.opened;
+        while let Some(data) = next_data(
+            now,
+            hit,
+            attach,
+            Direction::ToClient,
+            &mut self.replies,
+            &mut self.requests,
+        ) {
             out.push(Action::send_by(self.client.route, Message::Data(data)));
         }
         if let Phase::Idle(next) = &self.phase

@@ -91,7 +91,7 @@ impl Bench {
     /// The client sends the next bytes of its request.
     fn ask(&mut self, attach: u32, bytes: &'static [u8], end: bool) {
         let AckPoint { seq, offset, .. } = self.ack_point();
-        self.receive(data(attach, (seq, offset), bytes, end));
+        self.receive(data(attach, seq, offset, bytes, end));
     }
 
     /// The next bytes that the slot needs, with its credit.
@@ -206,7 +206,7 @@ fn client_ack(seq: u64) -> AckPoint {
     }
 }
 
-fn data(attach: u32, (seq, offset): (u64, u64), bytes: &'static [u8], end: bool) -> Message {
+fn data(attach: u32, seq: u64, offset: u64, bytes: &'static [u8], end: bool) -> Message {
     let segment = Segment {
         channel: Channel::Body,
         length: bytes.len() as u32,
@@ -353,7 +353,7 @@ fn broker_events() -> Vec<(&'static str, Event)> {
         }),
         ("OPEN of Hit 1, its bytes beyond the credit", |b| {
             let mut lease = lease(1);
-            let Message::Data(data) = data(1, (1, 0), too_much(), false) else {
+            let Message::Data(data) = data(1, 1, 0, too_much(), false) else {
                 return;
             };
             lease.packet = data.packet;
@@ -381,13 +381,13 @@ fn too_much() -> &'static [u8] {
 
 fn client_events() -> Vec<(&'static str, Event)> {
     vec![
-        ("DATA", |b| b.receive(data(1, (1, 0), b"first request", true))),
-        ("DATA, a gap before it", |b| b.receive(data(1, (9, 9), b"x", true))),
+        ("DATA", |b| b.receive(data(1, 1, 0, b"first request", true))),
+        ("DATA, a gap before it", |b| b.receive(data(1, 9, 9, b"x", true))),
         ("DATA beyond the credit", |b| {
-            b.receive(data(1, (1, 0), too_much(), true));
+            b.receive(data(1, 1, 0, too_much(), true));
         }),
         ("DATA of another attachment", |b| {
-            b.receive(data(0, (1, 0), b"old", true));
+            b.receive(data(0, 1, 0, b"old", true));
         }),
         ("DATA without bytes", |b| b.receive(ack(1, client_ack(1)))),
         ("DATA that acknowledges what was not sent", |b| {
@@ -687,7 +687,7 @@ fn a_takeover_lets_complete_requests_finish_and_stops_incomplete_ones() {
 fn a_repeated_request_runs_once() {
     let mut bench = Bench::serving();
     bench.done();
-    let request = || data(1, (1, 0), b"once", true);
+    let request = || data(1, 1, 0, b"once", true);
     bench.receive(request());
     bench.receive(request());
     bench.ended(Status::Ok);

@@ -239,7 +239,7 @@ impl Host {
         match arrived {
             Arrived::Public(_, from, message) => {
                 self.with_broker(context, |machine, out| {
-                    machine.on_public_message(now, (peer(from).public(), None), message, out);
+                    machine.on_public_message(now, peer(from).public(), None, message, out);
                 });
             }
             Arrived::Called(_, host, message) => {

@@ -184,7 +184,7 @@ impl Host {
             } else if is_local {
                 broker.on_message(now, peer, message, out);
             } else {
-                broker.on_public_message(now, (peer, None), message, out);
+                broker.on_public_message(now, peer, None, message, out);
             }
         });
     }

@@ -46,7 +46,7 @@ impl World {
                 } else if is_local {
                     machine.on_message(now, peer, *message, &mut out);
                 } else {
-                    machine.on_public_message(now, (peer, None), *message, &mut out);
+                    machine.on_public_message(now, peer, None, *message, &mut out);
                 }
             }
             Event::Answer(from, message) => self.brokers[host].on_host_message(now, HOSTS[from], *message, &mut out),

@@ -78,7 +78,7 @@ impl OtherHosts {
         broker.set_other_hosts(now, greeting(1, hosts).layout, [host_name(0)]);
         let caller = peer(1).public();
         let mut out = Vec::new();
-        broker.on_public_message(now, (caller, None), Message::Greet(greeting(0, hosts)), &mut out);
+        broker.on_public_message(now, caller, None, Message::Greet(greeting(0, hosts)), &mut out);
         let news = out.into_iter().find_map(|action| match action {
             broker::Action::Send(_, message @ Message::News(_)) => Some(message),
             _ => None,
@@ -141,8 +141,7 @@ impl OtherHosts {
             register_all(&mut self.broker, now, self.workers);
         }
         let mut out = Vec::new();
-        self.broker
-            .on_public_message(now, (self.caller, None), message, &mut out);
+        self.broker.on_public_message(now, self.caller, None, message, &mut out);
         host.free_at = now;
         let replies = self.perform(place, host, out, delivery.hops, sum);
         // The broker receives its workers' replies in chronological order.

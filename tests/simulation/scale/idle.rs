@@ -65,7 +65,7 @@ pub(crate) fn connect_all(machine: &mut Machine, began: Moment, hosts: usize) ->
     for other in 1..hosts {
         let mut out = Vec::new();
         let greet = Message::Greet(greeting(other, hosts));
-        machine.on_public_message(began, (peer(other as u64).public(), None), greet, &mut out);
+        machine.on_public_message(began, peer(other as u64).public(), None, greet, &mut out);
         let news_message = out.into_iter().find_map(|action| match action {
             broker::Action::Send(_, message @ Message::News(_)) => Some(message),
             _ => None,
@@ -112,7 +112,7 @@ pub(crate) fn idle(hosts: usize, workers: u32) -> Idle {
             if other as u32 % GREET_PERIOD == turn / turns {
                 let greet = Message::Greet(greeting(other, hosts));
                 idle.counted.take(wire_bytes(&greet));
-                machine.on_public_message(now, (peer(other as u64).public(), None), greet, &mut out);
+                machine.on_public_message(now, peer(other as u64).public(), None, greet, &mut out);
             }
         }
         let before = clock::now();

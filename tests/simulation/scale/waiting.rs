@@ -92,14 +92,15 @@ impl Bench {
 
     fn all_hosts_want(&mut self) {
         for other in 1..self.hosts {
-            let (pool, from) = (POOL.to_owned(), (peer(other as u64).public(), None));
+            let (pool, from) = (POOL.to_owned(), peer(other as u64).public());
             let want = Message::Want(Want {
                 pool,
                 waits: true,
                 waited_ms: 0,
                 wakes_enough: false,
             });
-            self.machine.on_public_message(self.now, from, want, &mut self.out);
+            self.machine
+                .on_public_message(self.now, from, None, want, &mut self.out);
         }
     }
 

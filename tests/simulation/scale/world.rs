@@ -146,7 +146,7 @@ impl World {
             let mut out = Vec::new();
             let greet = Message::Greet(greeting(other, hosts));
             self.broker
-                .on_public_message(now, (peer(other as u64).public(), None), greet, &mut out);
+                .on_public_message(now, peer(other as u64).public(), None, greet, &mut out);
             let greeted = Message::Greet(greeting(other, hosts));
             let greeted_at = now.before(last_news_before(other, hosts));
             self.broker

@@ -188,7 +188,7 @@ fn on_message(world: &mut World, host: usize, delivery: Delivery, out: &mut Vec<
             out.insert(0, Action::Send(to, message));
         }
     } else if is_public {
-        machine.on_public_message(now, (peer, None), message, out);
+        machine.on_public_message(now, peer, None, message, out);
     } else {
         machine.on_message(now, peer, message, out);
     }

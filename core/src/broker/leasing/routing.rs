@@ -28,7 +28,7 @@ impl Leasing {
                 }
                 Command::Opened if lease.is_earlier(head.attach) => return None,
                 Command::Closed if lease.is_earlier(head.attach) => {
-                    self.confirm_end(shared, slot.0, (from, head.hit));
+                    self.confirm_end(shared, slot.0, from, head.hit);
                     return None;
                 }
                 _ => {}
@@ -66,7 +66,7 @@ impl Leasing {
                 }
                 self.free_slot(shared, slot, head.hit);
             }
-            self.confirm_end(shared, slot.0, (from, head.hit));
+            self.confirm_end(shared, slot.0, from, head.hit);
         }
         to
     }

@@ -118,9 +118,9 @@ impl Bench {
 
     /// Delivers an OPEN from another host. Its sender has this key.
     fn receive_open(&mut self, from: &str, key: PublicKey, open: Open) {
-        let from = (peer(from).public(), Some(key));
+        let from = peer(from).public();
         self.machine
-            .on_public_message(self.now, from, Message::Open(open), &mut self.out);
+            .on_public_message(self.now, from, Some(key), Message::Open(open), &mut self.out);
     }
 
     /// Registers idle slots, one after another. Returns the Hits that get them.
@@ -1573,10 +1573,11 @@ fn a_guest_reports_waiting_callers_in_both_forms_but_only_for_its_pools() {
     let portable = Message::PortableBacklog(report.clone().into());
     for message in [Message::Backlog(report), portable] {
         let mut bench = Bench::new();
-        let from = (peer("web").public(), Some(bench.admit("web", AccessRole::Client, None)));
+        let from = peer("web").public();
+        let key = bench.admit("web", AccessRole::Client, None);
         bench
             .machine
-            .on_public_message(bench.now, from, message, &mut bench.out);
+            .on_public_message(bench.now, from, Some(key), message, &mut bench.out);
         let counted: Vec<_> = bench.machine.shared.backlogs.lengths().cloned().collect();
         assert_eq!(counted, [queue("default")]);
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{Leasing, ttl_of};
 use crate::broker::Shared;
 use crate::broker::ended_hits::Outcome;
+use crate::broker::other_hosts::WaitingClients;
 use crate::broker::queue::PendingOpen;
 use crate::broker::registry::{Among, SlotKey};
 use crate::broker::stepping_back::Hold;
@@ -140,13 +141,16 @@ impl Leasing {
             } else {
                 String::new()
             },
-            has_permit: may_keep_backlog && self.permits.grant(shared.now, pool, (*listener, pending.client)),
+            has_permit: may_keep_backlog && self.permits.grant(shared.now, pool, *listener, pending.client),
             is_waking: !reserve.has_server && reserve.coming > 0,
             ..Placement::default()
         };
         shared.send(pending.client, Message::Placement(placement));
         if pending.open.moves {
-            let waiting = (pending.waited(shared.now), self.wakes_enough(shared, pool));
+            let waiting = WaitingClients {
+                waited: pending.waited(shared.now),
+                wakes_enough: self.wakes_enough(shared, pool),
+            };
             shared.other_hosts.want(shared.now, pool, waiting, &mut shared.actions);
         }
         if shared.may_hold(pool) {
@@ -223,7 +227,7 @@ impl Leasing {
 
     /// Sends RELEASED to a slot of this worker. The slot then offers itself unless it has a new lease, so during a
     /// recall the message is held until the leases are sent. Otherwise a new caller would jump the whole queue.
-    pub(super) fn confirm_end(&mut self, shared: &mut Shared, worker: Member, (slot, hit): (Peer, HitKey)) {
+    pub(super) fn confirm_end(&mut self, shared: &mut Shared, worker: Member, slot: Peer, hit: HitKey) {
         let pool = shared.registry.worker(worker).map(|worker| &worker.pool);
         match pool.filter(|pool| self.permits.is_recalled(pool)) {
             Some(pool) => _ = self.unconfirmed_ends.insert(slot, (pool.clone(), hit)),
@@ -292,7 +296,10 @@ impl Leasing {
     /// Asks other hosts for their idle slots, if a waiting client would use them.
     fn want(&self, shared: &mut Shared, pool: &str) {
         if let Some(first) = self.queue.first_mover(pool) {
-            let waiting = (first.waited(shared.now), self.wakes_enough(shared, pool));
+            let waiting = WaitingClients {
+                waited: first.waited(shared.now),
+                wakes_enough: self.wakes_enough(shared, pool),
+            };
             shared.other_hosts.want(shared.now, pool, waiting, &mut shared.actions);
         }
     }

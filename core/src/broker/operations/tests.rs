@@ -46,7 +46,7 @@ impl Broker {
         if let Some(Action::StoreDrain(operator, manage)) = actions.first().cloned() {
             actions.clear();
             self.machine
-                .on_drain_stored(self.now, (operator, &manage), Ok(()), &mut actions);
+                .on_drain_stored(self.now, operator, &manage, Ok(()), &mut actions);
         }
         match actions.pop() {
             Some(Action::Send(_, Message::Managed(managed))) => (managed, actions),

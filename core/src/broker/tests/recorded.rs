@@ -95,7 +95,7 @@ fn effect(case: &Case, role: Option<AccessRole>, message: Message) -> String {
             hits_max: None,
         };
         machine.set_access(Access::from([(key, guest)]), &mut out);
-        machine.on_public_message(NOW, (peer("s").public(), Some(key)), message, &mut out);
+        machine.on_public_message(NOW, peer("s").public(), Some(key), message, &mut out);
     } else {
         machine.on_message(NOW, peer("s"), message, &mut out);
     }

@@ -73,7 +73,7 @@ fn a_message_without_the_current_key_and_attach_number_has_no_effect() {
         resume(2, 2),
         keep_alive(1, 2),
         keep_alive(1, 0),
-        data(2, (1, 5), b"more", true),
+        data(2, 1, 5, b"more", true),
         close(2, CloseReason::Abandoned),
         close(0, CloseReason::Done),
         ack(7, client_ack(1)),
@@ -104,7 +104,7 @@ fn a_client_resumes_its_hit_on_the_direct_route_at_the_same_byte() {
         ["OPENED direct", "DATA direct"],
         "again, from the byte that it needs"
     );
-    bench.receive(data(1, (1, 5), b" more", false));
+    bench.receive(data(1, 1, 5, b" more", false));
     bench.receive(Message::Open(lease(1)));
     bench.receive(keep_alive(1, 1));
     assert_eq!(
@@ -112,7 +112,7 @@ fn a_client_resumes_its_hit_on_the_direct_route_at_the_same_byte() {
         ["OPENED"],
         "late messages through the broker have no effect"
     );
-    bench.receive_direct(&data(1, (1, 5), b" more and all", true));
+    bench.receive_direct(&data(1, 1, 5, b" more and all", true));
     bench.ended(Status::Ok);
     bench.flush();
     assert_eq!(bench.done(), ["*record*", "DATA direct"]);
@@ -188,7 +188,7 @@ fn a_replaced_client_gets_closed() {
             if closed.reason == ClosedReason::Superseded && closed.attach == Attach(1)),
         "{answer:?}"
     );
-    bench.receive_direct(&data(1, (1, 5), b"late", true));
+    bench.receive_direct(&data(1, 1, 5, b"late", true));
     assert_eq!(bench.done(), [""; 0]);
 }
 
@@ -228,7 +228,7 @@ fn a_request_that_has_waited_for_the_server_began_when_it_arrived() {
         },
         &mut Vec::new(),
     );
-    let request = data(1, (1, 0), b"page", true);
+    let request = data(1, 1, 0, b"page", true);
     bench.slot.on_direct(now, Peer::SAME_THREAD, &request, &mut bench.out);
     bench.flush();
     assert_eq!(bench.hit().running(), Some((1, arrived_at, [0, 0])));

@@ -23,7 +23,7 @@ fn when_a_client_leaves_only_its_complete_running_request_goes_on() {
     assert_eq!(bench.done(), [] as [&str; 0], "the first request goes on");
     assert_eq!(bench.hit().output_room(), usize::MAX, "its output is dropped");
     // These bytes were on their way when the client left.
-    bench.receive(data(1, (4, 0), b"late", true));
+    bench.receive(data(1, 4, 0, b"late", true));
     bench.ended(Status::Ok);
     bench.flush();
     assert_eq!(bench.done(), ["*record*"], "the second never starts");

@@ -103,7 +103,7 @@ impl Broker {
         } else if from.side() == Side::Local {
             self.machine.on_message(now, from, message, &mut out);
         } else {
-            self.machine.on_public_message(now, (from, None), message, &mut out);
+            self.machine.on_public_message(now, from, None, message, &mut out);
         }
         for action in &out {
             if let Action::Send(_, Message::Close(close)) = action

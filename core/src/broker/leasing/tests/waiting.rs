@@ -59,7 +59,7 @@ impl Bench {
 
     fn want(&mut self, host: &str, waits: bool) {
         let (from, want) = (
-            (peer(host).public(), None),
+            peer(host).public(),
             Message::Want(Want {
                 pool: pool(),
                 waits,
@@ -67,7 +67,8 @@ impl Bench {
                 wakes_enough: false,
             }),
         );
-        self.machine.on_public_message(self.now, from, want, &mut self.out);
+        self.machine
+            .on_public_message(self.now, from, None, want, &mut self.out);
     }
 
     fn hear_news(&mut self, idle: u32, knows_want: bool) {
@@ -262,10 +263,10 @@ fn a_host_whose_clients_lag_gets_turns_in_the_queue_of_a_full_one() {
             host: "beta".to_owned(),
             ..open(hit, 1)
         };
-        let from = (peer("guest").public(), None);
+        let from = peer("guest").public();
         bench
             .machine
-            .on_public_message(bench.now, from, Message::Open(open), &mut bench.out);
+            .on_public_message(bench.now, from, None, Message::Open(open), &mut bench.out);
     }
     assert!(
         bench.machine.leasing.queue.get(key(3)).is_none(),

@@ -106,7 +106,7 @@ fn sleeping_servers_are_room_only_for_a_host_that_cannot_wake_enough() {
             waited_ms: 0,
             wakes_enough,
         });
-        (bench.machine).on_public_message(bench.now, (peer("beta").public(), None), want, &mut bench.out);
+        (bench.machine).on_public_message(bench.now, peer("beta").public(), None, want, &mut bench.out);
         assert_eq!(bench.orders(), orders);
     }
     let sent = |hit, was_queued| Open {
