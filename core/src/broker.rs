@@ -80,7 +80,21 @@ use crate::unreachable::UnreachableCause;
 pub use mesh::Notice;
 pub use mesh::period_factor;
 pub use recovery::EarlierState;
+pub use registry::ThreadActivity;
 pub use shared::{Action, Config};
+
+/// The sizes of a broker's tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BrokerCounts {
+    /// The connections of slots and control threads.
+    pub registered: usize,
+    /// The Hits that have a slot.
+    pub leased: usize,
+    /// The Hits in the queue.
+    pub queued: usize,
+    /// The ended Hits that the broker remembers.
+    pub ended: usize,
+}
 
 /// The state machine of a broker.
 #[derive(Clone, Debug)]
@@ -272,7 +286,7 @@ impl Machine {
             Message::Open(open) => self.on_open(from, String::new(), open),
             Message::TurnedAway(TurnedAway { pool, .. }) => {
                 if !shared.registry.hides(&pool, from) {
-                    let (slots, _) = shared.registry.count(&pool);
+                    let slots = shared.registry.count(&pool).slots;
                     shared.totals.add_turned_away(&pool, slots > 0);
                 }
             }
@@ -526,7 +540,7 @@ impl Machine {
 
     /// Records when each of a worker's event loops last ran, and whether the corresponding handler is hung. The control
     /// thread comes first, followed by the slots.
-    pub fn on_loop_turns(&mut self, id: Member, loops: Vec<(Moment, bool)>) {
+    pub fn on_loop_turns(&mut self, id: Member, loops: Vec<ThreadActivity>) {
         self.shared.registry.set_loops(id, loops);
     }
 
@@ -552,7 +566,7 @@ impl Machine {
                 return;
             }
             machine.tick_at = now + machine.shared.config.interval;
-            let (registered, _, queued, _) = machine.counts();
+            let BrokerCounts { registered, queued, .. } = machine.counts();
             if registered + queued > 0 {
                 machine.last_used_at = now;
             }
@@ -616,7 +630,7 @@ impl Machine {
 
     /// Number of Hits that have a slot.
     pub fn hits(&self) -> usize {
-        self.leasing.counts().0
+        self.leasing.leased_count()
     }
 
     /// Whether a registered worker would start the next broker.
@@ -632,16 +646,20 @@ impl Machine {
     /// Whether this broker should exit because it has been unused for too long. Applies only to brokers that a worker
     /// started.
     pub fn is_unused(&self, now: Moment) -> bool {
-        let (registered, leases, queued, _) = self.counts();
+        let counts = self.counts();
         self.shared.config.started_by_worker
-            && registered + leases + queued == 0
+            && counts.registered + counts.leased + counts.queued == 0
             && now.since(self.last_used_at) >= UNUSED_BROKER_LIFETIME
     }
 
-    /// The numbers of worker connections, Hits with a slot, queued Hits, and ended Hits that the broker remembers.
-    pub fn counts(&self) -> (usize, usize, usize, usize) {
-        let (leases, queued, ended) = self.leasing.counts();
-        (self.shared.registry.len(), leases, queued, ended)
+    /// The current sizes of the broker's tables.
+    pub fn counts(&self) -> BrokerCounts {
+        BrokerCounts {
+            registered: self.shared.registry.len(),
+            leased: self.leasing.leased_count(),
+            queued: self.leasing.queued_count(),
+            ended: self.leasing.ended_count(),
+        }
     }
 
     /// The workers that have a Hit in a hung slot. Used by the simulator.

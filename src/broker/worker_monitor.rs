@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use tracing::{debug, info, warn};
-use zhit_core::broker::{Action, Machine};
+use zhit_core::broker::{Action, Machine, ThreadActivity};
 use zhit_core::protocol::{Member, Moment, Peer};
 
 use super::cleanup::Cleanup;
@@ -134,8 +134,12 @@ impl WorkerMonitor {
                 }
             }
             if let Some(view) = self.files.get(&worker) {
-                let control = (view.turned_at(), false);
-                let loops = [control].into_iter().chain(view.slots());
+                let control = ThreadActivity::at(view.turned_at());
+                let slots = view.slots().map(|(turned_at, has_hung_handler)| ThreadActivity {
+                    turned_at,
+                    has_hung_handler,
+                });
+                let loops = [control].into_iter().chain(slots);
                 machine.on_loop_turns(worker, loops.collect());
             }
         }

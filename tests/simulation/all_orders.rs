@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 use xxhash_rust::xxh3::xxh3_64;
 use zhit::runtime::state::WorkerFile;
-use zhit_core::broker::{Action, Config, EarlierState, Machine};
+use zhit_core::broker::{Action, Config, EarlierState, Machine, ThreadActivity};
 use zhit_core::protocol::ids::Member;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, WINDOW_BYTES};
 use zhit_core::protocol::message::{AckPoint, Channel, Close, CloseReason, Open, Packet, Register, Segment};
@@ -364,7 +364,7 @@ impl World {
             } else {
                 machine.on_message(NOW, from, message, out);
             }
-            machine.on_loop_turns(member, vec![(NOW, false); 2]);
+            machine.on_loop_turns(member, vec![ThreadActivity::at(NOW); 2]);
         });
     }
 

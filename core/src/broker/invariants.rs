@@ -25,8 +25,8 @@ impl Machine {
         /// Without a limit, the tests that fill the broker would take quadratic time.
         const ENTRIES_MAX: usize = 64;
 
-        let (registered, leased, queued, _) = self.counts();
-        if registered + leased + queued <= ENTRIES_MAX {
+        let counts = self.counts();
+        if counts.registered + counts.leased + counts.queued <= ENTRIES_MAX {
             self.check_invariants();
         }
     }

@@ -90,9 +90,19 @@ impl Leasing {
         registry.busy_slots().chain(self.recovery.busy_slots())
     }
 
-    /// The numbers of leased, queued and ended Hits.
-    pub(super) fn counts(&self) -> (usize, usize, usize) {
-        (self.leases.len(), self.queue.len(), self.ended_hits.len())
+    /// The number of Hits that have a slot.
+    pub(super) fn leased_count(&self) -> usize {
+        self.leases.len()
+    }
+
+    /// The number of Hits in the queue.
+    pub(super) fn queued_count(&self) -> usize {
+        self.queue.len()
+    }
+
+    /// The number of ended Hits that the broker remembers.
+    pub(super) fn ended_count(&self) -> usize {
+        self.ended_hits.len()
     }
 
     /// Describes a pool that has waiting clients but no worker. Returns `None` if every pool with waiting clients has,

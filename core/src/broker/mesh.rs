@@ -661,18 +661,18 @@ fn own_news(shared: &Shared) -> News {
     let mut pools = shared.registry.pools(shared.now, silence_max);
     for pool in shared.backlogs.full_pools() {
         // Slots that are serving short Hits look idle to the broker, although they are not.
-        pools.entry(pool.clone()).and_modify(|(_, idle)| *idle = 0);
+        pools.entry(pool.clone()).and_modify(|counts| counts.idle = 0);
     }
     let pools = pools
         .into_iter()
         .filter(|(pool, _)| !shared.registry.is_private(pool) && !shared.leaves_to_others(pool))
         .filter(|(pool, _)| !shared.is_drained(pool))
-        .map(|(pool, (slots, idle))| PoolNews {
+        .map(|(pool, counts)| PoolNews {
             server: state_of(shared, &pool),
             is_failing: shared.registry.is_failing(&pool),
             pool,
-            slots,
-            idle,
+            slots: counts.slots,
+            idle: counts.idle,
         });
     News {
         term: shared.config.term,

@@ -36,6 +36,50 @@ pub(super) const fn slots_of(worker: Member) -> RangeInclusive<SlotKey> {
 /// Hit, so that equally busy workers take turns. Workers whose servers could sleep come last, in a fixed order.
 type Load = (bool, u32, Moment);
 
+/// The slots that clients can wait for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct SlotOccupancy {
+    pub(super) slots: u32,
+    /// How many of them serve a Hit.
+    pub(super) busy: u32,
+}
+
+/// The slots of a pool, as reported to other hosts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct AdvertisedSlots {
+    pub(super) slots: u32,
+    /// How many of them a new client could get.
+    pub(super) idle: u32,
+}
+
+/// What one worker adds to the counters of the same names in [`Pool`]: 0 or 1 each.
+#[derive(Clone, Copy, Debug)]
+struct PoolShares {
+    staying: u32,
+    able: u32,
+    without_program: u32,
+    failing: u32,
+}
+
+/// What a worker's state file says about one of its threads.
+#[derive(Clone, Copy, Debug)]
+pub struct ThreadActivity {
+    /// When the thread's event loop last ran.
+    pub turned_at: Moment,
+    /// Whether the slot's handler is hung. Always false for the control thread.
+    pub has_hung_handler: bool,
+}
+
+impl ThreadActivity {
+    /// A thread whose loop last ran at this time, and that has no hung handler.
+    pub const fn at(turned_at: Moment) -> Self {
+        Self {
+            turned_at,
+            has_hung_handler: false,
+        }
+    }
+}
+
 /// A pool on this host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Pool {
@@ -79,7 +123,7 @@ pub(super) struct Worker {
     pid: u32,
     /// When each thread's event loop last ran, and whether its handler is hung. The control thread comes first. Empty
     /// if the worker's state file cannot be read.
-    loops: Vec<(Moment, bool)>,
+    loops: Vec<ThreadActivity>,
     /// Stalls are only measured from this moment, because this broker's own loop may have been stalled before it (rule
     /// A3).
     watched_since: Moment,
@@ -155,7 +199,7 @@ impl Worker {
 
     /// How long this thread's loop or the control thread's loop has been stalled, whichever is longer. Zero if unknown.
     pub(super) fn loop_stopped_for(&self, now: Moment, number: u32) -> Duration {
-        let turned_at = |number: u32| self.loops.get(number as usize).map_or(now, |(at, _)| *at);
+        let turned_at = |number: u32| self.loops.get(number as usize).map_or(now, |thread| thread.turned_at);
         now.since(turned_at(0).min(turned_at(number)).max(self.watched_since))
     }
 
@@ -175,16 +219,15 @@ impl Worker {
     }
 
     /// Its contribution to [`Pool::staying`], [`Pool::able`], [`Pool::without_program`] and [`Pool::failing`].
-    fn shares(&self) -> [u32; 4] {
+    fn shares(&self) -> PoolShares {
         let stays = self.stays();
         let is_able = self.is_able();
-        [
-            stays,
-            is_able,
-            stays && self.lacks_program(),
-            is_able && self.is_failing(),
-        ]
-        .map(u32::from)
+        PoolShares {
+            staying: u32::from(stays),
+            able: u32::from(is_able),
+            without_program: u32::from(stays && self.lacks_program()),
+            failing: u32::from(is_able && self.is_failing()),
+        }
     }
 
     /// Whether the worker's slots accept leases. They do so even if the program cannot start, and then fail each
@@ -229,16 +272,20 @@ impl Worker {
         if is_off(Rule::A2) {
             return now.since(self.last_message_at) >= patience;
         }
-        let has_hung_handler = self.loops.get(number as usize).is_some_and(|(_, is_hung)| *is_hung);
+        let activity = self.loops.get(number as usize);
+        let has_hung_handler = activity.is_some_and(|thread| thread.has_hung_handler);
         has_hung_handler || self.loop_stopped_for(now, number) >= patience
     }
 
     /// The number of this worker's slots that clients can wait for, and how many of those are busy.
-    fn counts(&self) -> (u32, u32) {
+    fn counts(&self) -> SlotOccupancy {
         if self.has_failed() {
-            (0, 0)
+            SlotOccupancy::default()
         } else {
-            (self.slots_count(), self.busy)
+            SlotOccupancy {
+                slots: self.slots_count(),
+                busy: self.busy,
+            }
         }
     }
 
@@ -419,26 +466,26 @@ impl Registry {
         #[cfg(test)]
         CHANGES.set(CHANGES.get() + 1);
         let worker = self.workers.get_mut(&id)?;
-        let (slots, busy) = worker.counts();
-        let [stayed, was_able, lacked, was_failing] = worker.shares();
+        let old_counts = worker.counts();
+        let old_shares = worker.shares();
         let result = change(worker);
         if !self.pools.contains_key(&worker.pool) {
             self.pools.insert(worker.pool.clone(), Pool::default());
         }
         let pool = self.pools.get_mut(&worker.pool)?;
         let outline = pool.outline();
-        let [stays, is_able, lacks, is_failing] = worker.shares();
-        pool.staying = pool.staying + stays - stayed;
-        pool.able = pool.able + is_able - was_able;
-        pool.without_program = pool.without_program + lacks - lacked;
-        pool.failing = pool.failing + is_failing - was_failing;
+        let shares = worker.shares();
+        pool.staying = pool.staying + shares.staying - old_shares.staying;
+        pool.able = pool.able + shares.able - old_shares.able;
+        pool.without_program = pool.without_program + shares.without_program - old_shares.without_program;
+        pool.failing = pool.failing + shares.failing - old_shares.failing;
         if outline != pool.outline() {
             self.turned.insert(worker.pool.clone());
         }
         let counts = worker.counts();
-        pool.slots = pool.slots + counts.0 - slots;
-        pool.busy = pool.busy + counts.1 - busy;
-        self.changes += u64::from(counts != (slots, busy));
+        pool.slots = pool.slots + counts.slots - old_counts.slots;
+        pool.busy = pool.busy + counts.busy - old_counts.busy;
+        self.changes += u64::from(counts != old_counts);
         if worker.demand().is_some() {
             pool.on_demand.insert(id);
         } else if !pool.on_demand.is_empty() {
@@ -473,7 +520,7 @@ impl Registry {
 
     /// Records when each of a worker's event loops last ran, and whether the corresponding handler is hung. The control
     /// thread comes first, followed by the slots.
-    pub(super) fn set_loops(&mut self, id: Member, loops: Vec<(Moment, bool)>) {
+    pub(super) fn set_loops(&mut self, id: Member, loops: Vec<ThreadActivity>) {
         self.change(id, |worker| worker.loops = loops);
     }
 
@@ -659,8 +706,11 @@ impl Registry {
 
     /// Number of slots in a pool, and how many of them serve a Hit. Workers whose server has failed do not count, so
     /// that clients do not wait for them.
-    pub(super) fn count(&self, pool: &str) -> (u32, u32) {
-        self.pools.get(pool).map_or((0, 0), |pool| (pool.slots, pool.busy))
+    pub(super) fn count(&self, pool: &str) -> SlotOccupancy {
+        let Some(&Pool { slots, busy, .. }) = self.pools.get(pool) else {
+            return SlotOccupancy::default();
+        };
+        SlotOccupancy { slots, busy }
     }
 
     /// The problem reported by a worker in this pool whose server has failed, or an empty string if there is none.
@@ -671,17 +721,15 @@ impl Registry {
     }
 
     /// For each pool, the number of slots, and how many of them a new client could get.
-    pub(super) fn pools(&self, now: Moment, silence_max: Duration) -> BTreeMap<String, (u32, u32)> {
-        let mut pools: BTreeMap<String, (u32, u32)> = BTreeMap::new();
+    pub(super) fn pools(&self, now: Moment, silence_max: Duration) -> BTreeMap<String, AdvertisedSlots> {
+        let mut pools: BTreeMap<String, AdvertisedSlots> = BTreeMap::new();
         for worker in self.workers.values() {
             let is_used = !worker.lacks_program() || self.lacks_program(&worker.pool);
             let free = worker.slots().filter(|(_, slot)| is_used && worker.may_serve(slot));
             let idle = free.filter(|(number, _)| worker.is_responsive(now, *number, silence_max));
             let pool = pools.entry(worker.pool.clone()).or_default();
-            *pool = (
-                pool.0 + worker.slots_count(),
-                pool.1 + idle.take(worker.advertised_max(now)).count() as u32,
-            );
+            pool.slots += worker.slots_count();
+            pool.idle += idle.take(worker.advertised_max(now)).count() as u32;
         }
         pools
     }

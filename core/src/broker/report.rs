@@ -61,7 +61,7 @@ impl Report<'_> {
                 .or_else(|| self.shared.totals.trouble())
                 .or_else(|| self.leasing.trouble(self.shared))
                 .unwrap_or_default(),
-            queued: backlogs.fold(self.leasing.counts().1 as u32, |sum, queue| {
+            queued: backlogs.fold(self.leasing.queued_count() as u32, |sum, queue| {
                 sum.saturating_add(queue.waiting)
             }),
             workers_total: workers_total as u32,

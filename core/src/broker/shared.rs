@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::backlogs::Backlogs;
 use super::mesh::Notice;
 use super::other_hosts::OtherHosts;
-use super::registry::{Among, Registry, Reserve, SlotKey, Worker};
+use super::registry::{Among, Registry, Reserve, SlotKey, SlotOccupancy, Worker};
 use super::totals::Totals;
 use crate::protocol::ids::ReturnPath;
 use crate::protocol::message::{
@@ -169,7 +169,7 @@ impl Shared {
     /// Whether a client that may use any host should be sent to another one. The choice is random, weighted by idle
     /// slots.
     pub(super) fn prefers_other_host(&self, open: &Open) -> bool {
-        let (slots, busy) = self.count_for(open);
+        let SlotOccupancy { slots, busy } = self.count_for(open);
         let here = u64::from(slots - busy);
         let others = self.other_hosts.idle(&open.pool);
         others > 0 && open.hit.choose(SPREAD_TURN, here + others) >= here
@@ -205,9 +205,9 @@ impl Shared {
     }
 
     /// The slots for which this client can wait here, and how many of them serve a Hit.
-    pub(super) fn count_for(&self, open: &Open) -> (u32, u32) {
+    pub(super) fn count_for(&self, open: &Open) -> SlotOccupancy {
         if self.excludes(open) {
-            (0, 0)
+            SlotOccupancy::default()
         } else {
             self.registry.count(&open.pool)
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use support::rng::Rng;
-use zhit_core::broker::{Action, Config, EarlierState, Machine};
+use zhit_core::broker::{Action, Config, EarlierState, Machine, ThreadActivity};
 use zhit_core::protocol::ids::{DirId, Member, Peer, Side, WorkerId};
 use zhit_core::protocol::{Message, Moment, Term};
 use zhit_core::state::WorkerState;
@@ -199,7 +199,7 @@ impl Host {
         for member in machine.workers().collect::<Vec<_>>() {
             let seen = self.workers.get(&member.worker);
             if let Some(worker) = seen.filter(|worker| worker.member == member) {
-                machine.on_loop_turns(member, vec![(worker.turned_at, false)]);
+                machine.on_loop_turns(member, vec![ThreadActivity::at(worker.turned_at)]);
             }
         }
     }

@@ -64,9 +64,9 @@ impl World {
             }
         }
         self.arm(Node::Broker, Some(deadline));
-        let (registered, leases, waiting, _) = held;
         let connections = self.slots.len() + self.workers.len();
-        let is_small = registered <= connections && leases <= self.clients.len() && waiting <= self.clients.len();
+        let is_small =
+            held.registered <= connections && held.leased <= self.clients.len() && held.queued <= self.clients.len();
         require(is_small, "the broker's lists stay small", || {
             format!("{held:?} with {connections} slots and workers")
         })

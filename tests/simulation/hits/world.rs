@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use support::rng::{Rng, mix};
 use zhit_core::broker;
+use zhit_core::broker::ThreadActivity;
 use zhit_core::protocol::head::{Command, Encoded, Head};
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, records_kept_for};
 use zhit_core::protocol::message::ClosedReason;
@@ -234,7 +235,10 @@ impl World {
         };
         for (index, worker) in self.workers.iter().enumerate() {
             if worker.is_alive && !is_stopped(index) {
-                machine.on_loop_turns(worker.member(), vec![(now, false); 1 + worker.plan.slots as usize]);
+                machine.on_loop_turns(
+                    worker.member(),
+                    vec![ThreadActivity::at(now); 1 + worker.plan.slots as usize],
+                );
             }
         }
     }
@@ -356,7 +360,7 @@ impl World {
         let mut idle = slots.map(|slot| slot.machine.serving().is_none() && slot.handler.is_none());
         let broker = self.broker.machine.as_ref().map(broker::Machine::counts);
         let starting = self.workers.iter().any(|worker| worker.plan.starts_at > self.now);
-        let at_rest = broker.is_some_and(|(_, leases, waiting, _)| leases == 0 && waiting == 0);
+        let at_rest = broker.is_some_and(|counts| counts.leased == 0 && counts.queued == 0);
         self.in_flight == 0 && clients && idle.all(|idle| idle) && at_rest && !starting
     }
 

@@ -1,6 +1,7 @@
 //! The workers' threads. Handlers do nothing except take time. A caller whose connection was passed to a slot is
 //! modelled as a loan to the server, so it sends no messages.
 
+use zhit_core::broker::ThreadActivity;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Open, Register};
 use zhit_core::protocol::{HitKey, Incarnation, Member, Message, Moment, SlotId, Status, WorkerId};
@@ -103,7 +104,10 @@ impl World {
             let frozen = plan.frozen.as_ref().filter(|frozen| frozen.contains(&self.now));
             let turned_at = frozen.map_or(self.now, |frozen| frozen.start);
             if plan.host == host {
-                self.brokers[host].on_loop_turns(member(worker), vec![(turned_at, false); 1 + plan.slots as usize]);
+                self.brokers[host].on_loop_turns(
+                    member(worker),
+                    vec![ThreadActivity::at(turned_at); 1 + plan.slots as usize],
+                );
             }
         }
     }

@@ -47,8 +47,8 @@ impl Host {
 
     pub(super) fn is_at_rest(&self) -> bool {
         let Some(machine) = &self.machine else { return false };
-        let (_, leased, queued, _) = machine.counts();
-        leased + queued == 0 && self.actions.is_empty()
+        let counts = machine.counts();
+        counts.leased + counts.queued == 0 && self.actions.is_empty()
     }
 
     pub(super) fn forget_leases_before(&mut self, moment: Moment) {

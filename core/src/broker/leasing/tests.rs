@@ -1,7 +1,8 @@
 use super::*;
 use crate::broker::lease::OWNER_READS;
+use crate::broker::registry::AdvertisedSlots;
 use crate::broker::testing::{INTERVAL, config, peer};
-use crate::broker::{Action, EarlierState, Machine, testing};
+use crate::broker::{Action, BrokerCounts, EarlierState, Machine, testing};
 use crate::key::PublicKey;
 use crate::permissions::{AccessRole, Principal};
 use crate::protocol::head::{Command, Head};
@@ -490,7 +491,7 @@ fn a_slot_with_a_new_connection_keeps_its_lease() {
     bench.advance_with_heartbeats(INTERVAL * 2);
     assert!(bench.sent().contains(&"OPEN to slot'".to_owned()));
     bench.route("slot'", Command::Closed, 1);
-    assert_eq!(bench.machine.counts().1, 0, "the slot is idle again");
+    assert_eq!(bench.machine.counts().leased, 0, "the slot is idle again");
 }
 
 #[test]
@@ -518,7 +519,7 @@ fn the_broker_asks_each_slot_about_its_hit_once_a_ttl() {
     bench.advance_with_heartbeats(TTL);
     assert!(bench.sent().contains(&"OPEN (resume) to slot".to_owned()));
     bench.receive("slot", declined(0, DeclineReason::Unknown, None));
-    assert_eq!(bench.machine.counts().1, 0, "the slot is free again");
+    assert_eq!(bench.machine.counts().leased, 0, "the slot is free again");
 }
 
 #[test]
@@ -858,7 +859,7 @@ fn a_hit_with_a_long_ttl_is_remembered_for_two_ttls() {
             "the Hit is forgotten too early, alive: {alive}"
         );
         bench.advance(hour);
-        assert_eq!(bench.machine.counts().3, 0, "the Hit is remembered too long");
+        assert_eq!(bench.machine.counts().ended, 0, "the Hit is remembered too long");
     }
 }
 
@@ -974,7 +975,7 @@ fn a_closed_message_to_the_holder_does_not_end_the_lease() {
     );
     bench.route("slot", Command::Closed, 2);
     assert_eq!(bench.forwarded.last(), Some(&(peer("second"), Command::Closed)));
-    assert_eq!(bench.machine.counts().1, 0);
+    assert_eq!(bench.machine.counts().leased, 0);
 }
 
 /// A worker with this number and one slot, which is idle.
@@ -1231,7 +1232,7 @@ fn a_client_that_does_not_wait_is_not_queued_when_a_slot_declines() {
         bench.sent();
         bench.receive("slot", declined(1, DeclineReason::Busy, Some(key(9))));
         assert_eq!(bench.sent(), [answer]);
-        assert_eq!(bench.machine.counts().2, 0);
+        assert_eq!(bench.machine.counts().queued, 0);
     }
 }
 
@@ -1259,7 +1260,7 @@ fn a_connection_can_register_only_one_slot() {
         .pools(bench.now, INTERVAL * 3)
         .into_values()
         .collect();
-    assert_eq!(pools, [(1, 1)]);
+    assert_eq!(pools, [AdvertisedSlots { slots: 1, idle: 1 }]);
 }
 
 /// The files that reserve the number were removed.
@@ -1322,7 +1323,13 @@ fn a_waiting_client_cannot_change_its_pool() {
     bench.open("client'", open(2, 1));
     bench.register("slot", 1, None);
     bench.register("slot'", 2, None);
-    assert_eq!(bench.machine.counts(), (2, 2, 0, 0), "both are served");
+    let expected = BrokerCounts {
+        registered: 2,
+        leased: 2,
+        queued: 0,
+        ended: 0,
+    };
+    assert_eq!(bench.machine.counts(), expected, "both are served");
 }
 
 /// Without a client, the slot could not answer, and no client's silence would end the Hit.

@@ -8,7 +8,7 @@ use crate::broker::Shared;
 use crate::broker::ended_hits::Outcome;
 use crate::broker::other_hosts::WaitingClients;
 use crate::broker::queue::PendingOpen;
-use crate::broker::registry::{Among, SlotKey};
+use crate::broker::registry::{Among, SlotKey, SlotOccupancy};
 use crate::broker::stepping_back::Hold;
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{LEADS_PER_INTERVAL, WAITING_PER_BROKER_MAX};
@@ -61,7 +61,7 @@ impl Leasing {
             Some(RefusalReason::NoWorker)
         } else if open.queue || self.keeps_redirected_client(shared, open) {
             None
-        } else if shared.count_for(open).0 == 0 {
+        } else if shared.count_for(open).slots == 0 {
             Some(RefusalReason::NoWorker)
         } else {
             Some(RefusalReason::Busy)
@@ -70,7 +70,7 @@ impl Leasing {
 
     /// Whether this client can use other hosts, and the pool's workers here leave their clients to those hosts.
     fn must_move_on(shared: &Shared, open: &Open) -> bool {
-        let has_workers = shared.registry.count(&open.pool).0 > 0 || shared.excludes(open);
+        let has_workers = shared.registry.count(&open.pool).slots > 0 || shared.excludes(open);
         open.moves && has_workers && shared.leaves_to_others(&open.pool)
     }
 
@@ -128,7 +128,7 @@ impl Leasing {
         let Some(pending) = self.queue.get(hit) else { return };
         let Open { pool, listener, .. } = &pending.open;
         let reserve = shared.reserve(pool).unwrap_or_default();
-        let (slots, busy) = shared.count_for(&pending.open);
+        let SlotOccupancy { slots, busy } = shared.count_for(&pending.open);
         let may_keep_backlog = slots > 0 && self.only_offers_serve(shared, pool, *listener);
         let placement = Placement {
             hit,
@@ -250,7 +250,7 @@ impl Leasing {
 
     /// Handles WANT from another host's broker.
     pub(in crate::broker) fn on_want(&mut self, shared: &mut Shared, from: Peer, want: &Want) {
-        let has_slots = shared.registry.count(&want.pool).0 > 0 && !shared.is_drained(&want.pool);
+        let has_slots = shared.registry.count(&want.pool).slots > 0 && !shared.is_drained(&want.pool);
         if has_slots && !shared.registry.hides(&want.pool, from) {
             let lags = self.lags(shared, &want.pool, want.waited_ms);
             self.wants.set(shared, from, want, lags);
@@ -284,7 +284,7 @@ impl Leasing {
 
     /// If only other hosts can serve this pool, sends the queued clients there.
     pub(in crate::broker) fn send_away(&mut self, shared: &mut Shared, pool: &str) {
-        let has_failed = shared.registry.count(pool).0 == 0 && !shared.registry.lacks_program(pool);
+        let has_failed = shared.registry.count(pool).slots == 0 && !shared.registry.lacks_program(pool);
         let is_elsewhere = shared.leaves_to_others(pool) || (has_failed && shared.other_hosts.serve(pool));
         if is_elsewhere && !self.recovery.may_miss_workers(shared.now) {
             while let Some(pending) = self.queue.dequeue_mover(pool) {

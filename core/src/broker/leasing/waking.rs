@@ -42,17 +42,16 @@ impl Leasing {
             return;
         }
         while missing > 0
-            && let Some((control, wakes, slots)) =
-                shared
-                    .registry
-                    .order_wake(shared.now, pool, shared.config.silence_max())
+            && let Some(order) = shared
+                .registry
+                .order_wake(shared.now, pool, shared.config.silence_max())
         {
-            missing = missing.saturating_sub(slots);
+            missing = missing.saturating_sub(order.slots);
             let registered = Registered {
-                wakes: Some(wakes),
+                wakes: Some(order.wakes),
                 ..shared.registered(shared.registry.is_private(pool))
             };
-            shared.send(control, Message::Registered(registered));
+            shared.send(order.control, Message::Registered(registered));
         }
     }
 

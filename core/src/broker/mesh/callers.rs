@@ -94,7 +94,12 @@ impl Callers {
     }
 
     #[cfg(test)]
-    pub(super) fn counts(&self) -> (usize, usize) {
-        (self.all.len(), self.numbers.len())
+    pub(super) fn caller_count(&self) -> usize {
+        self.all.len()
+    }
+
+    #[cfg(test)]
+    pub(super) fn number_count(&self) -> usize {
+        self.numbers.len()
     }
 }

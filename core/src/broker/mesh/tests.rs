@@ -387,10 +387,12 @@ fn the_number_of_callers_is_limited_and_silent_callers_are_forgotten() {
         let one = Peer::from_routing_id(&number.to_be_bytes()).expect("four bytes");
         mesh.callers.record_message(now, one.public());
     }
-    assert_eq!(mesh.callers.counts(), (CALLERS_MAX, CALLERS_MAX));
+    assert_eq!(mesh.callers.caller_count(), CALLERS_MAX);
+    assert_eq!(mesh.callers.number_count(), CALLERS_MAX);
     bench.advance(INTERVAL * (NEWS_PER_GREETING * 2 + 1));
     let mesh = &bench.machines[0].mesh;
-    assert_eq!(mesh.callers.counts(), (2, 2));
+    assert_eq!(mesh.callers.caller_count(), 2);
+    assert_eq!(mesh.callers.number_count(), 2);
 }
 
 /// Counts the NEWS of a broker in this time, with this number of other hosts.

@@ -19,6 +19,24 @@ pub(in crate::broker) struct Reserve {
     pub(in crate::broker) has_server: bool,
 }
 
+/// How many of a worker's servers are waking, and how many more could be woken.
+#[derive(Clone, Copy, Debug)]
+struct WakeCounts {
+    waking: u32,
+    wakeable: u32,
+}
+
+/// An order for a worker to wake one server.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::broker) struct WakeOrder {
+    /// The connection of the worker's control thread.
+    pub(in crate::broker) control: Peer,
+    /// The number of wakes ordered from this worker, including this one.
+    pub(in crate::broker) wakes: u32,
+    /// The server's number of slots.
+    pub(in crate::broker) slots: u32,
+}
+
 impl Worker {
     pub(super) fn demand(&self) -> Option<&Demand> {
         self.processes.demand.as_deref()
@@ -35,11 +53,13 @@ impl Worker {
         (self.demand()).is_some_and(|demand| self.busy >= demand.minimum.saturating_mul(demand.share))
     }
 
-    /// How many servers are waking, and how many more could be woken, allowing for orders that the worker has not
-    /// confirmed yet.
-    fn wakes_of(&self, demand: &Demand) -> (u32, u32) {
+    /// Corrects the counts in `demand` for orders that the worker has not confirmed yet.
+    fn wakes_of(&self, demand: &Demand) -> WakeCounts {
         let ordered = self.wakes.saturating_sub(demand.wakes).min(demand.wakeable);
-        (demand.waking.saturating_add(ordered), demand.wakeable - ordered)
+        WakeCounts {
+            waking: demand.waking.saturating_add(ordered),
+            wakeable: demand.wakeable - ordered,
+        }
     }
 }
 
@@ -86,7 +106,7 @@ impl Registry {
             ..Reserve::default()
         };
         for (_, worker, demand) in self.on_demand(now, name, silence_max) {
-            let (waking, wakeable) = worker.wakes_of(demand);
+            let WakeCounts { waking, wakeable } = worker.wakes_of(demand);
             let places = waking.saturating_mul(demand.share).saturating_add(demand.places);
             let coming = places.min(worker.slots_count()).saturating_sub(worker.busy);
             reserve.coming = reserve.coming.saturating_add(coming);
@@ -97,18 +117,21 @@ impl Registry {
         Some(reserve)
     }
 
-    /// Picks the first worker that can wake a server, and counts the order. Returns that worker's control thread, the
-    /// number of wakes ordered from it, and the server's number of slots.
+    /// Picks the first worker that can wake a server, and counts the order.
     pub(in crate::broker) fn order_wake(
         &mut self,
         now: Moment,
         pool: &str,
         silence_max: Duration,
-    ) -> Option<(Peer, u32, u32)> {
-        let can_wake = |(_, worker, demand): &(Member, &Worker, &Demand)| worker.wakes_of(demand).1 > 0;
+    ) -> Option<WakeOrder> {
+        let can_wake = |(_, worker, demand): &(Member, &Worker, &Demand)| worker.wakes_of(demand).wakeable > 0;
         let (id, worker, demand) = self.on_demand(now, pool, silence_max).find(can_wake)?;
-        let order = (worker.control()?, worker.wakes.checked_add(1)?, demand.share.max(1));
-        self.change(id, |worker| worker.wakes = order.1);
+        let order = WakeOrder {
+            control: worker.control()?,
+            wakes: worker.wakes.checked_add(1)?,
+            slots: demand.share.max(1),
+        };
+        self.change(id, |worker| worker.wakes = order.wakes);
         Some(order)
     }
 

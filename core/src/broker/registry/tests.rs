@@ -65,12 +65,17 @@ fn a_worker_gets_hits_only_while_its_server_works() {
         if number > 0 {
             registry.release((register.member(), number));
         }
-        let idle = registry.pools(Moment::ZERO, Duration::MAX)[POOL].1;
+        let idle = registry.pools(Moment::ZERO, Duration::MAX)[POOL].idle;
         let slot = registry.take_idle(Moment::ZERO, POOL, Among::All, Duration::MAX);
         if let Some(slot) = slot {
             registry.release(slot);
         }
-        (idle, slot.is_some(), registry.count(POOL).0, registry.trouble_of(POOL))
+        (
+            idle,
+            slot.is_some(),
+            registry.count(POOL).slots,
+            registry.trouble_of(POOL),
+        )
     };
     let (working, starting, failed) = (ServerState::Working, ServerState::Starting, ServerState::Failed);
     register(0, starting, "");

@@ -79,7 +79,8 @@ impl Broker {
 
     /// Whether no Hit holds a slot or is waiting for one.
     pub(super) fn is_idle(&self) -> bool {
-        matches!(self.machine.counts(), (_, 0, 0, _))
+        let counts = self.machine.counts();
+        counts.leased == 0 && counts.queued == 0
     }
 
     pub(super) fn on_message(&mut self, network: &mut Network, books: &mut Books, line: Line, message: Message) {

@@ -97,10 +97,14 @@ fn a_client_in_the_queue_is_sent_to_an_idle_slot_of_another_host() {
     assert_eq!(full.len(), 1, "one slot, one client");
     assert_eq!(full[0].hit, HitKey::from_bytes([2; 16]));
     assert_eq!((full[0].hints[0].host.as_str(), full[0].hints[0].idle), ("beta", 1));
-    assert_eq!(bench.machines[0].counts().2, 2, "the other clients still wait");
+    assert_eq!(bench.machines[0].counts().queued, 2, "the other clients still wait");
     // The client has repeated its OPEN before the refusal arrived. It now goes to the other host.
     receive(&mut bench.machines[0], bench.now, peer("client"), open_hit(2, true));
-    assert_eq!(bench.machines[0].counts().2, 2, "the client must not be queued again");
+    assert_eq!(
+        bench.machines[0].counts().queued,
+        2,
+        "the client must not be queued again"
+    );
 }
 
 /// Even if all slots of the other host are busy, the client should wait there.
