@@ -406,7 +406,10 @@ impl Fleet {
 
     /// What a Hit that begins on this server must show.
     pub fn proof_for(&self, id: ServerId) -> Proof {
-        let trial = self.trial.filter(|_| self.renewed_as(id).is_some());
+        let trial = match self.trial {
+            Some(trial) if self.renewed_as(id).is_some() => Some(trial),
+            _ => None,
+        };
         let pass_after = match trial {
             None => Duration::ZERO,
             Some(_) if is_off(Rule::FirstSuccessPasses) => Duration::ZERO,

@@ -209,13 +209,20 @@ impl Health {
 
     fn reload_report(&self, surroundings: &Surroundings) -> ReloadReport {
         let test = surroundings.start_test.as_ref();
-        let renewal = test.map_or_else(|| surroundings.servers.renewal.clone(), StartTest::outcome);
-        let has_passed = renewal.0 == Outcome::Done;
+        let (mut outcome, mut cause) = match test {
+            Some(test) => test.outcome(),
+            None => surroundings.servers.renewal.clone(),
+        };
+        let has_passed = outcome == Outcome::Done;
+        let mut refusal = surroundings.held_back.as_deref();
         // A test decides alone. Another start may have failed only because an old program had not exited yet.
-        let fault = self.program.file_problem().or(self.program.start_failure());
-        let fault = fault.filter(|_| has_passed && test.is_none());
-        let refusal = surroundings.held_back.as_deref().or(fault);
-        let (outcome, cause) = refusal.map_or(renewal, |cause| (Outcome::Refused, cause.to_owned()));
+        if refusal.is_none() && has_passed && test.is_none() {
+            refusal = self.program.file_problem().or(self.program.start_failure());
+        }
+        if let Some(refusal) = refusal {
+            outcome = Outcome::Refused;
+            refusal.clone_into(&mut cause);
+        }
         let skipped = test.and_then(StartTest::note);
         let shortages = self.shortages.notes().map(str::to_owned);
         ReloadReport {

@@ -401,22 +401,10 @@ impl Lender {
 
     /// Checks the loan. If the slot must end it, returns the cause.
     pub fn look(&mut self, now: Moment, view: &View) -> Option<Cause> {
-        let word = view.word;
-        let last_look = self.looked_at;
         // If this process was paused itself, it checks once more before blaming anyone else.
-        self.has_paused = !self.has_paused && now.since(last_look) > self.look_every() * 2;
-        let moved = std::mem::replace(&mut self.moved, view.moved);
-        let before = self.word.requests();
-        let waits = view.has_unread && !view.is_incomplete;
-        if !self.follow(now, word, view.times) && (view.moved != moved || waits) {
-            self.active_at = now;
-        }
-        self.looked_at = now;
-        if word.requests().answered > before.answered {
-            self.output_at = Some(self.since);
-        } else if view.moved.output > moved.output {
-            self.output_at = Some(now);
-        }
+        self.has_paused = !self.has_paused && now.since(self.looked_at) > self.look_every() * 2;
+        let has_moved = view.moved != self.moved;
+        self.record_progress(now, view);
         if view.has_line_ended {
             // A client that left before the server exited has lost nothing.
             let cause = if view.has_client_left {
@@ -426,7 +414,7 @@ impl Lender {
             };
             return Some(cause);
         }
-        if view.has_client_left || word.phase == Phase::Over {
+        if view.has_client_left || view.word.phase == Phase::Over {
             // The thread also notices the disconnect, and then closes the line.
             let left_at = *self.left_at.get_or_insert(now);
             return (now.since(left_at) >= LOOK_EVERY).then_some(Cause::ClientLeft);
@@ -434,30 +422,21 @@ impl Lender {
         if self.has_paused {
             return None;
         }
-        let passed = |since: Moment, limit: Option<Duration>| limit.is_some_and(|limit| now.since(since) >= limit);
-        if word.phase == Phase::Lent && view.has_unread {
-            // While the server is still preparing, the request stays unread in the client's connection, so it can still
-            // move to another server.
-            self.stuck_since.get_or_insert(now);
-        }
-        // Only the worker can fail the request at its deadline. The worker must have read the whole request by then, or
-        // the entire Hit would be lost.
-        let is_late_soon = |at| self.is_late(now + self.look_every(), at);
-        let needs_worker = view.needs_worker || self.asked_at().is_some_and(is_late_soon);
-        match word.phase {
-            Phase::Lent | Phase::Run if needs_worker => Some(Cause::Needed),
-            Phase::Idle if view.has_unread && moved == view.moved => {
+        match view.word.phase {
+            Phase::Lent => self.check_untaken(now, view),
+            Phase::Idle if view.has_unread && !has_moved => {
                 let since = *self.stuck_since.get_or_insert(now);
-                passed(since, self.timeout).then_some(Cause::Late)
+                self.is_late(now, since).then_some(Cause::Late)
             }
             Phase::Idle => {
                 self.stuck_since = None;
-                passed(self.active_at, self.idle_max()).then_some(Cause::Idle)
+                self.check_idle(now)
             }
-            Phase::Read | Phase::Run if passed(self.since, self.timeout) => Some(Cause::Late),
-            Phase::Lent | Phase::Read => passed(self.active_at, self.idle_max()).then_some(Cause::Idle),
+            Phase::Run if view.needs_worker => Some(Cause::Needed),
+            Phase::Read | Phase::Run if self.is_late(now, self.since) => Some(Cause::Late),
+            Phase::Read => self.check_idle(now),
             // Writing a frame takes the thread only microseconds, unless its process is suspended.
-            Phase::Write | Phase::Given if passed(self.since, self.timeout) && moved == view.moved => {
+            Phase::Write | Phase::Given if self.is_late(now, self.since) && !has_moved => {
                 let since = *self.stuck_since.get_or_insert(now);
                 (now.since(since) >= WRITE_MAX).then_some(Cause::Late)
             }
@@ -466,6 +445,51 @@ impl Lender {
                 None
             }
             Phase::Run | Phase::Over | Phase::Back => None,
+        }
+    }
+
+    /// Records what the thread and the client have done since the last check.
+    fn record_progress(&mut self, now: Moment, view: &View) {
+        let moved_before = std::mem::replace(&mut self.moved, view.moved);
+        let answered_before = self.word.requests().answered;
+        let has_request_changed = self.follow(now, view.word, view.times);
+        let is_client_waiting = view.has_unread && !view.is_incomplete;
+        if !has_request_changed && (view.moved != moved_before || is_client_waiting) {
+            self.active_at = now;
+        }
+        self.looked_at = now;
+        if view.word.requests().answered > answered_before {
+            self.output_at = Some(self.since);
+        } else if view.moved.output > moved_before.output {
+            self.output_at = Some(now);
+        }
+    }
+
+    /// Checks a loan whose connection the thread has not taken yet.
+    fn check_untaken(&mut self, now: Moment, view: &View) -> Option<Cause> {
+        if view.has_unread {
+            // While the server is still preparing, the request stays unread in the client's connection, so it can still
+            // move to another server.
+            self.stuck_since.get_or_insert(now);
+        }
+        if view.needs_worker {
+            return Some(Cause::Needed);
+        }
+        // Only the worker can fail the request at its deadline. The worker must have read the whole request by then, or
+        // the entire Hit would be lost.
+        if let Some(asked_at) = self.asked_at()
+            && self.is_late(now + self.look_every(), asked_at)
+        {
+            return Some(Cause::Needed);
+        }
+        self.check_idle(now)
+    }
+
+    /// Checks whether the client has been silent for too long.
+    fn check_idle(&self, now: Moment) -> Option<Cause> {
+        match self.idle_max() {
+            Some(limit) if now.since(self.active_at) >= limit => Some(Cause::Idle),
+            _ => None,
         }
     }
 

@@ -202,38 +202,54 @@ impl PassedConnection {
     /// Derives this interval's event. `was_stopped` means that the listener itself was not running, so it must not
     /// judge others (rule A3).
     pub fn event_of_tick(&self, now: Moment, records: &[SlotRecord], was_stopped: bool) -> Event<'static> {
-        let is_it = |record: &&SlotRecord| {
-            SlotId::new(record.worker.worker, record.number) == self.slot
-                && self.watched.is_none_or(|worker| worker == record.worker)
-        };
-        let started = |record: &SlotRecord| match record.serves {
-            Some((key, started)) => (key == self.key).then_some(started),
-            None => self.was_offered.then_some(0),
-        };
-        let serves_it = |record: &SlotRecord| record.serves.is_some_and(|(key, _)| key == self.key);
-        if matches!(self.state, State::InDoubt) && !records.iter().any(serves_it) {
+        if matches!(self.state, State::InDoubt) && !records.iter().any(|record| self.is_served_by(record)) {
             return Event::SlotEnded;
         }
-        // Earlier workers with this number may have left their files behind.
-        let rank = |record: &&SlotRecord| (serves_it(record), !record.has_ended);
-        let Some(record) = records.iter().filter(is_it).max_by_key(rank) else {
+        let Some(record) = self.own_record(records) else {
             // Either the worker's file is gone, or the listener did not read the files.
             let has_turned = self.needs_records(now);
             return Event::Tick { has_turned };
         };
-        if self.keeps_copy && record.has_ended && self.watched.is_none() {
+        // For a watched worker, `Event::WorkerEnded` follows once its servers are dead too. The listener must keep the
+        // caller until then.
+        let has_ended_unwatched = record.has_ended && self.watched.is_none();
+        if self.keeps_copy && has_ended_unwatched {
             return Event::WorkerEnded { with_servers: false };
         }
         let is_silent = !record.has_ended && self.is_overdue(now, record.turned_at.max(self.passed_at));
-        match started(record) {
-            Some(started) if is_silent && started != SEQ_UNKNOWN && !was_stopped => Event::WorkerStopped {
+        if is_silent
+            && !was_stopped
+            && let Some(started) = self.requests_started(record)
+        {
+            return Event::WorkerStopped {
                 has_started: started > 0,
-            },
-            // For a watched worker, `Event::WorkerEnded` follows once its servers are dead too. The listener must keep
-            // the caller until then.
-            _ => Event::Tick {
-                has_turned: (record.has_ended && self.watched.is_none()) || record.turned_at > self.passed_at,
-            },
+            };
+        }
+        Event::Tick {
+            has_turned: has_ended_unwatched || record.turned_at > self.passed_at,
+        }
+    }
+
+    /// Finds the record of the slot that received the connection.
+    fn own_record<'a>(&self, records: &'a [SlotRecord]) -> Option<&'a SlotRecord> {
+        let candidates = records.iter().filter(|record| {
+            SlotId::new(record.worker.worker, record.number) == self.slot
+                && self.watched.is_none_or(|worker| worker == record.worker)
+        });
+        // Earlier workers with this number may have left their files behind.
+        candidates.max_by_key(|record| (self.is_served_by(record), !record.has_ended))
+    }
+
+    fn is_served_by(&self, record: &SlotRecord) -> bool {
+        record.serves.is_some_and(|(key, _)| key == self.key)
+    }
+
+    /// How many of this Hit's requests the slot has started, or `None` if its record does not say.
+    fn requests_started(&self, record: &SlotRecord) -> Option<u64> {
+        match record.serves {
+            Some((key, started)) if key == self.key && started != SEQ_UNKNOWN => Some(started),
+            None if self.was_offered => Some(0),
+            _ => None,
         }
     }
 

@@ -238,47 +238,63 @@ impl Coordinator {
         if answer.is_about_cancel && self.config.mode != Mode::Cancel && answer.status.is_none_or(Status::is_ok) {
             return;
         }
-        let Some(status) = answer.status else {
-            if let Some(place) = place {
-                self.members[place].on_running(now, answer.state);
-                self.members[place].behind = answer.standing.and_then(|standing| standing.behind);
-                self.members[place].has_unread_output |= answer.standing.is_some_and(|standing| standing.has_ended);
-                self.receive_output(now, place, &answer, out);
-            }
-            return;
-        };
-        if !answer.is_about_cancel {
+        if answer.status.is_some() && !answer.is_about_cancel {
             // Confirm repeated answers too, so that the worker stops resending them.
             self.unconfirmed.entry(host).or_default().push(answer.member);
         }
-        if let Some(place) = place {
-            // The exit code must not depend on whether the worker or the issuer notices the timeout first.
-            self.timed_out |= answer.note == EXPIRED && self.time_left(now) == Some(Duration::ZERO);
-            if status == Status::Cancelled && answer.failed_servers.as_ref().is_none_or(Vec::is_empty) {
-                // The cancellation may not have reached the next batch yet, and 0.8.0 workers never receive it.
-                self.skip_unasked(now, out);
-            }
-            self.members[place].behind.take_if(|_| answer.note != EXPIRED);
-            self.members[place].has_unread_output = false;
-            self.members[place].lacks_command = answer.lacks_command();
-            self.members[place].reply = answer.body;
-            self.members[place].failed_servers = answer.failed_servers;
-            self.members[place].may_have_missed_request = answer.may_have_missed_request;
-            self.members[place].asleep = answer.asleep;
-            let verdict = match (status, answer.state) {
-                (Status::Ok, _) if self.config.is_strict && self.members[place].lacks_command => {
-                    BroadcastVerdict::Failed(Status::Refused, answer.note)
-                }
-                (Status::Ok, _) => {
-                    self.members[place].warning = answer.note;
-                    BroadcastVerdict::Ok
-                }
-                (_, WorkState::Stalled) => BroadcastVerdict::Hung(answer.note),
-                (_, WorkState::Held) => BroadcastVerdict::Held(answer.note),
-                _ => BroadcastVerdict::Failed(status, answer.note),
-            };
-            self.settle(now, place, verdict, out);
+        let Some(place) = place else { return };
+        match answer.status {
+            Some(status) => self.on_final_answer(now, place, status, answer, out),
+            None => self.on_interim_answer(now, place, &answer, out),
         }
+    }
+
+    /// Handles an answer from a worker that has no result to report yet.
+    fn on_interim_answer(&mut self, now: Moment, place: usize, answer: &Answer, out: &mut Vec<Action>) {
+        let member = &mut self.members[place];
+        member.on_running(now, answer.state);
+        if let Some(standing) = answer.standing {
+            member.behind = standing.behind;
+            member.has_unread_output |= standing.has_ended;
+        } else {
+            member.behind = None;
+        }
+        self.receive_output(now, place, answer, out);
+    }
+
+    fn on_final_answer(&mut self, now: Moment, place: usize, status: Status, answer: Answer, out: &mut Vec<Action>) {
+        let has_expired = answer.note == EXPIRED;
+        if has_expired && self.time_left(now) == Some(Duration::ZERO) {
+            // The exit code must not depend on whether the worker or the issuer notices the timeout first.
+            self.timed_out = true;
+        }
+        if status == Status::Cancelled && answer.failed_servers.as_ref().is_none_or(Vec::is_empty) {
+            // The cancellation may not have reached the next batch yet, and 0.8.0 workers never receive it.
+            self.skip_unasked(now, out);
+        }
+        let member = &mut self.members[place];
+        if !has_expired {
+            member.behind = None;
+        }
+        member.has_unread_output = false;
+        member.lacks_command = answer.lacks_command();
+        member.reply = answer.body;
+        member.failed_servers = answer.failed_servers;
+        member.may_have_missed_request = answer.may_have_missed_request;
+        member.asleep = answer.asleep;
+        let verdict = match (status, answer.state) {
+            (Status::Ok, _) if self.config.is_strict && member.lacks_command => {
+                BroadcastVerdict::Failed(Status::Refused, answer.note)
+            }
+            (Status::Ok, _) => {
+                member.warning = answer.note;
+                BroadcastVerdict::Ok
+            }
+            (_, WorkState::Stalled) => BroadcastVerdict::Hung(answer.note),
+            (_, WorkState::Held) => BroadcastVerdict::Held(answer.note),
+            _ => BroadcastVerdict::Failed(status, answer.note),
+        };
+        self.settle(now, place, verdict, out);
     }
 
     /// Index of this worker, if it has no result yet.

@@ -80,7 +80,10 @@ impl Listeners {
     pub(super) fn tick(&mut self, shared: &mut Shared) {
         for (peer, listener) in &mut self.0 {
             let is_overdue = shared.now.since(listener.heard_at) > shared.config.interval * 3 / 2;
-            let Some(socket) = listener.heartbeat.socket.as_ref().filter(|_| is_overdue) else {
+            if !is_overdue {
+                continue;
+            }
+            let Some(socket) = &listener.heartbeat.socket else {
                 continue;
             };
             match listener.pulse {
@@ -108,7 +111,10 @@ impl Listeners {
         let mut by_address: BTreeMap<String, PongListener> = BTreeMap::new();
         for listener in self.0.values() {
             let is_hidden = listener.heartbeat.is_private && asker.side() != Side::Local;
-            let Some(socket) = listener.socket().filter(|_| !is_hidden) else {
+            if is_hidden {
+                continue;
+            }
+            let Some(socket) = listener.socket() else {
                 continue;
             };
             let is_served = |known: &PongListener| !known.socket.is_unreachable && socket.is_unreachable;

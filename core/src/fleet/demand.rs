@@ -149,19 +149,35 @@ impl Fleet {
             }
         };
         self.wake_minimum(now, out);
-        let cannot_start = |trial: Trial| trial.old == Old::Servers && self.standing() == Standing::CannotStart;
-        if !self
-            .trial
-            .is_some_and(|trial| trial.needs_old_servers() || cannot_start(trial))
-        {
+        let keeps_old_servers = match self.trial {
+            Some(trial) if trial.needs_old_servers() => true,
+            Some(trial) => trial.old == Old::Servers && self.standing() == Standing::CannotStart,
+            None => false,
+        };
+        if !keeps_old_servers {
             self.shrink(now, out);
         }
-        if self.orders.look_at.is_some_and(|at| at <= now) {
-            let all = self.positions.iter().chain(self.fallback.map(|_| &self.canary));
-            let awake = all.filter(|position| !position.is_asleep);
-            let ends = awake.map(|position| Some(position.awake_until).filter(|until| *until > now));
-            self.orders.look_at = ends.map(|until| until.unwrap_or(now + after.max(LOOK_PAUSE_MIN))).min();
+        if let Some(look_at) = self.orders.look_at
+            && look_at <= now
+        {
+            self.orders.look_at = self.next_idle_check(now, after.max(LOOK_PAUSE_MIN));
         }
+    }
+
+    /// When the next position may be ready to sleep, or `None` if all are asleep. A position that has stayed awake past
+    /// its time is checked again after `pause`.
+    fn next_idle_check(&self, now: Moment, pause: Duration) -> Option<Moment> {
+        let canary = self.fallback.is_some().then_some(&self.canary);
+        let all = self.positions.iter().chain(canary);
+        let awake = all.filter(|position| !position.is_asleep);
+        let checks = awake.map(|position| {
+            if position.awake_until > now {
+                position.awake_until
+            } else {
+                now + pause
+            }
+        });
+        checks.min()
     }
 
     fn shrink(&mut self, now: Moment, out: &mut Vec<Action>) {

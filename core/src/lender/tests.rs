@@ -548,7 +548,9 @@ impl State {
             return steps;
         }
         let units = UNITS.get(request as usize - 1).copied().unwrap_or_default();
-        if let Some(unit) = units.get(sent).filter(|_| !self.is_shut) {
+        if let Some(unit) = units.get(sent)
+            && !self.is_shut
+        {
             steps.push(self.with(|state| {
                 state.to_server.push_back(*unit);
                 state.asks.1 += 1;

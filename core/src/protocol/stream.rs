@@ -392,7 +392,9 @@ impl Sender {
             position += piece.cost();
             self.beginning.get_or_insert_default().push(piece);
         }
-        self.beginning.take_if(|_| position > REPEATABLE_BYTES_MAX);
+        if position > REPEATABLE_BYTES_MAX {
+            self.beginning = None;
+        }
     }
 
     /// Removes the bytes before this place, which have arrived.

@@ -30,7 +30,8 @@ fn simulate(seed: u64) {
         match world.below(16) {
             0 => {
                 // A reload may also switch `--preload` on or off.
-                let preload = policy.preload.filter(|_| world.below(6) > 0);
+                let preloads = policy.preload.is_some() && world.below(6) > 0;
+                let preload = if preloads { policy.preload } else { None };
                 world.reload(Release::Good, Policy { preload, ..policy });
             }
             1 => world.crash_server(),
