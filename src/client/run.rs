@@ -236,7 +236,7 @@ impl Client {
             }
             return Ok(exit);
         }
-        let (unread, ..) = session.buffered();
+        let unread = session.buffered().unread.pieces;
         let is_over = session.outcome().is_some() && unread == 0 && !self.mode.is_busy() && self.sink.is_idle();
         if stop.stage() == 0 && !session.is_holder() && !is_over {
             return Ok(None);

@@ -196,7 +196,7 @@ impl HitSteps {
 
     /// Logs the end of the Hit, once its replies have been read.
     pub(super) fn on_turn(&mut self, session: &Session) {
-        let (unread, ..) = session.buffered();
+        let unread = session.buffered().unread.pieces;
         if let Some(outcome) = session.outcome()
             && (unread == 0 || *outcome == Outcome::Abandoned)
         {

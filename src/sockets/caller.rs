@@ -269,7 +269,7 @@ impl Caller {
             self.give_replies(session);
         }
         // Deliver all replies to the client before telling it why the Hit ended.
-        let (unread, ..) = session.buffered();
+        let unread = session.buffered().unread.pieces;
         if session.outcome().is_some() && !self.is_over() && (unread == 0 || self.stream.is_broken()) {
             let wrong = self.wrong.take().map(|error| over(session, Exit::Usage, error));
             match wrong.or_else(|| ending(session, Path::new(""))) {
@@ -307,9 +307,10 @@ impl Caller {
 
     /// The connection, if it is in the middle of a `raw` request and no bytes are buffered here.
     pub fn quiet_stream(&self, session: &Session) -> Option<&Stream> {
-        let (pieces, _, under_way) = session.buffered();
+        let buffered = session.buffered();
+        let is_drained = buffered.unread.pieces == 0 && buffered.unacknowledged_bytes == 0;
         let is_raw = self.framing == SocketFraming::Raw && session.is_mid_request();
-        let is_quiet = (pieces, under_way) == (0, 0) && !self.has_unsent() && self.stream.is_quiet();
+        let is_quiet = is_drained && !self.has_unsent() && self.stream.is_quiet();
         let has_end = self.is_over() || self.has_left() || session.outcome().is_some();
         (is_raw && is_quiet && !has_end).then_some(&self.stream)
     }
@@ -398,7 +399,7 @@ impl Caller {
 
     /// How many bytes may be read now. This limits the bytes on their way to the handler.
     fn room(&self, session: &Session) -> usize {
-        let (.., under_way) = session.buffered();
+        let under_way = session.buffered().unacknowledged_bytes;
         let free = self.under_way_max.saturating_sub(under_way);
         session.room().map_or(0, |room| room.min(free))
     }

@@ -87,7 +87,7 @@ fn a_receiver_survives_any_packet() {
                 ..Packet::default()
             };
             refused += u64::from(receiver.on_packet(now, &packet).is_err());
-            assert!(receiver.unread().1 <= WINDOW, "seed {seed}");
+            assert!(receiver.unread().bytes <= WINDOW, "seed {seed}");
         }
     }
     assert!(refused > 0, "no packet exceeded the credit");

@@ -88,6 +88,24 @@ impl Piece {
     }
 }
 
+/// The data that has arrived, but that the reader has not taken yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnreadData {
+    /// The number of pieces. A piece may be empty.
+    pub pieces: usize,
+    /// Their total size.
+    pub bytes: u64,
+}
+
+/// The data that a client or slot holds in memory for its two streams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BufferedData {
+    /// What it has received, but not read yet.
+    pub unread: UnreadData,
+    /// The outgoing bytes that it keeps until the other side acknowledges them.
+    pub unacknowledged_bytes: usize,
+}
+
 /// The place that follows `length` bytes from the given place. `ends` means that the message ends with those bytes.
 const fn after((seq, offset): Place, length: usize, ends: bool) -> Place {
     if ends {
@@ -732,11 +750,11 @@ impl Receiver {
     }
 
     /// Number of pieces, and of bytes, that the reader has not taken yet.
-    pub fn unread(&self) -> (usize, u64) {
-        (
-            self.inbox.len(),
-            self.inbox.iter().map(|piece| piece.bytes.len() as u64).sum(),
-        )
+    pub fn unread(&self) -> UnreadData {
+        UnreadData {
+            pieces: self.inbox.len(),
+            bytes: self.inbox.iter().map(|piece| piece.bytes.len() as u64).sum(),
+        }
     }
 }
 

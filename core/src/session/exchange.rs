@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Session;
 use crate::protocol::limits::WINDOW_BYTES;
 use crate::protocol::message::{Channel, Left};
-use crate::protocol::stream::{Piece, Receiver, Sender};
+use crate::protocol::stream::{BufferedData, Piece, Receiver, Sender};
 use crate::protocol::{Moment, Status};
 
 #[derive(Debug)]
@@ -176,8 +176,10 @@ impl Session {
     }
 
     /// The buffered data: the pieces and bytes of unread replies, and the unacknowledged request bytes.
-    pub fn buffered(&self) -> (usize, u64, usize) {
-        let (pieces, bytes) = self.exchange.replies.unread();
-        (pieces, bytes, self.exchange.requests.kept_bytes())
+    pub fn buffered(&self) -> BufferedData {
+        BufferedData {
+            unread: self.exchange.replies.unread(),
+            unacknowledged_bytes: self.exchange.requests.kept_bytes(),
+        }
     }
 }

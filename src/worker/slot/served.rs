@@ -171,7 +171,7 @@ impl Served {
 
     /// Whether the slot has received everything that was read from the connection.
     pub(super) fn is_all_taken(&self) -> bool {
-        let (.., under_way) = self.session.buffered();
+        let under_way = self.session.buffered().unacknowledged_bytes;
         under_way == 0 && !self.caller.has_unsent()
     }
 

@@ -8,6 +8,7 @@ use zhit_core::broker::EarlierState;
 use zhit_core::protocol::limits::{INTERVAL, MESSAGE_COST_BYTES, WINDOW_BYTES};
 use zhit_core::protocol::message::{DeclineReason, Open};
 use zhit_core::protocol::route::Route;
+use zhit_core::protocol::stream::BufferedData;
 use zhit_core::protocol::{Message, Moment, Peer, Status};
 use zhit_core::session::{Outbox, Outcome, Session};
 use zhit_core::slot::admission::{Admission, LeaseDecision};
@@ -91,7 +92,7 @@ impl World {
             return Ok(());
         };
         machine.flush(now, &mut out);
-        let is_read = machine.buffered().0 == 0;
+        let is_read = machine.buffered().unread.pieces == 0;
         client.outcome = machine
             .outcome()
             .filter(|end| is_read || **end != Outcome::Done)
@@ -604,7 +605,10 @@ impl World {
 
 /// Checks that a state machine buffers no more than the window. That applies to the pieces and bytes waiting to be
 /// read, and to the bytes kept for retransmission.
-fn check_window((pieces, waiting, kept): (usize, u64, usize), who: impl FnOnce() -> String) -> Verdict {
+fn check_window(buffered: BufferedData, who: impl FnOnce() -> String) -> Verdict {
+    let pieces = buffered.unread.pieces;
+    let waiting = buffered.unread.bytes;
+    let kept = buffered.unacknowledged_bytes;
     let messages = WINDOW_BYTES / MESSAGE_COST_BYTES;
     let is_within = pieces as u64 <= messages + waiting && waiting.max(kept as u64) <= WINDOW_BYTES;
     require(is_within, "S2: the data in memory fits the window", || {

@@ -64,7 +64,7 @@ fn small_pieces_of_a_message_are_joined() {
         };
         receiver.on_packet(NOW, &packet).expect("within credit");
     }
-    assert_eq!(receiver.unread(), (3, 3000));
+    assert_eq!(receiver.unread(), UnreadData { pieces: 3, bytes: 3000 });
     drop(whole);
     let kept: Vec<Bytes> = std::iter::from_fn(|| receiver.take())
         .map(|piece| piece.bytes)

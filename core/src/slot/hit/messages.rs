@@ -3,6 +3,7 @@
 use super::Hit;
 use crate::protocol::limits::SEQ_UNKNOWN;
 use crate::protocol::message::{Closed, ClosedReason, LastHit, Opened, State, WorkState, Working};
+use crate::protocol::stream::BufferedData;
 use crate::protocol::{Attach, Attempt, Message, Moment, Peer, status};
 use crate::slot::Action;
 
@@ -128,8 +129,10 @@ impl Hit {
     }
 
     /// Memory use, which the simulators check: waiting pieces of requests, their bytes, and bytes of replies.
-    pub fn buffered(&self) -> (usize, u64, usize) {
-        let (pieces, bytes) = self.requests.unread();
-        (pieces, bytes, self.replies.kept_bytes())
+    pub fn buffered(&self) -> BufferedData {
+        BufferedData {
+            unread: self.requests.unread(),
+            unacknowledged_bytes: self.replies.kept_bytes(),
+        }
     }
 }

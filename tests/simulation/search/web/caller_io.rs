@@ -276,7 +276,7 @@ impl Io for CallerIo {
             return false;
         }
         if let Some(served) = served {
-            let (.., under_way) = served.session.buffered();
+            let under_way = served.session.buffered().unacknowledged_bytes;
             if under_way > 0 || !self.has_listener {
                 return false;
             }
