@@ -22,7 +22,7 @@ pub mod connection;
 mod hit;
 mod registration;
 
-pub use hit::{End, Hit, Next, PassedClient, Reply, Resume, Running};
+pub use hit::{End, Hit, Next, PassedClient, Reply, RequestProgress, Resume, Running};
 use registration::Registration;
 
 /// The maximum time for which the broker may believe that a slot is idle after a client took the slot's offer. Most
@@ -34,6 +34,15 @@ const UNKNOWN_IF_FULL_MAX: Duration = Duration::from_millis(100);
 
 /// How many ended Hits a slot remembers, to decline a late OPEN. Far fewer OPENs can be in flight to one slot.
 const ENDED_MAX: usize = 64;
+
+/// The Hit that occupies a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CurrentHit {
+    /// Key of the Hit.
+    pub key: HitKey,
+    /// Set if the Hit has ended, but the slot is not free yet.
+    pub is_over: bool,
+}
 
 /// An action for the slot's thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,8 +136,11 @@ impl Slot {
     }
 
     /// The key of the current Hit, and whether the Hit is over.
-    pub fn serving(&self) -> Option<(HitKey, bool)> {
-        self.hit.as_ref().map(|hit| (hit.key(), hit.is_over()))
+    pub fn serving(&self) -> Option<CurrentHit> {
+        self.hit.as_ref().map(|hit| CurrentHit {
+            key: hit.key(),
+            is_over: hit.is_over(),
+        })
     }
 
     /// Offers a Hit to a listener, which passes its next client straight to this slot (rule O7). Returns OPENED for the
@@ -322,7 +334,7 @@ impl Slot {
             hit: open.hit,
             attempt: open.attempt,
             reason,
-            serving: self.serving().map(|(key, _)| key),
+            serving: self.serving().map(|hit| hit.key),
         })));
     }
 

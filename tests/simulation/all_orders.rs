@@ -21,7 +21,7 @@ use zhit_core::protocol::{
     Attach, Attempt, DirId, HitKey, Incarnation, Message, Moment, Peer, SlotId, Status, Term, WorkerId,
 };
 use zhit_core::slot;
-use zhit_core::slot::{End, Hit, Slot};
+use zhit_core::slot::{CurrentHit, End, Hit, Slot};
 use zhit_core::state::{LeaseRecord, Step, WorkerState};
 
 const NOW: Moment = Moment::from_micros(1_000_000_000);
@@ -377,7 +377,7 @@ impl World {
                 match action {
                     slot::Action::Record(step) => worker.file.record(step),
                     slot::Action::Start { .. } => {
-                        let hit = worker.slot.serving().map(|(key, _)| key);
+                        let hit = worker.slot.serving().map(|hit| hit.key);
                         (0..2)
                             .filter(|at| Some(HITS[*at]) == hit)
                             .for_each(|at| self.starts[at] += 1);
@@ -485,7 +485,7 @@ impl World {
                     );
                 }
             }
-            if let Some((hit, _)) = worker.slot.serving() {
+            if let Some(CurrentHit { key: hit, .. }) = worker.slot.serving() {
                 may(
                     format_args!("worker {index} answers, and its client closes the Hit"),
                     &|world| {

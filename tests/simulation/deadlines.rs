@@ -43,7 +43,7 @@ fn run(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
 
 fn check_left_alone(world: &World) -> Verdict {
     require(
-        world.session.outcome().is_none() && world.slot.serving().is_some_and(|(_, is_over)| !is_over),
+        world.session.outcome().is_none() && world.slot.serving().is_some_and(|hit| !hit.is_over),
         "D1: only a socket caller that stalls past a deadline and its grace loses anything",
         || format!("{:?}; {}", world.session.outcome(), world.slot.why_ended()),
     )

@@ -97,6 +97,19 @@ pub struct Resume {
     pub asked_at: Option<Moment>,
 }
 
+/// How far the running request has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequestProgress {
+    /// The request's number.
+    pub seq: u64,
+    /// When it started.
+    pub started_at: Moment,
+    /// The size of the request so far.
+    pub bytes_in: u64,
+    /// The size of its reply so far.
+    pub bytes_out: u64,
+}
+
 /// A request that a server began during a loan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Running {
@@ -318,10 +331,15 @@ impl Hit {
         self.phase.request().is_some_and(|request| request.may_kill)
     }
 
-    /// The running request's number and start time, and the sizes of the request and its reply so far, in bytes.
-    pub fn running(&self) -> Option<(u64, Moment, [u64; 2])> {
+    /// The running request, if there is one.
+    pub fn running(&self) -> Option<RequestProgress> {
         let Request { started_at, report, .. } = self.phase.request()?;
-        Some((self.started, *started_at, [report.bytes_in, report.bytes_out]))
+        Some(RequestProgress {
+            seq: self.started,
+            started_at: *started_at,
+            bytes_in: report.bytes_in,
+            bytes_out: report.bytes_out,
+        })
     }
 
     // Methods for requests and handler events.
@@ -345,11 +363,11 @@ impl Hit {
             return;
         };
         let started_at = self.asked_at.take().unwrap_or(now);
-        self.start(seq, started_at, [0, 0], out);
+        self.start(seq, started_at, 0, 0, out);
     }
 
     /// Starts a request, given the number of bytes already transferred in each direction.
-    fn start(&mut self, seq: u64, started_at: Moment, [bytes_in, bytes_out]: [u64; 2], out: &mut Vec<Action>) {
+    fn start(&mut self, seq: u64, started_at: Moment, bytes_in: u64, bytes_out: u64, out: &mut Vec<Action>) {
         self.started = seq;
         self.client.overdue = None;
         self.phase = Phase::Running(Request {
@@ -415,7 +433,7 @@ impl Hit {
     }
 
     /// Records how many bytes of the running request and of its reply the pump forwarded.
-    pub fn on_pumped(&mut self, [bytes_in, bytes_out]: [u64; 2]) {
+    pub fn on_pumped(&mut self, bytes_in: u64, bytes_out: u64) {
         if let Some(Request { report, .. }) = self.phase.request_mut() {
             report.bytes_in += bytes_in;
             report.bytes_out += bytes_out;

@@ -164,7 +164,7 @@ impl Bench {
             _ if self.slot.has_left() => "gone",
             None if self.slot.registration.is_draining() => "Leaving",
             None => "Idle",
-            Some((_, true)) => "Ending",
+            Some(hit) if hit.is_over => "Ending",
             Some(_) if self.slot.state(self.now, probe).state == WorkState::Idle => "Open",
             Some(_) => "Running",
         }

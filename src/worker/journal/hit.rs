@@ -9,7 +9,7 @@ use tracing::warn;
 use zhit_core::health::Crash;
 use zhit_core::protocol::message::{Channel, MethodWork};
 use zhit_core::protocol::{HitId, Moment, SlotId, Status};
-use zhit_core::slot::{End, Hit, Next};
+use zhit_core::slot::{End, Hit, Next, RequestProgress};
 use zhit_core::text::one_line;
 
 use super::access_log::{Client, ClientProcess, Event, Request};
@@ -195,9 +195,11 @@ impl Journal {
                 self.results.on_idle_crash();
             }
         }
-        let Some((seq, started_at, bytes)) = hit.running() else {
+        let Some(running) = hit.running() else {
             return;
         };
+        let RequestProgress { seq, started_at, .. } = running;
+        let bytes = [running.bytes_in, running.bytes_out];
         let took = now.since(started_at);
         let status = end.reply.as_ref().map(|(status, _)| *status);
         let is_ok = status == Some(Status::Ok);

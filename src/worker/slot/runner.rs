@@ -276,7 +276,7 @@ impl Runner {
             health: Some(&worker.health),
             ..worker.request_context(slot, self.scratch.get_or_insert_with(new_scratch), options.grace)
         };
-        let began_at = hit.running().map_or_else(clock::now, |(_, began_at, _)| began_at);
+        let began_at = hit.running().map_or_else(clock::now, |request| request.started_at);
         if self.handler.get().is_none() {
             let timeout_at = timeout.map(|timeout| began_at + timeout);
             self.handler = match self.factory.provide(options, &context, timeout_at) {

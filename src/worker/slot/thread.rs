@@ -795,7 +795,10 @@ impl SlotThread {
             if let Some(server) = self.io.runner.server() {
                 server.on_pumped((moved.bytes[1] > 0).then_some(at), to_server);
             }
-            self.slot.hit().into_iter().for_each(|hit| hit.on_pumped(moved.bytes));
+            if let Some(hit) = self.slot.hit() {
+                let [bytes_in, bytes_out] = moved.bytes;
+                hit.on_pumped(bytes_in, bytes_out);
+            }
         }
     }
 }

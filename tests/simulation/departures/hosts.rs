@@ -261,7 +261,7 @@ impl Thread {
         let mut report = |event| _ = health.on(now, event);
         if self.works_until.take_if(|until| *until <= now).is_some() {
             let hit = self.slot.hit().expect("a handler has a Hit");
-            let (seq, ..) = hit.running().expect("a handler has a request");
+            let seq = hit.running().expect("a handler has a request").seq;
             let crashes = world.crashes(host, hit.key(), seq);
             let status = if crashes { Status::Exit(127) } else { Status::Ok };
             world.crashed += u64::from(crashes);
@@ -276,7 +276,7 @@ impl Thread {
             match action {
                 slot::Action::Send(message) => world.to_brokers.push((host, Party::Thread(number), message)),
                 slot::Action::Start { seq, .. } => {
-                    let (key, _) = self.slot.serving().expect("a request has a Hit");
+                    let key = self.slot.serving().expect("a request has a Hit").key;
                     *world.runs.entry((key, seq)).or_default() += 1;
                     let takes = if world.crashes(host, key, seq) { 1..10 } else { 50..400 };
                     self.works_until = Some(now + world.rng.millis(takes));

@@ -163,7 +163,7 @@ impl World {
             slot.machine.next_deadline(),
             slot.machine.has_left(),
         );
-        self.books.serves(index, serving.map(|(key, _)| hit_index(key)))?;
+        self.books.serves(index, serving.map(|hit| hit_index(hit.key)))?;
         self.arm(Node::Slot(index), deadline);
         if has_left && is_idle(&self.slots[index]) {
             self.end_slot(index);
@@ -256,7 +256,11 @@ impl World {
     }
 
     fn start_handler(&mut self, index: usize, seq: u64, timeout: Option<Duration>) -> Verdict {
-        let (key, _) = self.slots[index].machine.serving().expect("a request belongs to a Hit");
+        let key = self.slots[index]
+            .machine
+            .serving()
+            .expect("a request belongs to a Hit")
+            .key;
         let hit = hit_index(key);
         self.note(|| format!("slot {index}: hit {hit} seq {seq} starts"));
         self.books.started(index, hit, seq)?;

@@ -303,7 +303,7 @@ impl World {
                 },
                 Vec::new(),
             );
-            let serving = node.machine.serving().map(|(key, _)| key);
+            let serving = node.machine.serving().map(|hit| hit.key);
             node.connection.release_if(|(_, key)| Some(*key) != serving);
             node.connection
                 .on_connection(now, (client, key), &mut node.machine, &mut io, &mut out);
@@ -352,7 +352,7 @@ impl World {
     /// Returns the client that runs on this slot's thread.
     pub(crate) fn client_in(&self, slot: usize) -> Option<usize> {
         let (client, key) = self.slots[slot].connection.served()?;
-        (self.slots[slot].machine.serving()?.0 == *key).then_some(*client)
+        (self.slots[slot].machine.serving()?.key == *key).then_some(*client)
     }
 
     pub(crate) fn arrives_in_thread(&mut self, client: usize, to_slot: bool, frames: &Encoded) -> Verdict {

@@ -6,7 +6,7 @@ use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Open, Register};
 use zhit_core::protocol::{HitKey, Incarnation, Member, Message, Moment, SlotId, Status, WorkerId};
 use zhit_core::slot::admission::{Admission, LeaseDecision};
-use zhit_core::slot::{Action, End, PassedClient, Slot};
+use zhit_core::slot::{Action, CurrentHit, End, PassedClient, Slot};
 
 use super::plan::{KNOWN_WITHIN, POOL, Plan};
 use super::world::{Event, Node, World};
@@ -126,7 +126,7 @@ impl World {
         let slot = slot.expect("a slot of the plan");
         let node = &mut self.slots[slot];
         let is_offered = node.offered.take_if(|offered| *offered == key).is_some();
-        if !is_offered && node.machine.serving() != Some((key, false)) {
+        if !is_offered && node.machine.serving() != Some(CurrentHit { key, is_over: false }) {
             return false;
         }
         let held_ms = self.clients[client].held_ms.filter(|_| is_offered).unwrap_or(0);

@@ -6,6 +6,7 @@ use zhit_core::protocol::limits::{INTERVAL, LIVENESS, TTL, WAIT};
 use zhit_core::protocol::message::{ClosedReason, RefusalReason};
 use zhit_core::protocol::{Attach, Attempt, Message};
 use zhit_core::session::{Lost, Outcome};
+use zhit_core::slot::CurrentHit;
 
 use super::client::{HIT, SUBJECT};
 use super::plan::Fault;
@@ -249,7 +250,11 @@ pub(super) fn on_exit(world: &mut World, index: usize) {
         .workers
         .iter()
         .filter(|worker| worker.is_alive && worker.busy_until.is_some());
-    let is_early = is_reported_over && busy.any(|worker| worker.slot.serving() == Some((HIT, false)));
+    let still_open = CurrentHit {
+        key: HIT,
+        is_over: false,
+    };
+    let is_early = is_reported_over && busy.any(|worker| worker.slot.serving() == Some(still_open));
     world
         .judge
         .record(require(!is_early, NOT_EARLY, || format!("{outcome:?}")));

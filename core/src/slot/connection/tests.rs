@@ -4,7 +4,7 @@ use super::*;
 use crate::lender::{Cause, Phase};
 use crate::protocol::message::{ClosedReason, Open, Register};
 use crate::protocol::{Attach, Message, Term};
-use crate::slot::Running;
+use crate::slot::{CurrentHit, RequestProgress, Running};
 use crate::state::Step;
 
 const KEY: HitKey = HitKey::from_bytes([1; 16]);
@@ -231,7 +231,13 @@ fn a_request_of_the_loan_goes_on_without_another_byte() {
         ..Resume::default()
     };
     assert_eq!(bench.end_loan(GIVEN_BACK, resume), ["serve", "start"]);
-    assert_eq!(bench.slot.hit().unwrap().running(), Some((4, NOW, [7, 2])));
+    let expected = RequestProgress {
+        seq: 4,
+        started_at: NOW,
+        bytes_in: 7,
+        bytes_out: 2,
+    };
+    assert_eq!(bench.slot.hit().unwrap().running(), Some(expected));
 }
 
 #[test]
@@ -247,6 +253,6 @@ fn an_exiting_worker_hands_back_a_caller_that_has_not_begun() {
 fn a_caller_outlives_its_listener_once_the_slot_has_its_connection() {
     for (mut bench, is_over) in [(Bench::lent(), false), (Bench::new(Reserved::Server, true), true)] {
         bench.connection.on_opener_ended(&mut bench.slot, &mut bench.out);
-        assert_eq!(bench.slot.serving(), Some((KEY, is_over)));
+        assert_eq!(bench.slot.serving(), Some(CurrentHit { key: KEY, is_over }));
     }
 }

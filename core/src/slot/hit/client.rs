@@ -359,7 +359,10 @@ impl Hit {
         // answered request as running.
         out.push(Action::Record(Step::Answered(answered)));
         match running {
-            Some(running) => self.start(answered + 1, since, running.bytes, out),
+            Some(running) => {
+                let [bytes_in, bytes_out] = running.bytes;
+                self.start(answered + 1, since, bytes_in, bytes_out, out);
+            }
             None => out.push(Action::Record(Step::Started(answered))),
         }
     }

@@ -95,8 +95,9 @@ impl Hit {
     /// Records that the caller was too slow if its unread reply still blocks the handler after the deadline. A program
     /// may stay blocked for its whole grace, and a listener that proxies the caller gives up before then.
     pub(super) fn note_blocked_reply(&mut self, now: Moment) {
-        let running = self.running().zip(self.timeout());
-        let is_late = running.is_some_and(|((_, started_at, _), timeout)| now.since(started_at) >= timeout);
+        let Some(request) = self.running() else { return };
+        let Some(timeout) = self.timeout() else { return };
+        let is_late = now.since(request.started_at) >= timeout;
         if self.client.is_listener && is_late && self.output_room() == 0 {
             self.client.overdue = Some(Overdue::TooSlow(Stall::Reply));
         }

@@ -231,7 +231,13 @@ fn a_request_that_has_waited_for_the_server_began_when_it_arrived() {
     let request = data(1, 1, 0, b"page", true);
     bench.slot.on_direct(now, Peer::SAME_THREAD, &request, &mut bench.out);
     bench.flush();
-    assert_eq!(bench.hit().running(), Some((1, arrived_at, [0, 0])));
+    let expected = RequestProgress {
+        seq: 1,
+        started_at: arrived_at,
+        bytes_in: 0,
+        bytes_out: 0,
+    };
+    assert_eq!(bench.hit().running(), Some(expected));
 }
 
 /// If a server crashes, its report reads the record while the slot ends the loan.

@@ -21,7 +21,13 @@ fn a_slot_offers_itself_only_after_the_broker_has_had_its_choice() {
     bench.out.clear();
     bench.receive(Message::Open(lease(3)));
     assert_eq!(bench.done(), ["*record lease*", "OPENED"], "the offer leaves no trace");
-    assert_eq!(bench.slot.serving(), Some((key(3), false)));
+    assert_eq!(
+        bench.slot.serving(),
+        Some(CurrentHit {
+            key: key(3),
+            is_over: false
+        })
+    );
 }
 
 #[test]

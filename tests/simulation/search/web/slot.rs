@@ -192,7 +192,7 @@ impl SlotThread {
             let next = Next::Nothing("another process has read the request".to_owned());
             return hit.on_end(self.io.now, End { reply: None, next }, out);
         }
-        let (_, began_at, _) = hit.running().unwrap();
+        let began_at = hit.running().unwrap().started_at;
         let Handler { dialogue, line } = self.io.handler.as_mut().unwrap();
         dialogue.begin(began_at, asker, timeout, line);
         while dialogue.is_mid_request()
