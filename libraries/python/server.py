@@ -41,29 +41,29 @@ if TYPE_CHECKING:
 
 # Limits, error codes and fixed frames.
 
-PIECE = 1 << 16  # Large requests are read in pieces of so many bytes, and small pieces of a reply are sent together up to this size.
+PIECE = 1 << 16  # Large requests are read in pieces of this size, and small pieces of a reply are batched up to it.
 FRAME_BYTES = 1 << 22  # The longest frame that this server sends.
 PAYLOAD_BYTES = 1 << 16  # The longest payload of a frame that is not part of a body.
 BODY_FRAME_BYTES = (1 << 31) - 1  # The longest payload of a D or E frame.
 REQUESTS_AHEAD = PIECE  # The input buffer holds fewer requests than this, so a C frame for a later one is ignored.
-TEXT_MAX = 16_000  # Characters of an error or of a report of progress. The rest is cut off.
+TEXT_MAX = 16_000  # Error and progress messages are truncated to this many characters.
 FLUSH_SECONDS = 0.01  # Small pieces of a reply that follow each other within this time are sent together.
 RETRY_SECONDS = 0.1  # The pause after the server has run out of files or threads.
-SIGNAL_SECONDS = 1.0  # Python overlooks a signal that arrives directly before a wait. So the server waits at most this long at a time.
-REPEAT_SECONDS = 1.0  # A second SIGTERM within this time is a copy of the first, which a wrapper has passed on.
+SIGNAL_SECONDS = 1.0  # The longest single wait, because Python misses a signal that arrives just before it blocks.
+REPEAT_SECONDS = 1.0  # A second SIGTERM within this time counts as a duplicate that a wrapper forwarded.
 UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimited`. Only its used part takes memory.
-OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
-KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
-STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
+OPTIONS_BYTES = 512  # Enough for a worker's H frame. Longer frames take a slower path.
+KEPT_BYTES = 1 << 23  # How much freed memory each thread may keep for later calls. glibc raises this if the library frees larger blocks.
+STATE_OBJECTS = 1000  # The maximum number of objects to search for reference cycles in a state.
 GARBAGE_BYTES = 1 << 23  # If resident memory grows by this much, a large state may have left garbage, however few blocks it has.
 SEARCH_DECAY = 0.9  # Each skipped search lowers its estimated cost by this factor, so that one slow search is soon measured again.
 SPECULATIVE_COLLECTIONS = 30  # After a cycle, states that are too large to search get up to this many needless full collections.
 ADVICE_COLLECTIONS = 100  # The cost of full collections is judged over this many, so that a brief burst causes no advice.
 ADVICE_SHARE = 0.5  # The share of the process's CPU time above which the log recommends `gc.freeze()`.
 ADVICE_OBJECTS = 5000  # With fewer survivors, a collection takes well under a millisecond, and freezing them would gain little.
-ORDER_BYTES, ORDER_FILES = 1 << 16, 253  # The limits of one order that a template gets from the worker.
+ORDER_BYTES, ORDER_FILES = 1 << 16, 253  # The most bytes and descriptors in an order, the worker's request for a copy of a template.
 STANDARD_FILES = 4  # The descriptors 0 to 3 are the listener and the outputs.
-DEFAULT_ADDRESS = "tcp://127.0.0.1:7000"  # Of a server that was started by hand.
+DEFAULT_ADDRESS = "tcp://127.0.0.1:7000"  # Where a manually started server listens.
 
 BAD_REQUEST, BAD_SERVER = 65, 70  # Codes of failed requests, as in sysexits.h.
 CANCELLED = 125  # The code of a cancelled request.
@@ -71,7 +71,7 @@ INVALID, FORBIDDEN = 2, 7  # Codes that end a Hit: the client has sent an invali
 
 HEAD = struct.Struct(">cI")  # The type of a frame, and the length of its payload.
 END = HEAD.pack(b"E", 0)  # The last frame of a reply.
-READY = HEAD.pack(b"Y", 0)  # Tells the worker that this server works.
+READY = HEAD.pack(b"Y", 0)  # Tells the worker that this server is ready.
 NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)  # Python ignores SIGPIPE, but a library may change that.
 PEEK_NOW = socket.MSG_PEEK | getattr(socket, "MSG_DONTWAIT", 0)
 
@@ -84,7 +84,7 @@ Reply = Union[str, "Buffer", "Iterable[Buffer]"]  # Buffer: bytes or an array. I
 
 
 class Failed(Exception):
-    """Raise this in `call` to choose the code and the text of the page's error. The log gets no traceback. `zhit.Failed` does the same."""
+    """Raise this in `call` to choose the caller's error code and message. No traceback is logged. `zhit.Failed` does the same."""
 
     def __init__(self, code: int, reason: str) -> None:
         super().__init__(code, reason)
@@ -100,7 +100,7 @@ class Disconnected(ConnectionError):
 
 class _Thread(threading.local):
     is_broadcast = False  # Whether this thread answers a broadcast, and belongs to no Hit.
-    caller: Any = None  # If `Pool` runs a class with in_process=True: the object that gets its progress, and knows whether it is cancelled.
+    caller: Any = None  # Set when a `Pool` runs a class with in_process=True. Receives progress and reports cancellation.
     connection: _Connection | None = None
     owner: int | None = None  # The process in which this thread serves.
     blocks_sigterm = False  # Whether `_before_fork` has blocked the signal.
@@ -113,10 +113,10 @@ _process = os.getpid()  # Changes in a forked child.
 _memory: int | None = None  # See `_find_memory`.
 _MEMORY_MARK, _LOANS_AT, _RETIRES_AT = struct.pack("=Q", 0x3464_6E65_6C74_697A), 8, 16  # As in zhit.h.
 _CO_VARARGS = 0x04  # As in `inspect`.
-_retirement: threading.Event | None = None  # Replaces that memory in the servers that a `Pool` starts without the program.
-_before_first_hit: list[Callable[[], None]] = []  # Only a copy of a template has such a step.
-_thread_time: Callable[[], float] = getattr(time, "thread_time", time.process_time)  # Python 3.9 on macOS lacks the first.
-_freeing = threading.Lock()  # Only one thread at a time collects garbage. Otherwise it could free the state of another one.
+_retirement: threading.Event | None = None  # `retire` sets this instead of `_memory` if a `Pool` started the server without a worker.
+_before_first_hit: list[Callable[[], None]] = []  # A callback to run before the first Hit. Only copies of a template use it.
+_thread_time: Callable[[], float] = getattr(time, "thread_time", time.process_time)  # Python 3.9 on macOS lacks `thread_time`.
+_freeing = threading.Lock()  # Held while collecting garbage, so that one thread cannot free another's state.
 
 
 # The entry point: `serve` prepares the process and runs a server.
@@ -188,24 +188,24 @@ def serve(
 
     - `open()` begins the Hit, and returns its state.
     - `call(state, request)` returns the reply to a request: text, bytes, or an iterable of bytes. If it raises an exception, this request
-      fails, and the Hit goes on. To choose the code and the text, raise `Failed`. A long call can use `progress` and `cancelled`.
-    - `close(state)` ends the Hit, also if the page has crashed.
+      fails, and the Hit continues. To choose the code and the text, raise `Failed`. A long call can use `progress` and `cancelled`.
+    - `close(state)` ends the Hit, even if the caller crashed.
 
-    With `setup` or `teardown`, threads live on, and each serves one Hit after another. If the process has one slot, this is the thread that
+    With `setup` or `teardown`, each thread is kept and serves one Hit after another. A process with one slot uses the thread that
     calls `serve`.
 
     - `setup()` runs once on each thread, before its first Hit. If it returns a value, this value is the argument of `open` and `teardown`.
       If it raises an exception, the process exits.
     - `teardown()` runs on the same thread when the server stops.
 
-    `broadcast(request)` answers `zhit broadcast`, if the worker has the flag `--broadcast-to-server`. It has a thread that belongs to no Hit.
-    With `stream=True`, `call` gets an iterator with the pieces of the request, so a request can be larger than the memory.
-    With `finish_hits=True`, SIGTERM lets open Hits go on to their end, and not only to the end of their running requests.
+    `broadcast(request)` answers `zhit broadcast`, if the worker runs with `--broadcast-to-server`. Its thread belongs to no Hit.
+    With `stream=True`, `call` gets an iterator over the pieces of the request, so the request need not fit in memory.
+    With `finish_hits=True`, SIGTERM lets open Hits finish, instead of ending each one after its current request.
 
     If you start the server by hand, it listens on 127.0.0.1:7000, and serves only your own user and root. With an `address` such as
     "tcp://127.0.0.1:7001", it listens there instead, and serves every client that can connect.
 
-    With `zhit serve --preload`, all that the program has done before this call is preloaded: each server is a copy of this process, and
+    With `zhit serve --preload`, everything the program did before this call is preloaded: each server is a copy of this process, and
     runs `setup` and `teardown` itself. A copy exits inside this function."""
     require_real_threads()
     library = _Library(open, call, close, broadcast, setup, teardown, stream, finish_hits)
@@ -245,15 +245,17 @@ class _Library(NamedTuple):
 
 
 def _enlarge_stacks() -> None:
-    """Gives new threads at least the stack of the main thread. Without a limit, glibc would give them only 2 MB."""
+    """Makes new threads' stacks at least as large as the main thread's. With an unlimited stack size, glibc would give them only 2 MB."""
     limit = getrlimit(RLIMIT_STACK)[0]
     threading.stack_size(max(threading.stack_size(), UNLIMITED_STACK_BYTES if limit == RLIM_INFINITY else limit))
 
 
 def _keep_freed_memory() -> None:
-    """glibc returns freed memory to the kernel, and the next call then needs a page fault for each 4 KiB. After a large block is freed, it
-    keeps up to twice that size in each heap. Unlike `mallopt`, this still lets it adapt to larger blocks."""
-    from posix import environ  # A `Pool` notes each use of `os.environ`, and shares its servers only if callers agree in these variables.
+    """Allocates and frees one large block, after which glibc keeps up to twice that much freed memory in each heap.
+
+    Otherwise it returns the memory to the kernel, and the next call takes a page fault for every 4 KiB. Unlike `mallopt`, this still lets
+    glibc adapt to larger blocks."""
+    from posix import environ  # A `Pool` tracks reads of `os.environ`, and shares servers only between callers with the same values.
 
     is_tuned = any(name.startswith(b"MALLOC_") for name in environ) or b"glibc.malloc" in environ.get(b"GLIBC_TUNABLES", b"")
     if environ.get(b"ZHIT_MEMORY_LIMIT") == b"0" and not is_tuned:
@@ -265,7 +267,7 @@ def _keep_freed_memory() -> None:
 
 
 def progress(done: int, total: int = 0, text: str = "") -> None:
-    """Reports the progress of the running request to the page. A `total` of 0 means unknown. Use this on the thread of `call`."""
+    """Reports the progress of the running request to the caller. A `total` of 0 means unknown. Use this on the thread of `call`."""
     if not (0 <= done < 1 << 64 and 0 <= total < 1 << 64):
         raise ValueError(f"cannot report the progress {done} of {total}: both numbers must be from 0 to 2**64 - 1")
     if thread.caller:
@@ -278,7 +280,7 @@ def progress(done: int, total: int = 0, text: str = "") -> None:
 
 
 def cancelled() -> bool:
-    """Returns whether the page has cancelled the running request or has disconnected, or the deadline has passed. Then return from `call`
+    """Returns whether the caller has cancelled the running request or disconnected, or the deadline has passed. If so, return from `call`
     soon: any reply becomes an error with code 125. Use this on the thread of `call`. With `stream=True`, read the request first."""
     if thread.caller:
         return bool(thread.caller.is_cancelled())
@@ -288,16 +290,16 @@ def cancelled() -> bool:
 
 
 def label() -> str:
-    """Returns the label that the page has given its Hit, such as its path or the ID of its request. It is empty if the page has none, and
-    on a thread that serves no page."""
+    """Returns the label that the caller gave its Hit, such as a URL path or a request ID. The result is empty if there is no label, or if
+    this thread is not serving a Hit."""
     if thread.caller:
         return str(getattr(thread.caller, "label", None) or "")
     return thread.connection.label if thread.connection else ""
 
 
 def retire() -> bool:
-    """Asks zhit to replace this process, for example because a program below it has died. Open Hits finish, and the process gets no other
-    one. Returns false if no worker has started this process, and so none replaces it. Any thread may call this."""
+    """Asks zhit to replace this process, for example because one of its subprocesses died. Open Hits finish, but no new ones arrive.
+    Returns false if no worker started this process, since nothing would replace it. Any thread may call this."""
     if _retirement and not thread.caller:
         _retirement.set()
         return True
@@ -337,7 +339,7 @@ class _Server:
         self._ended = threading.Event()
         self._connections: set[_Connection] = set()
         self._threads: set[threading.Thread] = set()
-        self._kind = (int(listener.family), int(listener.type), listener.proto)  # Of each connection, so Python need not ask the kernel.
+        self._kind = (int(listener.family), int(listener.type), listener.proto)  # Saves Python from querying these for each connection.
         listener.setblocking(False)
         _sockets.add(listener)
 
@@ -360,7 +362,7 @@ class _Server:
         sys.exit(int(self.has_failed))
 
     def stop(self) -> None:
-        """Makes `run` exit after the running calls. It takes no lock, so a signal handler may call it."""
+        """Makes `run` exit once the running calls finish. It takes no lock, so a signal handler may call it."""
         self.is_stopping = True
         self._stopped.ring()
         for connection in () if self.library.finish_hits else list(self._connections):
@@ -378,7 +380,7 @@ class _Server:
         """Exit handlers must not run while a thread is inside the library."""
         while self._threads:
             for other in list(self._threads):
-                with contextlib.suppress(RuntimeError):  # It is just being started.
+                with contextlib.suppress(RuntimeError):  # The thread has not started yet.
                     other.join()
                     self._threads.discard(other)
 
@@ -397,9 +399,9 @@ class _Server:
             time.sleep(RETRY_SECONDS)
             return None
         _sockets.add(client)
-        if client.gettimeout() is not None or sys.platform != "linux":  # From setdefaulttimeout(), or from the listener.
+        if client.gettimeout() is not None or sys.platform != "linux":  # setdefaulttimeout() or the listener made it non-blocking.
             client.setblocking(True)
-        require_real_threads()  # A library that a Hit has imported may have patched them.
+        require_real_threads()  # A Hit may have imported a library that monkey-patches threading.
         if self.owes_ready:
             self.owes_ready = False
             with contextlib.suppress(OSError):
@@ -485,17 +487,17 @@ def require_real_threads() -> None:
 
 
 class _LastingServer(_Server):
-    """Serves Hits on threads that live on.
+    """Serves Hits on long-lived threads.
 
-    Idle threads wait for `_events`. So the thread that notices a Hit also serves it, and wakes no other. Only while all are busy does the
-    standby thread wait for these events. Each probe and broadcast gets a new thread."""
+    Idle threads poll `_events`, so the thread that sees a Hit arrive can serve it without waking another. The standby thread takes over the
+    polling only while all of them are busy. Each probe and broadcast gets a new thread."""
 
     def __init__(self, library: _Library, listener: socket.socket, is_private: bool) -> None:
         super().__init__(library, listener, is_private)
         slots = os.environ.get("ZHIT_SLOTS", "")
         self._slots = int(slots) if slots.isdecimal() else 0  # 0: unknown, so the number of threads grows with the Hits.
         self._idle = self._slots or 1
-        self._lock = threading.Lock()  # For `_idle`.
+        self._lock = threading.Lock()  # Guards `_idle`.
         self._all_set_up = threading.Barrier(self._idle)
         self._silent: dict[int, _Connection] = {}  # Connections that have sent nothing yet, by their file descriptor.
         self._waiting: deque[_Connection] = deque()  # Hits that another thread has noticed.
@@ -518,7 +520,7 @@ class _LastingServer(_Server):
             self._stand_by()
 
     def _live(self, first: _Connection | None = None) -> None:
-        """The life of a thread. A thread that is added later brings its first Hit."""
+        """Runs `setup`, serves Hits and runs `teardown`. A thread that was started on demand serves the Hit `first` straight away."""
         thread.owner = _process
         resources = self._set_up()  # The only reference to the result, so that `_free` can free it on this thread.
         if not resources:
@@ -574,7 +576,7 @@ class _LastingServer(_Server):
     def _count_idle(self, change: int) -> None:
         with self._lock:
             self._idle += change
-            if self._idle in (0, change):  # It is 0, or it was.
+            if self._idle in (0, change):  # The count has just reached or left 0.
                 self._standby.modify(self._events, 0 if self._idle else select.EPOLLIN)
 
     def _stand_by(self) -> None:
@@ -628,9 +630,9 @@ class _LastingServer(_Server):
 
 
 def _with_resource(function: Callable[..., Any], resource: object) -> Callable[[], Any]:
-    """Returns `function` with the result of `setup` as its argument, if it takes one. None is passed only if it needs one."""
+    """Binds `resource`, the result of `setup`, to `function` if it accepts an argument. None is bound only to a required parameter."""
     if _takes_nothing(function):
-        return function  # So most servers need not import `inspect`, which is slow.
+        return function  # This spares most servers the slow import of `inspect`.
     is_passed = resource is not None
     try:
         import inspect
@@ -658,7 +660,7 @@ def _takes_nothing(function: Callable[..., Any]) -> bool:
 
 
 def _call_and_log(function: Callable[..., object], *arguments: object) -> None:
-    """Calls a function that cleans up. Its exception must not prevent the rest."""
+    """Calls a cleanup function and logs any exception, so that the remaining cleanup still runs."""
     try:
         function(*arguments)
     except (Exception, SystemExit) as error:  # noqa: BLE001
@@ -678,7 +680,7 @@ class _Hit:
     def serve(self, connection: _Connection) -> None:
         thread.connection = connection
         try:
-            # If this process dies while the request is unread, zhit gives the request to another one. So `open` comes first.
+            # Call `open` before reading the request: if the process dies while it is unread, zhit can retry it on another server.
             if connection.has_input() and not thread.is_broadcast:
                 self.begin()
             answer_requests(connection, self.answer)
@@ -726,22 +728,22 @@ class _Hit:
 
 
 class _Connection:
-    """A socket with buffers, which notices C frames before they are read. If the client has disconnected, writing does nothing.
+    """A buffered socket that spots cancellations (C frames) ahead of the reader. Writes are dropped once the client has disconnected.
 
-    Another thread may read a long request while the thread of the Hit writes the reply."""
+    Another thread may read a long request while the Hit's thread writes the reply."""
 
     def __init__(self, client: socket.socket) -> None:
         self.socket, self.owner = client, _process
         self.slot = "Hit"  # The name for its thread.
-        self.label = ""  # Of the page.
+        self.label = ""  # The label that the caller gave its Hit.
         self.request = 0  # The number of the running request.
         self.is_answering = False
-        self.is_ending = False  # Whether the server stops.
+        self.is_ending = False  # Set when the server is shutting down.
         self.may_be_cut = False  # Whether `cancelled` has returned true during this request. Then the reply may be incomplete.
         self._input, self._output = bytearray(), bytearray()
-        self._scanned = 0  # Where in the input the next frame begins that `_receive` has not looked at.
+        self._scanned = 0  # The offset in `_input` of the first frame that has not been checked for a cancellation.
         self._cancelled: set[int] = set()  # The numbers of cancelled requests. Missed deadlines can queue several.
-        self._has_ended = self._has_left = False  # A client that only sends no more requests still waits for its reply.
+        self._has_ended = self._has_left = False  # These differ: a client that has finished sending may still be waiting for its reply.
         self._has_request = False  # Whether `begins_hit` has seen the first byte after the options.
         self._flush_at = 0.0
         self._reading, self._sending = threading.Lock(), threading.RLock()
@@ -786,7 +788,7 @@ class _Connection:
         return result
 
     def read_short(self) -> bytes | None:
-        """Returns the payload of the next frame if it is an E frame that arrives alone and in one piece. Otherwise `read` gets it."""
+        """A fast path: returns the payload if exactly one complete E frame arrives. Any other input is buffered for `read`."""
         if self._input or self._output or self._has_ended:
             return None
         received = self._recv()
@@ -828,7 +830,7 @@ class _Connection:
             self._has_left = True
 
     def should_stop(self) -> bool:
-        """Call this after each piece of a reply. From time to time, it sends the pieces, and returns whether the request is cancelled."""
+        """Call this after each piece of a reply. Flushes the output periodically, and returns whether the request was cancelled."""
         if time.monotonic() < self._flush_at:
             if self._reading.locked():  # The client may wait for this piece before it sends more.
                 self.flush()
@@ -838,7 +840,7 @@ class _Connection:
         return self.is_cancelled()
 
     def is_cancelled(self) -> bool:
-        if self.owner == _process and self._reading.acquire(blocking=False):  # Otherwise the reader notices it.
+        if self.owner == _process and self._reading.acquire(blocking=False):  # Otherwise the reading thread will see a C frame.
             try:
                 self._receive_arrived()
             finally:
@@ -900,7 +902,8 @@ class _Connection:
 
 
 def _exit_if_child(error: BaseException | None = None) -> None:
-    """Ends a child that a function of the library has forked, when it returns or raises. It must not use the parent's connection."""
+    """Exits if this process is a child that user code forked. Call this whenever user code returns or raises, because the child must not
+    use its parent's connection."""
     if thread.owner is None or thread.owner == _process:
         return
     code = 1
@@ -925,7 +928,7 @@ def _exit_now(code: int) -> NoReturn:
 
 
 class _Sigterm:
-    """The handler of SIGTERM. The first signal stops the server in order, and a later one ends the process at once."""
+    """Handles SIGTERM. The first signal shuts the server down cleanly, and a later one kills the process at once."""
 
     def __init__(self) -> None:
         self._owner = os.getpid()
@@ -944,7 +947,7 @@ class _Sigterm:
 
     def __call__(self, *_: object) -> None:
         if self._first_at is None:
-            is_fatal = self._owner != os.getpid() or not _servers  # A library in C has forked, or an exception has ended `serve`.
+            is_fatal = self._owner != os.getpid() or not _servers  # A C library forked, or an exception ended `serve`.
         else:
             is_fatal = time.monotonic() > self._first_at + REPEAT_SECONDS
         if is_fatal:
@@ -957,7 +960,7 @@ class _Sigterm:
 
 
 def _has_handler(number: int) -> bool:
-    """Returns whether a signal has a handler. Unlike `signal.getsignal`, this also finds the handlers of libraries in C."""
+    """Returns whether a signal has a handler. Unlike `signal.getsignal`, this also finds handlers installed by C libraries."""
     if not int(_status("SigCgt") or "0", 16) >> (number - 1) & 1:
         return False
     with contextlib.suppress(ImportError, AttributeError):  # Under QEMU, the kernel lists the handlers of the emulator.
@@ -969,7 +972,7 @@ def _has_handler(number: int) -> bool:
 
 
 def _status(key: str) -> str | None:
-    """Returns a fact about this process, if the kernel lists it."""
+    """Returns a field of /proc/self/status, or None if it is unavailable."""
     with contextlib.suppress(OSError), open("/proc/self/status", "rb") as file:
         if line := re.search(rf"^{key}:\s*(\w+)", file.read().decode(errors="replace"), re.MULTILINE):
             return line[1]
@@ -987,7 +990,7 @@ def _after_fork() -> None:
 
 
 def _after_fork_in_child() -> None:
-    """If a child kept its copies of the sockets, the clients of a server that has crashed would wait for the child."""
+    """Detaches a forked child from the server. If it kept the sockets open, clients would not notice when the server crashes."""
     global _process
     _process = os.getpid()
     while _sockets:
@@ -1003,16 +1006,17 @@ def _after_fork_in_child() -> None:
 
 @contextlib.contextmanager
 def forked(control: int) -> Iterator[None]:
-    """Makes this process a template, which reads the worker's orders from the socket `control`. See src/worker/server/templates.md.
+    """Turns this process into a template, which forks a copy of itself whenever the worker asks for one on the socket `control`.
 
-    The `with` block runs in each copy, and the copy then exits. So only the template reaches the `finally` blocks of the callers."""
+    The `with` block runs in each copy, which then exits, so only the template reaches the callers' `finally` blocks. See
+    src/worker/server/templates.md for the protocol."""
     template = _Template(control)
     template.fork_copies()
     copy = _Copy(template)
     try:
         if numpy_random := sys.modules.get("numpy.random"):  # Python's `random` reseeds itself.
             numpy_random.seed()
-        _before_first_hit.append(template.follow_logs)  # The copy that this one replaces may still be serving, and rotate a log.
+        _before_first_hit.append(template.follow_logs)  # The copy being replaced may rotate a log while this one starts.
         _find_memory()
         yield
         copy.code = 0
@@ -1028,7 +1032,9 @@ def forked(control: int) -> Iterator[None]:
 
 
 class _Template:
-    """Forks a copy for each order of the worker."""
+    """Forks a copy for each *order*, a message in which the worker lists the copy's environment variables, descriptors and sandbox.
+
+    An order's first descriptor is the *link*, a socket on which the template and the new copy report to the worker."""
 
     _LANDLOCK_RESTRICT_SELF, _PR_SET_PDEATHSIG, _PR_SET_PTRACER = 446, 1, 0x5961_6D61
 
@@ -1062,15 +1068,15 @@ class _Template:
         _reschedule_rotations()
 
     def fork_copies(self) -> None:
-        """Returns only in a copy."""
+        """Serves the worker's orders. Returns in each new copy; the template itself exits here."""
         _pause_openmp()
         self.flush()
         _name_threads()
-        gc.freeze()  # The collector of a copy would write to all shared pages.
+        gc.freeze()  # Otherwise a collection in a copy would write to the shared pages and unshare them.
         self._control.send(b"template", NO_SIGPIPE)
         try:
             is_copy = self._follow_orders()
-        except BaseException:  # noqa: BLE001 - a signal's handler has raised it; exit handlers could remove files that copies still use
+        except BaseException:  # noqa: BLE001 - from a signal handler; skip exit handlers, which could remove files that copies still use
             try:
                 traceback.print_exc()
             finally:
@@ -1091,21 +1097,24 @@ class _Template:
             if not order:
                 return False
             files = [file for _, _, data in rights for (file,) in struct.iter_unpack("i", data)]
-            self.flush()  # A thread may have written since.
+            self.flush()  # Another thread may have buffered more output, which the copy would duplicate.
             with contextlib.suppress(OSError):
                 if not (child := self._hooks.fork(functools.partial(self._become_copy, order, files))):
                     with _starting_copy():
                         self._descriptors.replace_standard(is_final=True)  # A hook may have closed or redirected them.
                     return True
                 os.waitpid(child, 0)
-            if files:  # After `setdefaulttimeout`, a socket object would make the link non-blocking, even for the copy.
+            if files:  # Send through libc: after `setdefaulttimeout`, a socket object would make the link non-blocking for the copy too.
                 self._send(files[0], b"t", 1, NO_SIGPIPE)
             for file in files:
                 os.close(file)
 
     def _become_copy(self, order: bytes, files: list[int]) -> None:
-        """Applies the order, and forks again so that the worker adopts the copy. Landlock binds only the calling thread, so this fork also
-        leaves behind the threads that native hooks have started outside the sandbox. Those hooks then run again, inside it."""
+        """Runs in the template's child: applies the order, forks again and exits, so that the worker adopts the orphaned grandchild.
+        Returns only in that grandchild, which is the copy.
+
+        Landlock confines only the calling thread, so the second fork also drops any threads that native fork hooks started outside the
+        sandbox. Those hooks then run again, inside it."""
         with _starting_copy():
             self._control.close()
             entries, granted = os.fsdecode(order).split("\0")[:-1], set(map(_Descriptor.of, files))
@@ -1168,7 +1177,7 @@ class _Template:
 
 @contextlib.contextmanager
 def _starting_copy() -> Iterator[None]:
-    """Exits on any exception, because none may lead back into the template's loop."""
+    """Exits on any exception, so that a half-started copy never unwinds into the template's loop."""
     try:
         yield
     except ConnectionError:  # The worker no longer needs this copy.
@@ -1182,10 +1191,19 @@ def _starting_copy() -> Iterator[None]:
 
 
 class _ForkHooks:
-    """Makes the hooks of `os.register_at_fork` run once per copy, after it has entered its sandbox.
+    """Edits the hooks of `os.register_at_fork` so that they run once per copy, and the child hooks only inside its sandbox.
 
-    Python has no API for this, but its garbage collector knows the three lists of hooks. If an interpreter hides them, the hooks run after
-    both forks, which is as safe as it is for native hooks."""
+    Creating a copy takes two forks, and the sandbox is entered between them. With two plain calls of `os.fork`, every hook would run twice,
+    the first time with the template's permissions, environment and descriptors. Two edits prevent that:
+
+    1. `__init__` puts `_run_pending` first among the child hooks, so that `fork` can set up the copy before the program's hooks run.
+    2. That setup includes the second fork, for which `fork_without_hooks` empties the hook lists and then restores them.
+
+    The copy then returns from `_run_pending`, still inside the first `os.fork`, and Python goes on to run the remaining child hooks.
+
+    Python has no API for reordering or removing hooks, but CPython keeps them in three ordinary lists. `__init__` finds these by
+    registering a hook in each and asking `gc.get_referrers` which lists contain it. If an interpreter hides the lists, the hooks run after
+    both forks. Native hooks (`pthread_atfork`) always do, and `_Template._become_copy` keeps that safe."""
 
     def __init__(self) -> None:
         import ctypes
@@ -1196,7 +1214,7 @@ class _ForkHooks:
         self._has_run = False
         marker, first = lambda: None, self._run_pending
         os.register_at_fork(before=marker, after_in_parent=marker, after_in_child=first)
-        gc.unfreeze()  # The search skips objects that the program has frozen.
+        gc.unfreeze()  # `gc.get_referrers` would miss the lists if the program has called `gc.freeze()`.
         self._lists = [each for each in gc.get_referrers(marker, first) if type(each) is list]
         for hooks in self._lists:
             hooks.sort(key=lambda hook: hook is not first)
@@ -1211,12 +1229,14 @@ class _ForkHooks:
             child = fork()
         finally:
             self._pending.clear()
-        if not child and not self._has_run:  # Python ignores an exception in a hook, such as one from a signal handler.
+        if not child and not self._has_run:  # `first` did not finish. Python swallows exceptions in hooks, even from a signal handler.
             os._exit(1)
         return child
 
     def fork_without_hooks(self) -> int:
-        """The parent must exit at once. This avoids `os.fork`, because filelock's audit hook refuses a fork that begins within another."""
+        """Forks without running Python's fork hooks. The parent must exit at once, because `PyOS_AfterFork_Parent` is never called.
+
+        This calls the C functions behind `os.fork` directly, because filelock's audit hook refuses a fork that begins within another."""
         saved = [hooks.copy() for hooks in self._lists]
         for hooks in self._lists:
             hooks.clear()
@@ -1238,8 +1258,9 @@ class _ForkHooks:
 
 
 def _pause_openmp() -> None:
-    """Ends the threads of each libgomp, or a copy would wait for them for ever. Wheels bundle it under names such as libgomp-a34b3233.so.1.
-    LLVM's runtime has its own fork hook."""
+    """Stops the threads of every loaded libgomp. They do not survive a fork, so a copy would wait for them forever.
+
+    Wheels bundle libgomp under names such as libgomp-a34b3233.so.1. LLVM's runtime needs no help, because it has its own fork hook."""
     import ctypes
 
     soft_pause, too_old, maps = 1, [], ""
@@ -1256,7 +1277,9 @@ def _pause_openmp() -> None:
 
 
 def _name_threads() -> None:
-    """The worker's warning has the names that the kernel knows. Before Python 3.14, each is "python". A sandbox refuses the change."""
+    """Passes Python's thread names to the kernel, where the worker reads them when it warns that the template has threads.
+
+    Before Python 3.14, the kernel would list every thread as "python". It still does in a sandbox, which forbids the renaming."""
     for other in threading.enumerate():
         if other is not threading.main_thread():
             with contextlib.suppress(OSError), open(f"/proc/self/task/{other.native_id}/comm", "wb") as name:
@@ -1288,7 +1311,7 @@ class _Descriptor(NamedTuple):
 
 
 class _Descriptors:
-    """The descriptors of a template that has loaded its code, and their replacement in a copy."""
+    """Records a template's descriptors once its code is loaded, and replaces them in each copy."""
 
     def __init__(self) -> None:
         self._own_files: dict[int, int] = {}  # The copy's listener and outputs, by the numbers that they replace.
@@ -1303,7 +1326,7 @@ class _Descriptors:
     def _note_file(self, number: int, flags: int) -> None:
         with contextlib.suppress(OSError):
             if flags & os.O_ACCMODE == os.O_RDONLY:
-                os.set_blocking(number, False)  # Files ignore this flag. It tells this descriptor from one that a hook has reopened.
+                os.set_blocking(number, False)  # Files ignore this flag, so it can serve as a mark that is lost if a hook reopens the file.
             elif flags & os.O_APPEND and os.fstat(number).st_nlink:
                 self._logs[number] = os.readlink(f"/proc/self/fd/{number}")
 
@@ -1312,7 +1335,9 @@ class _Descriptors:
         return now is not None and self._loaded.get(number, now) == now
 
     def replace(self, number: int, file: int) -> None:
-        """Takes over `file`. A descriptor that a hook has closed or reopened belongs to the hook, unless it is zhit's own."""
+        """Moves `file` to descriptor `number`. If a fork hook has closed or reopened that descriptor, it is left alone.
+
+        The listener and the outputs are always replaced, but only later, by `replace_standard`."""
         if number < STANDARD_FILES and (new := _Descriptor.of(file)) and new.flags is None:
             self._own_files[number] = file
             return
@@ -1368,7 +1393,7 @@ def _may_keep(number: int, is_from_outside: bool) -> bool:
 
 
 def _refuse_escapes() -> None:
-    """A process or shared memory that exists by now would connect the copy to the template's wider sandbox."""
+    """Raises if a child process or writable shared memory exists, since either would link the copy to the template's wider sandbox."""
     has_child = False
     with contextlib.suppress(ChildProcessError):
         while not has_child:
@@ -1387,7 +1412,9 @@ def _mappings() -> str:
 
 
 class _Copy:
-    """Ends a copy after its own exit handlers. These run in reverse order, so the template's handlers and destructors never do."""
+    """Ends a copy once its own exit handlers have run.
+
+    Exit handlers run in reverse order of registration, so `_end` exits before Python reaches the template's handlers and destructors."""
 
     def __init__(self, template: _Template) -> None:
         self.code, self._template = 1, template
@@ -1395,11 +1422,11 @@ class _Copy:
             self._finalizers = weakref.finalize._registry
             weakref.finalize._registry, weakref.finalize._registered_with_atexit = {}, False
         atexit.register(self._end)
-        if util := sys.modules.get("multiprocessing.util"):  # This handler skips what other processes have made.
+        if util := sys.modules.get("multiprocessing.util"):  # This handler only cleans up what the current process created.
             atexit.register(util._exit_function)
 
     def exit(self) -> NoReturn:
-        """Takes the first steps of Python's own exit."""
+        """Waits for non-daemon threads and runs the exit handlers, as Python does when it exits."""
         try:
             vars(threading)["_shutdown"]()
             atexit._run_exitfuncs()
@@ -1412,14 +1439,14 @@ class _Copy:
                 logging.shutdown()
             for file in sorted(_writable_files(), key=_depth):
                 with contextlib.suppress(Exception):
-                    file.close()  # An archive writes its end only now.
+                    file.close()  # Flushing is not enough: a compressed file writes its trailer on close.
             self._template.flush()
         finally:
             os._exit(self.code & 0xFF)
 
 
 def _writable_files() -> list[io.IOBase]:
-    """In a copy, this finds none of the template's files, because these are frozen."""
+    """Finds the open, writable file objects. In a copy, `gc.freeze()` hides those that belong to the template."""
     objects, found = gc.get_objects(), []
     kinds = {kind for kind in set(map(type, objects)) if io.IOBase.__base__ in kind.__mro__ and kind not in (io.BytesIO, io.StringIO)}
     for file in (each for each in objects if type(each) in kinds):
@@ -1430,7 +1457,7 @@ def _writable_files() -> list[io.IOBase]:
 
 
 def _depth(file: io.IOBase) -> int:
-    """Text is above an archive, and an archive above a plain file."""
+    """A sort key that puts each wrapper before the file that it writes to: text first, then compression, then the plain file."""
     if isinstance(file, (io.BufferedWriter, io.BufferedRandom)):
         return 3 if isinstance(file.raw, io.FileIO) else 1
     return 0 if isinstance(file, io.TextIOBase) else 4 if isinstance(file, io.FileIO) else 2
@@ -1440,11 +1467,11 @@ def _depth(file: io.IOBase) -> int:
 
 
 def _prepare_log() -> None:
-    """Makes each printed line reach the worker's log at once, and a crash print the stacks of Python."""
-    if isinstance(sys.stdout, io.TextIOWrapper) and not sys.stdout.closed and not sys.stdout.write_through:  # As after `python -u`.
+    """Line-buffers stdout so that output reaches the worker's log at once, and enables Python tracebacks for crashes."""
+    if isinstance(sys.stdout, io.TextIOWrapper) and not sys.stdout.closed and not sys.stdout.write_through:  # `python -u` needs no change.
         sys.stdout.reconfigure(line_buffering=True)
         _buffer_lines_of_c()
-    if not _has_handler(signal.SIGSEGV):  # Java and others need their handler while all is well.
+    if not _has_handler(signal.SIGSEGV):  # Runtimes such as the JVM rely on their own handler during normal operation.
         faulthandler.enable(2)
 
 
@@ -1471,7 +1498,9 @@ def _log_handlers() -> list[Any]:
 
 
 def _reschedule_rotations() -> None:
-    """Once a copy has performed the template's timed rotation, sets the next one as a new handler would. Otherwise all would repeat it."""
+    """Reschedules each timed log rotation that another copy has already performed.
+
+    Every copy inherits the template's schedule, and would otherwise rotate the log again."""
     timed: Any = getattr(sys.modules.get("logging.handlers"), "TimedRotatingFileHandler", ())
     for handler in _log_handlers():
         if isinstance(handler, timed):
@@ -1485,8 +1514,8 @@ def _reschedule_rotations() -> None:
 
 
 def _free(states: list[Any], resource: object = None) -> None:
-    """Frees the state on this thread. If it has a reference cycle, the garbage collector would free it later, on any thread. Libraries
-    such as Tcl abort the process then. The `resource` of the thread stays, so it need not be searched."""
+    """Frees the state on this thread. If it has a reference cycle, the garbage collector would otherwise free it later on any thread, which
+    makes libraries such as Tcl abort. The search skips the thread's `resource`, which outlives the state."""
     if not states or states[0] is resource or not hasattr(sys, "getrefcount") or not gc.is_tracked(states[0]):
         states.clear()
         return
@@ -1498,7 +1527,7 @@ def _free(states: list[Any], resource: object = None) -> None:
             _costs.search_seconds = 0.0  # The states may no longer have cycles, and searching a tree is cheap.
         return
     began_at = _thread_time()
-    if sys.getrefcount(states[0]) > 2:  # The list, and the argument.
+    if sys.getrefcount(states[0]) > 2:  # The list and the argument account for two references.
         with _freeing:
             gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
         _large_states.note_references(sys.getrefcount(states[0]) - 2)
@@ -1589,8 +1618,8 @@ class _LargeStates:
         self._collections_left = SPECULATIVE_COLLECTIONS
 
     def note_references(self, count: int) -> None:
-        """Call this with the number of extra references to an instance that is about to be dropped. If there are any, it stays behind,
-        however few blocks it owns."""
+        """Call this with the number of extra references to an instance that is about to be dropped. Any such reference keeps it alive, so
+        an unchanged block count no longer rules out garbage."""
         if count > 0:
             self._blocks = 0
 
@@ -1695,7 +1724,7 @@ def _leaves_garbage(root: list[Any], objects: dict[int, Any], parts: dict[int, l
             used.add(key)
             pending += parts.get(key, ())
     pending = [id(root)]
-    while pending:  # Count down, as Python will.
+    while pending:  # Simulate the reference counting that clearing `root` will trigger.
         for key in parts.get(pending.pop(), ()):
             inner[key] -= 1
             if not inner[key] and key not in used:
@@ -1704,7 +1733,7 @@ def _leaves_garbage(root: list[Any], objects: dict[int, Any], parts: dict[int, l
 
 
 def _has_cyclic_sample(objects: dict[int, Any]) -> bool:
-    """Whether the first items of the large containers lead back to one of them, as rows do that refer to their table."""
+    """Whether the first item of any large container leads back to such a container, like a row that refers to its table."""
     containers = list(filter(_is_large_container, objects.values()))
     samples: list[Any] = []
     for container in containers:
@@ -1719,7 +1748,7 @@ def _is_large_container(item: Any) -> bool:
 
 
 def _graph(root: Any, resource: object) -> tuple[dict[int, Any], dict[int, list[int]]]:
-    """Returns the objects that are nearest to `root`, and the objects that each one refers to. Both have the `id` as their key."""
+    """Searches breadth-first from `root`. Returns the objects found and the ids that each one refers to, both keyed by `id`."""
     objects, keys = {id(root): root}, [id(root)]
     parts: dict[int, list[int]] = {}
     for key in keys:
@@ -1773,14 +1802,14 @@ def _is_listen_pid() -> bool:
 
 
 def _listener_at(file: int, name: str | None = None) -> socket.socket | None:
-    """Returns the socket of a file descriptor if it listens, and has this name."""
+    """Returns the descriptor as a socket if it is listening and, when `name` is given, bound to that name."""
     try:
         was_blocking, listener = os.get_blocking(file), socket.socket(fileno=file)
     except OSError:
         return None
     if listener.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN) and name in (None, listener.getsockname()):
         return listener
-    os.set_blocking(listener.detach(), was_blocking)  # After `setdefaulttimeout`, the socket object has changed this.
+    os.set_blocking(listener.detach(), was_blocking)  # After `setdefaulttimeout`, creating the socket object made it non-blocking.
     return None
 
 
@@ -1814,7 +1843,7 @@ def user_of_client(connection: socket.socket) -> int | None:
         words = struct.iter_unpack("=I", prefix + socket.inet_aton(host))
         return "".join(f"{word:08X}" for (word,) in words) + f":{port:04X}"
 
-    for table, prefix in (("tcp", b""), ("tcp6", bytes(10) + b"\xff\xff")):  # Java and .NET use sockets of IPv6 also for IPv4.
+    for table, prefix in (("tcp", b""), ("tcp6", bytes(10) + b"\xff\xff")):  # Java and .NET use IPv6 sockets even for IPv4.
         with contextlib.suppress(OSError), open(f"/proc/net/{table}") as file:
             ends = [column(prefix, *connection.getpeername()), column(prefix, *connection.getsockname())]
             for row in map(str.split, file):
@@ -1827,7 +1856,7 @@ def user_of_client(connection: socket.socket) -> int | None:
 
 
 def read_options(connection: socket.socket) -> dict[str, str]:
-    """Reads what zhit says about the connection, and nothing of the first request."""
+    """Reads the connection's options frame, if there is one, without consuming any of the first request."""
     thread.is_broadcast = False
     if (kind := connection.recv(1, socket.MSG_PEEK)) in (b"H", b"N"):
         size = int.from_bytes(_receive_exactly(connection, HEAD.size)[1:], "big")
@@ -1864,7 +1893,7 @@ def answer_requests(connection: _Connection, answer: Callable[[Iterator[bytes]],
     try:
         for kind, payload in frames:
             if kind not in b"DE":
-                if kind == b"N":  # The next page of a session begins.
+                if kind == b"N":  # A session is starting its next web request.
                     connection.label = payload.decode(errors="replace")
                 continue
             begun += 1
@@ -1877,7 +1906,7 @@ def answer_requests(connection: _Connection, answer: Callable[[Iterator[bytes]],
             connection.flush()
             if connection.is_ending:
                 return
-            for _ in () if kind == b"E" else connection.in_turn(request):  # `call` may have left a part of it.
+            for _ in () if kind == b"E" else connection.in_turn(request):  # Discard whatever `call` left unread.
                 pass
     except _InvalidFrame as error:
         connection.write(_end_frame(INVALID, answered, begun, str(error)))
@@ -1992,16 +2021,16 @@ def _data_frames(view: memoryview) -> Iterator[bytes | memoryview]:
 
 
 def _failure_frame(error: BaseException) -> bytes:
-    """Returns the frame that reports an exception to the page. The log gets the traceback, unless the exception is `Failed`."""
-    names = {kind.__name__ for kind in type(error).__mro__}  # This file cannot import the classes of the client.
+    """Returns the frame that reports an exception to the caller. The log gets the traceback, unless the exception is `Failed`."""
+    names = {kind.__name__ for kind in type(error).__mro__}  # Compare names, because this file cannot import the client's classes.
     if "Failed" not in names:
         _log(error)
-    code = None if names & {"Busy", "Lost"} else getattr(error, "code", None)  # These two describe another Hit.
+    code = None if names & {"Busy", "Lost"} else getattr(error, "code", None)  # Their codes refer to a different Hit.
     if not isinstance(code, int) or not 0 < code < 1 << 32:
         code = BAD_REQUEST if isinstance(error, ValueError) else BAD_SERVER
     try:
         text = str(error)
-    except Exception:  # noqa: BLE001 - the page must get an answer
+    except Exception:  # noqa: BLE001 - the caller must get an answer
         text = "(its text cannot be printed)"
     if code == BAD_SERVER and "Failed" not in names:
         text = f"{type(error).__name__}: {text}"
@@ -2064,7 +2093,7 @@ if hasattr(os, "register_at_fork"):  # Windows has no fork.
     os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_after_fork_in_child)
 
 if "ZHIT_SERVER_SOCKET" in os.environ or ("ZHIT_POOL" in os.environ and _is_listen_pid()):
-    _prepare_log()  # Already now, because a library may print or crash while it loads.
+    _prepare_log()  # This cannot wait for `serve`, because a library may print or crash while it loads.
     _find_memory()
 
 
@@ -2090,7 +2119,7 @@ if __name__ == "__main__":
         return f"{sums[me]}, says thread {me}"
 
     def end(me: int) -> None:
-        """Ends a Hit, also if its client has crashed."""
+        """Ends a Hit, even if its client has crashed."""
         del sums[me]
 
     def answer_broadcast(request: bytes) -> Reply:

@@ -16,22 +16,22 @@ from .state import _process, _sockets
 
 
 class _Connection:
-    """A socket with buffers, which notices C frames before they are read. If the client has disconnected, writing does nothing.
+    """A buffered socket that spots cancellations (C frames) ahead of the reader. Writes are dropped once the client has disconnected.
 
-    Another thread may read a long request while the thread of the Hit writes the reply."""
+    Another thread may read a long request while the Hit's thread writes the reply."""
 
     def __init__(self, client: socket.socket) -> None:
         self.socket, self.owner = client, _process
         self.slot = "Hit"  # The name for its thread.
-        self.label = ""  # Of the page.
+        self.label = ""  # The label that the caller gave its Hit.
         self.request = 0  # The number of the running request.
         self.is_answering = False
-        self.is_ending = False  # Whether the server stops.
+        self.is_ending = False  # Set when the server is shutting down.
         self.may_be_cut = False  # Whether `cancelled` has returned true during this request. Then the reply may be incomplete.
         self._input, self._output = bytearray(), bytearray()
-        self._scanned = 0  # Where in the input the next frame begins that `_receive` has not looked at.
+        self._scanned = 0  # The offset in `_input` of the first frame that has not been checked for a cancellation.
         self._cancelled: set[int] = set()  # The numbers of cancelled requests. Missed deadlines can queue several.
-        self._has_ended = self._has_left = False  # A client that only sends no more requests still waits for its reply.
+        self._has_ended = self._has_left = False  # These differ: a client that has finished sending may still be waiting for its reply.
         self._has_request = False  # Whether `begins_hit` has seen the first byte after the options.
         self._flush_at = 0.0
         self._reading, self._sending = threading.Lock(), threading.RLock()
@@ -76,7 +76,7 @@ class _Connection:
         return result
 
     def read_short(self) -> bytes | None:
-        """Returns the payload of the next frame if it is an E frame that arrives alone and in one piece. Otherwise `read` gets it."""
+        """A fast path: returns the payload if exactly one complete E frame arrives. Any other input is buffered for `read`."""
         if self._input or self._output or self._has_ended:
             return None
         received = self._recv()
@@ -118,7 +118,7 @@ class _Connection:
             self._has_left = True
 
     def should_stop(self) -> bool:
-        """Call this after each piece of a reply. From time to time, it sends the pieces, and returns whether the request is cancelled."""
+        """Call this after each piece of a reply. Flushes the output periodically, and returns whether the request was cancelled."""
         if time.monotonic() < self._flush_at:
             if self._reading.locked():  # The client may wait for this piece before it sends more.
                 self.flush()
@@ -128,7 +128,7 @@ class _Connection:
         return self.is_cancelled()
 
     def is_cancelled(self) -> bool:
-        if self.owner == _process and self._reading.acquire(blocking=False):  # Otherwise the reader notices it.
+        if self.owner == _process and self._reading.acquire(blocking=False):  # Otherwise the reading thread will see a C frame.
             try:
                 self._receive_arrived()
             finally:

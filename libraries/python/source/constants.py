@@ -5,29 +5,29 @@ from __future__ import annotations
 import socket
 import struct
 
-PIECE = 1 << 16  # Large requests are read in pieces of so many bytes, and small pieces of a reply are sent together up to this size.
+PIECE = 1 << 16  # Large requests are read in pieces of this size, and small pieces of a reply are batched up to it.
 FRAME_BYTES = 1 << 22  # The longest frame that this server sends.
 PAYLOAD_BYTES = 1 << 16  # The longest payload of a frame that is not part of a body.
 BODY_FRAME_BYTES = (1 << 31) - 1  # The longest payload of a D or E frame.
 REQUESTS_AHEAD = PIECE  # The input buffer holds fewer requests than this, so a C frame for a later one is ignored.
-TEXT_MAX = 16_000  # Characters of an error or of a report of progress. The rest is cut off.
+TEXT_MAX = 16_000  # Error and progress messages are truncated to this many characters.
 FLUSH_SECONDS = 0.01  # Small pieces of a reply that follow each other within this time are sent together.
 RETRY_SECONDS = 0.1  # The pause after the server has run out of files or threads.
-SIGNAL_SECONDS = 1.0  # Python overlooks a signal that arrives directly before a wait. So the server waits at most this long at a time.
-REPEAT_SECONDS = 1.0  # A second SIGTERM within this time is a copy of the first, which a wrapper has passed on.
+SIGNAL_SECONDS = 1.0  # The longest single wait, because Python misses a signal that arrives just before it blocks.
+REPEAT_SECONDS = 1.0  # A second SIGTERM within this time counts as a duplicate that a wrapper forwarded.
 UNLIMITED_STACK_BYTES = 1 << 28  # The stack of a thread after `ulimit -s unlimited`. Only its used part takes memory.
-OPTIONS_BYTES = 512  # The H frame of a worker is shorter. A longer one takes a slower path.
-KEPT_BYTES = 1 << 23  # So much freed memory may each thread keep for later calls. Larger values of the library raise this limit.
-STATE_OBJECTS = 1000  # So many objects of a state are searched for reference cycles.
+OPTIONS_BYTES = 512  # Enough for a worker's H frame. Longer frames take a slower path.
+KEPT_BYTES = 1 << 23  # How much freed memory each thread may keep for later calls. glibc raises this if the library frees larger blocks.
+STATE_OBJECTS = 1000  # The maximum number of objects to search for reference cycles in a state.
 GARBAGE_BYTES = 1 << 23  # If resident memory grows by this much, a large state may have left garbage, however few blocks it has.
 SEARCH_DECAY = 0.9  # Each skipped search lowers its estimated cost by this factor, so that one slow search is soon measured again.
 SPECULATIVE_COLLECTIONS = 30  # After a cycle, states that are too large to search get up to this many needless full collections.
 ADVICE_COLLECTIONS = 100  # The cost of full collections is judged over this many, so that a brief burst causes no advice.
 ADVICE_SHARE = 0.5  # The share of the process's CPU time above which the log recommends `gc.freeze()`.
 ADVICE_OBJECTS = 5000  # With fewer survivors, a collection takes well under a millisecond, and freezing them would gain little.
-ORDER_BYTES, ORDER_FILES = 1 << 16, 253  # The limits of one order that a template gets from the worker.
+ORDER_BYTES, ORDER_FILES = 1 << 16, 253  # The most bytes and descriptors in an order, the worker's request for a copy of a template.
 STANDARD_FILES = 4  # The descriptors 0 to 3 are the listener and the outputs.
-DEFAULT_ADDRESS = "tcp://127.0.0.1:7000"  # Of a server that was started by hand.
+DEFAULT_ADDRESS = "tcp://127.0.0.1:7000"  # Where a manually started server listens.
 
 BAD_REQUEST, BAD_SERVER = 65, 70  # Codes of failed requests, as in sysexits.h.
 CANCELLED = 125  # The code of a cancelled request.
@@ -35,6 +35,6 @@ INVALID, FORBIDDEN = 2, 7  # Codes that end a Hit: the client has sent an invali
 
 HEAD = struct.Struct(">cI")  # The type of a frame, and the length of its payload.
 END = HEAD.pack(b"E", 0)  # The last frame of a reply.
-READY = HEAD.pack(b"Y", 0)  # Tells the worker that this server works.
+READY = HEAD.pack(b"Y", 0)  # Tells the worker that this server is ready.
 NO_SIGPIPE = getattr(socket, "MSG_NOSIGNAL", 0)  # Python ignores SIGPIPE, but a library may change that.
 PEEK_NOW = socket.MSG_PEEK | getattr(socket, "MSG_DONTWAIT", 0)

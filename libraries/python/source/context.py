@@ -12,7 +12,7 @@ from .state import _LOANS_AT, _MEMORY_MARK, _RETIRES_AT, _memory, _process, _ret
 
 
 def progress(done: int, total: int = 0, text: str = "") -> None:
-    """Reports the progress of the running request to the page. A `total` of 0 means unknown. Use this on the thread of `call`."""
+    """Reports the progress of the running request to the caller. A `total` of 0 means unknown. Use this on the thread of `call`."""
     if not (0 <= done < 1 << 64 and 0 <= total < 1 << 64):
         raise ValueError(f"cannot report the progress {done} of {total}: both numbers must be from 0 to 2**64 - 1")
     if thread.caller:
@@ -25,7 +25,7 @@ def progress(done: int, total: int = 0, text: str = "") -> None:
 
 
 def cancelled() -> bool:
-    """Returns whether the page has cancelled the running request or has disconnected, or the deadline has passed. Then return from `call`
+    """Returns whether the caller has cancelled the running request or disconnected, or the deadline has passed. If so, return from `call`
     soon: any reply becomes an error with code 125. Use this on the thread of `call`. With `stream=True`, read the request first."""
     if thread.caller:
         return bool(thread.caller.is_cancelled())
@@ -35,16 +35,16 @@ def cancelled() -> bool:
 
 
 def label() -> str:
-    """Returns the label that the page has given its Hit, such as its path or the ID of its request. It is empty if the page has none, and
-    on a thread that serves no page."""
+    """Returns the label that the caller gave its Hit, such as a URL path or a request ID. The result is empty if there is no label, or if
+    this thread is not serving a Hit."""
     if thread.caller:
         return str(getattr(thread.caller, "label", None) or "")
     return thread.connection.label if thread.connection else ""
 
 
 def retire() -> bool:
-    """Asks zhit to replace this process, for example because a program below it has died. Open Hits finish, and the process gets no other
-    one. Returns false if no worker has started this process, and so none replaces it. Any thread may call this."""
+    """Asks zhit to replace this process, for example because one of its subprocesses died. Open Hits finish, but no new ones arrive.
+    Returns false if no worker started this process, since nothing would replace it. Any thread may call this."""
     if _retirement and not thread.caller:
         _retirement.set()
         return True

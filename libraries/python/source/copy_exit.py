@@ -15,7 +15,9 @@ from .template import _Template
 
 
 class _Copy:
-    """Ends a copy after its own exit handlers. These run in reverse order, so the template's handlers and destructors never do."""
+    """Ends a copy once its own exit handlers have run.
+
+    Exit handlers run in reverse order of registration, so `_end` exits before Python reaches the template's handlers and destructors."""
 
     def __init__(self, template: _Template) -> None:
         self.code, self._template = 1, template
@@ -23,11 +25,11 @@ class _Copy:
             self._finalizers = weakref.finalize._registry
             weakref.finalize._registry, weakref.finalize._registered_with_atexit = {}, False
         atexit.register(self._end)
-        if util := sys.modules.get("multiprocessing.util"):  # This handler skips what other processes have made.
+        if util := sys.modules.get("multiprocessing.util"):  # This handler only cleans up what the current process created.
             atexit.register(util._exit_function)
 
     def exit(self) -> NoReturn:
-        """Takes the first steps of Python's own exit."""
+        """Waits for non-daemon threads and runs the exit handlers, as Python does when it exits."""
         try:
             vars(threading)["_shutdown"]()
             atexit._run_exitfuncs()
@@ -40,14 +42,14 @@ class _Copy:
                 logging.shutdown()
             for file in sorted(_writable_files(), key=_depth):
                 with contextlib.suppress(Exception):
-                    file.close()  # An archive writes its end only now.
+                    file.close()  # Flushing is not enough: a compressed file writes its trailer on close.
             self._template.flush()
         finally:
             os._exit(self.code & 0xFF)
 
 
 def _writable_files() -> list[io.IOBase]:
-    """In a copy, this finds none of the template's files, because these are frozen."""
+    """Finds the open, writable file objects. In a copy, `gc.freeze()` hides those that belong to the template."""
     objects, found = gc.get_objects(), []
     kinds = {kind for kind in set(map(type, objects)) if io.IOBase.__base__ in kind.__mro__ and kind not in (io.BytesIO, io.StringIO)}
     for file in (each for each in objects if type(each) in kinds):
@@ -58,7 +60,7 @@ def _writable_files() -> list[io.IOBase]:
 
 
 def _depth(file: io.IOBase) -> int:
-    """Text is above an archive, and an archive above a plain file."""
+    """A sort key that puts each wrapper before the file that it writes to: text first, then compression, then the plain file."""
     if isinstance(file, (io.BufferedWriter, io.BufferedRandom)):
         return 3 if isinstance(file.raw, io.FileIO) else 1
     return 0 if isinstance(file, io.TextIOBase) else 4 if isinstance(file, io.FileIO) else 2

@@ -17,8 +17,8 @@ from .state import _freeing, _thread_time
 
 
 def _free(states: list[Any], resource: object = None) -> None:
-    """Frees the state on this thread. If it has a reference cycle, the garbage collector would free it later, on any thread. Libraries
-    such as Tcl abort the process then. The `resource` of the thread stays, so it need not be searched."""
+    """Frees the state on this thread. If it has a reference cycle, the garbage collector would otherwise free it later on any thread, which
+    makes libraries such as Tcl abort. The search skips the thread's `resource`, which outlives the state."""
     if not states or states[0] is resource or not hasattr(sys, "getrefcount") or not gc.is_tracked(states[0]):
         states.clear()
         return
@@ -30,7 +30,7 @@ def _free(states: list[Any], resource: object = None) -> None:
             _costs.search_seconds = 0.0  # The states may no longer have cycles, and searching a tree is cheap.
         return
     began_at = _thread_time()
-    if sys.getrefcount(states[0]) > 2:  # The list, and the argument.
+    if sys.getrefcount(states[0]) > 2:  # The list and the argument account for two references.
         with _freeing:
             gc.collect(0)  # Garbage of the last request, such as a traceback, may still refer to the state.
         _large_states.note_references(sys.getrefcount(states[0]) - 2)
@@ -121,8 +121,8 @@ class _LargeStates:
         self._collections_left = SPECULATIVE_COLLECTIONS
 
     def note_references(self, count: int) -> None:
-        """Call this with the number of extra references to an instance that is about to be dropped. If there are any, it stays behind,
-        however few blocks it owns."""
+        """Call this with the number of extra references to an instance that is about to be dropped. Any such reference keeps it alive, so
+        an unchanged block count no longer rules out garbage."""
         if count > 0:
             self._blocks = 0
 
@@ -227,7 +227,7 @@ def _leaves_garbage(root: list[Any], objects: dict[int, Any], parts: dict[int, l
             used.add(key)
             pending += parts.get(key, ())
     pending = [id(root)]
-    while pending:  # Count down, as Python will.
+    while pending:  # Simulate the reference counting that clearing `root` will trigger.
         for key in parts.get(pending.pop(), ()):
             inner[key] -= 1
             if not inner[key] and key not in used:
@@ -236,7 +236,7 @@ def _leaves_garbage(root: list[Any], objects: dict[int, Any], parts: dict[int, l
 
 
 def _has_cyclic_sample(objects: dict[int, Any]) -> bool:
-    """Whether the first items of the large containers lead back to one of them, as rows do that refer to their table."""
+    """Whether the first item of any large container leads back to such a container, like a row that refers to its table."""
     containers = list(filter(_is_large_container, objects.values()))
     samples: list[Any] = []
     for container in containers:
@@ -251,7 +251,7 @@ def _is_large_container(item: Any) -> bool:
 
 
 def _graph(root: Any, resource: object) -> tuple[dict[int, Any], dict[int, list[int]]]:
-    """Returns the objects that are nearest to `root`, and the objects that each one refers to. Both have the `id` as their key."""
+    """Searches breadth-first from `root`. Returns the objects found and the ids that each one refers to, both keyed by `id`."""
     objects, keys = {id(root): root}, [id(root)]
     parts: dict[int, list[int]] = {}
     for key in keys:

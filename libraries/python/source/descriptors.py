@@ -33,7 +33,7 @@ class _Descriptor(NamedTuple):
 
 
 class _Descriptors:
-    """The descriptors of a template that has loaded its code, and their replacement in a copy."""
+    """Records a template's descriptors once its code is loaded, and replaces them in each copy."""
 
     def __init__(self) -> None:
         self._own_files: dict[int, int] = {}  # The copy's listener and outputs, by the numbers that they replace.
@@ -48,7 +48,7 @@ class _Descriptors:
     def _note_file(self, number: int, flags: int) -> None:
         with contextlib.suppress(OSError):
             if flags & os.O_ACCMODE == os.O_RDONLY:
-                os.set_blocking(number, False)  # Files ignore this flag. It tells this descriptor from one that a hook has reopened.
+                os.set_blocking(number, False)  # Files ignore this flag, so it can serve as a mark that is lost if a hook reopens the file.
             elif flags & os.O_APPEND and os.fstat(number).st_nlink:
                 self._logs[number] = os.readlink(f"/proc/self/fd/{number}")
 
@@ -57,7 +57,9 @@ class _Descriptors:
         return now is not None and self._loaded.get(number, now) == now
 
     def replace(self, number: int, file: int) -> None:
-        """Takes over `file`. A descriptor that a hook has closed or reopened belongs to the hook, unless it is zhit's own."""
+        """Moves `file` to descriptor `number`. If a fork hook has closed or reopened that descriptor, it is left alone.
+
+        The listener and the outputs are always replaced, but only later, by `replace_standard`."""
         if number < STANDARD_FILES and (new := _Descriptor.of(file)) and new.flags is None:
             self._own_files[number] = file
             return
@@ -113,7 +115,7 @@ def _may_keep(number: int, is_from_outside: bool) -> bool:
 
 
 def _refuse_escapes() -> None:
-    """A process or shared memory that exists by now would connect the copy to the template's wider sandbox."""
+    """Raises if a child process or writable shared memory exists, since either would link the copy to the template's wider sandbox."""
     has_child = False
     with contextlib.suppress(ChildProcessError):
         while not has_child:

@@ -29,7 +29,7 @@ if __name__ == "__main__":
         return f"{sums[me]}, says thread {me}"
 
     def end(me: int) -> None:
-        """Ends a Hit, also if its client has crashed."""
+        """Ends a Hit, even if its client has crashed."""
         del sums[me]
 
     def answer_broadcast(request: bytes) -> Reply:

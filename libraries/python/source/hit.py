@@ -20,9 +20,9 @@ from .state import _CO_VARARGS, Failed, Reply, _before_first_hit, thread
 
 
 def _with_resource(function: Callable[..., Any], resource: object) -> Callable[[], Any]:
-    """Returns `function` with the result of `setup` as its argument, if it takes one. None is passed only if it needs one."""
+    """Binds `resource`, the result of `setup`, to `function` if it accepts an argument. None is bound only to a required parameter."""
     if _takes_nothing(function):
-        return function  # So most servers need not import `inspect`, which is slow.
+        return function  # This spares most servers the slow import of `inspect`.
     is_passed = resource is not None
     try:
         import inspect
@@ -50,7 +50,7 @@ def _takes_nothing(function: Callable[..., Any]) -> bool:
 
 
 def _call_and_log(function: Callable[..., object], *arguments: object) -> None:
-    """Calls a function that cleans up. Its exception must not prevent the rest."""
+    """Calls a cleanup function and logs any exception, so that the remaining cleanup still runs."""
     try:
         function(*arguments)
     except (Exception, SystemExit) as error:  # noqa: BLE001
@@ -70,7 +70,7 @@ class _Hit:
     def serve(self, connection: _Connection) -> None:
         thread.connection = connection
         try:
-            # If this process dies while the request is unread, zhit gives the request to another one. So `open` comes first.
+            # Call `open` before reading the request: if the process dies while it is unread, zhit can retry it on another server.
             if connection.has_input() and not thread.is_broadcast:
                 self.begin()
             answer_requests(connection, self.answer)

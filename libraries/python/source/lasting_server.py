@@ -21,17 +21,17 @@ from .threaded_server import _Bell, _Server
 
 
 class _LastingServer(_Server):
-    """Serves Hits on threads that live on.
+    """Serves Hits on long-lived threads.
 
-    Idle threads wait for `_events`. So the thread that notices a Hit also serves it, and wakes no other. Only while all are busy does the
-    standby thread wait for these events. Each probe and broadcast gets a new thread."""
+    Idle threads poll `_events`, so the thread that sees a Hit arrive can serve it without waking another. The standby thread takes over the
+    polling only while all of them are busy. Each probe and broadcast gets a new thread."""
 
     def __init__(self, library: _Library, listener: socket.socket, is_private: bool) -> None:
         super().__init__(library, listener, is_private)
         slots = os.environ.get("ZHIT_SLOTS", "")
         self._slots = int(slots) if slots.isdecimal() else 0  # 0: unknown, so the number of threads grows with the Hits.
         self._idle = self._slots or 1
-        self._lock = threading.Lock()  # For `_idle`.
+        self._lock = threading.Lock()  # Guards `_idle`.
         self._all_set_up = threading.Barrier(self._idle)
         self._silent: dict[int, _Connection] = {}  # Connections that have sent nothing yet, by their file descriptor.
         self._waiting: deque[_Connection] = deque()  # Hits that another thread has noticed.
@@ -54,7 +54,7 @@ class _LastingServer(_Server):
             self._stand_by()
 
     def _live(self, first: _Connection | None = None) -> None:
-        """The life of a thread. A thread that is added later brings its first Hit."""
+        """Runs `setup`, serves Hits and runs `teardown`. A thread that was started on demand serves the Hit `first` straight away."""
         thread.owner = _process
         resources = self._set_up()  # The only reference to the result, so that `_free` can free it on this thread.
         if not resources:
@@ -110,7 +110,7 @@ class _LastingServer(_Server):
     def _count_idle(self, change: int) -> None:
         with self._lock:
             self._idle += change
-            if self._idle in (0, change):  # It is 0, or it was.
+            if self._idle in (0, change):  # The count has just reached or left 0.
                 self._standby.modify(self._events, 0 if self._idle else select.EPOLLIN)
 
     def _stand_by(self) -> None:

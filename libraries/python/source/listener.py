@@ -45,14 +45,14 @@ def _is_listen_pid() -> bool:
 
 
 def _listener_at(file: int, name: str | None = None) -> socket.socket | None:
-    """Returns the socket of a file descriptor if it listens, and has this name."""
+    """Returns the descriptor as a socket if it is listening and, when `name` is given, bound to that name."""
     try:
         was_blocking, listener = os.get_blocking(file), socket.socket(fileno=file)
     except OSError:
         return None
     if listener.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN) and name in (None, listener.getsockname()):
         return listener
-    os.set_blocking(listener.detach(), was_blocking)  # After `setdefaulttimeout`, the socket object has changed this.
+    os.set_blocking(listener.detach(), was_blocking)  # After `setdefaulttimeout`, creating the socket object made it non-blocking.
     return None
 
 
@@ -86,7 +86,7 @@ def user_of_client(connection: socket.socket) -> int | None:
         words = struct.iter_unpack("=I", prefix + socket.inet_aton(host))
         return "".join(f"{word:08X}" for (word,) in words) + f":{port:04X}"
 
-    for table, prefix in (("tcp", b""), ("tcp6", bytes(10) + b"\xff\xff")):  # Java and .NET use sockets of IPv6 also for IPv4.
+    for table, prefix in (("tcp", b""), ("tcp6", bytes(10) + b"\xff\xff")):  # Java and .NET use IPv6 sockets even for IPv4.
         with contextlib.suppress(OSError), open(f"/proc/net/{table}") as file:
             ends = [column(prefix, *connection.getpeername()), column(prefix, *connection.getsockname())]
             for row in map(str.split, file):

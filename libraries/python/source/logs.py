@@ -16,11 +16,11 @@ from .process import _has_handler
 
 
 def _prepare_log() -> None:
-    """Makes each printed line reach the worker's log at once, and a crash print the stacks of Python."""
-    if isinstance(sys.stdout, io.TextIOWrapper) and not sys.stdout.closed and not sys.stdout.write_through:  # As after `python -u`.
+    """Line-buffers stdout so that output reaches the worker's log at once, and enables Python tracebacks for crashes."""
+    if isinstance(sys.stdout, io.TextIOWrapper) and not sys.stdout.closed and not sys.stdout.write_through:  # `python -u` needs no change.
         sys.stdout.reconfigure(line_buffering=True)
         _buffer_lines_of_c()
-    if not _has_handler(signal.SIGSEGV):  # Java and others need their handler while all is well.
+    if not _has_handler(signal.SIGSEGV):  # Runtimes such as the JVM rely on their own handler during normal operation.
         faulthandler.enable(2)
 
 
@@ -47,7 +47,9 @@ def _log_handlers() -> list[Any]:
 
 
 def _reschedule_rotations() -> None:
-    """Once a copy has performed the template's timed rotation, sets the next one as a new handler would. Otherwise all would repeat it."""
+    """Reschedules each timed log rotation that another copy has already performed.
+
+    Every copy inherits the template's schedule, and would otherwise rotate the log again."""
     timed: Any = getattr(sys.modules.get("logging.handlers"), "TimedRotatingFileHandler", ())
     for handler in _log_handlers():
         if isinstance(handler, timed):

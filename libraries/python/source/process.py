@@ -16,7 +16,8 @@ from .state import _process, _servers, _sockets, thread
 
 
 def _exit_if_child(error: BaseException | None = None) -> None:
-    """Ends a child that a function of the library has forked, when it returns or raises. It must not use the parent's connection."""
+    """Exits if this process is a child that user code forked. Call this whenever user code returns or raises, because the child must not
+    use its parent's connection."""
     if thread.owner is None or thread.owner == _process:
         return
     code = 1
@@ -41,7 +42,7 @@ def _exit_now(code: int) -> NoReturn:
 
 
 class _Sigterm:
-    """The handler of SIGTERM. The first signal stops the server in order, and a later one ends the process at once."""
+    """Handles SIGTERM. The first signal shuts the server down cleanly, and a later one kills the process at once."""
 
     def __init__(self) -> None:
         self._owner = os.getpid()
@@ -60,7 +61,7 @@ class _Sigterm:
 
     def __call__(self, *_: object) -> None:
         if self._first_at is None:
-            is_fatal = self._owner != os.getpid() or not _servers  # A library in C has forked, or an exception has ended `serve`.
+            is_fatal = self._owner != os.getpid() or not _servers  # A C library forked, or an exception ended `serve`.
         else:
             is_fatal = time.monotonic() > self._first_at + REPEAT_SECONDS
         if is_fatal:
@@ -73,7 +74,7 @@ class _Sigterm:
 
 
 def _has_handler(number: int) -> bool:
-    """Returns whether a signal has a handler. Unlike `signal.getsignal`, this also finds the handlers of libraries in C."""
+    """Returns whether a signal has a handler. Unlike `signal.getsignal`, this also finds handlers installed by C libraries."""
     if not int(_status("SigCgt") or "0", 16) >> (number - 1) & 1:
         return False
     with contextlib.suppress(ImportError, AttributeError):  # Under QEMU, the kernel lists the handlers of the emulator.
@@ -85,7 +86,7 @@ def _has_handler(number: int) -> bool:
 
 
 def _status(key: str) -> str | None:
-    """Returns a fact about this process, if the kernel lists it."""
+    """Returns a field of /proc/self/status, or None if it is unavailable."""
     with contextlib.suppress(OSError), open("/proc/self/status", "rb") as file:
         if line := re.search(rf"^{key}:\s*(\w+)", file.read().decode(errors="replace"), re.MULTILINE):
             return line[1]
@@ -103,7 +104,7 @@ def _after_fork() -> None:
 
 
 def _after_fork_in_child() -> None:
-    """If a child kept its copies of the sockets, the clients of a server that has crashed would wait for the child."""
+    """Detaches a forked child from the server. If it kept the sockets open, clients would not notice when the server crashes."""
     global _process
     _process = os.getpid()
     while _sockets:

@@ -69,16 +69,16 @@ def _data_frames(view: memoryview) -> Iterator[bytes | memoryview]:
 
 
 def _failure_frame(error: BaseException) -> bytes:
-    """Returns the frame that reports an exception to the page. The log gets the traceback, unless the exception is `Failed`."""
-    names = {kind.__name__ for kind in type(error).__mro__}  # This file cannot import the classes of the client.
+    """Returns the frame that reports an exception to the caller. The log gets the traceback, unless the exception is `Failed`."""
+    names = {kind.__name__ for kind in type(error).__mro__}  # Compare names, because this file cannot import the client's classes.
     if "Failed" not in names:
         _log(error)
-    code = None if names & {"Busy", "Lost"} else getattr(error, "code", None)  # These two describe another Hit.
+    code = None if names & {"Busy", "Lost"} else getattr(error, "code", None)  # Their codes refer to a different Hit.
     if not isinstance(code, int) or not 0 < code < 1 << 32:
         code = BAD_REQUEST if isinstance(error, ValueError) else BAD_SERVER
     try:
         text = str(error)
-    except Exception:  # noqa: BLE001 - the page must get an answer
+    except Exception:  # noqa: BLE001 - the caller must get an answer
         text = "(its text cannot be printed)"
     if code == BAD_SERVER and "Failed" not in names:
         text = f"{type(error).__name__}: {text}"

@@ -13,7 +13,7 @@ from .state import Disconnected, Reply, thread
 
 
 def read_options(connection: socket.socket) -> dict[str, str]:
-    """Reads what zhit says about the connection, and nothing of the first request."""
+    """Reads the connection's options frame, if there is one, without consuming any of the first request."""
     thread.is_broadcast = False
     if (kind := connection.recv(1, socket.MSG_PEEK)) in (b"H", b"N"):
         size = int.from_bytes(_receive_exactly(connection, HEAD.size)[1:], "big")
@@ -50,7 +50,7 @@ def answer_requests(connection: _Connection, answer: Callable[[Iterator[bytes]],
     try:
         for kind, payload in frames:
             if kind not in b"DE":
-                if kind == b"N":  # The next page of a session begins.
+                if kind == b"N":  # A session is starting its next web request.
                     connection.label = payload.decode(errors="replace")
                 continue
             begun += 1
@@ -63,7 +63,7 @@ def answer_requests(connection: _Connection, answer: Callable[[Iterator[bytes]],
             connection.flush()
             if connection.is_ending:
                 return
-            for _ in () if kind == b"E" else connection.in_turn(request):  # `call` may have left a part of it.
+            for _ in () if kind == b"E" else connection.in_turn(request):  # Discard whatever `call` left unread.
                 pass
     except _InvalidFrame as error:
         connection.write(_end_frame(INVALID, answered, begun, str(error)))

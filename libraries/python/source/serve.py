@@ -86,24 +86,24 @@ def serve(
 
     - `open()` begins the Hit, and returns its state.
     - `call(state, request)` returns the reply to a request: text, bytes, or an iterable of bytes. If it raises an exception, this request
-      fails, and the Hit goes on. To choose the code and the text, raise `Failed`. A long call can use `progress` and `cancelled`.
-    - `close(state)` ends the Hit, also if the page has crashed.
+      fails, and the Hit continues. To choose the code and the text, raise `Failed`. A long call can use `progress` and `cancelled`.
+    - `close(state)` ends the Hit, even if the caller crashed.
 
-    With `setup` or `teardown`, threads live on, and each serves one Hit after another. If the process has one slot, this is the thread that
+    With `setup` or `teardown`, each thread is kept and serves one Hit after another. A process with one slot uses the thread that
     calls `serve`.
 
     - `setup()` runs once on each thread, before its first Hit. If it returns a value, this value is the argument of `open` and `teardown`.
       If it raises an exception, the process exits.
     - `teardown()` runs on the same thread when the server stops.
 
-    `broadcast(request)` answers `zhit broadcast`, if the worker has the flag `--broadcast-to-server`. It has a thread that belongs to no Hit.
-    With `stream=True`, `call` gets an iterator with the pieces of the request, so a request can be larger than the memory.
-    With `finish_hits=True`, SIGTERM lets open Hits go on to their end, and not only to the end of their running requests.
+    `broadcast(request)` answers `zhit broadcast`, if the worker runs with `--broadcast-to-server`. Its thread belongs to no Hit.
+    With `stream=True`, `call` gets an iterator over the pieces of the request, so the request need not fit in memory.
+    With `finish_hits=True`, SIGTERM lets open Hits finish, instead of ending each one after its current request.
 
     If you start the server by hand, it listens on 127.0.0.1:7000, and serves only your own user and root. With an `address` such as
     "tcp://127.0.0.1:7001", it listens there instead, and serves every client that can connect.
 
-    With `zhit serve --preload`, all that the program has done before this call is preloaded: each server is a copy of this process, and
+    With `zhit serve --preload`, everything the program did before this call is preloaded: each server is a copy of this process, and
     runs `setup` and `teardown` itself. A copy exits inside this function."""
     require_real_threads()
     library = _Library(open, call, close, broadcast, setup, teardown, stream, finish_hits)
@@ -143,15 +143,17 @@ class _Library(NamedTuple):
 
 
 def _enlarge_stacks() -> None:
-    """Gives new threads at least the stack of the main thread. Without a limit, glibc would give them only 2 MB."""
+    """Makes new threads' stacks at least as large as the main thread's. With an unlimited stack size, glibc would give them only 2 MB."""
     limit = getrlimit(RLIMIT_STACK)[0]
     threading.stack_size(max(threading.stack_size(), UNLIMITED_STACK_BYTES if limit == RLIM_INFINITY else limit))
 
 
 def _keep_freed_memory() -> None:
-    """glibc returns freed memory to the kernel, and the next call then needs a page fault for each 4 KiB. After a large block is freed, it
-    keeps up to twice that size in each heap. Unlike `mallopt`, this still lets it adapt to larger blocks."""
-    from posix import environ  # A `Pool` notes each use of `os.environ`, and shares its servers only if callers agree in these variables.
+    """Allocates and frees one large block, after which glibc keeps up to twice that much freed memory in each heap.
+
+    Otherwise it returns the memory to the kernel, and the next call takes a page fault for every 4 KiB. Unlike `mallopt`, this still lets
+    glibc adapt to larger blocks."""
+    from posix import environ  # A `Pool` tracks reads of `os.environ`, and shares servers only between callers with the same values.
 
     is_tuned = any(name.startswith(b"MALLOC_") for name in environ) or b"glibc.malloc" in environ.get(b"GLIBC_TUNABLES", b"")
     if environ.get(b"ZHIT_MEMORY_LIMIT") == b"0" and not is_tuned:

@@ -13,5 +13,5 @@ if hasattr(os, "register_at_fork"):  # Windows has no fork.
     os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_after_fork_in_child)
 
 if "ZHIT_SERVER_SOCKET" in os.environ or ("ZHIT_POOL" in os.environ and _is_listen_pid()):
-    _prepare_log()  # Already now, because a library may print or crash while it loads.
+    _prepare_log()  # This cannot wait for `serve`, because a library may print or crash while it loads.
     _find_memory()

@@ -21,7 +21,7 @@ Reply = Union[str, "Buffer", "Iterable[Buffer]"]  # Buffer: bytes or an array. I
 
 
 class Failed(Exception):
-    """Raise this in `call` to choose the code and the text of the page's error. The log gets no traceback. `zhit.Failed` does the same."""
+    """Raise this in `call` to choose the caller's error code and message. No traceback is logged. `zhit.Failed` does the same."""
 
     def __init__(self, code: int, reason: str) -> None:
         super().__init__(code, reason)
@@ -37,7 +37,7 @@ class Disconnected(ConnectionError):
 
 class _Thread(threading.local):
     is_broadcast = False  # Whether this thread answers a broadcast, and belongs to no Hit.
-    caller: Any = None  # If `Pool` runs a class with in_process=True: the object that gets its progress, and knows whether it is cancelled.
+    caller: Any = None  # Set when a `Pool` runs a class with in_process=True. Receives progress and reports cancellation.
     connection: _Connection | None = None
     owner: int | None = None  # The process in which this thread serves.
     blocks_sigterm = False  # Whether `_before_fork` has blocked the signal.
@@ -50,7 +50,7 @@ _process = os.getpid()  # Changes in a forked child.
 _memory: int | None = None  # See `_find_memory`.
 _MEMORY_MARK, _LOANS_AT, _RETIRES_AT = struct.pack("=Q", 0x3464_6E65_6C74_697A), 8, 16  # As in zhit.h.
 _CO_VARARGS = 0x04  # As in `inspect`.
-_retirement: threading.Event | None = None  # Replaces that memory in the servers that a `Pool` starts without the program.
-_before_first_hit: list[Callable[[], None]] = []  # Only a copy of a template has such a step.
-_thread_time: Callable[[], float] = getattr(time, "thread_time", time.process_time)  # Python 3.9 on macOS lacks the first.
-_freeing = threading.Lock()  # Only one thread at a time collects garbage. Otherwise it could free the state of another one.
+_retirement: threading.Event | None = None  # `retire` sets this instead of `_memory` if a `Pool` started the server without a worker.
+_before_first_hit: list[Callable[[], None]] = []  # A callback to run before the first Hit. Only copies of a template use it.
+_thread_time: Callable[[], float] = getattr(time, "thread_time", time.process_time)  # Python 3.9 on macOS lacks `thread_time`.
+_freeing = threading.Lock()  # Held while collecting garbage, so that one thread cannot free another's state.

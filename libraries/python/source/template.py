@@ -28,16 +28,17 @@ from .state import _before_first_hit
 
 @contextlib.contextmanager
 def forked(control: int) -> Iterator[None]:
-    """Makes this process a template, which reads the worker's orders from the socket `control`. See src/worker/server/templates.md.
+    """Turns this process into a template, which forks a copy of itself whenever the worker asks for one on the socket `control`.
 
-    The `with` block runs in each copy, and the copy then exits. So only the template reaches the `finally` blocks of the callers."""
+    The `with` block runs in each copy, which then exits, so only the template reaches the callers' `finally` blocks. See
+    src/worker/server/templates.md for the protocol."""
     template = _Template(control)
     template.fork_copies()
     copy = _Copy(template)
     try:
         if numpy_random := sys.modules.get("numpy.random"):  # Python's `random` reseeds itself.
             numpy_random.seed()
-        _before_first_hit.append(template.follow_logs)  # The copy that this one replaces may still be serving, and rotate a log.
+        _before_first_hit.append(template.follow_logs)  # The copy being replaced may rotate a log while this one starts.
         _find_memory()
         yield
         copy.code = 0
@@ -53,7 +54,9 @@ def forked(control: int) -> Iterator[None]:
 
 
 class _Template:
-    """Forks a copy for each order of the worker."""
+    """Forks a copy for each *order*, a message in which the worker lists the copy's environment variables, descriptors and sandbox.
+
+    An order's first descriptor is the *link*, a socket on which the template and the new copy report to the worker."""
 
     _LANDLOCK_RESTRICT_SELF, _PR_SET_PDEATHSIG, _PR_SET_PTRACER = 446, 1, 0x5961_6D61
 
@@ -87,15 +90,15 @@ class _Template:
         _reschedule_rotations()
 
     def fork_copies(self) -> None:
-        """Returns only in a copy."""
+        """Serves the worker's orders. Returns in each new copy; the template itself exits here."""
         _pause_openmp()
         self.flush()
         _name_threads()
-        gc.freeze()  # The collector of a copy would write to all shared pages.
+        gc.freeze()  # Otherwise a collection in a copy would write to the shared pages and unshare them.
         self._control.send(b"template", NO_SIGPIPE)
         try:
             is_copy = self._follow_orders()
-        except BaseException:  # noqa: BLE001 - a signal's handler has raised it; exit handlers could remove files that copies still use
+        except BaseException:  # noqa: BLE001 - from a signal handler; skip exit handlers, which could remove files that copies still use
             try:
                 traceback.print_exc()
             finally:
@@ -116,21 +119,24 @@ class _Template:
             if not order:
                 return False
             files = [file for _, _, data in rights for (file,) in struct.iter_unpack("i", data)]
-            self.flush()  # A thread may have written since.
+            self.flush()  # Another thread may have buffered more output, which the copy would duplicate.
             with contextlib.suppress(OSError):
                 if not (child := self._hooks.fork(functools.partial(self._become_copy, order, files))):
                     with _starting_copy():
                         self._descriptors.replace_standard(is_final=True)  # A hook may have closed or redirected them.
                     return True
                 os.waitpid(child, 0)
-            if files:  # After `setdefaulttimeout`, a socket object would make the link non-blocking, even for the copy.
+            if files:  # Send through libc: after `setdefaulttimeout`, a socket object would make the link non-blocking for the copy too.
                 self._send(files[0], b"t", 1, NO_SIGPIPE)
             for file in files:
                 os.close(file)
 
     def _become_copy(self, order: bytes, files: list[int]) -> None:
-        """Applies the order, and forks again so that the worker adopts the copy. Landlock binds only the calling thread, so this fork also
-        leaves behind the threads that native hooks have started outside the sandbox. Those hooks then run again, inside it."""
+        """Runs in the template's child: applies the order, forks again and exits, so that the worker adopts the orphaned grandchild.
+        Returns only in that grandchild, which is the copy.
+
+        Landlock confines only the calling thread, so the second fork also drops any threads that native fork hooks started outside the
+        sandbox. Those hooks then run again, inside it."""
         with _starting_copy():
             self._control.close()
             entries, granted = os.fsdecode(order).split("\0")[:-1], set(map(_Descriptor.of, files))
@@ -193,7 +199,7 @@ class _Template:
 
 @contextlib.contextmanager
 def _starting_copy() -> Iterator[None]:
-    """Exits on any exception, because none may lead back into the template's loop."""
+    """Exits on any exception, so that a half-started copy never unwinds into the template's loop."""
     try:
         yield
     except ConnectionError:  # The worker no longer needs this copy.
@@ -207,10 +213,19 @@ def _starting_copy() -> Iterator[None]:
 
 
 class _ForkHooks:
-    """Makes the hooks of `os.register_at_fork` run once per copy, after it has entered its sandbox.
+    """Edits the hooks of `os.register_at_fork` so that they run once per copy, and the child hooks only inside its sandbox.
 
-    Python has no API for this, but its garbage collector knows the three lists of hooks. If an interpreter hides them, the hooks run after
-    both forks, which is as safe as it is for native hooks."""
+    Creating a copy takes two forks, and the sandbox is entered between them. With two plain calls of `os.fork`, every hook would run twice,
+    the first time with the template's permissions, environment and descriptors. Two edits prevent that:
+
+    1. `__init__` puts `_run_pending` first among the child hooks, so that `fork` can set up the copy before the program's hooks run.
+    2. That setup includes the second fork, for which `fork_without_hooks` empties the hook lists and then restores them.
+
+    The copy then returns from `_run_pending`, still inside the first `os.fork`, and Python goes on to run the remaining child hooks.
+
+    Python has no API for reordering or removing hooks, but CPython keeps them in three ordinary lists. `__init__` finds these by
+    registering a hook in each and asking `gc.get_referrers` which lists contain it. If an interpreter hides the lists, the hooks run after
+    both forks. Native hooks (`pthread_atfork`) always do, and `_Template._become_copy` keeps that safe."""
 
     def __init__(self) -> None:
         import ctypes
@@ -221,7 +236,7 @@ class _ForkHooks:
         self._has_run = False
         marker, first = lambda: None, self._run_pending
         os.register_at_fork(before=marker, after_in_parent=marker, after_in_child=first)
-        gc.unfreeze()  # The search skips objects that the program has frozen.
+        gc.unfreeze()  # `gc.get_referrers` would miss the lists if the program has called `gc.freeze()`.
         self._lists = [each for each in gc.get_referrers(marker, first) if type(each) is list]
         for hooks in self._lists:
             hooks.sort(key=lambda hook: hook is not first)
@@ -236,12 +251,14 @@ class _ForkHooks:
             child = fork()
         finally:
             self._pending.clear()
-        if not child and not self._has_run:  # Python ignores an exception in a hook, such as one from a signal handler.
+        if not child and not self._has_run:  # `first` did not finish. Python swallows exceptions in hooks, even from a signal handler.
             os._exit(1)
         return child
 
     def fork_without_hooks(self) -> int:
-        """The parent must exit at once. This avoids `os.fork`, because filelock's audit hook refuses a fork that begins within another."""
+        """Forks without running Python's fork hooks. The parent must exit at once, because `PyOS_AfterFork_Parent` is never called.
+
+        This calls the C functions behind `os.fork` directly, because filelock's audit hook refuses a fork that begins within another."""
         saved = [hooks.copy() for hooks in self._lists]
         for hooks in self._lists:
             hooks.clear()
@@ -263,8 +280,9 @@ class _ForkHooks:
 
 
 def _pause_openmp() -> None:
-    """Ends the threads of each libgomp, or a copy would wait for them for ever. Wheels bundle it under names such as libgomp-a34b3233.so.1.
-    LLVM's runtime has its own fork hook."""
+    """Stops the threads of every loaded libgomp. They do not survive a fork, so a copy would wait for them forever.
+
+    Wheels bundle libgomp under names such as libgomp-a34b3233.so.1. LLVM's runtime needs no help, because it has its own fork hook."""
     import ctypes
 
     soft_pause, too_old, maps = 1, [], ""
@@ -281,7 +299,9 @@ def _pause_openmp() -> None:
 
 
 def _name_threads() -> None:
-    """The worker's warning has the names that the kernel knows. Before Python 3.14, each is "python". A sandbox refuses the change."""
+    """Passes Python's thread names to the kernel, where the worker reads them when it warns that the template has threads.
+
+    Before Python 3.14, the kernel would list every thread as "python". It still does in a sandbox, which forbids the renaming."""
     for other in threading.enumerate():
         if other is not threading.main_thread():
             with contextlib.suppress(OSError), open(f"/proc/self/task/{other.native_id}/comm", "wb") as name:

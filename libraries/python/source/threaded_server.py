@@ -34,7 +34,7 @@ class _Server:
         self._ended = threading.Event()
         self._connections: set[_Connection] = set()
         self._threads: set[threading.Thread] = set()
-        self._kind = (int(listener.family), int(listener.type), listener.proto)  # Of each connection, so Python need not ask the kernel.
+        self._kind = (int(listener.family), int(listener.type), listener.proto)  # Saves Python from querying these for each connection.
         listener.setblocking(False)
         _sockets.add(listener)
 
@@ -57,7 +57,7 @@ class _Server:
         sys.exit(int(self.has_failed))
 
     def stop(self) -> None:
-        """Makes `run` exit after the running calls. It takes no lock, so a signal handler may call it."""
+        """Makes `run` exit once the running calls finish. It takes no lock, so a signal handler may call it."""
         self.is_stopping = True
         self._stopped.ring()
         for connection in () if self.library.finish_hits else list(self._connections):
@@ -75,7 +75,7 @@ class _Server:
         """Exit handlers must not run while a thread is inside the library."""
         while self._threads:
             for other in list(self._threads):
-                with contextlib.suppress(RuntimeError):  # It is just being started.
+                with contextlib.suppress(RuntimeError):  # The thread has not started yet.
                     other.join()
                     self._threads.discard(other)
 
@@ -94,9 +94,9 @@ class _Server:
             time.sleep(RETRY_SECONDS)
             return None
         _sockets.add(client)
-        if client.gettimeout() is not None or sys.platform != "linux":  # From setdefaulttimeout(), or from the listener.
+        if client.gettimeout() is not None or sys.platform != "linux":  # setdefaulttimeout() or the listener made it non-blocking.
             client.setblocking(True)
-        require_real_threads()  # A library that a Hit has imported may have patched them.
+        require_real_threads()  # A Hit may have imported a library that monkey-patches threading.
         if self.owes_ready:
             self.owes_ready = False
             with contextlib.suppress(OSError):
