@@ -399,7 +399,7 @@ static inline void zhit_copy_fields_(void *to, size_t size, const void *from) {
 
 /* Constants of both platforms. Each platform then defines the same types and functions. */
 
-#define ZHIT_WOULD_WAIT_ (-2) /* the result of a call that must not wait, if it can transfer no byte now */
+#define ZHIT_WOULD_WAIT_ (-2) /* returned by a non-blocking call that cannot transfer anything yet */
 #define ZHIT_READABLE_ 1
 #define ZHIT_WRITABLE_ 2
 
@@ -704,7 +704,7 @@ static inline void zhit_unlock_(long *flag) {
     __atomic_store_n(flag, 0, __ATOMIC_RELEASE);
 }
 
-/** Maps zeros that forked processes share. Returns NULL on failure. */
+/** Maps zeroed memory that is shared with forked processes. Returns NULL on failure. */
 static inline void *zhit_map_shared_(size_t size) {
 #ifdef MAP_ANONYMOUS
     void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
@@ -719,10 +719,10 @@ static inline void *zhit_map_shared_(size_t size) {
     return memory == MAP_FAILED ? NULL : memory;
 }
 
-/** The start of shared memory. It never changes, so all processes may read it. */
+/** The header of a shared mapping. It never changes, so all processes may read it. */
 typedef struct zhit_mapping_ {
     const void *keeper;  /* the zhit_keeper_ that has counted the forks, or NULL */
-    unsigned long forks; /* how many had ended before the memory was mapped */
+    unsigned long forks; /* `forks_ended` just before the memory was mapped */
     long process;        /* the process that has mapped it */
     size_t size;         /* without this struct */
 } zhit_mapping_;
@@ -732,7 +732,7 @@ typedef struct zhit_keeper_ {
     zhit_mapping_ *spare;
     long has_begun;            /* a thread has begun to register the handlers for forks */
     long is_counting;          /* it has succeeded */
-    unsigned long forks_begun; /* with two counts, a fork that another thread is making cannot be missed */
+    unsigned long forks_begun; /* two counters also reveal a fork that is in progress on another thread */
     unsigned long forks_ended;
 } zhit_keeper_;
 
@@ -770,7 +770,7 @@ static inline void zhit_unmap_(zhit_mapping_ *mapping) {
     }
 }
 
-/** Returns zeros in memory that only the processes of later forks share, or NULL. */
+/** Returns zeroed memory, or NULL. It is shared only with processes that are forked after this call. */
 static inline void *zhit_new_shared_(size_t size) {
     zhit_keeper_ *keeper = zhit_own_keeper_();
     zhit_mapping_ *mapping = __atomic_exchange_n(&keeper->spare, (zhit_mapping_ *)NULL, __ATOMIC_ACQ_REL);
@@ -811,7 +811,7 @@ static inline void zhit_close_socket_(zhit_fd_ fd) {
     errno = error;
 }
 
-/** Ends a connection, also if a child process has inherited it. */
+/** Ends a connection, even if a child process has inherited it. */
 static inline void zhit_shut_down_(zhit_fd_ fd) {
     shutdown(fd, SHUT_RDWR);
 }
@@ -854,7 +854,7 @@ static inline int zhit_end_connect_(zhit_fd_ fd) {
     return getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &length) ? errno : error;
 }
 
-/** Waits for an event or error of a socket; with -1 milliseconds, without a limit. Returns 0 if none has come. */
+/** Waits for an event or error on a socket. A timeout of -1 means no limit. Returns 0 if nothing happened. */
 static inline int zhit_wait_(zhit_fd_ fd, int events, int milliseconds) {
     struct pollfd ready = {fd, 0, 0};
     ready.events = (short)((events & ZHIT_READABLE_ ? POLLIN : 0) | (events & ZHIT_WRITABLE_ ? POLLOUT : 0));
@@ -981,7 +981,7 @@ static inline const char *zhit_parse_tcp_(const char *address, zhit_endpoint_ *e
     return NULL;
 }
 
-/** Connects a socket within the time limit, also if signals interrupt the wait. Returns the code of the error, or 0. */
+/** Connects a socket within the time limit, even if signals interrupt the wait. Returns the code of the error, or 0. */
 static inline int zhit_connect_socket_(zhit_fd_ fd, const zhit_addrinfo_ *address) {
     if (!zhit_begin_connect_(fd, address)) {
         return zhit_last_error_();
@@ -1081,15 +1081,15 @@ struct zhit_hit {
     int is_output_closed; /* the other end reads no more */
     int is_input_closed;  /* the other end sends no more */
     int is_greeted;       /* the first frame has been read */
-    int is_idle;          /* the thread waits for a request, so a stop ends the Hit */
+    int is_idle;          /* waiting for a request, so a shutdown may end the Hit */
 
     /* The thread. */
     zhit_hit *next;        /* in the queue for a lasting thread */
     void **thread_context; /* the result of `setup`, if a lasting thread serves the Hit */
-    const char *slot_name; /* in `body`, until the second frame; or NULL */
+    const char *slot_name; /* points into `body` until the second frame arrives; or NULL */
     char thread_name[16];  /* the name of a lasting thread between its Hits */
 
-    char label[256 + 1]; /* of the page; zhit sends no longer one */
+    char label[256 + 1]; /* the caller's label; zhit sends at most 256 bytes */
 
     zhit_fd_ listener; /* the socket at which the thread waits for its Hit */
 #ifndef _WIN32
@@ -1101,13 +1101,13 @@ struct zhit_hit {
     size_t slot_count;
     zhit_slot_ *slot;   /* the memory of the slot that has lent `fd`, or NULL */
     zhit_slot_ *own;    /* the memory of the Hit's slot, or NULL */
-    uint64_t word;      /* the slot's word as this thread has left it */
-    size_t copied;      /* how many bytes of `in` are still in the client's connection, too */
+    uint64_t word;      /* the slot's shared `word`, as this thread last wrote it */
+    size_t copied;      /* how many bytes of `in` are copies of bytes that are still in the client's socket */
     int line;           /* the connection to the worker while `fd` is the client's own */
     int offered;        /* the connection that the worker offers, or -1 */
     int has_ended_loan; /* the thread had the loan until the end of the Hit */
 
-    /* The method of the current request, and the shared memory for its name; or NULL. */
+    /* The current request's method, and the shared memory for reporting it. The pointers may be NULL. */
     int has_method;
     int has_raised;
     size_t method_row;
@@ -1119,7 +1119,7 @@ struct zhit_hit {
     zhit_hit *next_watched;
     int is_lost; /* the watchdog has seen the end of the connection */
     int64_t lost_for_ms;
-    char *ahead; /* on Windows: input that the watchdog has read, in memory of the size of `in`; or NULL */
+    char *ahead; /* on Windows: input that the watchdog read ahead, in a buffer as large as `in`; or NULL */
 #ifdef _WIN32
     size_t ahead_length;
     SRWLOCK input_lock; /* with `ahead`: guards these bytes, and reading from `fd` */
@@ -1132,22 +1132,22 @@ struct zhit_hit {
     int is_cancelled;
     int has_failed;  /* `out` has the error of the request */
     int is_answered; /* its reply was sent */
-    char *body;      /* the whole request: `length` bytes, in memory for `size` bytes */
+    char *body;      /* the whole request: `length` bytes, with a capacity of `size` */
     size_t length;
     size_t size;
 
     /* Input. */
     size_t options_left; /* bytes of the first frame that must be read alone */
-    int is_long_frame;   /* the last frame has had ZHIT_DIRECT_ bytes or more */
-    int reads_much;      /* zhit_read has room for so many */
+    int is_long_frame;   /* the last frame had at least ZHIT_DIRECT_ bytes */
+    int reads_much;      /* the buffer passed to zhit_read holds at least ZHIT_DIRECT_ bytes */
     size_t in_start;
     size_t in_end;
 
     /* Output. */
     size_t out_length; /* the collected bytes */
-    size_t out_size;   /* the most bytes of a frame */
+    size_t out_size;   /* the maximum frame size */
 
-    /* The buffers. They stand last, because a new Hit clears only the fields before them. */
+    /* The buffers. They come last, because a new Hit clears only the fields before them. */
     char in[ZHIT_PIECE_ - 16];
     char out[ZHIT_HEAD_ + ZHIT_PIECE_]; /* begins with room for the head of a frame */
 };
@@ -1235,7 +1235,7 @@ struct zhit_service_ {
     zhit_server server;
     zhit_fd_ listener;
     int is_tcp;
-    int owes_ready;    /* whether the next connection learns that this server works. One thread accepts at a time */
+    int owes_ready;    /* whether to send the ready frame on the next connection. One thread accepts at a time */
     zhit_slot_ *slots; /* the shared memory of all slots, or NULL */
     size_t slot_count;
     size_t thread_limit; /* how many lasting threads there must be; 0: as many as Hits */
@@ -1245,7 +1245,7 @@ struct zhit_service_ {
     /* The lock of `system` guards the rest. */
     int exit_code;
     size_t threads; /* all threads that zhit.h has started, and that have not exited */
-    size_t lasting; /* the lasting threads, also those that are in `setup` */
+    size_t lasting; /* the lasting threads, including those still in `setup` */
     size_t ready;   /* the lasting threads whose `setup` has succeeded */
     size_t busy;    /* the lasting threads that have a connection */
     size_t hits;    /* the Hits that have a lasting thread, or wait for one */
@@ -1270,7 +1270,7 @@ typedef struct zhit_task_ {
     int is_done;
 } zhit_task_;
 
-#define ZHIT_RETRY_AFTER_ 100 /* milliseconds. Without memory, threads or files, clients wait until Hits have ended */
+#define ZHIT_RETRY_AFTER_ 100 /* milliseconds before a retry after running out of memory, threads or descriptors */
 
 #ifdef _WIN32
 
@@ -1292,7 +1292,9 @@ static inline void zhit_join_(HANDLE thread) {
     }
 }
 
-/* Destructors and DllMain run after this function. So each thread joins the one before it, and the exit joins the last.
+/*
+ * Destructors and DllMain still run after this function returns. To wait for them, each thread joins the one that
+ * finished before it, and zhit_serve joins the last.
  */
 static inline unsigned __stdcall zhit_run_task_(void *argument) {
     zhit_task_ *task = (zhit_task_ *)argument;
@@ -1350,7 +1352,7 @@ static inline void zhit_on_interrupt_(int number) {
 static inline void zhit_stop_at_signal_(zhit_service_ *service) {
     *zhit_own_stoppable_() = service;
     void (*before)(int) = signal(SIGINT, zhit_on_interrupt_);
-    if (before != SIG_DFL) { /* the user's handler stays. With two servers in a process, neither has one */
+    if (before != SIG_DFL) { /* keep the user's handler; a second server restores the default */
         signal(SIGINT, before == zhit_on_interrupt_ ? SIG_DFL : before);
     }
 }
@@ -1400,7 +1402,7 @@ static inline int zhit_retire(zhit_hit *hit) {
  * reads ahead, and the Hit's thread takes these bytes before it reads the socket again.
  */
 
-/** Without memory, the watchdog relies on WSAPoll alone. */
+/** If this allocation fails, the watchdog relies on WSAPoll alone. */
 static inline void zhit_allow_read_ahead_(zhit_hit *hit) {
     hit->ahead = (char *)malloc(sizeof hit->in);
 }
@@ -1468,7 +1470,7 @@ ZHIT_NORETURN_ static inline void zhit_exit_at_once_(int code, const char *text)
 
 /** The stack of a thread if the main thread's stack is unlimited, in bytes. Only the used part takes memory. */
 #define ZHIT_UNLIMITED_STACK_ ((size_t)(sizeof(void *) < 8 ? 16 : 256) << 20)
-/** The C library keeps thread-local variables in the stack of each thread except the main one. */
+/** Extra room for thread-local variables, which the C library stores on every stack except the main thread's. */
 #define ZHIT_STACK_MARGIN_ ((size_t)256 << 10)
 
 static inline void zhit_retry_later_(const char *what) {
@@ -1476,7 +1478,7 @@ static inline void zhit_retry_later_(const char *what) {
     poll(NULL, 0, ZHIT_RETRY_AFTER_);
 }
 
-/** Counts the exit of a thread. It waits for the second round of destructors, so that the user's ones have run. */
+/** Counts a thread's exit. Defers itself to the second round of key destructors, so that the user's run first. */
 static inline void zhit_end_task_(void *argument) {
     zhit_task_ *task = (zhit_task_ *)argument;
     zhit_service_ *service = task->service;
@@ -1527,7 +1529,7 @@ static inline void zhit_stop_(zhit_service_ *service) {
     eventfd_write(service->system.stop, 1);
 }
 
-/** Waits for input; with -1 milliseconds, without a limit. Returns 0 if none has come, or if the server stops. */
+/** Waits for input. A timeout of -1 means no limit. Returns 0 if none arrived, or if the server is stopping. */
 static inline int zhit_await_input_(const zhit_service_ *service, int fd, int milliseconds) {
     struct pollfd ends[2] = {{fd, POLLIN, 0}, {service ? service->system.stop : -1, POLLIN, 0}};
     int count;
@@ -1565,7 +1567,7 @@ static inline void zhit_on_sigterm_(int number) {
     errno = error;
 }
 
-/** Returns a number of /proc/self/status, or 0. `name` ends in a colon. */
+/** Returns a numeric field of /proc/self/status, or 0. `name` includes the colon. */
 static inline uint64_t zhit_status_(const char *name, int base) {
     uint64_t number = 0;
     FILE *status = fopen("/proc/self/status", "re");
@@ -1599,7 +1601,7 @@ static inline int zhit_user_has_sigterm_(void) {
 #endif
 }
 
-/** Gives a forked child the default. Without sigaction, the handler stays, and behaves like the default there. */
+/** Restores SIGTERM's default action in a forked child. Without sigaction, the handler stays and imitates it. */
 static inline void zhit_reset_sigterm_(void) {
 #ifdef SA_NOCLDSTOP
     if (!zhit_user_has_sigterm_()) {
@@ -1608,13 +1610,16 @@ static inline void zhit_reset_sigterm_(void) {
 #endif
 }
 
-/** Lets SIGTERM stop this server in order, unless the user has other plans for the signal. */
+/** Makes SIGTERM shut this server down cleanly, unless the user handles or ignores the signal. */
 static inline void zhit_stop_at_signal_(zhit_service_ *service) {
     zhit_stoppable_ *stoppable = zhit_own_stoppable_();
     if (zhit_user_has_sigterm_()) {
         return;
     }
-    /* With two servers in a process, one could run the exit handlers during a call of the other. So neither does. */
+    /*
+     * A second server restores the default action. Otherwise one server could run the exit handlers while the other is
+     * still in a call.
+     */
     int is_second = __atomic_load_n(&stoppable->process, __ATOMIC_SEQ_CST) == zhit_process_();
     __atomic_store_n(&stoppable->service, service, __ATOMIC_SEQ_CST);
     __atomic_store_n(&stoppable->process, zhit_process_(), __ATOMIC_SEQ_CST);
@@ -2189,14 +2194,14 @@ static inline int zhit_retire(zhit_hit *hit) {
 /* ======== calls_linux.h ======== */
 
 /*
- * The memory in which a server names its methods to the worker. It lies behind the pages of the slots, and
- * src/worker/server/hit/calls.rs has the same layout.
+ * The shared memory in which a server reports its method names to the worker. It follows the slots' memory pages, and
+ * its layout must match src/worker/server/hit/calls.rs.
  */
 
-#define ZHIT_COUNTED_ 1024  /* so many methods are counted separately */
-#define ZHIT_CALLS_KEPT_ 64 /* the last calls of each slot */
+#define ZHIT_COUNTED_ 1024  /* the most methods that are counted separately */
+#define ZHIT_CALLS_KEPT_ 64 /* how many recent calls each slot keeps */
 
-/** The calls that were answered over lent connections. The worker takes these numbers, and leaves 0. */
+/** Totals for the calls answered over lent connections. The worker resets each counter when it reads it. */
 struct zhit_totals_ {
     uint64_t used; /* the number of rows */
     struct {
@@ -2207,7 +2212,7 @@ struct zhit_totals_ {
     uint64_t names[ZHIT_COUNTED_][ZHIT_METHOD_SIZE_ / 8];
 };
 
-/** A stamp is the sum of `first` and the number of a request. */
+/** A slot's recent calls. Each is identified by its stamp, which is `first` plus the request number. */
 struct zhit_calls_ {
     uint64_t first;   /* the worker chooses it for each Hit */
     uint64_t running; /* the stamp of the call that runs, or 0 */
@@ -2255,7 +2260,7 @@ static inline void zhit_share_raised_(zhit_hit *hit, const char *name) {
     }
 }
 
-/** After the reply: the call no longer runs. If the worker has carried the reply, it counts the call itself. */
+/** Marks the call as finished. Only calls on a lent connection are counted here; the worker counts the rest. */
 static inline void zhit_share_call_end_(zhit_hit *hit) {
     if (!hit->calls || !hit->has_method) {
         return;
@@ -2280,7 +2285,7 @@ static inline void zhit_share_call_end_(zhit_hit *hit) {
 #define ZHIT_INPUT_ENDS_ EPOLLRDHUP
 #endif
 
-/* Linux reports the end of a connection also behind unread bytes, so the watchdog never reads ahead. */
+/* Linux reports a closed connection even if unread bytes remain, so the watchdog never reads ahead. */
 #define zhit_allow_read_ahead_(hit) (void)0
 #define zhit_lock_input_(hit) (void)0
 #define zhit_unlock_input_(hit) (void)0
@@ -2298,8 +2303,7 @@ static inline void zhit_pause_(int milliseconds) {
     }
 }
 
-/** Prints a text, and ends the process. Avoids stdio and the exit handlers, because a hung call may have their locks.
- */
+/** Prints `text` and exits. Avoids stdio and the exit handlers, because a hung call may hold their locks. */
 __attribute__((noreturn)) static inline void zhit_exit_at_once_(int code, const char *text) {
     if (zhit_wait_(STDERR_FILENO, ZHIT_WRITABLE_, 0)) { /* a full pipe must not prevent the exit */
         ssize_t count = write(STDERR_FILENO, text, strlen(text));
@@ -2312,7 +2316,7 @@ __attribute__((noreturn)) static inline void zhit_exit_at_once_(int code, const 
 
 /* ======== watchdog.h ======== */
 
-/* The watchdog: a thread that ends the process if a Hit goes on for `exit_after_lost_ms` after its page is lost. */
+/* The watchdog: a thread that ends the process if a Hit still runs `exit_after_lost_ms` after losing its caller. */
 
 #define ZHIT_WATCHDOG_EVERY_ 100 /* milliseconds between two checks */
 #define ZHIT_HUNG_EXIT_CODE_ 70  /* EX_SOFTWARE */
@@ -2367,7 +2371,7 @@ static inline int zhit_has_overdue_hit_(zhit_service_ *service) {
     return hit != NULL;
 }
 
-/** Runs until the process ends, also while the server stops. So a stop must not wait for this thread. */
+/** Runs until the process exits, even during shutdown, so it removes itself from the threads to wait for. */
 ZHIT_NORETURN_ static inline void *zhit_watchdog_thread_(void *argument) {
     zhit_service_ *service = (zhit_service_ *)argument;
     char reason[256];
@@ -2745,9 +2749,9 @@ static inline void zhit_serve_request_(zhit_hit *hit, void *state, long process)
 
 /* ======== calls.h ======== */
 
-/* zhit_methods.h names each method and its error to the worker, for reports, logs and metrics. */
+/* Reports method and error names from zhit_methods.h to the worker, for reports, logs and metrics. */
 
-/** Without shared memory, a name travels as a frame. It leaves at once, because the method may crash. */
+/** Sends the name in a frame if there is no shared memory. It is not buffered, because the method may crash. */
 static inline void zhit_send_name_(zhit_hit *hit, char type, const char *name) {
     char frame[ZHIT_HEAD_ + ZHIT_METHOD_SIZE_];
     if (hit->slots || hit->is_broadcast || hit->is_output_closed) {
@@ -2759,7 +2763,10 @@ static inline void zhit_send_name_(zhit_hit *hit, char type, const char *name) {
     hit->is_output_closed = !zhit_send_all_(hit->fd, frame, ZHIT_HEAD_ + length);
 }
 
-/** The request calls a method, which has this row in a table of `rows`. `owner` is the name of its type, or NULL. */
+/**
+ * Reports the method that this request calls. `row` is its index in a table of `rows` methods, and `owner` is the name
+ * of its type, or NULL.
+ */
 static inline void zhit_name_method_(zhit_hit *hit, const char *owner, const char *method, size_t row, size_t rows) {
     char name[ZHIT_METHOD_SIZE_];
     size_t length = 0;
@@ -2776,7 +2783,7 @@ static inline void zhit_name_method_(zhit_hit *hit, const char *owner, const cha
     zhit_send_name_(hit, 'M', name);
 }
 
-/** The method has raised this error. */
+/** Reports the name of the error that the method raised. */
 static inline void zhit_name_error_(zhit_hit *hit, const char *name) {
     if (hit->has_method) {
         hit->has_raised = 1;
@@ -2789,7 +2796,7 @@ static inline void zhit_name_error_(zhit_hit *hit, const char *name) {
 
 /* The life of a connection to the server, from its first frame to its end. */
 
-/** Reads the first frame, unless this has happened. Returns 0 if it does not begin in time, or if the server stops. */
+/** Reads the first frame, if it is still unread. Returns 0 if it does not begin in time, or if the server stops. */
 static inline int zhit_greet_(zhit_hit *hit, int milliseconds) {
     if (!hit->is_greeted && zhit_await_input_(hit->service, hit->fd, milliseconds)) {
         hit->is_greeted = 1;
@@ -2911,13 +2918,13 @@ static inline zhit_fd_ zhit_listen_at_(const char *address) {
 /**
  * The threads of a server. With `setup` or `teardown`, it has lasting threads, which serve one Hit after another.
  *
- * Only its first frame shows whether a connection is a Hit, a probe or a broadcast. An idle lasting thread accepts a
- * connection itself, and keeps it if it soon proves to be a Hit. While all lasting threads are busy, another thread
- * accepts: the deputy. Its connections, and silent ones, get a short-lived thread. This thread answers a probe or a
- * broadcast, and puts a Hit into the queue of the lasting threads.
+ * Only the first frame shows whether a connection is a Hit, a probe or a broadcast. An idle lasting thread accepts a
+ * connection itself, and keeps it if it soon proves to be a Hit. While all lasting threads are busy, an extra thread
+ * called the deputy accepts instead. Every connection that a lasting thread does not keep gets a short-lived thread,
+ * which answers a probe or broadcast, or queues a Hit for the lasting threads.
  */
 
-/** A lasting thread waits for so many milliseconds for the first frame. Most pages send it at once. */
+/** How many milliseconds a lasting thread waits for the first frame. Most callers send it at once. */
 #define ZHIT_FIRST_FRAME_WITHIN_ 10
 
 /* Each platform defines the next three functions. */
@@ -2925,10 +2932,10 @@ static inline zhit_fd_ zhit_listen_at_(const char *address) {
 /** Tells the waiting threads that `queue`, `ready` or `busy` has changed. The caller has the lock. */
 static inline void zhit_show_state_(zhit_service_ *service);
 
-/** Returns a new connection for an idle lasting thread. Returns NULL if it must check the queue, or for a stop. */
+/** Returns a new connection for an idle lasting thread, or NULL if the queue or `is_stopping` needs checking. */
 static inline zhit_hit *zhit_await_work_(zhit_service_ *service);
 
-/** Returns a new connection for the deputy. Returns NULL if it must check for a stop. */
+/** Returns a new connection for the deputy, or NULL if `is_stopping` needs checking. */
 static inline zhit_hit *zhit_await_deputy_work_(zhit_service_ *service);
 
 /** Runs a function on a new thread. Returns 0 if the system allows none. */
@@ -2979,7 +2986,7 @@ static inline int zhit_await_threads_(zhit_service_ *service) {
 
 static inline void *zhit_lasting_thread_(void *service);
 
-/** Counts a new Hit. Without a limit, starts another lasting thread if each one has a Hit already. */
+/** Counts a new Hit. If there is no thread limit and all lasting threads are taken, starts another one. */
 static inline void zhit_count_hit_(zhit_service_ *service) {
     zhit_acquire_(&service->system);
     service->hits++;
@@ -3232,7 +3239,7 @@ static inline char *zhit_broadcast(zhit_hit *hit, const char *request, int *exit
 /* With -std=c99 or -std=c11, the C library hides this declaration. */
 extern int zhit_unsetenv_(const char *) __asm__("unsetenv");
 
-/** Before `main`: the worker's log is no terminal, so the C library would keep lines back, and lose them in a crash. */
+/** Line-buffers stdout before `main`. The worker's log is not a terminal, so a crash would lose buffered lines. */
 __attribute__((constructor)) static void zhit_print_lines_at_once_(void) {
     if (getenv("ZHIT_POOL") && getenv("LISTEN_PID")) {
         fflush(stdout);
@@ -3389,7 +3396,7 @@ static inline zhit_descriptors_ zhit_list_loaded_(void) {
     for (int number = 0; number < list.count; number++) {
         zhit_descriptor_ *one = &list.all[number];
         if (zhit_has_file_(one) && (one->flags & O_ACCMODE) == O_RDONLY) {
-            /* Files ignore this flag. It tells the template's descriptor from one that a hook has reopened. */
+            /* Files ignore this flag, so it can serve as a mark that is lost if a hook reopens the file. */
             fcntl(number, F_SETFL, one->flags | O_NONBLOCK);
             *one = zhit_describe_fd_(number);
         } else if (zhit_has_file_(one) && (one->flags & O_APPEND) && one->file.st_nlink > 0) {
@@ -3492,7 +3499,10 @@ static inline int zhit_pause_libgomp_(const char *path) {
     return symbol && !pause_all(ZHIT_OMP_PAUSE_SOFT_);
 }
 
-/** Ends the threads of each libgomp, or a copy would wait for them for ever. LLVM's runtime has its own fork hook. */
+/**
+ * Stops the threads of every loaded libgomp. They do not survive a fork, so a copy would wait for them forever. LLVM's
+ * runtime has its own fork hook.
+ */
 static inline void zhit_pause_openmp_(void) {
     if (zhit_omp_pause_) { /* it may be linked statically */
         zhit_omp_pause_(ZHIT_OMP_PAUSE_SOFT_);
@@ -3546,7 +3556,7 @@ extern long zhit_syscall_(long, ...) __asm__("syscall");
 extern int zhit_on_exit_(void (*)(int, void *), void *) __asm__("on_exit");
 #endif
 
-/** The worker's order for one copy. */
+/** An order: the worker's request for one copy, with its environment variables, descriptors and sandbox. */
 typedef struct zhit_order_ {
     size_t length;
     size_t file_count;
@@ -3576,7 +3586,7 @@ static inline void zhit_flush_all_(void) {
     fflush(NULL);
 }
 
-/** Exit handlers and static destructors run in reverse order. So this one runs before the template's. */
+/** A copy's exit handler. Handlers and static destructors run in reverse order, so this skips the template's. */
 #ifdef __GLIBC__
 __attribute__((noreturn)) static inline void zhit_end_copy_(int code, void *unused) {
     (void)unused;
@@ -3611,7 +3621,7 @@ static inline void zhit_set_number_(const char *name, long number) {
     zhit_require_(!zhit_setenv_(name, text, 1), name);
 }
 
-/** A process or shared memory from a hook's first run would connect the copy to the template's wider sandbox. */
+/** Exits if a fork hook left a child process or shared memory, which would link the copy to the wider sandbox. */
 static inline void zhit_refuse_escapes_(void) {
     pid_t child;
     do {
@@ -3636,7 +3646,7 @@ static inline void zhit_apply_entry_(zhit_order_ *order, zhit_descriptors_ loade
         zhit_require_(!zhit_setenv_(entry, value, 1), entry);
         return;
     }
-    errno = EMFILE; /* then the kernel drops descriptors of a message */
+    errno = EMFILE; /* a missing descriptor means that the kernel dropped it at the open-file limit */
     zhit_require_(order->files_taken < order->file_count, entry);
     int is_file = zhit_has_file_(&order->granted[order->files_taken]);
     int file = order->files[order->files_taken++];
@@ -3665,7 +3675,7 @@ static inline void zhit_apply_entry_(zhit_order_ *order, zhit_descriptors_ loade
     }
 }
 
-/** If the template has seeded or used `rand`, each copy gets a new seed. Otherwise it starts as any program. */
+/** Gives each copy a new seed if the template seeded or used `rand`. Otherwise restores the default seed. */
 static inline void zhit_reseed_(void) {
     /* NOLINTBEGIN(cert-msc30-c,cert-msc50-cpp,cert-msc32-c,cert-msc51-cpp): the generator is the user's choice */
     int next = rand();
@@ -3777,7 +3787,7 @@ static inline void zhit_fork_copies_(int control, zhit_order_ *order, zhit_descr
         if (order->file_count == 0) {
             continue;
         }
-        zhit_flush_all_(); /* a thread may have written since */
+        zhit_flush_all_(); /* another thread may have buffered more output, which the copy would duplicate */
         pid_t child = fork();
         if (child == 0) {
             close(control);
@@ -3871,7 +3881,7 @@ static inline void *zhit_thread_(void *argument) {
     return NULL;
 }
 
-/** Gives each Hit a new thread until the server stops. One thread always waits, so no page waits for its start. */
+/** Gives each Hit a new thread until the server stops. The thread starts in advance, so no caller waits for it. */
 static inline void zhit_serve_fresh_(zhit_service_ *service) {
     sem_init(&service->system.accepted, 0, 0);
     while (!zhit_is_stopping_(service)) {
@@ -3892,7 +3902,7 @@ static inline int zhit_watch_(int set, int operation, int fd, uint32_t events) {
     return !epoll_ctl(set, operation, fd, &event);
 }
 
-/* A change of the deputy's set does not wake the deputy. So a page wakes only the thread that serves it. */
+/* Changing the deputy's epoll set does not wake the deputy, so a new Hit wakes only the thread that serves it. */
 static inline void zhit_show_state_(zhit_service_ *service) {
     zhit_system_ *system = &service->system;
     int are_all_busy = service->busy == service->ready;
@@ -4084,7 +4094,7 @@ static inline char *zhit_broadcast(zhit_hit *hit, const char *request, int *exit
 
 #define ZHIT_CLIENT_INPUT_ 16384 /* larger pieces of a reply bypass the buffer */
 
-/** What all users of a client share, also after a fork. Only the user that has the turn may change it. */
+/** State shared by all threads and forked processes that use a client. Only the one that set `is_taken` may write. */
 typedef struct zhit_shared_ {
     long is_taken;         /* a request waits for its reply */
     int is_over;           /* the Hit takes no more requests */
@@ -4109,14 +4119,14 @@ typedef struct zhit_connection_ {
     zhit_fd_ fd;
     long owner; /* the process that has connected `fd` */
     zhit_shared_ *shared;
-    char *addresses;    /* the untried ones, each with a 0 byte at its end */
+    char *addresses;    /* the untried addresses, each null-terminated */
     size_t untried;     /* their number */
-    size_t connections; /* as in `shared`, unless another process has connected to the next address */
+    size_t connections; /* lags behind `shared` if another process has moved on to the next address */
     char *options;      /* the H frame, or NULL */
     size_t options_length;
     zhit_reply_ *replies;
     zhit_answer end; /* ZHIT_BUSY or ZHIT_LOST, as soon as this process knows it */
-    char *end_body;  /* the memory of its text, or NULL */
+    char *end_body;  /* the allocation that holds the text of `end`, or NULL */
     char reason[ZHIT_CAUSE_SIZE_];
     char out[ZHIT_HEAD_ + ZHIT_PIECE_];
 } zhit_connection_;
@@ -4135,7 +4145,7 @@ static inline int zhit_refuse_(zhit_error *error, int number, const char *action
     return 0;
 }
 
-/** Copies a label, with a space for each control character. Cuts a long one between two characters of UTF-8. */
+/** Copies a label, replacing control characters with spaces. Truncates it at a UTF-8 character boundary. */
 static inline void zhit_clean_label_(char to[ZHIT_OPTION_MAX_ + 1], const char *label) {
     const unsigned char *from = (const unsigned char *)label;
     size_t length = 0;

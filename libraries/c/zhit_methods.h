@@ -13,7 +13,7 @@
  *         return zhit_serve_methods(&server, NULL);
  *     }
  *
- * Start it with `zhit serve --listen page.sock -- ./server`. Pages call it in the format of docs/calls.md.
+ * Start it with `zhit serve --listen page.sock -- ./server`. Calls use the format in docs/calls.md.
  */
 #ifndef ZHIT_METHODS_H
 #define ZHIT_METHODS_H
@@ -43,36 +43,36 @@ extern "C++" {
 
 /* ======== limits.h ======== */
 
-/** The most bytes of all buffers of a request or reply. Streams and pieces do not count. You may define less. */
+/** The maximum total size of a request's or reply's buffers, excluding streams and pieces. You may lower it. */
 #ifndef ZHIT_MESSAGE_MAX
 #define ZHIT_MESSAGE_MAX ((size_t)2 << 30)
 #endif
 
-/** The most bytes of the JSON of a request or reply. You may define less, but at least 65,536. */
+/** The maximum size of a request's or reply's JSON in bytes. You may lower it, but not below 65,536. */
 #ifndef ZHIT_LINE_MAX
 #define ZHIT_LINE_MAX ((size_t)64 << 20)
 #endif
 
-/** The most bytes of large blocks that the process keeps for later calls. You may define another size. */
+/** How many bytes of large blocks the process may keep for later calls. You may define another size. */
 #ifndef ZHIT_SPARE_MAX
 #define ZHIT_SPARE_MAX ((size_t)64 << 20)
 #endif
 
-#define ZHIT_SPARE_MS 1000       /* a block that stays unused for so long is freed */
+#define ZHIT_SPARE_MS 1000       /* a block that stays unused for this long is freed */
 #define ZHIT_COLUMNS_FROM 32     /* a shorter list of records is quicker as JSON */
-#define ZHIT_BUFFERS_MAX 1000000 /* of a request or reply */
+#define ZHIT_BUFFERS_MAX 1000000 /* buffers in a request or reply */
 #define ZHIT_DEPTH_MAX 310       /* levels of brackets in a request */
 #define ZHIT_NUMBER_MAX 1100     /* characters of a number. That is enough for the exact value of each double */
 #define ZHIT_NAME_MAX 63         /* bytes of the name of a method, parameter, type or error */
-#define ZHIT_PARAMETERS_MAX 32   /* of a method, and fields of a record */
-#define ZHIT_HANDLES_MAX 10000   /* that a page holds at a time */
-#define ZHIT_OBJECTS_MAX 100000  /* of a page, including the parents that only their children keep alive */
-#define ZHIT_ERROR_MAX 4000      /* bytes of the message of an error. A longer one is cut */
-#define ZHIT_LINKS_MAX 4000000   /* between the objects of a page and their parents */
+#define ZHIT_PARAMETERS_MAX 32   /* parameters of a method, or fields of a record */
+#define ZHIT_HANDLES_MAX 10000   /* handles that a Hit holds at a time */
+#define ZHIT_OBJECTS_MAX 100000  /* objects in a Hit, including parents that only their children keep alive */
+#define ZHIT_ERROR_MAX 4000      /* bytes in an error message. Longer ones are truncated */
+#define ZHIT_LINKS_MAX 4000000   /* links between a Hit's objects and their parents */
 #define ZHIT_VALUES_MAX 2000000  /* items and fields of all arguments. An array of numbers counts as one */
-#define ZHIT_NESTING_MAX 90      /* levels of lists, maps and records in a result. Pages read 100 */
+#define ZHIT_NESTING_MAX 90      /* levels of lists, maps and records in a result. Clients accept 100 */
 #define ZHIT_BATCH_MAX 1000      /* items of a generator in one reply */
-#define ZHIT_BATCH_BYTES 1048576 /* a batch of this size gets no further item */
+#define ZHIT_BATCH_BYTES 1048576 /* a batch ends once it reaches this size */
 
 /* ======== interface.h ======== */
 
@@ -99,10 +99,10 @@ typedef struct zhit_method {
      * length. A method has at most one stream. A default is JSON or names members of an enum: `int n = 10`, `Mode m =
      * read | write`.
      *
-     * For pages that check it, the signature may end with `-> T`, `-> void` or `-> generator<T>`, and then with `+
-     * pieces` if the method calls zhit_send.
+     * For callers that check types, the signature may end with `-> T`, `-> void` or `-> generator<T>`, followed by
+     * `+ pieces` if the method calls zhit_send.
      *
-     * The method runs only if all arguments fit. Pages may pass them by their names.
+     * The method runs only if all arguments fit. Callers may pass them by their names.
      */
     const char *signature;
     void (*run)(zhit_call *call);
@@ -111,11 +111,13 @@ typedef struct zhit_method {
 /** A row of the table of types, for objects that stay in the server. The last row is {0}. */
 typedef struct zhit_type {
     const char *name;
-    /** Frees an object, on the thread of its page. It must not throw. NULL if the page does not own such objects. */
+    /** Frees an object, on the thread of its Hit. It must not throw. NULL if the Hit does not own such objects. */
     void (*destroy)(void *object);
 } zhit_type;
 
-/** A row of the table of bases. A type has the methods of its bases, and passes as each of them. The last row is {0}.
+/**
+ * A row of the table of bases. A type inherits the methods of its bases and is accepted wherever one of them is
+ * expected. The last row is {0}.
  */
 typedef struct zhit_base {
     const char *type;
@@ -132,11 +134,11 @@ typedef struct zhit_member {
     int64_t value;
 } zhit_member;
 
-/** A row of the table of enums. A page passes a member by its name or its number. The last row is {0}. */
+/** A row of the table of enums. A caller passes a member by its name or its number. The last row is {0}. */
 typedef struct zhit_enumeration {
     const char *name;
     const zhit_member *members;
-    /** Whether a page may combine the members, as a list or as the sum of their bits. */
+    /** Whether a caller may combine the members, as a list or as the sum of their bits. */
     int is_flags;
 } zhit_enumeration;
 
@@ -155,14 +157,15 @@ typedef struct zhit_methods {
      */
     const zhit_method *broadcasts;
     /**
-     * Runs instead of each of `methods`, and must call zhit_run. Here you can lock, call setjmp, or catch your
-     * library's exceptions. If the method does not return, call zhit_raise; otherwise the page gets the error Aborted.
+     * Wraps every call to one of `methods`, and must call zhit_run. Here you can lock, call setjmp, or catch your
+     * library's exceptions. If the method does not return, call zhit_raise; otherwise the caller gets the error
+     * Aborted.
      */
     void (*around)(zhit_call *call);
     void *context;
-    /** At the start of a page: creates and returns its zhit_state. */
+    /** At the start of a Hit: creates and returns its zhit_state. */
     void *(*open)(void *context);
-    /** At the end of a page, after its objects have been destroyed: frees the state. */
+    /** At the end of a Hit, after its objects have been destroyed: frees the state. */
     void (*close)(void *state);
     int (*setup)(void *context, void **thread_context);
     void (*teardown)(void *thread_context);
@@ -171,7 +174,7 @@ typedef struct zhit_methods {
     const char *const *records;
     const zhit_base *bases;
     const zhit_enumeration *enums;
-    /** The names of your errors, for pages that generate their interfaces. The last row is NULL. */
+    /** The names of your errors, for callers that generate their interfaces. The last row is NULL. */
     const char *const *errors;
 } zhit_methods;
 
@@ -197,7 +200,9 @@ static inline int64_t zhit_enum(zhit_call *call, int index);
 static inline int64_t zhit_timedelta(zhit_call *call, int index);
 static inline int64_t zhit_datetime(zhit_call *call, int index);
 
-/** Valid UTF-8. Its only 0 byte is at its end. For text|bytes, use zhit_bytes, unless any bytes and a final 0 will do.
+/**
+ * Returns valid UTF-8 whose only 0 byte is the terminator. A text|bytes argument is null-terminated too, but may
+ * contain any bytes, so prefer zhit_bytes for it.
  */
 static inline const char *zhit_text(zhit_call *call, int index);
 
@@ -212,7 +217,7 @@ static inline uint8_t *zhit_uint8s(zhit_call *call, int index);
 /** Whether an optional argument has a value. Otherwise it reads as 0 or NULL, and its length is 0. */
 static inline int zhit_has(zhit_call *call, int index);
 
-/** The index of an item of a list, tuple or map, for all these functions: zhit_text(call, zhit_item(call, 0, i)). */
+/** Returns an index for reading an item of a list, tuple or map, as in zhit_text(call, zhit_item(call, 0, i)). */
 static inline int zhit_item(zhit_call *call, int index, size_t position);
 
 /** The same for a field of a record. */
@@ -240,7 +245,7 @@ static inline int zhit_will_change(zhit_call *call, int index);
 static inline void *zhit_self(zhit_call *call);
 
 /*
- * Results. Each of these functions copies one result, and the method goes on. Without a result, the page gets null.
+ * Results. Each of these functions copies one result, and the method continues. Without a result, the caller gets null.
  * Several results make a list.
  */
 
@@ -252,16 +257,16 @@ static inline void zhit_return_bool(zhit_call *call, int value);
 static inline void zhit_return_timedelta(zhit_call *call, int64_t microseconds);
 static inline void zhit_return_datetime(zhit_call *call, int64_t microseconds);
 
-/** The page gets the name of the member. For flags, and if no member has this value, it gets the number. */
+/** The caller gets the name of the member. For flags, and if no member has this value, it gets the number. */
 static inline void zhit_return_enum(zhit_call *call, const char *type, int64_t value);
 
-/** Each byte of a text that is invalid in UTF-8 becomes U+FFFD. The server warns once, unless the method calls this. */
+/** Suppresses the one-time warning about invalid UTF-8 in returned text. Invalid bytes become U+FFFD either way. */
 static inline void zhit_allow_lossy_text(zhit_call *call);
 
 /** NULL becomes null. */
 static inline void zhit_return_text(zhit_call *call, const char *text);
 
-/** The same for text with a length. It may have 0 bytes. */
+/** The same for text with an explicit length, which may contain null bytes. */
 static inline void zhit_return_chars(zhit_call *call, const char *text, size_t length);
 
 static inline void zhit_return_bytes(zhit_call *call, const void *bytes, size_t length);
@@ -279,13 +284,16 @@ static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, siz
  */
 static inline void zhit_return_view(zhit_call *call, const char *type, const void *items, size_t count);
 
-/** Calls `release` after the reply or its generator, also if the call fails. Without memory, it fails the call and
- * releases at once. */
+/**
+ * Calls `release` once the reply is sent or the returned generator is destroyed, even if the call fails. If memory runs
+ * out, it fails the call and calls `release` at once.
+ */
 static inline void zhit_defer(zhit_call *call, void (*release)(void *pointer), void *pointer);
 
 /**
  * Returns a list of `count` rows of `size` bytes each, as the `record` of the table `records`. A long list travels as
- * columns, which is much quicker than maps. `give` returns one field of one row, with the index from 0, in any order.
+ * columns, which is much quicker than maps. `give` must return the field with this zero-based index from `row`, and may
+ * be called in any order.
  */
 static inline void zhit_return_records(zhit_call *call, const char *record, const void *first, size_t count,
                                        size_t size, void (*give)(zhit_call *call, const void *row, int field));
@@ -305,9 +313,9 @@ static inline void zhit_end_map(zhit_call *call);
 /**
  * Returns a handle for an object of one of your types. NULL becomes null.
  *
- * The object is destroyed when the page has released all its handles, or ends. So you may return it several times to
- * one page. If several pages share it, give its type no `destroy`.
- * A new object may point into zhit_self and the handles among the arguments: these parents live as long as it does.
+ * The object is destroyed when the Hit has released all its handles, or ends. So you may return it several times to one
+ * Hit. If several Hits share it, give its type no `destroy`. A new object may point into zhit_self and the handles
+ * among the arguments: these parents live as long as it does.
  */
 static inline void zhit_return_handle(zhit_call *call, const char *type, void *object);
 
@@ -317,15 +325,15 @@ static inline void zhit_return_independent(zhit_call *call, const char *type, vo
 /** The same for a part of zhit_self, or else of the first handle among the arguments. It is never destroyed. */
 static inline void zhit_return_borrowed(zhit_call *call, const char *type, void *object);
 
-/** The same for an object that no method may change, unless the page has also got it in another way. */
+/** The same for an object that no method may change, unless the Hit has also received it as mutable. */
 static inline void zhit_return_constant(zhit_call *call, const char *type, void *object);
 
 /** Whether a method must refuse to change this object. */
 static inline int zhit_is_constant(zhit_call *call, const char *type, const void *object);
 
 /**
- * The same for an object that counts its references. `share` stands for one reference, and `release` gets it instead of
- * `destroy`: at once, if the page has one already.
+ * The same for a reference-counted object. `share` represents one reference, and `release(share)` is called instead of
+ * `destroy`. If the Hit already owns the object, that happens at once.
  */
 static inline void zhit_return_shared(zhit_call *call, const char *type, void *object, void *share,
                                       void (*release)(void *share));
@@ -337,18 +345,18 @@ static inline void *zhit_share(zhit_call *call, int index);
 static inline void zhit_no_parents(zhit_call *call);
 
 /**
- * All objects that this call returns from now on get the parents of zhit_self in its place, if it has any. So a walk
- * from node to node keeps no earlier node alive. Without zhit_self, this applies to the first handle among the
- * arguments.
+ * Makes the objects that this call returns from now on siblings of zhit_self: they keep its parents alive, if it has
+ * any, instead of zhit_self itself. A walk from node to node then retains no earlier nodes. Without zhit_self, this
+ * applies to the first handle among the arguments.
  */
 static inline void zhit_as_sibling(zhit_call *call);
 
 /**
- * Returns a generator, which the page reads in batches. It has parents like a new object, and is the parent of its
+ * Returns a generator, which the caller reads in batches. It has parents like a new object, and is the parent of its
  * items.
  *
- * `step` returns one result and 1, or 0 at the end. It runs within `around`, and has zhit_self but no arguments. The
- * text, bytes, arrays and zhit_alloc of this call stay valid until after `destroy`, which may be NULL.
+ * `step` produces one result and returns 1, or returns 0 at the end. It runs within `around`, and has zhit_self but no
+ * arguments. The text, bytes, arrays and zhit_alloc of this call stay valid until after `destroy`, which may be NULL.
  */
 static inline void zhit_return_generator(zhit_call *call, void *state, int (*step)(zhit_call *call, void *state),
                                          void (*destroy)(void *state));
@@ -378,7 +386,7 @@ static inline int zhit_take(zhit_call *call, int index);
  */
 static inline void zhit_forget(zhit_call *call, const char *type, void *object);
 
-/** Destroys the children of an object now, and theirs, unless they are borrowed. All their handles become invalid. */
+/** Invalidates the handles of all descendants of an object, and destroys those that are not borrowed. */
 static inline void zhit_destroy_children(zhit_call *call, const char *type, void *object);
 
 /** zhit_destroy_children, and then zhit_forget. Call it before you free the object. */
@@ -388,11 +396,11 @@ static inline void zhit_forget_with_children(zhit_call *call, const char *type, 
 static inline void zhit_return_list(zhit_call *call);
 
 /**
- * Fails the call with an error, such as zhit_raise(call, "NotFound", "no row %d", row). The method goes on, and the
- * first error counts. The page gets no result, and the new objects of zhit_return_handle are destroyed after the
- * method.
+ * Fails the call with an error, such as zhit_raise(call, "NotFound", "no row %d", row). The method continues, and only
+ * the first error is reported. The caller gets no result, and the new objects of zhit_return_handle are destroyed after
+ * the method.
  *
- * An exception of C++ that leaves the method becomes the error CppException, with its text or else its type.
+ * A C++ exception that escapes the method becomes the error CppException, with its message or else its type.
  */
 ZHITM_PRINTF_(3, 4) static inline void zhit_raise(zhit_call *call, const char *name, const char *format, ...);
 
@@ -404,25 +412,25 @@ static inline int zhit_has_failed(zhit_call *call);
 /* Large objects. */
 
 /**
- * Reads up to `size` bytes of the argument `stream`, and returns their number. `size` must not be 0.
- * Returns 0 only if the whole stream has arrived. Returns -1 from then on if it is cut: the call has failed, so undo
- * its work and return.
+ * Reads up to `size` bytes of the argument `stream`, and returns their number. `size` must not be 0. Returns 0 only if
+ * the whole stream has arrived. If the stream is cut short, this and all later reads return -1: the call has failed, so
+ * undo its work and return.
  */
 ZHIT_ATTRIBUTE_(warn_unused_result) static inline ssize_t zhit_receive(zhit_call *call, void *bytes, size_t size);
 
 /**
- * Sends a piece to the page, before the results. Returns -1 if the call has failed or the page no longer waits,
- * otherwise 0.
+ * Sends a piece to the caller, ahead of the results. Returns -1 if the call has failed or the caller is no longer
+ * waiting, otherwise 0.
  *
- * Up to 100 pieces in 100 ms leave at once. Further small ones wait for later pieces, for zhit_progress, or for the
- * end. If the page does not take pieces, it gets all of them as one last result. Send an empty piece if that result
- * must always exist.
+ * Up to 100 pieces per 100 ms are sent immediately. Beyond that, small ones are buffered until a later piece,
+ * zhit_progress or the end of the call. A caller that does not accept pieces gets them joined, as the last result. Send
+ * an empty piece if that result must always exist.
  */
 static inline int zhit_send(zhit_call *call, const void *bytes, size_t length);
 
 /* The surroundings of a call. */
 
-/** Returns zeroed memory that is freed after the call, also after a longjmp. NULL means that the call has failed. */
+/** Returns zeroed memory that is freed after the call, even after a longjmp. NULL means that the call has failed. */
 static inline void *zhit_alloc(zhit_call *call, size_t size);
 
 /** The result of `open`. Without `open`, it is the context. */
@@ -440,7 +448,7 @@ static inline const zhit_method *zhit_method_of(zhit_call *call);
 /** In `around`: runs the method. It may leave with longjmp or an exception. */
 static inline void zhit_run(zhit_call *call);
 
-/** Makes all handles of this page invalid, and destroys nothing. Call it if your library has freed their objects. */
+/** Makes all handles of this Hit invalid, and destroys nothing. Call it if your library has freed their objects. */
 static inline void zhit_forget_handles(zhit_call *call);
 
 /* The implementation follows. Do not use names that end in an underscore, or the fields of a zhit_call. */
@@ -448,9 +456,9 @@ static inline void zhit_forget_handles(zhit_call *call);
 /* ======== spares.h ======== */
 
 /*
- * Large blocks that later calls reuse, because new memory costs a page fault for each 4 KiB. A library may wrongly keep
- * a pointer to an argument, so a block and its address stay with their page until that ends. A thread frees the memory
- * of unused blocks, and runs only while there are any.
+ * Caches large blocks for later calls, because fresh memory costs a page fault for every 4 KiB. A library may wrongly
+ * keep a pointer to an argument, so a block's address range stays reserved for its Hit until that ends. A sweeper
+ * thread, which runs only while there are spare blocks, frees those that go unused.
  */
 
 #define ZHITM_LARGE_ ((size_t)128 << 10) /* malloc reuses smaller blocks by itself */
@@ -458,11 +466,11 @@ static inline void zhit_forget_handles(zhit_call *call);
 #define ZHITM_SWEEP_MS_ 100
 
 typedef struct zhitm_large_ {
-    struct zhitm_large_ **page; /* the list of its page; NULL after that has ended */
+    struct zhitm_large_ **page; /* the block list of the Hit that owns it; NULL once that Hit has ended */
     struct zhitm_large_ *next;  /* in this list */
     void *memory;
     size_t size;
-    long is_taken; /* by a call or by the spares. Otherwise it is only an address, without memory */
+    long is_taken; /* set while a call or the cache holds it. Otherwise only its address range is reserved */
     int unused_ms;
 } zhitm_large_;
 
@@ -471,7 +479,7 @@ typedef struct zhitm_spares_ {
     zhitm_large_ *blocks[ZHITM_SPARES_]; /* the oldest first */
     size_t count;
     size_t bytes;
-    zhit_service_ *sweeper; /* the service of the thread, while that runs */
+    zhit_service_ *sweeper; /* the sweeper thread's service; NULL unless that thread is running */
 } zhitm_spares_;
 
 /* With -std=c99 or -std=c11, glibc hides this flag. Linux gives it another number only on a few processors. */
@@ -494,7 +502,7 @@ static inline void *zhitm_map_(void *at, size_t size) {
 #define ZHITM_FILL_BLOCK_ zhitm_map_
 #define ZHITM_EMPTY_BLOCK_(at, size) (void)mmap(at, size, PROT_NONE, MAP_PRIVATE | MAP_FIXED | ZHITM_ANONYMOUS_, -1, 0)
 #define ZHITM_FREE_BLOCK_ munmap
-#else /* the memory stays until the end of its page */
+#else /* the memory stays until the end of its Hit */
 #define ZHITM_FILL_BLOCK_(at, size) ((at) ? (at) : malloc(size))
 #define ZHITM_EMPTY_BLOCK_(at, size) (void)0
 #define ZHITM_FREE_BLOCK_(at, size) free(at)
@@ -502,7 +510,7 @@ static inline void *zhitm_map_(void *at, size_t size) {
 
 static inline void zhitm_drop_large_(zhitm_large_ *block) {
     if (block && block->page) {
-        /* NOLINTNEXTLINE(bugprone-unused-return-value): after a failure, the memory stays until the page ends */
+        /* NOLINTNEXTLINE(bugprone-unused-return-value): after a failure, the memory stays until the Hit ends */
         ZHITM_EMPTY_BLOCK_(block->memory, block->size);
         zhit_unlock_(&block->is_taken);
     } else if (block) {
@@ -521,7 +529,7 @@ static inline zhitm_large_ *zhitm_remove_spare_(zhitm_spares_ *spares, size_t in
     return block;
 }
 
-/** Takes the newest block of this page that has at least `least` bytes, and is not far too large for `size`. */
+/** Takes the newest block of this Hit that has at least `least` bytes, and is not far too large for `size`. */
 static inline zhitm_large_ *zhitm_take_spare_(zhitm_spares_ *spares, zhitm_large_ **page, size_t least, size_t size) {
     zhitm_large_ *block = NULL;
     if (zhit_try_lock_(&spares->lock)) {
@@ -535,7 +543,7 @@ static inline zhitm_large_ *zhitm_take_spare_(zhitm_spares_ *spares, zhitm_large
     return block;
 }
 
-/** It frees a spare block first, so that growing values do not pile blocks up. */
+/** Allocates a block. Frees a spare one first, so that ever larger values do not make blocks pile up. */
 static inline zhitm_large_ *zhitm_new_large_(zhitm_spares_ *spares, zhitm_large_ **page, size_t size) {
     zhitm_large_ *block = zhitm_take_spare_(spares, page, 0, size);
     zhitm_drop_large_(block ? block : zhitm_take_spare_(spares, NULL, 0, size));
@@ -551,7 +559,7 @@ static inline zhitm_large_ *zhitm_new_large_(zhitm_spares_ *spares, zhitm_large_
     return block;
 }
 
-/** A page first reuses its own blocks, so that it does not collect addresses. Returns NULL without memory. */
+/** Prefers the Hit's own blocks, so that its reserved ranges do not accumulate. Returns NULL if memory runs out. */
 static inline zhitm_large_ *zhitm_take_large_(zhitm_spares_ *spares, zhitm_large_ **page, size_t size) {
     zhitm_large_ *block = zhitm_take_spare_(spares, page, size, size);
     for (zhitm_large_ *own = *page; own && !block; own = own->next) {
@@ -570,7 +578,7 @@ static inline zhitm_large_ *zhitm_take_large_(zhitm_spares_ *spares, zhitm_large
     return block;
 }
 
-/** At the end of a page, other pages may get its blocks. */
+/** Makes a finished Hit's spare blocks available to other Hits, and frees its reserved address ranges. */
 static inline void zhitm_pass_on_large_(zhitm_spares_ *spares, zhitm_large_ *first) {
     while (!zhit_try_lock_(&spares->lock)) {
         zhit_pause_(1);
@@ -625,7 +633,7 @@ static inline void zhitm_put_large_(zhitm_spares_ *spares, zhit_service_ *servic
 
 /* ======== memory.h ======== */
 
-/* Memory for one call. After the first calls of a page, a small call needs no malloc. */
+/* Memory for one call. After the first calls of a Hit, a small call needs no malloc. */
 
 #define ZHITM_ALIGNMENT_ 16 /* enough for all numbers */
 #define ZHITM_BLOCK_ 16384  /* small allocations share a block of this size */
@@ -653,7 +661,7 @@ static inline int zhitm_is_checked_(void) {
 
 typedef struct zhitm_block_ {
     struct zhitm_block_ *next;
-    void *memory; /* apart from this struct, so that a sanitizer guards both ends */
+    void *memory; /* allocated separately, so that a sanitizer guards both ends */
     size_t size;
     zhitm_large_ *large; /* or NULL */
 } zhitm_block_;
@@ -671,9 +679,9 @@ typedef struct zhitm_arena_ {
     zhitm_block_ *kept; /* the first shared block, which zhitm_clear_arena_ keeps */
     char *unused;       /* the rest of the newest shared block */
     size_t left;
-    int is_checked;        /* then no allocations share a block */
+    int is_checked;        /* under a sanitizer or valgrind, each allocation gets its own block */
     zhitm_spares_ *spares; /* NULL: large blocks are not reused */
-    zhitm_large_ **large;  /* the large blocks of the page */
+    zhitm_large_ **large;  /* the large blocks of the Hit */
     zhit_service_ *service;
 } zhitm_arena_;
 
@@ -696,7 +704,7 @@ static inline void *zhitm_add_block_(zhitm_arena_ *arena, size_t size) {
     return block->memory;
 }
 
-/** Returns NULL only without memory, not for the size 0. */
+/** Returns NULL only if memory runs out, even when `size` is 0. */
 static inline void *zhitm_allocate_(zhitm_arena_ *arena, size_t size) {
     if (size >= ZHITM_SMALL_ || arena->is_checked) {
         return zhitm_add_block_(arena, size);
@@ -783,7 +791,7 @@ typedef enum zhitm_room_ {
     ZHITM_NO_MEMORY_
 } zhitm_room_;
 
-/** Bytes that grow up to `most`. After a failure it takes no more, so one check of `room` at the end is enough. */
+/** A buffer that grows up to `most` bytes. It ignores writes after a failure, so check `room` once at the end. */
 typedef struct zhitm_buffer_ {
     char *bytes;
     size_t length;
@@ -850,7 +858,7 @@ static inline size_t zhitm_read_character_(const char *text, uint32_t *character
     return code < smallest[length] || code > 0x10ffff || is_surrogate ? 0 : length;
 }
 
-/** The same for a text that has `left` bytes, and perhaps no 0 byte. */
+/** The same for text with `left` bytes remaining, which need not be null-terminated. */
 static inline size_t zhitm_character_length_(const char *text, size_t left) {
     uint32_t character;
     char last[4] = {0};
@@ -1073,7 +1081,7 @@ static inline const char *zhitm_skip_items_(const char *at, char closer, int lev
     }
 }
 
-/** The value may have so many `levels` of brackets. */
+/** Skips a value that is nested at most `levels` deep. */
 static inline const char *zhitm_skip_value_(const char *at, int levels) {
     switch (*at) {
     case '"':
@@ -1181,7 +1189,7 @@ static inline void zhitm_find_members_(const char *object, const char *const *ke
 
 /* ======== doubles.h ======== */
 
-/* Prints a finite double with the digits of %.17g, because a replay compares bytes. printf takes ten times as long. */
+/* Prints finite doubles ten times as fast as printf. The digits must match %.17g, because a replay compares bytes. */
 
 #define ZHITM_DOUBLE_SIZE_ 48
 #define ZHITM_E16_ ((uint64_t)100000000 * 100000000)
@@ -1239,7 +1247,7 @@ static inline size_t zhitm_print_usual_(char *text, uint64_t bits) {
 #define zhitm_print_usual_(text, bits) 0
 #endif
 
-/** The text may have the separator of the locale. */
+/** Prints any finite double, possibly with the locale's decimal separator. */
 static inline void zhitm_print_any_(char *text, double value) {
 #if defined(ZHITM_HAS_CHARCONV_) && defined(__cpp_lib_to_chars)
     *std::to_chars(text, text + ZHITM_DOUBLE_SIZE_ - 1, value, std::chars_format::general, 17).ptr = 0;
@@ -1255,7 +1263,7 @@ static inline void zhitm_print_any_(char *text, double value) {
 /* Writes JSON, whatever the locale is. */
 
 #define ZHITM_EXACT_MAX_ (((int64_t)1 << 53) - 1) /* beyond this, an integer needs a marker */
-#define ZHITM_INFINITY_ ((uint64_t)0x7ff << 52)   /* the bits of doubles. They also work with -ffast-math */
+#define ZHITM_INFINITY_ ((uint64_t)0x7ff << 52)   /* bit patterns, which work even with -ffast-math */
 #define ZHITM_NAN_ ((uint64_t)0xfff << 51)
 #define ZHITM_SIGN_ ((uint64_t)1 << 63)
 
@@ -1269,7 +1277,7 @@ static inline void zhitm_add_digits_(zhitm_buffer_ *buffer, uint64_t number, uns
     char digits[20];
     size_t start = sizeof digits;
     do {
-        digits[--start] = "0123456789abcdef"[base == 10 ? number % 10 : number % 16]; /* constants need no division */
+        digits[--start] = "0123456789abcdef"[base == 10 ? number % 10 : number % 16]; /* constant divisors are fast */
         number = base == 10 ? number / 10 : number / 16;
     } while (number > 0);
     zhitm_add_(buffer, digits + start, sizeof digits - start);
@@ -1393,7 +1401,7 @@ static inline zhitm_number_ zhitm_signed_(int is_negative, uint64_t magnitude) {
 static inline const char *zhitm_read_digits_(const char *at, int base, uint64_t *number) {
     *number = 0;
     for (int digit; (digit = zhitm_hex_digit_(*at)) >= 0 && digit < base; at++) {
-        if (*number >> 59 && *number > (UINT64_MAX - (uint64_t)digit) / (uint64_t)base) { /* it rarely divides */
+        if (*number >> 59 && *number > (UINT64_MAX - (uint64_t)digit) / (uint64_t)base) { /* rarely needs to divide */
             return NULL;
         }
         *number = *number * (uint64_t)base + (uint64_t)digit;
@@ -1557,9 +1565,9 @@ typedef enum zhitm_kind_ {
     ZHITM_INT16_,
     ZHITM_UINT8_,
     ZHITM_FLOAT_,
-    ZHITM_INT_, /* a user's type may have one of the names above, but none from here to `stream` */
+    ZHITM_INT_, /* the names from here to `stream` are reserved; a user's type may reuse those above */
     ZHITM_INT64_,
-    ZHITM_DOUBLE_, /* the last number */
+    ZHITM_DOUBLE_, /* the last numeric kind */
     ZHITM_BOOL_,
     ZHITM_TEXT_,
     ZHITM_BYTES_,
@@ -1613,10 +1621,10 @@ static inline const zhitm_numeric_ *zhitm_numeric_of_(zhitm_kind_ kind) {
 
 /** A parameter, a field of a record, or the type of their items. */
 typedef struct zhitm_parameter_ {
-    zhitm_name_ name; /* items have that of their parameter */
+    zhitm_name_ name; /* an item type carries its parameter's name */
     zhitm_kind_ kind;
     const zhit_type *type;                 /* of a handle */
-    const struct zhitm_signature_ *record; /* or the items of a tuple */
+    const struct zhitm_signature_ *record; /* the fields of a record, or the items of a tuple */
     const zhit_enumeration *enumeration;
     struct zhitm_parameter_ *item; /* of a list, map or generator */
     int is_array;                  /* a list, or an array of the numbers that `kind` names */
@@ -1650,7 +1658,7 @@ typedef struct zhitm_signature_ {
     int count;
     const zhitm_parameter_ *result; /* NULL: unknown */
     const char *plain;              /* its text for `list` and for errors */
-    uint64_t *warnings;             /* how often each has been due */
+    uint64_t *warnings;             /* how often each zhitm_warning_ was triggered */
     int sends_pieces;
     int has_stream;
     int has_handles;
@@ -1712,7 +1720,7 @@ static inline int zhitm_find_parameter_(const zhitm_signature_ *signature, const
 
 /* ======== hierarchy.h ======== */
 
-/* Casts between a type and its bases. The start has refused cycles, so the recursions end. */
+/* Casts between a type and its bases. Cycles are rejected at startup, so the recursions terminate. */
 
 /** A row of the table `bases`. The last one has no type. */
 typedef struct zhitm_base_ {
@@ -1752,7 +1760,7 @@ static inline void *zhitm_cast_(const zhitm_base_ *bases, const zhit_type *type,
     return found;
 }
 
-/** Finds the most derived type of `at` from which a cast leads back to `start`. Returns how many levels it has gone. */
+/** Downcasts `at` to the most derived type that still casts back to `start`. Returns the number of levels descended. */
 static inline int zhitm_descend_(const zhitm_base_ *bases, zhitm_typed_ start, zhitm_typed_ *at) {
     const zhitm_typed_ from = *at;
     int most = 0;
@@ -1778,7 +1786,7 @@ static inline zhitm_typed_ zhitm_most_derived_(const zhitm_base_ *bases, const z
     return found;
 }
 
-/** A type's method hides an inherited one. Of two unrelated bases, the first one counts. */
+/** Finds a method. A type's own method hides an inherited one, and among unrelated bases the first one wins. */
 static inline const zhitm_signature_ *zhitm_resolve_method_(const zhitm_base_ *bases, const zhitm_table_ *table,
                                                             const zhit_type *type, const char *name) {
     const zhitm_signature_ *own = zhitm_find_method_(table, type, name);
@@ -1904,7 +1912,7 @@ static inline void *zhitm_new_lasting_(const zhitm_parser_ *parser, size_t size)
     return memory ? memset(memory, 0, size) : NULL;
 }
 
-/** Reserves as many parameters as the rest of the text can have. */
+/** Allocates enough parameters for the rest of the signature, by counting its commas. */
 static inline int zhitm_reserve_parameters_(const zhitm_parser_ *parser, zhitm_signature_ *signature) {
     size_t most = 1;
     for (const char *at = parser->at; *at; at++) {
@@ -1914,7 +1922,7 @@ static inline int zhitm_reserve_parameters_(const zhitm_parser_ *parser, zhitm_s
     return signature->parameters != NULL;
 }
 
-/** Skips this sign if it comes next, and returns whether it has. */
+/** Consumes the character `sign` if it comes next, and returns whether it did. */
 static inline int zhitm_take_sign_(zhitm_parser_ *parser, char sign) {
     parser->at = zhitm_skip_spaces_(parser->at);
     if (*parser->at != sign) {
@@ -2148,7 +2156,7 @@ static inline int zhitm_parse_parameter_(zhitm_parser_ *parser, zhitm_parameter_
 
 static inline int zhitm_parse_result_type_(zhitm_parser_ *parser, zhitm_parameter_ *result) {
     const char *rest = zhitm_skip_word_(parser->at, "void");
-    if (rest && strchr("+", *zhitm_skip_spaces_(rest))) { /* or the end */
+    if (rest && strchr("+", *zhitm_skip_spaces_(rest))) { /* strchr also matches the terminator */
         parser->at = rest;
         zhitm_reset_type_(result, ZHITM_VOID_);
         return 1;
@@ -2162,7 +2170,7 @@ static inline int zhitm_parse_result_type_(zhitm_parser_ *parser, zhitm_paramete
            (zhitm_take_sign_(parser, '>') || zhitm_expected_(parser, ">"));
 }
 
-/** Parses what follows the parameters. Only pages use it. */
+/** Parses what follows the parameters. Only callers use it. */
 static inline int zhitm_parse_result_(zhitm_parser_ *parser, zhitm_signature_ *signature) {
     const char *type = zhitm_skip_word_(zhitm_skip_spaces_(parser->at), "->");
     if (type) {
@@ -2436,7 +2444,10 @@ static inline int zhitm_check_broadcasts_(const zhitm_table_ *table) {
 
 /* ======== objects.h ======== */
 
-/* The objects of a page. Each keeps its parents alive, and they form no cycle. Chains are long, so nothing recurses. */
+/*
+ * The objects of a Hit. Each keeps its parents alive, and there are no cycles. Chains can be long, so nothing here uses
+ * recursion.
+ */
 
 #define ZHITM_FIRST_BUCKET_BITS_ 6
 
@@ -2454,7 +2465,7 @@ typedef struct zhitm_link_ {
     zhitm_object_ *child;
     struct zhitm_link_ *next_parent;
     struct zhitm_link_ *next_child;
-    struct zhitm_link_ **place; /* what points to it among the children */
+    struct zhitm_link_ **place; /* the pointer to this link in the parent's list of children */
 } zhitm_link_;
 
 struct zhitm_object_ {
@@ -2463,7 +2474,7 @@ struct zhitm_object_ {
     void *pointer;
     zhitm_object_ *owner;             /* itself; if it is borrowed, the ancestor that owns it, or NULL */
     void (*destroy)(void *destroyed); /* or NULL */
-    void *destroyed;                  /* the object, or its share */
+    void *destroyed;                  /* the argument for `destroy`: the object or its share */
     int is_shared;
     int is_memory; /* it holds the arguments of a call, and has no handles */
     zhitm_constancy_ constancy;
@@ -2471,19 +2482,19 @@ struct zhitm_object_ {
     zhitm_link_ *parents;
     zhitm_link_ *children;
     size_t uses;          /* how often the running call has it as zhit_self or as an argument */
-    uint64_t walk;        /* the last walk that has visited it */
-    zhitm_link_ *arrival; /* the link over which that walk came */
+    uint64_t walk;        /* the number of the last graph traversal that visited it */
+    zhitm_link_ *arrival; /* the link by which that traversal arrived, for backtracking */
 };
 
 typedef struct zhitm_objects_ {
-    zhitm_object_ **buckets; /* by their pointers */
+    zhitm_object_ **buckets; /* a hash table, keyed by `pointer` */
     int bucket_bits;
     size_t count;
     size_t link_count;
     uint64_t walks;
 } zhitm_objects_;
 
-/** Returns what points to this object, or the end of its bucket. The buckets must exist. */
+/** Returns the hash chain's pointer to this object, or its final NULL pointer. The buckets must exist. */
 static inline zhitm_object_ **zhitm_entry_of_(const zhitm_objects_ *all, const zhit_type *type, const void *pointer) {
     uint64_t hash = (uint64_t)(uintptr_t)pointer * 0x9e3779b97f4a7c15U; /* Fibonacci hashing */
     zhitm_object_ **entry = &all->buckets[hash >> (64 - all->bucket_bits)];
@@ -2497,7 +2508,7 @@ static inline zhitm_object_ *zhitm_object_at_(const zhitm_objects_ *all, const z
     return all->buckets ? *zhitm_entry_of_(all, type, pointer) : NULL;
 }
 
-/** Provides a bucket for each object. Returns 0 without memory. */
+/** Grows the hash table, if needed, before an object is added. Returns 0 if memory runs out. */
 static inline int zhitm_reserve_bucket_(zhitm_objects_ *all) {
     zhitm_object_ **old = all->buckets;
     size_t old_count = old ? (size_t)1 << all->bucket_bits : 0;
@@ -2522,7 +2533,7 @@ static inline int zhitm_reserve_bucket_(zhitm_objects_ *all) {
     return 1;
 }
 
-/** Returns NULL without memory. */
+/** Returns NULL if memory runs out. */
 static inline zhitm_object_ *zhitm_add_object_(zhitm_objects_ *all, const zhit_type *type, void *pointer) {
     zhitm_object_ *object = zhitm_reserve_bucket_(all) ? (zhitm_object_ *)calloc(1, sizeof *object) : NULL;
     if (object) {
@@ -2534,7 +2545,7 @@ static inline zhitm_object_ *zhitm_add_object_(zhitm_objects_ *all, const zhit_t
     return object;
 }
 
-/** Returns 0 without memory. */
+/** Returns 0 if memory runs out. */
 static inline int zhitm_add_link_(zhitm_objects_ *all, zhitm_object_ *child, zhitm_object_ *parent) {
     zhitm_link_ *link = (zhitm_link_ *)malloc(sizeof *link);
     if (!link) {
@@ -2553,7 +2564,7 @@ static inline int zhitm_add_link_(zhitm_objects_ *all, zhitm_object_ *child, zhi
     return 1;
 }
 
-/** Searches both lists in turns, so the shorter one sets the time. */
+/** Walks both lists in step, so the search takes only as long as the shorter one. */
 static inline int zhitm_has_link_(const zhitm_object_ *child, const zhitm_object_ *parent) {
     const zhitm_link_ *down = parent->children;
     for (const zhitm_link_ *up = child->parents; up && down; up = up->next_parent, down = down->next_child) {
@@ -2583,7 +2594,10 @@ static inline int zhitm_descends_from_(zhitm_objects_ *all, const zhitm_object_ 
     return at == ancestor;
 }
 
-/** The object stays for its handles and children, but leaves its bucket, because a new object can get its address. */
+/**
+ * Removes an object from the hash table, because its address may be reused, and destroys it if `destroys` is set. The
+ * struct remains, since handles and children still point to it.
+ */
 static inline void zhitm_forget_object_(zhitm_objects_ *all, zhitm_object_ *object, int destroys) {
     const zhit_type *type = object->type;
     if (!type) {
@@ -2616,7 +2630,7 @@ static inline void zhitm_destroy_children_(zhitm_objects_ *all, zhitm_object_ *s
     }
 }
 
-/** If nothing keeps the object alive, it ends, and moves to the list `unused`. */
+/** If the object has no handles and no children, forgets it and adds it to the list `unused`. */
 static inline void zhitm_end_if_unused_(zhitm_objects_ *all, zhitm_object_ *object, int destroys,
                                         zhitm_object_ **unused) {
     if (object->handle_count == 0 && !object->children) {
@@ -2648,9 +2662,9 @@ static inline void zhitm_collect_(zhitm_objects_ *all, zhitm_object_ *object, in
 
 /* ======== handles.h ======== */
 
-/* The handles of a page. Each keeps its object alive. */
+/* The handles of a Hit. Each keeps its object alive. */
 
-/** An item whose object a cursor has reused. The bytes that the object had follow this head. */
+/** A snapshot of an item, for when its iterator reuses the object for a later item. `size` bytes follow the struct. */
 typedef struct zhitm_former_ {
     const char *object;
     size_t size;
@@ -2658,8 +2672,8 @@ typedef struct zhitm_former_ {
 
 typedef struct zhitm_handle_ {
     uint64_t number;
-    zhitm_object_ *object; /* NULL: it is released, and leaves a gap */
-    zhitm_former_ *former; /* NULL, unless its object has become a later item */
+    zhitm_object_ *object; /* NULL once released, which leaves a gap in the array */
+    zhitm_former_ *former; /* NULL unless an iterator has reused the object */
 } zhitm_handle_;
 
 typedef struct zhitm_handles_ {
@@ -2681,7 +2695,7 @@ static inline void zhitm_close_gaps_(zhitm_handles_ *all) {
     all->count = count;
 }
 
-/** Makes room for one more handle. Returns 0 without memory. */
+/** Makes room for one more handle. Returns 0 if memory runs out. */
 static inline int zhitm_reserve_handle_(zhitm_handles_ *all) {
     if (all->held < all->count / 2) {
         zhitm_close_gaps_(all);
@@ -2699,7 +2713,7 @@ static inline int zhitm_reserve_handle_(zhitm_handles_ *all) {
     return 1;
 }
 
-/** Needs reserved room, and a number above all earlier ones. */
+/** Appends a handle. Call zhitm_reserve_handle_ first. Numbers must increase, because lookups use binary search. */
 static inline void zhitm_add_handle_(zhitm_handles_ *all, uint64_t number, zhitm_object_ *object) {
     all->handles[all->count].number = number;
     all->handles[all->count].former = NULL;
@@ -2722,7 +2736,10 @@ static inline zhitm_handle_ *zhitm_find_handle_(const zhitm_handles_ *all, uint6
                                                                                               : NULL;
 }
 
-/** The object of this handle had these bytes, and has become a later item. Returns 0 without memory. */
+/**
+ * Records that an iterator has reused this handle's `object` for a later item, and saves `bytes`, its earlier contents.
+ * Only the first snapshot is kept. Returns 0 if memory runs out.
+ */
 static inline int zhitm_overwrite_handle_(zhitm_handles_ *all, uint64_t number, const char *object, const char *bytes,
                                           size_t size) {
     zhitm_handle_ *handle = zhitm_find_handle_(all, number);
@@ -2740,14 +2757,14 @@ static inline int zhitm_overwrite_handle_(zhitm_handles_ *all, uint64_t number, 
     return 1;
 }
 
-/** Whether this part of the object still has the bytes of the former item. */
+/** Whether the `size` bytes at address `part` lie inside the object and still match the snapshot. */
 static inline int zhitm_is_unchanged_(const zhitm_former_ *former, uintptr_t part, size_t size) {
     size_t offset = part - (uintptr_t)former->object;
     return offset < former->size && size <= former->size - offset &&
            memcmp((const char *)(former + 1) + offset, former->object + offset, size) == 0;
 }
 
-/** Removes a handle, and the objects that only it has kept alive. */
+/** Removes a handle and any objects that nothing else keeps alive. If `destroys` is 0, skips their destructors. */
 static inline void zhitm_drop_handle_(zhitm_handles_ *all, zhitm_handle_ *handle, int destroys) {
     if (handle->object) {
         handle->object->handle_count--;
@@ -2758,7 +2775,7 @@ static inline void zhitm_drop_handle_(zhitm_handles_ *all, zhitm_handle_ *handle
     }
 }
 
-/** Drops all handles from the number `first` on, the newest first. */
+/** Drops all handles numbered `first` or higher, newest first. */
 static inline void zhitm_drop_handles_(zhitm_handles_ *all, uint64_t first, int destroys) {
     while (all->count > 0 && all->handles[all->count - 1].number >= first) {
         zhitm_drop_handle_(all, &all->handles[--all->count], destroys);
@@ -2767,7 +2784,7 @@ static inline void zhitm_drop_handles_(zhitm_handles_ *all, uint64_t first, int 
 
 /* ======== state.h ======== */
 
-/* The state of the server, of a thread, of a page and of a call. */
+/* The state of the server, of a thread, of a Hit and of a call. */
 
 typedef struct zhitm_service_ zhitm_service_;
 typedef struct zhitm_generator_ zhitm_generator_;
@@ -2789,7 +2806,7 @@ struct zhitm_service_ {
     zhitm_spares_ spares;
     int is_checked;
     zhitm_arena_ arena;
-    uint64_t last_handle ZHIT_ATTRIBUTE_(aligned(8)); /* of all pages, so that one's numbers are invalid in another */
+    uint64_t last_handle ZHIT_ATTRIBUTE_(aligned(8)); /* shared, so one Hit's handles are invalid in another */
 };
 
 /** A list or map of the results that has not ended yet. */
@@ -2800,7 +2817,7 @@ typedef struct zhitm_level_ {
     int needs_marker;
 } zhitm_level_;
 
-/** A Hit, or a broadcast. */
+/** The state of one Hit or broadcast. Variables named `page` refer to this. */
 typedef struct zhitm_page_ {
     zhitm_service_ *service;
     void *context;
@@ -2808,18 +2825,18 @@ typedef struct zhitm_page_ {
     int is_open;
     int is_broadcast;
     zhitm_handles_ handles;
-    void *extras; /* of zhit.hpp */
+    void *extras; /* state that zhit.hpp adds */
     void (*free_extras)(void *extras);
 
     /* The memory that its calls reuse. */
     zhitm_arena_ arena;
     zhitm_large_ *large;
-    zhitm_buffer_ line;      /* of the request, and the bytes that have arrived with it */
+    zhitm_buffer_ line;      /* the request's JSON line, and any bytes that were read with it */
     zhitm_buffer_ results;   /* the line of the reply, from its first result on */
-    zhitm_buffer_ collected; /* the pieces, if the page does not take them one by one */
-    zhitm_buffer_ reply;     /* only of a broadcast */
+    zhitm_buffer_ collected; /* the pieces, if the caller does not take them one by one */
+    zhitm_buffer_ reply;     /* the whole reply, for broadcasts only */
     zhitm_level_ levels[ZHIT_NESTING_MAX];
-    zhitm_parameter_ number; /* of zhitm_number_item_ */
+    zhitm_parameter_ number; /* the type of the spare argument in zhitm_number_item_ */
     zhitm_name_ error_name;
     char error_message[ZHIT_ERROR_MAX + 1];
 } zhitm_page_;
@@ -2872,7 +2889,7 @@ typedef struct zhitm_column_ {
     char *nulls; /* a byte for each row, or NULL */
 } zhitm_column_;
 
-/** How far a reply had come. */
+/** A position in the reply, to roll back to if a generator's item fails. */
 typedef struct zhitm_mark_ {
     size_t result_count;
     size_t length;
@@ -2903,7 +2920,7 @@ struct zhit_call {
     /* The request. */
     const char *request[ZHITM_KEYS_]; /* the value of each key, or NULL */
     zhitm_span_ ahead;                /* the next bytes of the request or stream */
-    int has_more;                     /* whether the Hit has further bytes behind these */
+    int has_more;                     /* whether more bytes may follow those in `ahead` */
     int is_cut;
     zhitm_span_ *buffers; /* `bytes` is NULL after a marker has used one */
     size_t buffer_count;
@@ -2919,17 +2936,17 @@ struct zhit_call {
     zhitm_argument_ *arguments; /* those of the parameters, and then their items and fields */
     size_t argument_count;
     size_t argument_room;
-    size_t has_number_item; /* behind the last argument */
+    size_t has_number_item; /* 1 if the spare entry after the last argument is in use */
     int has_stream_marker;
-    zhitm_span_ stream_bytes; /* if the page has passed bytes as the stream */
-    zhitm_object_ **parents;  /* of new objects */
+    zhitm_span_ stream_bytes; /* if the caller has passed bytes as the stream */
+    zhitm_object_ **parents;  /* the objects that newly returned ones keep alive */
     size_t parent_count;
     size_t parent_room;
-    zhitm_object_ *memory; /* of zhit_keep_memory: a further parent */
+    zhitm_object_ *memory; /* an extra parent, created by zhit_keep_memory */
     int is_sibling;
     zhitm_constancy_ constancy; /* of the objects that it returns */
-    int has_temporaries;        /* of zhit.hpp. A borrowed view may point into them */
-    const void *field;          /* of a record, while zhit.hpp converts it */
+    int has_temporaries;        /* set if zhit.hpp made temporaries, which a borrowed view may point into */
+    const void *field;          /* the record field that zhit.hpp is converting */
     int has_returned;
 
     /* The request `next`. */
@@ -2945,7 +2962,7 @@ struct zhit_call {
     int is_list;
     int is_listing;
     int allows_lossy_text;
-    uint64_t first_handle; /* that this call has returned, or 0 */
+    uint64_t first_handle; /* the first handle that this call returned, or 0 */
     uint64_t last_handle;
     uint64_t new_generator;
     zhitm_part_ *parts;
@@ -2954,13 +2971,13 @@ struct zhit_call {
     size_t part_bytes;
     zhitm_column_ column;
     int has_collected;
-    int64_t period_start; /* for the limit of pieces that leave at once */
+    int64_t period_start; /* for limiting how often pieces are flushed */
     int period_pieces;
 };
 
 /* ======== errors.h ======== */
 
-/* How a call fails. From here on, a function that returns 0 or NULL for an error has failed the call. */
+/* How a call fails. From here on, a function that returns 0 or NULL for an error has already recorded it. */
 
 #define ZHITM_TYPE_ERROR_ "TypeError"
 #define ZHITM_VALUE_ERROR_ "ValueError"
@@ -2993,7 +3010,7 @@ static inline void zhit_raise(zhit_call *call, const char *name, const char *for
     }
 }
 
-/** Fails with one of Python's own classes. The message begins with the signature, as soon as that is known. */
+/** Fails with a built-in Python exception. The message starts with the method's signature, if that is known yet. */
 ZHITM_PRINTF_(3, 4) static inline void zhitm_fail_(zhit_call *call, const char *name, const char *format, ...) {
     if (!zhitm_begin_error_(call, "builtins:", name)) {
         return;
@@ -3015,7 +3032,7 @@ static inline int zhitm_out_of_memory_(zhit_call *call) {
     return ZHITM_REFUSE_(call, "MemoryError", "the server is out of memory");
 }
 
-/** Allocates until the end of the call. Without memory, it fails the call and returns NULL. */
+/** Allocates memory that lasts until the call ends. If memory runs out, fails the call and returns NULL. */
 static inline void *zhitm_new_(zhit_call *call, size_t count, size_t size) {
     void *memory = count > SIZE_MAX / size ? NULL : zhitm_allocate_(&call->page->arena, count * size);
     if (!memory) {
@@ -3050,7 +3067,7 @@ static inline void zhitm_warn_once_(const zhitm_signature_ *method, zhitm_warnin
     }
 }
 
-/** Ends the process, because a method contradicts its own tables. No page can cause this. */
+/** Ends the process, because a method contradicts its own tables. No caller can cause this. */
 ZHITM_PRINTF_(2, 3)
 ZHIT_NORETURN_ static inline void zhitm_abort_(const zhit_call *call, const char *format, ...) {
     va_list values;
@@ -3163,7 +3180,7 @@ static inline void zhitm_read_accept_(zhit_call *call) {
     }
 }
 
-/** Checks all sizes before the first buffer takes memory. */
+/** Validates all buffer sizes before any buffer is allocated. */
 static inline int zhitm_read_sizes_(zhit_call *call) {
     size_t count = zhitm_count_items_(call->request[ZHITM_KEY_BUFFERS_]);
     if (count > ZHIT_BUFFERS_MAX) {
@@ -3189,7 +3206,7 @@ static inline int zhitm_read_sizes_(zhit_call *call) {
     return 1;
 }
 
-/** Each buffer gets aligned memory, where the method can use it, and a 0 byte at its end. */
+/** Reads a buffer into aligned, null-terminated memory, which the method can use in place. */
 static inline int zhitm_read_buffer_(zhit_call *call, zhitm_span_ *buffer) {
     if (!(buffer->bytes = (char *)zhitm_new_(call, buffer->length + 1, 1))) {
         return 0;
@@ -3248,7 +3265,7 @@ typedef enum zhitm_form_ {
 
 typedef struct zhitm_value_ {
     zhitm_form_ form;
-    const char *description; /* for errors; NULL for a marker, which has its name */
+    const char *description; /* for error messages; NULL for a marker, where they use `marker` */
     zhitm_name_ marker;
     const char *content; /* the value itself, or `v` of a marker */
     const char *dtype;
@@ -3261,7 +3278,7 @@ static inline zhitm_form_ zhitm_form_of_marker_(const char *name, const char *co
     static const struct {
         const char *name;
         zhitm_form_ form;
-        char start; /* of its content, if that is fixed */
+        char start; /* the first character that its content must have, or 0 */
     } markers[] = {{"handle", ZHITM_IS_HANDLE_, 0},
                    {"bytes", ZHITM_IS_BYTES_, 0},
                    {"ndarray", ZHITM_IS_NDARRAY_, 0},
@@ -3339,7 +3356,7 @@ static inline void zhitm_inspect_(const char *json, zhitm_value_ *value) {
     }
 }
 
-/** An empty array counts, because PHP has no other empty dict. */
+/** Also accepts an empty array, because that is how PHP encodes an empty dict. */
 static inline int zhitm_is_dict_(const zhitm_value_ *value) {
     return value->form == ZHITM_IS_OBJECT_ || value->form == ZHITM_IS_PAIRS_ ||
            (value->form == ZHITM_IS_LIST_ && !zhitm_first_(value->content));
@@ -3381,7 +3398,7 @@ static inline int zhitm_take_buffer_(zhit_call *call, const zhitm_value_ *value,
     return 1;
 }
 
-/** Takes the buffer of an `ndarray` or `npscalar`, which must have so many items. */
+/** Takes the buffer of an `ndarray` or `npscalar`, which must have `count` items. */
 static inline int zhitm_take_items_(zhit_call *call, const zhitm_value_ *value, const zhitm_dtype_ *dtype,
                                     uint64_t count, zhitm_span_ *buffer) {
     if (!zhitm_take_buffer_(call, value, buffer)) {
@@ -3481,10 +3498,10 @@ static inline int zhitm_wrong_type_(const zhitm_place_ *place, const char *wante
 
 /*
  * Collects the results for one column of records.h. The first value sets the kind of the column. If a later one does
- * not fit, the column becomes JSON, so the page always gets the values that the method has returned.
+ * not fit, the column becomes JSON, so the caller always gets the values that the method has returned.
  */
 
-/** The bytes of a column of text. It keeps the memory that it has outgrown, so JSON needs less for more. */
+/** The size limit for a text column. Outgrown buffers stay allocated, so beyond this JSON uses less memory. */
 #define ZHITM_TEXT_CELLS_MAX_ ((size_t)4 << 20)
 
 static inline void zhitm_add_cell_as_json_(zhitm_buffer_ *line, const zhitm_column_ *column, const char *cell) {
@@ -3499,12 +3516,12 @@ static inline void zhitm_add_cell_as_json_(zhitm_buffer_ *line, const zhitm_colu
     }
 }
 
-/** The bytes of a cell. A text has its characters in addition. */
+/** The size of a cell in bytes. For text, this counts only the terminator. */
 static inline size_t zhitm_cell_size_(zhitm_kind_ kind) {
     return kind == ZHITM_TEXT_ || kind == ZHITM_BOOL_ ? 1 : 8;
 }
 
-/** Writes the cells so far as JSON. The open list then takes the following ones. */
+/** Falls back to JSON: writes the cells collected so far to the open list, which also receives all later ones. */
 static inline void zhitm_give_up_column_(zhit_call *call) {
     zhitm_column_ *column = &call->column;
     zhitm_buffer_ *line = &call->page->results;
@@ -3620,7 +3637,7 @@ static inline void zhit_return_int64(zhit_call *call, int64_t value) {
     }
 }
 
-/** Returns a number from 2^63 on, for zhit.hpp. Columns and arrays have no room for it, so it must stand alone. */
+/** Returns an integer of 2^63 or more, for zhit.hpp. It needs its own marker, as columns and arrays cannot hold it. */
 static inline void zhitm_return_above_int64_(zhit_call *call, uint64_t value) {
     zhitm_buffer_ *line = zhitm_begin_result_(call);
     zhitm_add_plain_(line, "{\"$\":\"int\",\"v\":\"");
@@ -3629,7 +3646,7 @@ static inline void zhitm_return_above_int64_(zhit_call *call, uint64_t value) {
 }
 
 static inline void zhit_return_double(zhit_call *call, double value) {
-    int is_nan = (zhitm_bits_of_(value) & ~ZHITM_SIGN_) > ZHITM_INFINITY_; /* JSON has only one */
+    int is_nan = (zhitm_bits_of_(value) & ~ZHITM_SIGN_) > ZHITM_INFINITY_; /* all NaNs become one, as in JSON */
     uint64_t bits = is_nan ? ZHITM_NAN_ : zhitm_bits_of_(value);
     if (!zhitm_put_cell_(call, ZHITM_DOUBLE_, &bits)) {
         zhitm_add_double_(zhitm_begin_result_(call), value);
@@ -3808,7 +3825,7 @@ static inline const zhit_member *zhitm_member_with_(const zhit_enumeration *enum
     return member->name ? member : NULL;
 }
 
-/** The name may differ in case and underscores, if only one value has such a name. */
+/** Finds a member by name. Case and underscores may differ, as long as the match is unambiguous. */
 static inline const zhit_member *zhitm_member_named_(const zhit_enumeration *enumeration, const char *name) {
     const zhit_member *alike = NULL;
     int is_ambiguous = 0;
@@ -3843,7 +3860,7 @@ static inline int zhitm_refuse_member_(const zhitm_place_ *place) {
                             enumeration->is_flags ? "a list of members" : "a member", enumeration->name, names);
 }
 
-/** Combined flags travel as the page's number. So the members that the server knows must have the same sum here. */
+/** Combined flags arrive as a number, so check that the caller and the server agree on the bits of those members. */
 static inline int zhitm_check_flags_(const zhitm_place_ *place, const char *members) {
     const zhit_member *different = NULL;
     int64_t own_sum = 0;
@@ -3867,7 +3884,7 @@ static inline int zhitm_check_flags_(const zhitm_place_ *place, const char *memb
                             different->name, (long long)different->value);
 }
 
-/** Adds the bits of one name or number to `to`. A member of Python's enums counts by its name. */
+/** Adds the bits of one name or number to `to`. A Python enum member is matched by name. */
 static inline int zhitm_convert_member_(const zhitm_place_ *place, const zhitm_value_ *value, int64_t *to) {
     const zhit_enumeration *enumeration = place->parameter->enumeration;
     int has_name = value->form == ZHITM_IS_STRING_ || value->form == ZHITM_IS_ENUM_;
@@ -3936,7 +3953,7 @@ static inline int64_t zhitm_days_before_(int64_t year, int64_t month) {
     return (year - 1) * 365 + februaries / 4 - februaries / 100 + februaries / 400 + days[month - 1] - 719162;
 }
 
-/** Reads one of `signs`, unless that is empty, and then a number. After a failure, `at` is NULL. */
+/** Reads one character from `signs`, unless that is empty, and then `count` digits. Sets `*at` to NULL on failure. */
 static inline int64_t zhitm_take_digits_(const char **at, const char *signs, int count, int least, int most) {
     int number = 0;
     if (*at && *signs) {
@@ -4016,7 +4033,7 @@ static inline int zhitm_convert_timedelta_(const zhitm_place_ *place, const zhit
     return 1;
 }
 
-/** Returns the whole days, and leaves a rest that is not negative. */
+/** Returns the whole days, and leaves the non-negative remainder in `microseconds`. */
 static inline int64_t zhitm_take_days_(int64_t *microseconds) {
     int64_t days = *microseconds / ZHITM_DAY_ - (*microseconds % ZHITM_DAY_ < 0);
     *microseconds = (*microseconds % ZHITM_DAY_ + ZHITM_DAY_) % ZHITM_DAY_;
@@ -4130,7 +4147,7 @@ static inline int zhitm_convert_numbers_(const zhitm_place_ *array, const char *
     return items != NULL;
 }
 
-/** The memory has spare bytes at its end. They would hide an overflow from a sanitizer, so that gets an exact copy. */
+/** Points the argument at `memory`. Under a sanitizer it makes an exact copy, as spare bytes would hide overflows. */
 static inline int zhitm_point_to_(zhit_call *call, zhitm_argument_ *argument, void *memory, size_t size) {
     argument->as.pointer = call->page->arena.is_checked ? zhitm_enlarge_(call, memory, size, size, 1) : memory;
     return argument->as.pointer != NULL;
@@ -4247,7 +4264,7 @@ static inline int zhitm_convert_stream_(const zhitm_place_ *place, const zhitm_v
            zhitm_invalid_request_(place->call, "`v` of a stream must be 0");
 }
 
-/** Returns the object of a handle of this page, or NULL. */
+/** Returns the object of a handle of this Hit, or NULL. */
 static inline zhitm_object_ *zhitm_find_object_(const zhit_call *call, const char *json) {
     uint64_t number;
     const zhitm_handle_ *handle =
@@ -4255,7 +4272,7 @@ static inline zhitm_object_ *zhitm_find_object_(const zhit_call *call, const cha
     return handle && handle->object->type ? handle->object : NULL;
 }
 
-/** Returns the item of this handle if its object has become a later item of its loop, and otherwise NULL. */
+/** Returns the snapshot of a handle's item if its iterator has since reused the object, or else NULL. */
 static inline const zhitm_former_ *zhitm_former_item_(const zhit_call *call, const char *json) {
     uint64_t number;
     const zhitm_handle_ *handle = call->page->handles.has_overwritten && zhitm_read_natural_(json, &number)
@@ -4264,7 +4281,7 @@ static inline const zhitm_former_ *zhitm_former_item_(const zhit_call *call, con
     return handle ? handle->former : NULL;
 }
 
-/** Fails the call and returns 0 if the object of this handle has become a later item of its loop. */
+/** Fails the call and returns 0 if an iterator has reused this handle's object for a later item. */
 static inline int zhitm_is_current_(zhit_call *call, const char *json) {
     if (!zhitm_former_item_(call, json)) {
         return 1;
@@ -4363,8 +4380,8 @@ static inline int zhitm_convert_plain_(const zhitm_place_ *place, const zhitm_va
 /* ======== arguments.h ======== */
 
 /*
- * Assigns the values of a request to parameters, items and fields, and checks them. All get a place in the call's
- * `arguments`, which moves when it grows. The recursion is as deep as the request, so ZHIT_DEPTH_MAX limits it.
+ * Assigns the values of a request to parameters, items and fields, and checks them. Each gets an entry in the call's
+ * `arguments`, which is reallocated as it grows. The recursion is as deep as the request, so ZHIT_DEPTH_MAX limits it.
  */
 
 static inline int zhitm_convert_(const zhitm_place_ *place, size_t index);
@@ -4433,7 +4450,7 @@ static inline int zhitm_assign_names_(const zhitm_fields_ *fields, const zhitm_v
     return !fields->call->error_module;
 }
 
-/** The length that an argument sets for arrays: its own length, or its value. */
+/** The length that an argument imposes on the arrays tied to it: its own length, or its value if it is an integer. */
 static inline int64_t zhitm_length_set_by_(const zhitm_parameter_ *parameter, const zhitm_argument_ *argument) {
     if (parameter->is_array) {
         return (int64_t)argument->length;
@@ -4730,7 +4747,7 @@ static inline int zhit_has(zhit_call *call, int index) {
     return call->arguments[index].json != NULL;
 }
 
-/** Lets a spare argument hold one number of an array, until the next one is read. */
+/** Copies one number from an array into the spare argument, and returns its index. The next call overwrites it. */
 static inline int zhitm_number_item_(zhit_call *call, const zhitm_argument_ *array, size_t position) {
     size_t size = zhitm_numeric_of_(array->parameter->kind)->size;
     zhitm_argument_ *item = &call->arguments[call->argument_count];
@@ -4744,7 +4761,7 @@ static inline int zhitm_number_item_(zhit_call *call, const zhitm_argument_ *arr
     return (int)call->argument_count;
 }
 
-/** Like zhit_item, but also for an array of numbers. A converter of C++ may read its items in this way. */
+/** Like zhit_item, but also accepts an array of numbers, which a C++ converter may read item by item. */
 static inline int zhitm_any_item_(zhit_call *call, int index, size_t position) {
     return zhitm_parameter_at_(call, index)->item ? zhit_item(call, index, position)
                                                   : zhitm_number_item_(call, &call->arguments[index], position);
@@ -4831,7 +4848,7 @@ static inline void zhit_begin_map(zhit_call *call) {
     zhitm_begin_level_(call, 1, "{");
 }
 
-/** Returns the open list, or the open map whose last key has its value. */
+/** Returns the innermost open list or map. Aborts if it is the wrong kind, or if a key still lacks its value. */
 static inline zhitm_level_ *zhitm_open_level_(zhit_call *call, int is_map, const char *function) {
     zhitm_level_ *level = call->depth > 0 ? &call->page->levels[call->depth - 1] : NULL;
     if (!level || level->is_map != is_map || (is_map && level->count % 2 == 1)) {
@@ -4861,7 +4878,7 @@ static inline void zhit_end_tuple(zhit_call *call) {
     zhit_end_list(call);
 }
 
-/** Replaces the object at the end of the results with the marker `dict`, so that its key `$` forges no marker. */
+/** Rewrites the last JSON object as a `dict` marker, so that its `$` key is not mistaken for a marker. */
 static inline void zhitm_rewrite_as_pairs_(zhit_call *call, size_t start) {
     zhitm_buffer_ *line = &call->page->results;
     const char *object = zhitm_copy_text_(call, line->bytes + start, line->length - start);
@@ -5060,7 +5077,10 @@ static inline zhitm_object_ *zhitm_object_in_(zhit_call *call, int index) {
     return zhitm_find_object_(call, argument->handle);
 }
 
-/** Returns the object that a method names, also by one of its bases, or NULL. It reads no object that may be freed. */
+/**
+ * Finds the object with this address and type or base type, or returns NULL. Never dereferences `pointer`, which may
+ * already have been freed.
+ */
 static inline zhitm_object_ *zhitm_known_object_(zhit_call *call, const char *name, const void *pointer) {
     const zhit_type *type = zhitm_type_named_(call, name);
     if (!call->generator && type == call->signature->owner && pointer == call->self && zhitm_self_object_(call)) {
@@ -5096,7 +5116,7 @@ static inline void zhitm_check_new_handle_(zhit_call *call) {
     }
 }
 
-/** Returns the object, or NULL. A failed call also gets a handle, so that its object is destroyed. */
+/** Adds a handle and returns its object, or NULL. Even a failed call needs one, so that its object gets destroyed. */
 static inline zhitm_object_ *zhitm_new_handle_(zhit_call *call, zhitm_typed_ typed) {
     zhitm_object_ *object =
         zhitm_reserve_handle_(&call->page->handles) ? zhitm_object_of_(call, typed.type, typed.pointer) : NULL;
@@ -5111,7 +5131,10 @@ static inline zhitm_object_ *zhitm_new_handle_(zhit_call *call, zhitm_typed_ typ
     return object;
 }
 
-/** Without a cast downwards, a method that returns its own object as a base must still give the same object. */
+/**
+ * Finds the complete object for a pointer to a base. It tries the call's parents and their owners first, so a method
+ * that returns its own object as a base yields the same object, even without a `down` cast.
+ */
 static inline zhitm_typed_ zhitm_whole_of_(const zhit_call *call, const zhit_type *type, void *pointer) {
     const zhitm_base_ *bases = call->page->service->bases;
     for (size_t i = 0; pointer && bases->type && i < 2 * zhit_min_(call->parent_count, ZHIT_PARAMETERS_MAX); i++) {
@@ -5175,7 +5198,7 @@ static inline const char *zhit_type_of(zhit_call *call, int index) {
     return object ? object->type->name : NULL;
 }
 
-/** If the derived type has no `destroy`, the type that the method names destroys the object. */
+/** Uses the derived type's `destroy` if it has one, and otherwise that of `type`. */
 static inline void zhit_return_handle(zhit_call *call, const char *type, void *object) {
     zhitm_object_ *returned = zhitm_return_object_(call, type, object, 0);
     if (returned && returned->owner != returned) {
@@ -5240,7 +5263,7 @@ static inline void *zhit_share(zhit_call *call, int index) {
     return object->destroyed;
 }
 
-/** A borrowed zhit_self outlives its handles, so its owner gets the link. */
+/** Keeps `kept` alive as long as the owner of zhit_self, because a borrowed zhit_self outlives its handles. */
 static inline int zhitm_keep_(zhit_call *call, zhitm_object_ *kept, const char *name) {
     zhitm_objects_ *all = &call->page->handles.objects;
     const zhitm_object_ *self = zhitm_object_in_(call, ZHIT_SELF);
@@ -5275,7 +5298,10 @@ static inline void zhitm_free_memory_(void *arena) {
     free(arena);
 }
 
-/** The memory is an object. The call holds it like a handle, until zhitm_pass_on_memory_ fills it. */
+/**
+ * Creates an object that stands for the call's memory, so that other objects can have it as a parent. The call holds a
+ * reference to it until zhitm_pass_on_memory_ moves the allocations there.
+ */
 static inline int zhit_keep_memory(zhit_call *call) {
     static const zhit_type type = {"memory", NULL};
     zhitm_objects_ *all = &call->page->handles.objects;
@@ -5346,7 +5372,7 @@ static inline void zhit_forget_handles(zhit_call *call) {
 
 /* ======== generators.h ======== */
 
-/* A generator is an object of its page. Each request `next` reads one item, or a batch. */
+/* A generator is one of its Hit's objects. Each `next` request reads one item or a batch. */
 
 struct zhitm_generator_ {
     void *state;
@@ -5354,10 +5380,10 @@ struct zhitm_generator_ {
     void (*destroy)(void *state);
     const zhitm_signature_ *signature;
     void *self;
-    zhitm_arena_ arena; /* of the call that has returned it */
+    zhitm_arena_ arena; /* the memory of the call that returned this generator */
     int is_done;
 
-    /* An error that waits, because the page first gets the items before it. */
+    /* An error that is held back until the caller has received the items before it. */
     const char *error_module;
     const char *error_name;
     const char *error_message;
@@ -5393,7 +5419,7 @@ static inline void zhit_return_generator(zhit_call *call, void *state, int (*ste
     generator->destroy = destroy;
     generator->signature = call->signature;
     generator->self = call->self;
-    /* It keeps the owner of its first parent, because borrowed items belong to that one. */
+    /* Leave `owner` as inherited from the first parent, because borrowed items belong to that owner. */
     object->destroy = zhitm_free_generator_;
     object->destroyed = generator;
     call->new_generator = call->last_handle;
@@ -5403,7 +5429,10 @@ static inline void zhit_return_generator(zhit_call *call, void *state, int (*ste
     zhitm_add_plain_(line, ",\"batch\":true}");
 }
 
-/** After the call, its memory goes to zhit_keep_memory, or else to its generator, whose iterator may point to it. */
+/**
+ * Hands a finished call's allocations to the object from zhit_keep_memory, or else to the generator that it returned,
+ * whose iterator may point into them.
+ */
 static inline void zhitm_pass_on_memory_(zhit_call *call) {
     const zhitm_handle_ *handle = zhitm_find_handle_(&call->page->handles, call->new_generator);
     if (call->memory) {
@@ -5415,13 +5444,16 @@ static inline void zhitm_pass_on_memory_(zhit_call *call) {
     }
 }
 
-/** Its state stays, because items may point into it. */
+/** Ends the generator but keeps its state, because items may point into it. */
 static inline void zhitm_close_generator_(zhitm_generator_ *generator) {
     generator->is_done = 1;
     generator->error_module = NULL;
 }
 
-/** No clock ends a batch, because a replay must get the same ones. Half of the handles stay for the page's loop. */
+/**
+ * Whether to end the batch. There is no time limit, because a replay must produce the same batches. Half of the handles
+ * are left for the calls in the caller's loop.
+ */
 static inline int zhitm_is_batch_full_(const zhit_call *call) {
     return call->result_count >= call->batch || call->page->results.length + call->part_bytes >= ZHIT_BATCH_BYTES ||
            (call->first_handle && call->page->handles.held >= ZHIT_HANDLES_MAX / 2);
@@ -5500,11 +5532,11 @@ static inline void zhitm_end_next_(zhit_call *call) {
 
 /* ======== streams.h ======== */
 
-/* The stream from the page, and the pieces to it. */
+/* Receives the caller's stream, and sends pieces back. */
 
-#define ZHITM_PIECE_MAX_ ((size_t)1 << 20) /* larger ones are split, because a page may hold a whole piece */
+#define ZHITM_PIECE_MAX_ ((size_t)1 << 20) /* larger ones are split, because a caller may hold a whole piece */
 #define ZHITM_PERIOD_MS_ 100
-#define ZHITM_PERIOD_PIECES_ 100 /* so many pieces of a period leave at once, each with a system call */
+#define ZHITM_PERIOD_PIECES_ 100 /* the most flushes per period, since each costs a system call */
 
 static inline ssize_t zhit_receive(zhit_call *call, void *bytes, size_t size) {
     if (!call->signature->has_stream) {
@@ -5517,7 +5549,7 @@ static inline ssize_t zhit_receive(zhit_call *call, void *bytes, size_t size) {
     return call->is_cut ? -1 : zhitm_read_(call, bytes, size);
 }
 
-/** Sends what zhit_write has collected, unless many pieces have just left. */
+/** Sends what zhit_write has buffered, unless this period's flushes are used up. */
 static inline void zhitm_flush_(zhit_call *call) {
     int64_t now = zhit_milliseconds_();
     if (now - call->period_start >= ZHITM_PERIOD_MS_) {
@@ -5566,7 +5598,7 @@ static inline int zhit_send(zhit_call *call, const void *bytes, size_t length) {
         zhitm_send_pieces_(call, (const char *)bytes, length);
     } else {
         zhitm_collect_piece_(call, bytes, length);
-        zhitm_flush_(call); /* nothing waits, but this notices a page that has cancelled or disconnected */
+        zhitm_flush_(call); /* there is nothing to send, but this detects a cancellation or disconnection */
     }
     return !call->error_module && zhit_may_write_(call->hit) ? 0 : -1;
 }
@@ -5599,7 +5631,7 @@ static inline void zhitm_do_list_(zhit_call *call) {
     }
 }
 
-/** Begins an object of an array with its name. */
+/** Opens a JSON object as the next item of an array, and writes its "name" key. */
 static inline void zhitm_begin_named_(zhitm_buffer_ *line, int is_first, const char *name, const char *after) {
     zhitm_add_between_(line, is_first ? "{\"name\":\"" : ",{\"name\":\"", name, "\"");
     zhitm_add_plain_(line, after);
@@ -5661,7 +5693,7 @@ static inline void zhitm_describe_enums_(zhitm_buffer_ *line, const zhit_enumera
     }
 }
 
-/** Adds the keys behind `value`. */
+/** Adds the reply's keys that follow `value`. */
 static inline void zhitm_end_listing_(zhit_call *call, zhitm_buffer_ *line) {
     const zhitm_service_ *service = call->page->service;
     for (size_t i = 0; i < service->records.count; i++) {
@@ -5701,7 +5733,7 @@ static inline void zhitm_write_(zhit_call *call, const void *bytes, size_t lengt
     }
 }
 
-/** Completes the line behind the results. */
+/** Finishes the reply's JSON line after the last result. */
 static inline void zhitm_end_results_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->results;
     if (call->depth > 0) {
@@ -5749,7 +5781,7 @@ static inline void zhitm_write_results_(zhit_call *call) {
     }
 }
 
-/** The error has no base class, because Python would then raise that one and lose the name. */
+/** Lists no base class for the error, because a Python client would raise that class and lose the error's name. */
 static inline void zhitm_write_error_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->results;
     zhitm_clear_buffer_(line);
@@ -5780,7 +5812,7 @@ static inline void zhitm_reply_(zhit_call *call) {
 
 /* Runs a method within `around`, and turns the exceptions of C++ into errors. */
 
-/* It holds nothing that a longjmp could leak. */
+/* This function must hold no resources, because the method may leave it with longjmp. */
 static inline void zhit_run(zhit_call *call) {
     call->has_returned = 0;
     (call->generator ? zhitm_run_steps_ : call->signature->method->run)(call);
@@ -5799,7 +5831,7 @@ static inline void zhitm_run_around_(zhit_call *call) {
 }
 
 #ifdef ZHITM_DEMANGLES_
-/* Two functions of <cxxabi.h>. That header would take the global name `abi` from the server. */
+/* Declared here because including <cxxabi.h> would claim the global name `abi` in the user's program. */
 #define ZHITM_QUOTE_(prefix) #prefix
 #define ZHITM_SYMBOL_(prefix, name) __asm__(ZHITM_QUOTE_(prefix) name) __attribute__((visibility("default")))
 extern "C" std::type_info *zhitm_thrown_type_() ZHITM_SYMBOL_(__USER_LABEL_PREFIX__, "__cxa_current_exception_type");
@@ -5831,7 +5863,7 @@ static inline void zhitm_run_guarded_(zhit_call *call) {
     } catch (const char *text) {
         zhit_raise(call, "CppException", "%s", text ? text : "a null pointer");
     } catch (...) {
-        if (!std::current_exception()) { /* pthread_exit unwinds the stack, and must go on */
+        if (!std::current_exception()) { /* pthread_exit is unwinding the stack, which must continue */
             throw;
         }
         zhitm_raise_unknown_(call);
@@ -5843,9 +5875,9 @@ static inline void zhitm_run_guarded_(zhit_call *call) {
 
 /* ======== page.h ======== */
 
-/* The life of a page, and of each of its requests. */
+/* The life of a Hit, and of each of its requests. */
 
-/** Returns NULL without memory. */
+/** Returns NULL if memory runs out. */
 static inline zhitm_page_ *zhitm_new_page_(const zhitm_context_ *context) {
     zhitm_page_ *page = (zhitm_page_ *)calloc(1, sizeof *page);
     if (page) {
@@ -5904,8 +5936,7 @@ static inline void zhitm_announce_(zhit_call *call) {
                       (size_t)(method - methods->signatures), methods->count);
 }
 
-/** Sets the signature of the call, and the object that has the method, if there is one. Returns whether one must run.
- */
+/** Looks up the requested method and its object, if any. Returns whether there is a method to run. */
 static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
     zhitm_name_ name;
     if (!zhitm_begins_(call->request[ZHITM_KEY_METHOD_], '"')) {
@@ -5951,7 +5982,7 @@ static inline void zhitm_do_call_(zhit_call *call) {
     zhitm_run_guarded_(call);
 }
 
-/** The reply never asks for `close`, so that the state and the handles of a session outlive its pages. */
+/** The reply never asks for `close`, so that the state and the handles of a session outlive its web requests. */
 static inline void zhitm_do_open_(zhit_call *call) {
     const char *kwargs = call->request[ZHITM_KEY_KWARGS_];
     if (zhitm_first_(call->request[ZHITM_KEY_ARGS_]) || (kwargs && (*kwargs != '{' || zhitm_first_(kwargs)))) {
@@ -5970,7 +6001,7 @@ static inline void zhitm_do_next_(zhit_call *call) {
     }
 }
 
-/** Runs a request that is no call. */
+/** Runs any request other than a method call. */
 static inline void zhitm_do_other_(zhit_call *call, const char *action) {
     if (strcmp(action, "list") == 0) {
         zhitm_do_list_(call);
@@ -6021,7 +6052,7 @@ static inline void zhitm_do_request_(zhit_call *call) {
     }
 }
 
-/** Answers one request. That of a broadcast is already in the page's `line`. */
+/** Answers one request. For a broadcast, the request must already be in `page->line`. */
 static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     zhit_call call;
     memset(&call, 0, sizeof call);
@@ -6039,7 +6070,7 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     if (call.error_module) {
         zhit_name_error_(hit, page->error_name);
     }
-    if (call.first_handle && (call.error_module || !zhit_may_write_(hit))) { /* the page never learns of these */
+    if (call.first_handle && (call.error_module || !zhit_may_write_(hit))) { /* the caller never learns of these */
         zhitm_drop_handles_(&page->handles, call.first_handle, 1);
     }
     if (call.is_last) {
@@ -6186,7 +6217,7 @@ static inline void zhitm_on_teardown_(void *thread_context) {
     free(thread);
 }
 
-/** Reads a default like an argument. */
+/** Validates a parameter's default value by converting it like an argument. */
 static inline int zhitm_check_default_(zhitm_service_ *service, const char *row, const zhitm_parameter_ *parameter) {
     zhit_call call;
     memset(&call, 0, sizeof call);
@@ -6240,11 +6271,11 @@ static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_method
 
 static inline int zhitm_serve_(zhitm_service_ *service, const char *address) {
 #ifndef _WIN32
-    if (!zhit_preload_(address)) { /* already here, because each copy has another pid */
+    if (!zhit_preload_(address)) { /* fork first, because the handle numbers below depend on the copy's pid */
         return 1;
     }
 #endif
-    /* Other processes of the pool count from other numbers. All stay below 2^53, which each language can hold. */
+    /* Each process gets its own range of handle numbers. All are below 2^53, so every language can represent them. */
     service->last_handle = ((uint64_t)zhit_process_() & 0xfffff) << 32;
     zhit_server server;
     memset(&server, 0, sizeof server);

@@ -1,6 +1,6 @@
-/* zhit_methods.h names each method and its error to the worker, for reports, logs and metrics. */
+/* Reports method and error names from zhit_methods.h to the worker, for reports, logs and metrics. */
 
-/** Without shared memory, a name travels as a frame. It leaves at once, because the method may crash. */
+/** Sends the name in a frame if there is no shared memory. It is not buffered, because the method may crash. */
 static inline void zhit_send_name_(zhit_hit *hit, char type, const char *name) {
     char frame[ZHIT_HEAD_ + ZHIT_METHOD_SIZE_];
     if (hit->slots || hit->is_broadcast || hit->is_output_closed) {
@@ -12,7 +12,10 @@ static inline void zhit_send_name_(zhit_hit *hit, char type, const char *name) {
     hit->is_output_closed = !zhit_send_all_(hit->fd, frame, ZHIT_HEAD_ + length);
 }
 
-/** The request calls a method, which has this row in a table of `rows`. `owner` is the name of its type, or NULL. */
+/**
+ * Reports the method that this request calls. `row` is its index in a table of `rows` methods, and `owner` is the name
+ * of its type, or NULL.
+ */
 static inline void zhit_name_method_(zhit_hit *hit, const char *owner, const char *method, size_t row, size_t rows) {
     char name[ZHIT_METHOD_SIZE_];
     size_t length = 0;
@@ -29,7 +32,7 @@ static inline void zhit_name_method_(zhit_hit *hit, const char *owner, const cha
     zhit_send_name_(hit, 'M', name);
 }
 
-/** The method has raised this error. */
+/** Reports the name of the error that the method raised. */
 static inline void zhit_name_error_(zhit_hit *hit, const char *name) {
     if (hit->has_method) {
         hit->has_raised = 1;

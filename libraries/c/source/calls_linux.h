@@ -1,12 +1,12 @@
 /*
- * The memory in which a server names its methods to the worker. It lies behind the pages of the slots, and
- * src/worker/server/hit/calls.rs has the same layout.
+ * The shared memory in which a server reports its method names to the worker. It follows the slots' memory pages, and
+ * its layout must match src/worker/server/hit/calls.rs.
  */
 
-#define ZHIT_COUNTED_ 1024  /* so many methods are counted separately */
-#define ZHIT_CALLS_KEPT_ 64 /* the last calls of each slot */
+#define ZHIT_COUNTED_ 1024  /* the most methods that are counted separately */
+#define ZHIT_CALLS_KEPT_ 64 /* how many recent calls each slot keeps */
 
-/** The calls that were answered over lent connections. The worker takes these numbers, and leaves 0. */
+/** Totals for the calls answered over lent connections. The worker resets each counter when it reads it. */
 struct zhit_totals_ {
     uint64_t used; /* the number of rows */
     struct {
@@ -17,7 +17,7 @@ struct zhit_totals_ {
     uint64_t names[ZHIT_COUNTED_][ZHIT_METHOD_SIZE_ / 8];
 };
 
-/** A stamp is the sum of `first` and the number of a request. */
+/** A slot's recent calls. Each is identified by its stamp, which is `first` plus the request number. */
 struct zhit_calls_ {
     uint64_t first;   /* the worker chooses it for each Hit */
     uint64_t running; /* the stamp of the call that runs, or 0 */
@@ -65,7 +65,7 @@ static inline void zhit_share_raised_(zhit_hit *hit, const char *name) {
     }
 }
 
-/** After the reply: the call no longer runs. If the worker has carried the reply, it counts the call itself. */
+/** Marks the call as finished. Only calls on a lent connection are counted here; the worker counts the rest. */
 static inline void zhit_share_call_end_(zhit_hit *hit) {
     if (!hit->calls || !hit->has_method) {
         return;

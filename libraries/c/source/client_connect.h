@@ -2,7 +2,7 @@
 
 #define ZHIT_CLIENT_INPUT_ 16384 /* larger pieces of a reply bypass the buffer */
 
-/** What all users of a client share, also after a fork. Only the user that has the turn may change it. */
+/** State shared by all threads and forked processes that use a client. Only the one that set `is_taken` may write. */
 typedef struct zhit_shared_ {
     long is_taken;         /* a request waits for its reply */
     int is_over;           /* the Hit takes no more requests */
@@ -27,14 +27,14 @@ typedef struct zhit_connection_ {
     zhit_fd_ fd;
     long owner; /* the process that has connected `fd` */
     zhit_shared_ *shared;
-    char *addresses;    /* the untried ones, each with a 0 byte at its end */
+    char *addresses;    /* the untried addresses, each null-terminated */
     size_t untried;     /* their number */
-    size_t connections; /* as in `shared`, unless another process has connected to the next address */
+    size_t connections; /* lags behind `shared` if another process has moved on to the next address */
     char *options;      /* the H frame, or NULL */
     size_t options_length;
     zhit_reply_ *replies;
     zhit_answer end; /* ZHIT_BUSY or ZHIT_LOST, as soon as this process knows it */
-    char *end_body;  /* the memory of its text, or NULL */
+    char *end_body;  /* the allocation that holds the text of `end`, or NULL */
     char reason[ZHIT_CAUSE_SIZE_];
     char out[ZHIT_HEAD_ + ZHIT_PIECE_];
 } zhit_connection_;
@@ -53,7 +53,7 @@ static inline int zhit_refuse_(zhit_error *error, int number, const char *action
     return 0;
 }
 
-/** Copies a label, with a space for each control character. Cuts a long one between two characters of UTF-8. */
+/** Copies a label, replacing control characters with spaces. Truncates it at a UTF-8 character boundary. */
 static inline void zhit_clean_label_(char to[ZHIT_OPTION_MAX_ + 1], const char *label) {
     const unsigned char *from = (const unsigned char *)label;
     size_t length = 0;

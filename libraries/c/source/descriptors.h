@@ -87,7 +87,7 @@ static inline zhit_descriptors_ zhit_list_loaded_(void) {
     for (int number = 0; number < list.count; number++) {
         zhit_descriptor_ *one = &list.all[number];
         if (zhit_has_file_(one) && (one->flags & O_ACCMODE) == O_RDONLY) {
-            /* Files ignore this flag. It tells the template's descriptor from one that a hook has reopened. */
+            /* Files ignore this flag, so it can serve as a mark that is lost if a hook reopens the file. */
             fcntl(number, F_SETFL, one->flags | O_NONBLOCK);
             *one = zhit_describe_fd_(number);
         } else if (zhit_has_file_(one) && (one->flags & O_APPEND) && one->file.st_nlink > 0) {

@@ -3,7 +3,7 @@
 /* With -std=c99 or -std=c11, the C library hides this declaration. */
 extern int zhit_unsetenv_(const char *) __asm__("unsetenv");
 
-/** Before `main`: the worker's log is no terminal, so the C library would keep lines back, and lose them in a crash. */
+/** Line-buffers stdout before `main`. The worker's log is not a terminal, so a crash would lose buffered lines. */
 __attribute__((constructor)) static void zhit_print_lines_at_once_(void) {
     if (getenv("ZHIT_POOL") && getenv("LISTEN_PID")) {
         fflush(stdout);

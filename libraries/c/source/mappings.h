@@ -23,7 +23,10 @@ static inline int zhit_pause_libgomp_(const char *path) {
     return symbol && !pause_all(ZHIT_OMP_PAUSE_SOFT_);
 }
 
-/** Ends the threads of each libgomp, or a copy would wait for them for ever. LLVM's runtime has its own fork hook. */
+/**
+ * Stops the threads of every loaded libgomp. They do not survive a fork, so a copy would wait for them forever. LLVM's
+ * runtime has its own fork hook.
+ */
 static inline void zhit_pause_openmp_(void) {
     if (zhit_omp_pause_) { /* it may be linked statically */
         zhit_omp_pause_(ZHIT_OMP_PAUSE_SOFT_);

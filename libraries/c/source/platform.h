@@ -1,6 +1,6 @@
 /* Constants of both platforms. Each platform then defines the same types and functions. */
 
-#define ZHIT_WOULD_WAIT_ (-2) /* the result of a call that must not wait, if it can transfer no byte now */
+#define ZHIT_WOULD_WAIT_ (-2) /* returned by a non-blocking call that cannot transfer anything yet */
 #define ZHIT_READABLE_ 1
 #define ZHIT_WRITABLE_ 2
 

@@ -92,7 +92,7 @@ static inline void zhit_unlock_(long *flag) {
     __atomic_store_n(flag, 0, __ATOMIC_RELEASE);
 }
 
-/** Maps zeros that forked processes share. Returns NULL on failure. */
+/** Maps zeroed memory that is shared with forked processes. Returns NULL on failure. */
 static inline void *zhit_map_shared_(size_t size) {
 #ifdef MAP_ANONYMOUS
     void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
@@ -107,10 +107,10 @@ static inline void *zhit_map_shared_(size_t size) {
     return memory == MAP_FAILED ? NULL : memory;
 }
 
-/** The start of shared memory. It never changes, so all processes may read it. */
+/** The header of a shared mapping. It never changes, so all processes may read it. */
 typedef struct zhit_mapping_ {
     const void *keeper;  /* the zhit_keeper_ that has counted the forks, or NULL */
-    unsigned long forks; /* how many had ended before the memory was mapped */
+    unsigned long forks; /* `forks_ended` just before the memory was mapped */
     long process;        /* the process that has mapped it */
     size_t size;         /* without this struct */
 } zhit_mapping_;
@@ -120,7 +120,7 @@ typedef struct zhit_keeper_ {
     zhit_mapping_ *spare;
     long has_begun;            /* a thread has begun to register the handlers for forks */
     long is_counting;          /* it has succeeded */
-    unsigned long forks_begun; /* with two counts, a fork that another thread is making cannot be missed */
+    unsigned long forks_begun; /* two counters also reveal a fork that is in progress on another thread */
     unsigned long forks_ended;
 } zhit_keeper_;
 
@@ -158,7 +158,7 @@ static inline void zhit_unmap_(zhit_mapping_ *mapping) {
     }
 }
 
-/** Returns zeros in memory that only the processes of later forks share, or NULL. */
+/** Returns zeroed memory, or NULL. It is shared only with processes that are forked after this call. */
 static inline void *zhit_new_shared_(size_t size) {
     zhit_keeper_ *keeper = zhit_own_keeper_();
     zhit_mapping_ *mapping = __atomic_exchange_n(&keeper->spare, (zhit_mapping_ *)NULL, __ATOMIC_ACQ_REL);
@@ -199,7 +199,7 @@ static inline void zhit_close_socket_(zhit_fd_ fd) {
     errno = error;
 }
 
-/** Ends a connection, also if a child process has inherited it. */
+/** Ends a connection, even if a child process has inherited it. */
 static inline void zhit_shut_down_(zhit_fd_ fd) {
     shutdown(fd, SHUT_RDWR);
 }
@@ -242,7 +242,7 @@ static inline int zhit_end_connect_(zhit_fd_ fd) {
     return getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &length) ? errno : error;
 }
 
-/** Waits for an event or error of a socket; with -1 milliseconds, without a limit. Returns 0 if none has come. */
+/** Waits for an event or error on a socket. A timeout of -1 means no limit. Returns 0 if nothing happened. */
 static inline int zhit_wait_(zhit_fd_ fd, int events, int milliseconds) {
     struct pollfd ready = {fd, 0, 0};
     ready.events = (short)((events & ZHIT_READABLE_ ? POLLIN : 0) | (events & ZHIT_WRITABLE_ ? POLLOUT : 0));

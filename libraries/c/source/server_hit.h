@@ -1,6 +1,6 @@
 /* The life of a connection to the server, from its first frame to its end. */
 
-/** Reads the first frame, unless this has happened. Returns 0 if it does not begin in time, or if the server stops. */
+/** Reads the first frame, if it is still unread. Returns 0 if it does not begin in time, or if the server stops. */
 static inline int zhit_greet_(zhit_hit *hit, int milliseconds) {
     if (!hit->is_greeted && zhit_await_input_(hit->service, hit->fd, milliseconds)) {
         hit->is_greeted = 1;

@@ -38,7 +38,7 @@ static inline void *zhit_thread_(void *argument) {
     return NULL;
 }
 
-/** Gives each Hit a new thread until the server stops. One thread always waits, so no page waits for its start. */
+/** Gives each Hit a new thread until the server stops. The thread starts in advance, so no caller waits for it. */
 static inline void zhit_serve_fresh_(zhit_service_ *service) {
     sem_init(&service->system.accepted, 0, 0);
     while (!zhit_is_stopping_(service)) {
@@ -59,7 +59,7 @@ static inline int zhit_watch_(int set, int operation, int fd, uint32_t events) {
     return !epoll_ctl(set, operation, fd, &event);
 }
 
-/* A change of the deputy's set does not wake the deputy. So a page wakes only the thread that serves it. */
+/* Changing the deputy's epoll set does not wake the deputy, so a new Hit wakes only the thread that serves it. */
 static inline void zhit_show_state_(zhit_service_ *service) {
     zhit_system_ *system = &service->system;
     int are_all_busy = service->busy == service->ready;

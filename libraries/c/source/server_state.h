@@ -13,15 +13,15 @@ struct zhit_hit {
     int is_output_closed; /* the other end reads no more */
     int is_input_closed;  /* the other end sends no more */
     int is_greeted;       /* the first frame has been read */
-    int is_idle;          /* the thread waits for a request, so a stop ends the Hit */
+    int is_idle;          /* waiting for a request, so a shutdown may end the Hit */
 
     /* The thread. */
     zhit_hit *next;        /* in the queue for a lasting thread */
     void **thread_context; /* the result of `setup`, if a lasting thread serves the Hit */
-    const char *slot_name; /* in `body`, until the second frame; or NULL */
+    const char *slot_name; /* points into `body` until the second frame arrives; or NULL */
     char thread_name[16];  /* the name of a lasting thread between its Hits */
 
-    char label[256 + 1]; /* of the page; zhit sends no longer one */
+    char label[256 + 1]; /* the caller's label; zhit sends at most 256 bytes */
 
     zhit_fd_ listener; /* the socket at which the thread waits for its Hit */
 #ifndef _WIN32
@@ -33,13 +33,13 @@ struct zhit_hit {
     size_t slot_count;
     zhit_slot_ *slot;   /* the memory of the slot that has lent `fd`, or NULL */
     zhit_slot_ *own;    /* the memory of the Hit's slot, or NULL */
-    uint64_t word;      /* the slot's word as this thread has left it */
-    size_t copied;      /* how many bytes of `in` are still in the client's connection, too */
+    uint64_t word;      /* the slot's shared `word`, as this thread last wrote it */
+    size_t copied;      /* how many bytes of `in` are copies of bytes that are still in the client's socket */
     int line;           /* the connection to the worker while `fd` is the client's own */
     int offered;        /* the connection that the worker offers, or -1 */
     int has_ended_loan; /* the thread had the loan until the end of the Hit */
 
-    /* The method of the current request, and the shared memory for its name; or NULL. */
+    /* The current request's method, and the shared memory for reporting it. The pointers may be NULL. */
     int has_method;
     int has_raised;
     size_t method_row;
@@ -51,7 +51,7 @@ struct zhit_hit {
     zhit_hit *next_watched;
     int is_lost; /* the watchdog has seen the end of the connection */
     int64_t lost_for_ms;
-    char *ahead; /* on Windows: input that the watchdog has read, in memory of the size of `in`; or NULL */
+    char *ahead; /* on Windows: input that the watchdog read ahead, in a buffer as large as `in`; or NULL */
 #ifdef _WIN32
     size_t ahead_length;
     SRWLOCK input_lock; /* with `ahead`: guards these bytes, and reading from `fd` */
@@ -64,22 +64,22 @@ struct zhit_hit {
     int is_cancelled;
     int has_failed;  /* `out` has the error of the request */
     int is_answered; /* its reply was sent */
-    char *body;      /* the whole request: `length` bytes, in memory for `size` bytes */
+    char *body;      /* the whole request: `length` bytes, with a capacity of `size` */
     size_t length;
     size_t size;
 
     /* Input. */
     size_t options_left; /* bytes of the first frame that must be read alone */
-    int is_long_frame;   /* the last frame has had ZHIT_DIRECT_ bytes or more */
-    int reads_much;      /* zhit_read has room for so many */
+    int is_long_frame;   /* the last frame had at least ZHIT_DIRECT_ bytes */
+    int reads_much;      /* the buffer passed to zhit_read holds at least ZHIT_DIRECT_ bytes */
     size_t in_start;
     size_t in_end;
 
     /* Output. */
     size_t out_length; /* the collected bytes */
-    size_t out_size;   /* the most bytes of a frame */
+    size_t out_size;   /* the maximum frame size */
 
-    /* The buffers. They stand last, because a new Hit clears only the fields before them. */
+    /* The buffers. They come last, because a new Hit clears only the fields before them. */
     char in[ZHIT_PIECE_ - 16];
     char out[ZHIT_HEAD_ + ZHIT_PIECE_]; /* begins with room for the head of a frame */
 };

@@ -1,13 +1,13 @@
 /**
  * The threads of a server. With `setup` or `teardown`, it has lasting threads, which serve one Hit after another.
  *
- * Only its first frame shows whether a connection is a Hit, a probe or a broadcast. An idle lasting thread accepts a
- * connection itself, and keeps it if it soon proves to be a Hit. While all lasting threads are busy, another thread
- * accepts: the deputy. Its connections, and silent ones, get a short-lived thread. This thread answers a probe or a
- * broadcast, and puts a Hit into the queue of the lasting threads.
+ * Only the first frame shows whether a connection is a Hit, a probe or a broadcast. An idle lasting thread accepts a
+ * connection itself, and keeps it if it soon proves to be a Hit. While all lasting threads are busy, an extra thread
+ * called the deputy accepts instead. Every connection that a lasting thread does not keep gets a short-lived thread,
+ * which answers a probe or broadcast, or queues a Hit for the lasting threads.
  */
 
-/** A lasting thread waits for so many milliseconds for the first frame. Most pages send it at once. */
+/** How many milliseconds a lasting thread waits for the first frame. Most callers send it at once. */
 #define ZHIT_FIRST_FRAME_WITHIN_ 10
 
 /* Each platform defines the next three functions. */
@@ -15,10 +15,10 @@
 /** Tells the waiting threads that `queue`, `ready` or `busy` has changed. The caller has the lock. */
 static inline void zhit_show_state_(zhit_service_ *service);
 
-/** Returns a new connection for an idle lasting thread. Returns NULL if it must check the queue, or for a stop. */
+/** Returns a new connection for an idle lasting thread, or NULL if the queue or `is_stopping` needs checking. */
 static inline zhit_hit *zhit_await_work_(zhit_service_ *service);
 
-/** Returns a new connection for the deputy. Returns NULL if it must check for a stop. */
+/** Returns a new connection for the deputy, or NULL if `is_stopping` needs checking. */
 static inline zhit_hit *zhit_await_deputy_work_(zhit_service_ *service);
 
 /** Runs a function on a new thread. Returns 0 if the system allows none. */
@@ -69,7 +69,7 @@ static inline int zhit_await_threads_(zhit_service_ *service) {
 
 static inline void *zhit_lasting_thread_(void *service);
 
-/** Counts a new Hit. Without a limit, starts another lasting thread if each one has a Hit already. */
+/** Counts a new Hit. If there is no thread limit and all lasting threads are taken, starts another one. */
 static inline void zhit_count_hit_(zhit_service_ *service) {
     zhit_acquire_(&service->system);
     service->hits++;

@@ -5,7 +5,7 @@ struct zhit_service_ {
     zhit_server server;
     zhit_fd_ listener;
     int is_tcp;
-    int owes_ready;    /* whether the next connection learns that this server works. One thread accepts at a time */
+    int owes_ready;    /* whether to send the ready frame on the next connection. One thread accepts at a time */
     zhit_slot_ *slots; /* the shared memory of all slots, or NULL */
     size_t slot_count;
     size_t thread_limit; /* how many lasting threads there must be; 0: as many as Hits */
@@ -15,7 +15,7 @@ struct zhit_service_ {
     /* The lock of `system` guards the rest. */
     int exit_code;
     size_t threads; /* all threads that zhit.h has started, and that have not exited */
-    size_t lasting; /* the lasting threads, also those that are in `setup` */
+    size_t lasting; /* the lasting threads, including those still in `setup` */
     size_t ready;   /* the lasting threads whose `setup` has succeeded */
     size_t busy;    /* the lasting threads that have a connection */
     size_t hits;    /* the Hits that have a lasting thread, or wait for one */
@@ -40,4 +40,4 @@ typedef struct zhit_task_ {
     int is_done;
 } zhit_task_;
 
-#define ZHIT_RETRY_AFTER_ 100 /* milliseconds. Without memory, threads or files, clients wait until Hits have ended */
+#define ZHIT_RETRY_AFTER_ 100 /* milliseconds before a retry after running out of memory, threads or descriptors */

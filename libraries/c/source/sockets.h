@@ -47,7 +47,7 @@ static inline const char *zhit_parse_tcp_(const char *address, zhit_endpoint_ *e
     return NULL;
 }
 
-/** Connects a socket within the time limit, also if signals interrupt the wait. Returns the code of the error, or 0. */
+/** Connects a socket within the time limit, even if signals interrupt the wait. Returns the code of the error, or 0. */
 static inline int zhit_connect_socket_(zhit_fd_ fd, const zhit_addrinfo_ *address) {
     if (!zhit_begin_connect_(fd, address)) {
         return zhit_last_error_();

@@ -12,7 +12,7 @@ extern long zhit_syscall_(long, ...) __asm__("syscall");
 extern int zhit_on_exit_(void (*)(int, void *), void *) __asm__("on_exit");
 #endif
 
-/** The worker's order for one copy. */
+/** An order: the worker's request for one copy, with its environment variables, descriptors and sandbox. */
 typedef struct zhit_order_ {
     size_t length;
     size_t file_count;
@@ -42,7 +42,7 @@ static inline void zhit_flush_all_(void) {
     fflush(NULL);
 }
 
-/** Exit handlers and static destructors run in reverse order. So this one runs before the template's. */
+/** A copy's exit handler. Handlers and static destructors run in reverse order, so this skips the template's. */
 #ifdef __GLIBC__
 __attribute__((noreturn)) static inline void zhit_end_copy_(int code, void *unused) {
     (void)unused;
@@ -77,7 +77,7 @@ static inline void zhit_set_number_(const char *name, long number) {
     zhit_require_(!zhit_setenv_(name, text, 1), name);
 }
 
-/** A process or shared memory from a hook's first run would connect the copy to the template's wider sandbox. */
+/** Exits if a fork hook left a child process or shared memory, which would link the copy to the wider sandbox. */
 static inline void zhit_refuse_escapes_(void) {
     pid_t child;
     do {
@@ -102,7 +102,7 @@ static inline void zhit_apply_entry_(zhit_order_ *order, zhit_descriptors_ loade
         zhit_require_(!zhit_setenv_(entry, value, 1), entry);
         return;
     }
-    errno = EMFILE; /* then the kernel drops descriptors of a message */
+    errno = EMFILE; /* a missing descriptor means that the kernel dropped it at the open-file limit */
     zhit_require_(order->files_taken < order->file_count, entry);
     int is_file = zhit_has_file_(&order->granted[order->files_taken]);
     int file = order->files[order->files_taken++];
@@ -131,7 +131,7 @@ static inline void zhit_apply_entry_(zhit_order_ *order, zhit_descriptors_ loade
     }
 }
 
-/** If the template has seeded or used `rand`, each copy gets a new seed. Otherwise it starts as any program. */
+/** Gives each copy a new seed if the template seeded or used `rand`. Otherwise restores the default seed. */
 static inline void zhit_reseed_(void) {
     /* NOLINTBEGIN(cert-msc30-c,cert-msc50-cpp,cert-msc32-c,cert-msc51-cpp): the generator is the user's choice */
     int next = rand();
@@ -243,7 +243,7 @@ static inline void zhit_fork_copies_(int control, zhit_order_ *order, zhit_descr
         if (order->file_count == 0) {
             continue;
         }
-        zhit_flush_all_(); /* a thread may have written since */
+        zhit_flush_all_(); /* another thread may have buffered more output, which the copy would duplicate */
         pid_t child = fork();
         if (child == 0) {
             close(control);

@@ -2,7 +2,7 @@
 
 /** The stack of a thread if the main thread's stack is unlimited, in bytes. Only the used part takes memory. */
 #define ZHIT_UNLIMITED_STACK_ ((size_t)(sizeof(void *) < 8 ? 16 : 256) << 20)
-/** The C library keeps thread-local variables in the stack of each thread except the main one. */
+/** Extra room for thread-local variables, which the C library stores on every stack except the main thread's. */
 #define ZHIT_STACK_MARGIN_ ((size_t)256 << 10)
 
 static inline void zhit_retry_later_(const char *what) {
@@ -10,7 +10,7 @@ static inline void zhit_retry_later_(const char *what) {
     poll(NULL, 0, ZHIT_RETRY_AFTER_);
 }
 
-/** Counts the exit of a thread. It waits for the second round of destructors, so that the user's ones have run. */
+/** Counts a thread's exit. Defers itself to the second round of key destructors, so that the user's run first. */
 static inline void zhit_end_task_(void *argument) {
     zhit_task_ *task = (zhit_task_ *)argument;
     zhit_service_ *service = task->service;
@@ -61,7 +61,7 @@ static inline void zhit_stop_(zhit_service_ *service) {
     eventfd_write(service->system.stop, 1);
 }
 
-/** Waits for input; with -1 milliseconds, without a limit. Returns 0 if none has come, or if the server stops. */
+/** Waits for input. A timeout of -1 means no limit. Returns 0 if none arrived, or if the server is stopping. */
 static inline int zhit_await_input_(const zhit_service_ *service, int fd, int milliseconds) {
     struct pollfd ends[2] = {{fd, POLLIN, 0}, {service ? service->system.stop : -1, POLLIN, 0}};
     int count;
@@ -99,7 +99,7 @@ static inline void zhit_on_sigterm_(int number) {
     errno = error;
 }
 
-/** Returns a number of /proc/self/status, or 0. `name` ends in a colon. */
+/** Returns a numeric field of /proc/self/status, or 0. `name` includes the colon. */
 static inline uint64_t zhit_status_(const char *name, int base) {
     uint64_t number = 0;
     FILE *status = fopen("/proc/self/status", "re");
@@ -133,7 +133,7 @@ static inline int zhit_user_has_sigterm_(void) {
 #endif
 }
 
-/** Gives a forked child the default. Without sigaction, the handler stays, and behaves like the default there. */
+/** Restores SIGTERM's default action in a forked child. Without sigaction, the handler stays and imitates it. */
 static inline void zhit_reset_sigterm_(void) {
 #ifdef SA_NOCLDSTOP
     if (!zhit_user_has_sigterm_()) {
@@ -142,13 +142,16 @@ static inline void zhit_reset_sigterm_(void) {
 #endif
 }
 
-/** Lets SIGTERM stop this server in order, unless the user has other plans for the signal. */
+/** Makes SIGTERM shut this server down cleanly, unless the user handles or ignores the signal. */
 static inline void zhit_stop_at_signal_(zhit_service_ *service) {
     zhit_stoppable_ *stoppable = zhit_own_stoppable_();
     if (zhit_user_has_sigterm_()) {
         return;
     }
-    /* With two servers in a process, one could run the exit handlers during a call of the other. So neither does. */
+    /*
+     * A second server restores the default action. Otherwise one server could run the exit handlers while the other is
+     * still in a call.
+     */
     int is_second = __atomic_load_n(&stoppable->process, __ATOMIC_SEQ_CST) == zhit_process_();
     __atomic_store_n(&stoppable->service, service, __ATOMIC_SEQ_CST);
     __atomic_store_n(&stoppable->process, zhit_process_(), __ATOMIC_SEQ_CST);

@@ -14,7 +14,9 @@ static inline void zhit_join_(HANDLE thread) {
     }
 }
 
-/* Destructors and DllMain run after this function. So each thread joins the one before it, and the exit joins the last.
+/*
+ * Destructors and DllMain still run after this function returns. To wait for them, each thread joins the one that
+ * finished before it, and zhit_serve joins the last.
  */
 static inline unsigned __stdcall zhit_run_task_(void *argument) {
     zhit_task_ *task = (zhit_task_ *)argument;
@@ -72,7 +74,7 @@ static inline void zhit_on_interrupt_(int number) {
 static inline void zhit_stop_at_signal_(zhit_service_ *service) {
     *zhit_own_stoppable_() = service;
     void (*before)(int) = signal(SIGINT, zhit_on_interrupt_);
-    if (before != SIG_DFL) { /* the user's handler stays. With two servers in a process, neither has one */
+    if (before != SIG_DFL) { /* keep the user's handler; a second server restores the default */
         signal(SIGINT, before == zhit_on_interrupt_ ? SIG_DFL : before);
     }
 }

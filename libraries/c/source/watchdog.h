@@ -1,4 +1,4 @@
-/* The watchdog: a thread that ends the process if a Hit goes on for `exit_after_lost_ms` after its page is lost. */
+/* The watchdog: a thread that ends the process if a Hit still runs `exit_after_lost_ms` after losing its caller. */
 
 #define ZHIT_WATCHDOG_EVERY_ 100 /* milliseconds between two checks */
 #define ZHIT_HUNG_EXIT_CODE_ 70  /* EX_SOFTWARE */
@@ -53,7 +53,7 @@ static inline int zhit_has_overdue_hit_(zhit_service_ *service) {
     return hit != NULL;
 }
 
-/** Runs until the process ends, also while the server stops. So a stop must not wait for this thread. */
+/** Runs until the process exits, even during shutdown, so it removes itself from the threads to wait for. */
 ZHIT_NORETURN_ static inline void *zhit_watchdog_thread_(void *argument) {
     zhit_service_ *service = (zhit_service_ *)argument;
     char reason[256];

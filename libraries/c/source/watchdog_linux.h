@@ -6,7 +6,7 @@
 #define ZHIT_INPUT_ENDS_ EPOLLRDHUP
 #endif
 
-/* Linux reports the end of a connection also behind unread bytes, so the watchdog never reads ahead. */
+/* Linux reports a closed connection even if unread bytes remain, so the watchdog never reads ahead. */
 #define zhit_allow_read_ahead_(hit) (void)0
 #define zhit_lock_input_(hit) (void)0
 #define zhit_unlock_input_(hit) (void)0
@@ -24,8 +24,7 @@ static inline void zhit_pause_(int milliseconds) {
     }
 }
 
-/** Prints a text, and ends the process. Avoids stdio and the exit handlers, because a hung call may have their locks.
- */
+/** Prints `text` and exits. Avoids stdio and the exit handlers, because a hung call may hold their locks. */
 __attribute__((noreturn)) static inline void zhit_exit_at_once_(int code, const char *text) {
     if (zhit_wait_(STDERR_FILENO, ZHIT_WRITABLE_, 0)) { /* a full pipe must not prevent the exit */
         ssize_t count = write(STDERR_FILENO, text, strlen(text));

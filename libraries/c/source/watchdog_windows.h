@@ -5,7 +5,7 @@
  * reads ahead, and the Hit's thread takes these bytes before it reads the socket again.
  */
 
-/** Without memory, the watchdog relies on WSAPoll alone. */
+/** If this allocation fails, the watchdog relies on WSAPoll alone. */
 static inline void zhit_allow_read_ahead_(zhit_hit *hit) {
     hit->ahead = (char *)malloc(sizeof hit->in);
 }

@@ -108,7 +108,7 @@ static inline int zhit_has(zhit_call *call, int index) {
     return call->arguments[index].json != NULL;
 }
 
-/** Lets a spare argument hold one number of an array, until the next one is read. */
+/** Copies one number from an array into the spare argument, and returns its index. The next call overwrites it. */
 static inline int zhitm_number_item_(zhit_call *call, const zhitm_argument_ *array, size_t position) {
     size_t size = zhitm_numeric_of_(array->parameter->kind)->size;
     zhitm_argument_ *item = &call->arguments[call->argument_count];
@@ -122,7 +122,7 @@ static inline int zhitm_number_item_(zhit_call *call, const zhitm_argument_ *arr
     return (int)call->argument_count;
 }
 
-/** Like zhit_item, but also for an array of numbers. A converter of C++ may read its items in this way. */
+/** Like zhit_item, but also accepts an array of numbers, which a C++ converter may read item by item. */
 static inline int zhitm_any_item_(zhit_call *call, int index, size_t position) {
     return zhitm_parameter_at_(call, index)->item ? zhit_item(call, index, position)
                                                   : zhitm_number_item_(call, &call->arguments[index], position);

@@ -1,6 +1,6 @@
 /*
- * Assigns the values of a request to parameters, items and fields, and checks them. All get a place in the call's
- * `arguments`, which moves when it grows. The recursion is as deep as the request, so ZHIT_DEPTH_MAX limits it.
+ * Assigns the values of a request to parameters, items and fields, and checks them. Each gets an entry in the call's
+ * `arguments`, which is reallocated as it grows. The recursion is as deep as the request, so ZHIT_DEPTH_MAX limits it.
  */
 
 static inline int zhitm_convert_(const zhitm_place_ *place, size_t index);
@@ -69,7 +69,7 @@ static inline int zhitm_assign_names_(const zhitm_fields_ *fields, const zhitm_v
     return !fields->call->error_module;
 }
 
-/** The length that an argument sets for arrays: its own length, or its value. */
+/** The length that an argument imposes on the arrays tied to it: its own length, or its value if it is an integer. */
 static inline int64_t zhitm_length_set_by_(const zhitm_parameter_ *parameter, const zhitm_argument_ *argument) {
     if (parameter->is_array) {
         return (int64_t)argument->length;

@@ -1,9 +1,9 @@
 /*
  * Collects the results for one column of records.h. The first value sets the kind of the column. If a later one does
- * not fit, the column becomes JSON, so the page always gets the values that the method has returned.
+ * not fit, the column becomes JSON, so the caller always gets the values that the method has returned.
  */
 
-/** The bytes of a column of text. It keeps the memory that it has outgrown, so JSON needs less for more. */
+/** The size limit for a text column. Outgrown buffers stay allocated, so beyond this JSON uses less memory. */
 #define ZHITM_TEXT_CELLS_MAX_ ((size_t)4 << 20)
 
 static inline void zhitm_add_cell_as_json_(zhitm_buffer_ *line, const zhitm_column_ *column, const char *cell) {
@@ -18,12 +18,12 @@ static inline void zhitm_add_cell_as_json_(zhitm_buffer_ *line, const zhitm_colu
     }
 }
 
-/** The bytes of a cell. A text has its characters in addition. */
+/** The size of a cell in bytes. For text, this counts only the terminator. */
 static inline size_t zhitm_cell_size_(zhitm_kind_ kind) {
     return kind == ZHITM_TEXT_ || kind == ZHITM_BOOL_ ? 1 : 8;
 }
 
-/** Writes the cells so far as JSON. The open list then takes the following ones. */
+/** Falls back to JSON: writes the cells collected so far to the open list, which also receives all later ones. */
 static inline void zhitm_give_up_column_(zhit_call *call) {
     zhitm_column_ *column = &call->column;
     zhitm_buffer_ *line = &call->page->results;

@@ -73,7 +73,7 @@ static inline int zhitm_convert_numbers_(const zhitm_place_ *array, const char *
     return items != NULL;
 }
 
-/** The memory has spare bytes at its end. They would hide an overflow from a sanitizer, so that gets an exact copy. */
+/** Points the argument at `memory`. Under a sanitizer it makes an exact copy, as spare bytes would hide overflows. */
 static inline int zhitm_point_to_(zhit_call *call, zhitm_argument_ *argument, void *memory, size_t size) {
     argument->as.pointer = call->page->arena.is_checked ? zhitm_enlarge_(call, memory, size, size, 1) : memory;
     return argument->as.pointer != NULL;
@@ -190,7 +190,7 @@ static inline int zhitm_convert_stream_(const zhitm_place_ *place, const zhitm_v
            zhitm_invalid_request_(place->call, "`v` of a stream must be 0");
 }
 
-/** Returns the object of a handle of this page, or NULL. */
+/** Returns the object of a handle of this Hit, or NULL. */
 static inline zhitm_object_ *zhitm_find_object_(const zhit_call *call, const char *json) {
     uint64_t number;
     const zhitm_handle_ *handle =
@@ -198,7 +198,7 @@ static inline zhitm_object_ *zhitm_find_object_(const zhit_call *call, const cha
     return handle && handle->object->type ? handle->object : NULL;
 }
 
-/** Returns the item of this handle if its object has become a later item of its loop, and otherwise NULL. */
+/** Returns the snapshot of a handle's item if its iterator has since reused the object, or else NULL. */
 static inline const zhitm_former_ *zhitm_former_item_(const zhit_call *call, const char *json) {
     uint64_t number;
     const zhitm_handle_ *handle = call->page->handles.has_overwritten && zhitm_read_natural_(json, &number)
@@ -207,7 +207,7 @@ static inline const zhitm_former_ *zhitm_former_item_(const zhit_call *call, con
     return handle ? handle->former : NULL;
 }
 
-/** Fails the call and returns 0 if the object of this handle has become a later item of its loop. */
+/** Fails the call and returns 0 if an iterator has reused this handle's object for a later item. */
 static inline int zhitm_is_current_(zhit_call *call, const char *json) {
     if (!zhitm_former_item_(call, json)) {
         return 1;

@@ -1,4 +1,4 @@
-/* Prints a finite double with the digits of %.17g, because a replay compares bytes. printf takes ten times as long. */
+/* Prints finite doubles ten times as fast as printf. The digits must match %.17g, because a replay compares bytes. */
 
 #define ZHITM_DOUBLE_SIZE_ 48
 #define ZHITM_E16_ ((uint64_t)100000000 * 100000000)
@@ -56,7 +56,7 @@ static inline size_t zhitm_print_usual_(char *text, uint64_t bits) {
 #define zhitm_print_usual_(text, bits) 0
 #endif
 
-/** The text may have the separator of the locale. */
+/** Prints any finite double, possibly with the locale's decimal separator. */
 static inline void zhitm_print_any_(char *text, double value) {
 #if defined(ZHITM_HAS_CHARCONV_) && defined(__cpp_lib_to_chars)
     *std::to_chars(text, text + ZHITM_DOUBLE_SIZE_ - 1, value, std::chars_format::general, 17).ptr = 0;

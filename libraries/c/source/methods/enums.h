@@ -8,7 +8,7 @@ static inline const zhit_member *zhitm_member_with_(const zhit_enumeration *enum
     return member->name ? member : NULL;
 }
 
-/** The name may differ in case and underscores, if only one value has such a name. */
+/** Finds a member by name. Case and underscores may differ, as long as the match is unambiguous. */
 static inline const zhit_member *zhitm_member_named_(const zhit_enumeration *enumeration, const char *name) {
     const zhit_member *alike = NULL;
     int is_ambiguous = 0;
@@ -43,7 +43,7 @@ static inline int zhitm_refuse_member_(const zhitm_place_ *place) {
                             enumeration->is_flags ? "a list of members" : "a member", enumeration->name, names);
 }
 
-/** Combined flags travel as the page's number. So the members that the server knows must have the same sum here. */
+/** Combined flags arrive as a number, so check that the caller and the server agree on the bits of those members. */
 static inline int zhitm_check_flags_(const zhitm_place_ *place, const char *members) {
     const zhit_member *different = NULL;
     int64_t own_sum = 0;
@@ -67,7 +67,7 @@ static inline int zhitm_check_flags_(const zhitm_place_ *place, const char *memb
                             different->name, (long long)different->value);
 }
 
-/** Adds the bits of one name or number to `to`. A member of Python's enums counts by its name. */
+/** Adds the bits of one name or number to `to`. A Python enum member is matched by name. */
 static inline int zhitm_convert_member_(const zhitm_place_ *place, const zhitm_value_ *value, int64_t *to) {
     const zhit_enumeration *enumeration = place->parameter->enumeration;
     int has_name = value->form == ZHITM_IS_STRING_ || value->form == ZHITM_IS_ENUM_;

@@ -1,4 +1,4 @@
-/* How a call fails. From here on, a function that returns 0 or NULL for an error has failed the call. */
+/* How a call fails. From here on, a function that returns 0 or NULL for an error has already recorded it. */
 
 #define ZHITM_TYPE_ERROR_ "TypeError"
 #define ZHITM_VALUE_ERROR_ "ValueError"
@@ -31,7 +31,7 @@ static inline void zhit_raise(zhit_call *call, const char *name, const char *for
     }
 }
 
-/** Fails with one of Python's own classes. The message begins with the signature, as soon as that is known. */
+/** Fails with a built-in Python exception. The message starts with the method's signature, if that is known yet. */
 ZHITM_PRINTF_(3, 4) static inline void zhitm_fail_(zhit_call *call, const char *name, const char *format, ...) {
     if (!zhitm_begin_error_(call, "builtins:", name)) {
         return;
@@ -53,7 +53,7 @@ static inline int zhitm_out_of_memory_(zhit_call *call) {
     return ZHITM_REFUSE_(call, "MemoryError", "the server is out of memory");
 }
 
-/** Allocates until the end of the call. Without memory, it fails the call and returns NULL. */
+/** Allocates memory that lasts until the call ends. If memory runs out, fails the call and returns NULL. */
 static inline void *zhitm_new_(zhit_call *call, size_t count, size_t size) {
     void *memory = count > SIZE_MAX / size ? NULL : zhitm_allocate_(&call->page->arena, count * size);
     if (!memory) {
@@ -88,7 +88,7 @@ static inline void zhitm_warn_once_(const zhitm_signature_ *method, zhitm_warnin
     }
 }
 
-/** Ends the process, because a method contradicts its own tables. No page can cause this. */
+/** Ends the process, because a method contradicts its own tables. No caller can cause this. */
 ZHITM_PRINTF_(2, 3)
 ZHIT_NORETURN_ static inline void zhitm_abort_(const zhit_call *call, const char *format, ...) {
     va_list values;

@@ -1,4 +1,4 @@
-/* A generator is an object of its page. Each request `next` reads one item, or a batch. */
+/* A generator is one of its Hit's objects. Each `next` request reads one item or a batch. */
 
 struct zhitm_generator_ {
     void *state;
@@ -6,10 +6,10 @@ struct zhitm_generator_ {
     void (*destroy)(void *state);
     const zhitm_signature_ *signature;
     void *self;
-    zhitm_arena_ arena; /* of the call that has returned it */
+    zhitm_arena_ arena; /* the memory of the call that returned this generator */
     int is_done;
 
-    /* An error that waits, because the page first gets the items before it. */
+    /* An error that is held back until the caller has received the items before it. */
     const char *error_module;
     const char *error_name;
     const char *error_message;
@@ -45,7 +45,7 @@ static inline void zhit_return_generator(zhit_call *call, void *state, int (*ste
     generator->destroy = destroy;
     generator->signature = call->signature;
     generator->self = call->self;
-    /* It keeps the owner of its first parent, because borrowed items belong to that one. */
+    /* Leave `owner` as inherited from the first parent, because borrowed items belong to that owner. */
     object->destroy = zhitm_free_generator_;
     object->destroyed = generator;
     call->new_generator = call->last_handle;
@@ -55,7 +55,10 @@ static inline void zhit_return_generator(zhit_call *call, void *state, int (*ste
     zhitm_add_plain_(line, ",\"batch\":true}");
 }
 
-/** After the call, its memory goes to zhit_keep_memory, or else to its generator, whose iterator may point to it. */
+/**
+ * Hands a finished call's allocations to the object from zhit_keep_memory, or else to the generator that it returned,
+ * whose iterator may point into them.
+ */
 static inline void zhitm_pass_on_memory_(zhit_call *call) {
     const zhitm_handle_ *handle = zhitm_find_handle_(&call->page->handles, call->new_generator);
     if (call->memory) {
@@ -67,13 +70,16 @@ static inline void zhitm_pass_on_memory_(zhit_call *call) {
     }
 }
 
-/** Its state stays, because items may point into it. */
+/** Ends the generator but keeps its state, because items may point into it. */
 static inline void zhitm_close_generator_(zhitm_generator_ *generator) {
     generator->is_done = 1;
     generator->error_module = NULL;
 }
 
-/** No clock ends a batch, because a replay must get the same ones. Half of the handles stay for the page's loop. */
+/**
+ * Whether to end the batch. There is no time limit, because a replay must produce the same batches. Half of the handles
+ * are left for the calls in the caller's loop.
+ */
 static inline int zhitm_is_batch_full_(const zhit_call *call) {
     return call->result_count >= call->batch || call->page->results.length + call->part_bytes >= ZHIT_BATCH_BYTES ||
            (call->first_handle && call->page->handles.held >= ZHIT_HANDLES_MAX / 2);

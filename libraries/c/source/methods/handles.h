@@ -1,6 +1,6 @@
-/* The handles of a page. Each keeps its object alive. */
+/* The handles of a Hit. Each keeps its object alive. */
 
-/** An item whose object a cursor has reused. The bytes that the object had follow this head. */
+/** A snapshot of an item, for when its iterator reuses the object for a later item. `size` bytes follow the struct. */
 typedef struct zhitm_former_ {
     const char *object;
     size_t size;
@@ -8,8 +8,8 @@ typedef struct zhitm_former_ {
 
 typedef struct zhitm_handle_ {
     uint64_t number;
-    zhitm_object_ *object; /* NULL: it is released, and leaves a gap */
-    zhitm_former_ *former; /* NULL, unless its object has become a later item */
+    zhitm_object_ *object; /* NULL once released, which leaves a gap in the array */
+    zhitm_former_ *former; /* NULL unless an iterator has reused the object */
 } zhitm_handle_;
 
 typedef struct zhitm_handles_ {
@@ -31,7 +31,7 @@ static inline void zhitm_close_gaps_(zhitm_handles_ *all) {
     all->count = count;
 }
 
-/** Makes room for one more handle. Returns 0 without memory. */
+/** Makes room for one more handle. Returns 0 if memory runs out. */
 static inline int zhitm_reserve_handle_(zhitm_handles_ *all) {
     if (all->held < all->count / 2) {
         zhitm_close_gaps_(all);
@@ -49,7 +49,7 @@ static inline int zhitm_reserve_handle_(zhitm_handles_ *all) {
     return 1;
 }
 
-/** Needs reserved room, and a number above all earlier ones. */
+/** Appends a handle. Call zhitm_reserve_handle_ first. Numbers must increase, because lookups use binary search. */
 static inline void zhitm_add_handle_(zhitm_handles_ *all, uint64_t number, zhitm_object_ *object) {
     all->handles[all->count].number = number;
     all->handles[all->count].former = NULL;
@@ -72,7 +72,10 @@ static inline zhitm_handle_ *zhitm_find_handle_(const zhitm_handles_ *all, uint6
                                                                                               : NULL;
 }
 
-/** The object of this handle had these bytes, and has become a later item. Returns 0 without memory. */
+/**
+ * Records that an iterator has reused this handle's `object` for a later item, and saves `bytes`, its earlier contents.
+ * Only the first snapshot is kept. Returns 0 if memory runs out.
+ */
 static inline int zhitm_overwrite_handle_(zhitm_handles_ *all, uint64_t number, const char *object, const char *bytes,
                                           size_t size) {
     zhitm_handle_ *handle = zhitm_find_handle_(all, number);
@@ -90,14 +93,14 @@ static inline int zhitm_overwrite_handle_(zhitm_handles_ *all, uint64_t number, 
     return 1;
 }
 
-/** Whether this part of the object still has the bytes of the former item. */
+/** Whether the `size` bytes at address `part` lie inside the object and still match the snapshot. */
 static inline int zhitm_is_unchanged_(const zhitm_former_ *former, uintptr_t part, size_t size) {
     size_t offset = part - (uintptr_t)former->object;
     return offset < former->size && size <= former->size - offset &&
            memcmp((const char *)(former + 1) + offset, former->object + offset, size) == 0;
 }
 
-/** Removes a handle, and the objects that only it has kept alive. */
+/** Removes a handle and any objects that nothing else keeps alive. If `destroys` is 0, skips their destructors. */
 static inline void zhitm_drop_handle_(zhitm_handles_ *all, zhitm_handle_ *handle, int destroys) {
     if (handle->object) {
         handle->object->handle_count--;
@@ -108,7 +111,7 @@ static inline void zhitm_drop_handle_(zhitm_handles_ *all, zhitm_handle_ *handle
     }
 }
 
-/** Drops all handles from the number `first` on, the newest first. */
+/** Drops all handles numbered `first` or higher, newest first. */
 static inline void zhitm_drop_handles_(zhitm_handles_ *all, uint64_t first, int destroys) {
     while (all->count > 0 && all->handles[all->count - 1].number >= first) {
         zhitm_drop_handle_(all, &all->handles[--all->count], destroys);

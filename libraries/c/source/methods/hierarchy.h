@@ -1,4 +1,4 @@
-/* Casts between a type and its bases. The start has refused cycles, so the recursions end. */
+/* Casts between a type and its bases. Cycles are rejected at startup, so the recursions terminate. */
 
 /** A row of the table `bases`. The last one has no type. */
 typedef struct zhitm_base_ {
@@ -38,7 +38,7 @@ static inline void *zhitm_cast_(const zhitm_base_ *bases, const zhit_type *type,
     return found;
 }
 
-/** Finds the most derived type of `at` from which a cast leads back to `start`. Returns how many levels it has gone. */
+/** Downcasts `at` to the most derived type that still casts back to `start`. Returns the number of levels descended. */
 static inline int zhitm_descend_(const zhitm_base_ *bases, zhitm_typed_ start, zhitm_typed_ *at) {
     const zhitm_typed_ from = *at;
     int most = 0;
@@ -64,7 +64,7 @@ static inline zhitm_typed_ zhitm_most_derived_(const zhitm_base_ *bases, const z
     return found;
 }
 
-/** A type's method hides an inherited one. Of two unrelated bases, the first one counts. */
+/** Finds a method. A type's own method hides an inherited one, and among unrelated bases the first one wins. */
 static inline const zhitm_signature_ *zhitm_resolve_method_(const zhitm_base_ *bases, const zhitm_table_ *table,
                                                             const zhit_type *type, const char *name) {
     const zhitm_signature_ *own = zhitm_find_method_(table, type, name);

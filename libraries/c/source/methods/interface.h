@@ -21,10 +21,10 @@ typedef struct zhit_method {
      * length. A method has at most one stream. A default is JSON or names members of an enum: `int n = 10`, `Mode m =
      * read | write`.
      *
-     * For pages that check it, the signature may end with `-> T`, `-> void` or `-> generator<T>`, and then with `+
-     * pieces` if the method calls zhit_send.
+     * For callers that check types, the signature may end with `-> T`, `-> void` or `-> generator<T>`, followed by
+     * `+ pieces` if the method calls zhit_send.
      *
-     * The method runs only if all arguments fit. Pages may pass them by their names.
+     * The method runs only if all arguments fit. Callers may pass them by their names.
      */
     const char *signature;
     void (*run)(zhit_call *call);
@@ -33,11 +33,13 @@ typedef struct zhit_method {
 /** A row of the table of types, for objects that stay in the server. The last row is {0}. */
 typedef struct zhit_type {
     const char *name;
-    /** Frees an object, on the thread of its page. It must not throw. NULL if the page does not own such objects. */
+    /** Frees an object, on the thread of its Hit. It must not throw. NULL if the Hit does not own such objects. */
     void (*destroy)(void *object);
 } zhit_type;
 
-/** A row of the table of bases. A type has the methods of its bases, and passes as each of them. The last row is {0}.
+/**
+ * A row of the table of bases. A type inherits the methods of its bases and is accepted wherever one of them is
+ * expected. The last row is {0}.
  */
 typedef struct zhit_base {
     const char *type;
@@ -54,11 +56,11 @@ typedef struct zhit_member {
     int64_t value;
 } zhit_member;
 
-/** A row of the table of enums. A page passes a member by its name or its number. The last row is {0}. */
+/** A row of the table of enums. A caller passes a member by its name or its number. The last row is {0}. */
 typedef struct zhit_enumeration {
     const char *name;
     const zhit_member *members;
-    /** Whether a page may combine the members, as a list or as the sum of their bits. */
+    /** Whether a caller may combine the members, as a list or as the sum of their bits. */
     int is_flags;
 } zhit_enumeration;
 
@@ -77,14 +79,15 @@ typedef struct zhit_methods {
      */
     const zhit_method *broadcasts;
     /**
-     * Runs instead of each of `methods`, and must call zhit_run. Here you can lock, call setjmp, or catch your
-     * library's exceptions. If the method does not return, call zhit_raise; otherwise the page gets the error Aborted.
+     * Wraps every call to one of `methods`, and must call zhit_run. Here you can lock, call setjmp, or catch your
+     * library's exceptions. If the method does not return, call zhit_raise; otherwise the caller gets the error
+     * Aborted.
      */
     void (*around)(zhit_call *call);
     void *context;
-    /** At the start of a page: creates and returns its zhit_state. */
+    /** At the start of a Hit: creates and returns its zhit_state. */
     void *(*open)(void *context);
-    /** At the end of a page, after its objects have been destroyed: frees the state. */
+    /** At the end of a Hit, after its objects have been destroyed: frees the state. */
     void (*close)(void *state);
     int (*setup)(void *context, void **thread_context);
     void (*teardown)(void *thread_context);
@@ -93,7 +96,7 @@ typedef struct zhit_methods {
     const char *const *records;
     const zhit_base *bases;
     const zhit_enumeration *enums;
-    /** The names of your errors, for pages that generate their interfaces. The last row is NULL. */
+    /** The names of your errors, for callers that generate their interfaces. The last row is NULL. */
     const char *const *errors;
 } zhit_methods;
 
@@ -119,7 +122,9 @@ static inline int64_t zhit_enum(zhit_call *call, int index);
 static inline int64_t zhit_timedelta(zhit_call *call, int index);
 static inline int64_t zhit_datetime(zhit_call *call, int index);
 
-/** Valid UTF-8. Its only 0 byte is at its end. For text|bytes, use zhit_bytes, unless any bytes and a final 0 will do.
+/**
+ * Returns valid UTF-8 whose only 0 byte is the terminator. A text|bytes argument is null-terminated too, but may
+ * contain any bytes, so prefer zhit_bytes for it.
  */
 static inline const char *zhit_text(zhit_call *call, int index);
 
@@ -134,7 +139,7 @@ static inline uint8_t *zhit_uint8s(zhit_call *call, int index);
 /** Whether an optional argument has a value. Otherwise it reads as 0 or NULL, and its length is 0. */
 static inline int zhit_has(zhit_call *call, int index);
 
-/** The index of an item of a list, tuple or map, for all these functions: zhit_text(call, zhit_item(call, 0, i)). */
+/** Returns an index for reading an item of a list, tuple or map, as in zhit_text(call, zhit_item(call, 0, i)). */
 static inline int zhit_item(zhit_call *call, int index, size_t position);
 
 /** The same for a field of a record. */
@@ -162,7 +167,7 @@ static inline int zhit_will_change(zhit_call *call, int index);
 static inline void *zhit_self(zhit_call *call);
 
 /*
- * Results. Each of these functions copies one result, and the method goes on. Without a result, the page gets null.
+ * Results. Each of these functions copies one result, and the method continues. Without a result, the caller gets null.
  * Several results make a list.
  */
 
@@ -174,16 +179,16 @@ static inline void zhit_return_bool(zhit_call *call, int value);
 static inline void zhit_return_timedelta(zhit_call *call, int64_t microseconds);
 static inline void zhit_return_datetime(zhit_call *call, int64_t microseconds);
 
-/** The page gets the name of the member. For flags, and if no member has this value, it gets the number. */
+/** The caller gets the name of the member. For flags, and if no member has this value, it gets the number. */
 static inline void zhit_return_enum(zhit_call *call, const char *type, int64_t value);
 
-/** Each byte of a text that is invalid in UTF-8 becomes U+FFFD. The server warns once, unless the method calls this. */
+/** Suppresses the one-time warning about invalid UTF-8 in returned text. Invalid bytes become U+FFFD either way. */
 static inline void zhit_allow_lossy_text(zhit_call *call);
 
 /** NULL becomes null. */
 static inline void zhit_return_text(zhit_call *call, const char *text);
 
-/** The same for text with a length. It may have 0 bytes. */
+/** The same for text with an explicit length, which may contain null bytes. */
 static inline void zhit_return_chars(zhit_call *call, const char *text, size_t length);
 
 static inline void zhit_return_bytes(zhit_call *call, const void *bytes, size_t length);
@@ -201,13 +206,16 @@ static inline void zhit_return_uint8s(zhit_call *call, const uint8_t *items, siz
  */
 static inline void zhit_return_view(zhit_call *call, const char *type, const void *items, size_t count);
 
-/** Calls `release` after the reply or its generator, also if the call fails. Without memory, it fails the call and
- * releases at once. */
+/**
+ * Calls `release` once the reply is sent or the returned generator is destroyed, even if the call fails. If memory runs
+ * out, it fails the call and calls `release` at once.
+ */
 static inline void zhit_defer(zhit_call *call, void (*release)(void *pointer), void *pointer);
 
 /**
  * Returns a list of `count` rows of `size` bytes each, as the `record` of the table `records`. A long list travels as
- * columns, which is much quicker than maps. `give` returns one field of one row, with the index from 0, in any order.
+ * columns, which is much quicker than maps. `give` must return the field with this zero-based index from `row`, and may
+ * be called in any order.
  */
 static inline void zhit_return_records(zhit_call *call, const char *record, const void *first, size_t count,
                                        size_t size, void (*give)(zhit_call *call, const void *row, int field));
@@ -227,9 +235,9 @@ static inline void zhit_end_map(zhit_call *call);
 /**
  * Returns a handle for an object of one of your types. NULL becomes null.
  *
- * The object is destroyed when the page has released all its handles, or ends. So you may return it several times to
- * one page. If several pages share it, give its type no `destroy`.
- * A new object may point into zhit_self and the handles among the arguments: these parents live as long as it does.
+ * The object is destroyed when the Hit has released all its handles, or ends. So you may return it several times to one
+ * Hit. If several Hits share it, give its type no `destroy`. A new object may point into zhit_self and the handles
+ * among the arguments: these parents live as long as it does.
  */
 static inline void zhit_return_handle(zhit_call *call, const char *type, void *object);
 
@@ -239,15 +247,15 @@ static inline void zhit_return_independent(zhit_call *call, const char *type, vo
 /** The same for a part of zhit_self, or else of the first handle among the arguments. It is never destroyed. */
 static inline void zhit_return_borrowed(zhit_call *call, const char *type, void *object);
 
-/** The same for an object that no method may change, unless the page has also got it in another way. */
+/** The same for an object that no method may change, unless the Hit has also received it as mutable. */
 static inline void zhit_return_constant(zhit_call *call, const char *type, void *object);
 
 /** Whether a method must refuse to change this object. */
 static inline int zhit_is_constant(zhit_call *call, const char *type, const void *object);
 
 /**
- * The same for an object that counts its references. `share` stands for one reference, and `release` gets it instead of
- * `destroy`: at once, if the page has one already.
+ * The same for a reference-counted object. `share` represents one reference, and `release(share)` is called instead of
+ * `destroy`. If the Hit already owns the object, that happens at once.
  */
 static inline void zhit_return_shared(zhit_call *call, const char *type, void *object, void *share,
                                       void (*release)(void *share));
@@ -259,18 +267,18 @@ static inline void *zhit_share(zhit_call *call, int index);
 static inline void zhit_no_parents(zhit_call *call);
 
 /**
- * All objects that this call returns from now on get the parents of zhit_self in its place, if it has any. So a walk
- * from node to node keeps no earlier node alive. Without zhit_self, this applies to the first handle among the
- * arguments.
+ * Makes the objects that this call returns from now on siblings of zhit_self: they keep its parents alive, if it has
+ * any, instead of zhit_self itself. A walk from node to node then retains no earlier nodes. Without zhit_self, this
+ * applies to the first handle among the arguments.
  */
 static inline void zhit_as_sibling(zhit_call *call);
 
 /**
- * Returns a generator, which the page reads in batches. It has parents like a new object, and is the parent of its
+ * Returns a generator, which the caller reads in batches. It has parents like a new object, and is the parent of its
  * items.
  *
- * `step` returns one result and 1, or 0 at the end. It runs within `around`, and has zhit_self but no arguments. The
- * text, bytes, arrays and zhit_alloc of this call stay valid until after `destroy`, which may be NULL.
+ * `step` produces one result and returns 1, or returns 0 at the end. It runs within `around`, and has zhit_self but no
+ * arguments. The text, bytes, arrays and zhit_alloc of this call stay valid until after `destroy`, which may be NULL.
  */
 static inline void zhit_return_generator(zhit_call *call, void *state, int (*step)(zhit_call *call, void *state),
                                          void (*destroy)(void *state));
@@ -300,7 +308,7 @@ static inline int zhit_take(zhit_call *call, int index);
  */
 static inline void zhit_forget(zhit_call *call, const char *type, void *object);
 
-/** Destroys the children of an object now, and theirs, unless they are borrowed. All their handles become invalid. */
+/** Invalidates the handles of all descendants of an object, and destroys those that are not borrowed. */
 static inline void zhit_destroy_children(zhit_call *call, const char *type, void *object);
 
 /** zhit_destroy_children, and then zhit_forget. Call it before you free the object. */
@@ -310,11 +318,11 @@ static inline void zhit_forget_with_children(zhit_call *call, const char *type, 
 static inline void zhit_return_list(zhit_call *call);
 
 /**
- * Fails the call with an error, such as zhit_raise(call, "NotFound", "no row %d", row). The method goes on, and the
- * first error counts. The page gets no result, and the new objects of zhit_return_handle are destroyed after the
- * method.
+ * Fails the call with an error, such as zhit_raise(call, "NotFound", "no row %d", row). The method continues, and only
+ * the first error is reported. The caller gets no result, and the new objects of zhit_return_handle are destroyed after
+ * the method.
  *
- * An exception of C++ that leaves the method becomes the error CppException, with its text or else its type.
+ * A C++ exception that escapes the method becomes the error CppException, with its message or else its type.
  */
 ZHITM_PRINTF_(3, 4) static inline void zhit_raise(zhit_call *call, const char *name, const char *format, ...);
 
@@ -326,25 +334,25 @@ static inline int zhit_has_failed(zhit_call *call);
 /* Large objects. */
 
 /**
- * Reads up to `size` bytes of the argument `stream`, and returns their number. `size` must not be 0.
- * Returns 0 only if the whole stream has arrived. Returns -1 from then on if it is cut: the call has failed, so undo
- * its work and return.
+ * Reads up to `size` bytes of the argument `stream`, and returns their number. `size` must not be 0. Returns 0 only if
+ * the whole stream has arrived. If the stream is cut short, this and all later reads return -1: the call has failed, so
+ * undo its work and return.
  */
 ZHIT_ATTRIBUTE_(warn_unused_result) static inline ssize_t zhit_receive(zhit_call *call, void *bytes, size_t size);
 
 /**
- * Sends a piece to the page, before the results. Returns -1 if the call has failed or the page no longer waits,
- * otherwise 0.
+ * Sends a piece to the caller, ahead of the results. Returns -1 if the call has failed or the caller is no longer
+ * waiting, otherwise 0.
  *
- * Up to 100 pieces in 100 ms leave at once. Further small ones wait for later pieces, for zhit_progress, or for the
- * end. If the page does not take pieces, it gets all of them as one last result. Send an empty piece if that result
- * must always exist.
+ * Up to 100 pieces per 100 ms are sent immediately. Beyond that, small ones are buffered until a later piece,
+ * zhit_progress or the end of the call. A caller that does not accept pieces gets them joined, as the last result. Send
+ * an empty piece if that result must always exist.
  */
 static inline int zhit_send(zhit_call *call, const void *bytes, size_t length);
 
 /* The surroundings of a call. */
 
-/** Returns zeroed memory that is freed after the call, also after a longjmp. NULL means that the call has failed. */
+/** Returns zeroed memory that is freed after the call, even after a longjmp. NULL means that the call has failed. */
 static inline void *zhit_alloc(zhit_call *call, size_t size);
 
 /** The result of `open`. Without `open`, it is the context. */
@@ -362,5 +370,5 @@ static inline const zhit_method *zhit_method_of(zhit_call *call);
 /** In `around`: runs the method. It may leave with longjmp or an exception. */
 static inline void zhit_run(zhit_call *call);
 
-/** Makes all handles of this page invalid, and destroys nothing. Call it if your library has freed their objects. */
+/** Makes all handles of this Hit invalid, and destroys nothing. Call it if your library has freed their objects. */
 static inline void zhit_forget_handles(zhit_call *call);

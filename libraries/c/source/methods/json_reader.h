@@ -117,7 +117,7 @@ static inline const char *zhitm_skip_items_(const char *at, char closer, int lev
     }
 }
 
-/** The value may have so many `levels` of brackets. */
+/** Skips a value that is nested at most `levels` deep. */
 static inline const char *zhitm_skip_value_(const char *at, int levels) {
     switch (*at) {
     case '"':

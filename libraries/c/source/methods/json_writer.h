@@ -1,7 +1,7 @@
 /* Writes JSON, whatever the locale is. */
 
 #define ZHITM_EXACT_MAX_ (((int64_t)1 << 53) - 1) /* beyond this, an integer needs a marker */
-#define ZHITM_INFINITY_ ((uint64_t)0x7ff << 52)   /* the bits of doubles. They also work with -ffast-math */
+#define ZHITM_INFINITY_ ((uint64_t)0x7ff << 52)   /* bit patterns, which work even with -ffast-math */
 #define ZHITM_NAN_ ((uint64_t)0xfff << 51)
 #define ZHITM_SIGN_ ((uint64_t)1 << 63)
 
@@ -15,7 +15,7 @@ static inline void zhitm_add_digits_(zhitm_buffer_ *buffer, uint64_t number, uns
     char digits[20];
     size_t start = sizeof digits;
     do {
-        digits[--start] = "0123456789abcdef"[base == 10 ? number % 10 : number % 16]; /* constants need no division */
+        digits[--start] = "0123456789abcdef"[base == 10 ? number % 10 : number % 16]; /* constant divisors are fast */
         number = base == 10 ? number / 10 : number / 16;
     } while (number > 0);
     zhitm_add_(buffer, digits + start, sizeof digits - start);

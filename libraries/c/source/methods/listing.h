@@ -24,7 +24,7 @@ static inline void zhitm_do_list_(zhit_call *call) {
     }
 }
 
-/** Begins an object of an array with its name. */
+/** Opens a JSON object as the next item of an array, and writes its "name" key. */
 static inline void zhitm_begin_named_(zhitm_buffer_ *line, int is_first, const char *name, const char *after) {
     zhitm_add_between_(line, is_first ? "{\"name\":\"" : ",{\"name\":\"", name, "\"");
     zhitm_add_plain_(line, after);
@@ -86,7 +86,7 @@ static inline void zhitm_describe_enums_(zhitm_buffer_ *line, const zhit_enumera
     }
 }
 
-/** Adds the keys behind `value`. */
+/** Adds the reply's keys that follow `value`. */
 static inline void zhitm_end_listing_(zhit_call *call, zhitm_buffer_ *line) {
     const zhitm_service_ *service = call->page->service;
     for (size_t i = 0; i < service->records.count; i++) {

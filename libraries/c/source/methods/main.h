@@ -13,7 +13,7 @@
  *         return zhit_serve_methods(&server, NULL);
  *     }
  *
- * Start it with `zhit serve --listen page.sock -- ./server`. Pages call it in the format of docs/calls.md.
+ * Start it with `zhit serve --listen page.sock -- ./server`. Calls use the format in docs/calls.md.
  */
 #ifndef ZHIT_METHODS_H
 #define ZHIT_METHODS_H

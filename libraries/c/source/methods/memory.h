@@ -1,4 +1,4 @@
-/* Memory for one call. After the first calls of a page, a small call needs no malloc. */
+/* Memory for one call. After the first calls of a Hit, a small call needs no malloc. */
 
 #define ZHITM_ALIGNMENT_ 16 /* enough for all numbers */
 #define ZHITM_BLOCK_ 16384  /* small allocations share a block of this size */
@@ -26,7 +26,7 @@ static inline int zhitm_is_checked_(void) {
 
 typedef struct zhitm_block_ {
     struct zhitm_block_ *next;
-    void *memory; /* apart from this struct, so that a sanitizer guards both ends */
+    void *memory; /* allocated separately, so that a sanitizer guards both ends */
     size_t size;
     zhitm_large_ *large; /* or NULL */
 } zhitm_block_;
@@ -44,9 +44,9 @@ typedef struct zhitm_arena_ {
     zhitm_block_ *kept; /* the first shared block, which zhitm_clear_arena_ keeps */
     char *unused;       /* the rest of the newest shared block */
     size_t left;
-    int is_checked;        /* then no allocations share a block */
+    int is_checked;        /* under a sanitizer or valgrind, each allocation gets its own block */
     zhitm_spares_ *spares; /* NULL: large blocks are not reused */
-    zhitm_large_ **large;  /* the large blocks of the page */
+    zhitm_large_ **large;  /* the large blocks of the Hit */
     zhit_service_ *service;
 } zhitm_arena_;
 
@@ -69,7 +69,7 @@ static inline void *zhitm_add_block_(zhitm_arena_ *arena, size_t size) {
     return block->memory;
 }
 
-/** Returns NULL only without memory, not for the size 0. */
+/** Returns NULL only if memory runs out, even when `size` is 0. */
 static inline void *zhitm_allocate_(zhitm_arena_ *arena, size_t size) {
     if (size >= ZHITM_SMALL_ || arena->is_checked) {
         return zhitm_add_block_(arena, size);
@@ -156,7 +156,7 @@ typedef enum zhitm_room_ {
     ZHITM_NO_MEMORY_
 } zhitm_room_;
 
-/** Bytes that grow up to `most`. After a failure it takes no more, so one check of `room` at the end is enough. */
+/** A buffer that grows up to `most` bytes. It ignores writes after a failure, so check `room` once at the end. */
 typedef struct zhitm_buffer_ {
     char *bytes;
     size_t length;

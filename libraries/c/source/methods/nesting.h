@@ -24,7 +24,7 @@ static inline void zhit_begin_map(zhit_call *call) {
     zhitm_begin_level_(call, 1, "{");
 }
 
-/** Returns the open list, or the open map whose last key has its value. */
+/** Returns the innermost open list or map. Aborts if it is the wrong kind, or if a key still lacks its value. */
 static inline zhitm_level_ *zhitm_open_level_(zhit_call *call, int is_map, const char *function) {
     zhitm_level_ *level = call->depth > 0 ? &call->page->levels[call->depth - 1] : NULL;
     if (!level || level->is_map != is_map || (is_map && level->count % 2 == 1)) {
@@ -54,7 +54,7 @@ static inline void zhit_end_tuple(zhit_call *call) {
     zhit_end_list(call);
 }
 
-/** Replaces the object at the end of the results with the marker `dict`, so that its key `$` forges no marker. */
+/** Rewrites the last JSON object as a `dict` marker, so that its `$` key is not mistaken for a marker. */
 static inline void zhitm_rewrite_as_pairs_(zhit_call *call, size_t start) {
     zhitm_buffer_ *line = &call->page->results;
     const char *object = zhitm_copy_text_(call, line->bytes + start, line->length - start);

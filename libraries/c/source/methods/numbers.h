@@ -41,7 +41,7 @@ static inline zhitm_number_ zhitm_signed_(int is_negative, uint64_t magnitude) {
 static inline const char *zhitm_read_digits_(const char *at, int base, uint64_t *number) {
     *number = 0;
     for (int digit; (digit = zhitm_hex_digit_(*at)) >= 0 && digit < base; at++) {
-        if (*number >> 59 && *number > (UINT64_MAX - (uint64_t)digit) / (uint64_t)base) { /* it rarely divides */
+        if (*number >> 59 && *number > (UINT64_MAX - (uint64_t)digit) / (uint64_t)base) { /* rarely needs to divide */
             return NULL;
         }
         *number = *number * (uint64_t)base + (uint64_t)digit;

@@ -1,4 +1,7 @@
-/* The objects of a page. Each keeps its parents alive, and they form no cycle. Chains are long, so nothing recurses. */
+/*
+ * The objects of a Hit. Each keeps its parents alive, and there are no cycles. Chains can be long, so nothing here uses
+ * recursion.
+ */
 
 #define ZHITM_FIRST_BUCKET_BITS_ 6
 
@@ -16,7 +19,7 @@ typedef struct zhitm_link_ {
     zhitm_object_ *child;
     struct zhitm_link_ *next_parent;
     struct zhitm_link_ *next_child;
-    struct zhitm_link_ **place; /* what points to it among the children */
+    struct zhitm_link_ **place; /* the pointer to this link in the parent's list of children */
 } zhitm_link_;
 
 struct zhitm_object_ {
@@ -25,7 +28,7 @@ struct zhitm_object_ {
     void *pointer;
     zhitm_object_ *owner;             /* itself; if it is borrowed, the ancestor that owns it, or NULL */
     void (*destroy)(void *destroyed); /* or NULL */
-    void *destroyed;                  /* the object, or its share */
+    void *destroyed;                  /* the argument for `destroy`: the object or its share */
     int is_shared;
     int is_memory; /* it holds the arguments of a call, and has no handles */
     zhitm_constancy_ constancy;
@@ -33,19 +36,19 @@ struct zhitm_object_ {
     zhitm_link_ *parents;
     zhitm_link_ *children;
     size_t uses;          /* how often the running call has it as zhit_self or as an argument */
-    uint64_t walk;        /* the last walk that has visited it */
-    zhitm_link_ *arrival; /* the link over which that walk came */
+    uint64_t walk;        /* the number of the last graph traversal that visited it */
+    zhitm_link_ *arrival; /* the link by which that traversal arrived, for backtracking */
 };
 
 typedef struct zhitm_objects_ {
-    zhitm_object_ **buckets; /* by their pointers */
+    zhitm_object_ **buckets; /* a hash table, keyed by `pointer` */
     int bucket_bits;
     size_t count;
     size_t link_count;
     uint64_t walks;
 } zhitm_objects_;
 
-/** Returns what points to this object, or the end of its bucket. The buckets must exist. */
+/** Returns the hash chain's pointer to this object, or its final NULL pointer. The buckets must exist. */
 static inline zhitm_object_ **zhitm_entry_of_(const zhitm_objects_ *all, const zhit_type *type, const void *pointer) {
     uint64_t hash = (uint64_t)(uintptr_t)pointer * 0x9e3779b97f4a7c15U; /* Fibonacci hashing */
     zhitm_object_ **entry = &all->buckets[hash >> (64 - all->bucket_bits)];
@@ -59,7 +62,7 @@ static inline zhitm_object_ *zhitm_object_at_(const zhitm_objects_ *all, const z
     return all->buckets ? *zhitm_entry_of_(all, type, pointer) : NULL;
 }
 
-/** Provides a bucket for each object. Returns 0 without memory. */
+/** Grows the hash table, if needed, before an object is added. Returns 0 if memory runs out. */
 static inline int zhitm_reserve_bucket_(zhitm_objects_ *all) {
     zhitm_object_ **old = all->buckets;
     size_t old_count = old ? (size_t)1 << all->bucket_bits : 0;
@@ -84,7 +87,7 @@ static inline int zhitm_reserve_bucket_(zhitm_objects_ *all) {
     return 1;
 }
 
-/** Returns NULL without memory. */
+/** Returns NULL if memory runs out. */
 static inline zhitm_object_ *zhitm_add_object_(zhitm_objects_ *all, const zhit_type *type, void *pointer) {
     zhitm_object_ *object = zhitm_reserve_bucket_(all) ? (zhitm_object_ *)calloc(1, sizeof *object) : NULL;
     if (object) {
@@ -96,7 +99,7 @@ static inline zhitm_object_ *zhitm_add_object_(zhitm_objects_ *all, const zhit_t
     return object;
 }
 
-/** Returns 0 without memory. */
+/** Returns 0 if memory runs out. */
 static inline int zhitm_add_link_(zhitm_objects_ *all, zhitm_object_ *child, zhitm_object_ *parent) {
     zhitm_link_ *link = (zhitm_link_ *)malloc(sizeof *link);
     if (!link) {
@@ -115,7 +118,7 @@ static inline int zhitm_add_link_(zhitm_objects_ *all, zhitm_object_ *child, zhi
     return 1;
 }
 
-/** Searches both lists in turns, so the shorter one sets the time. */
+/** Walks both lists in step, so the search takes only as long as the shorter one. */
 static inline int zhitm_has_link_(const zhitm_object_ *child, const zhitm_object_ *parent) {
     const zhitm_link_ *down = parent->children;
     for (const zhitm_link_ *up = child->parents; up && down; up = up->next_parent, down = down->next_child) {
@@ -145,7 +148,10 @@ static inline int zhitm_descends_from_(zhitm_objects_ *all, const zhitm_object_ 
     return at == ancestor;
 }
 
-/** The object stays for its handles and children, but leaves its bucket, because a new object can get its address. */
+/**
+ * Removes an object from the hash table, because its address may be reused, and destroys it if `destroys` is set. The
+ * struct remains, since handles and children still point to it.
+ */
 static inline void zhitm_forget_object_(zhitm_objects_ *all, zhitm_object_ *object, int destroys) {
     const zhit_type *type = object->type;
     if (!type) {
@@ -178,7 +184,7 @@ static inline void zhitm_destroy_children_(zhitm_objects_ *all, zhitm_object_ *s
     }
 }
 
-/** If nothing keeps the object alive, it ends, and moves to the list `unused`. */
+/** If the object has no handles and no children, forgets it and adds it to the list `unused`. */
 static inline void zhitm_end_if_unused_(zhitm_objects_ *all, zhitm_object_ *object, int destroys,
                                         zhitm_object_ **unused) {
     if (object->handle_count == 0 && !object->children) {

@@ -76,7 +76,10 @@ static inline zhitm_object_ *zhitm_object_in_(zhit_call *call, int index) {
     return zhitm_find_object_(call, argument->handle);
 }
 
-/** Returns the object that a method names, also by one of its bases, or NULL. It reads no object that may be freed. */
+/**
+ * Finds the object with this address and type or base type, or returns NULL. Never dereferences `pointer`, which may
+ * already have been freed.
+ */
 static inline zhitm_object_ *zhitm_known_object_(zhit_call *call, const char *name, const void *pointer) {
     const zhit_type *type = zhitm_type_named_(call, name);
     if (!call->generator && type == call->signature->owner && pointer == call->self && zhitm_self_object_(call)) {
@@ -112,7 +115,7 @@ static inline void zhitm_check_new_handle_(zhit_call *call) {
     }
 }
 
-/** Returns the object, or NULL. A failed call also gets a handle, so that its object is destroyed. */
+/** Adds a handle and returns its object, or NULL. Even a failed call needs one, so that its object gets destroyed. */
 static inline zhitm_object_ *zhitm_new_handle_(zhit_call *call, zhitm_typed_ typed) {
     zhitm_object_ *object =
         zhitm_reserve_handle_(&call->page->handles) ? zhitm_object_of_(call, typed.type, typed.pointer) : NULL;
@@ -127,7 +130,10 @@ static inline zhitm_object_ *zhitm_new_handle_(zhit_call *call, zhitm_typed_ typ
     return object;
 }
 
-/** Without a cast downwards, a method that returns its own object as a base must still give the same object. */
+/**
+ * Finds the complete object for a pointer to a base. It tries the call's parents and their owners first, so a method
+ * that returns its own object as a base yields the same object, even without a `down` cast.
+ */
 static inline zhitm_typed_ zhitm_whole_of_(const zhit_call *call, const zhit_type *type, void *pointer) {
     const zhitm_base_ *bases = call->page->service->bases;
     for (size_t i = 0; pointer && bases->type && i < 2 * zhit_min_(call->parent_count, ZHIT_PARAMETERS_MAX); i++) {
@@ -191,7 +197,7 @@ static inline const char *zhit_type_of(zhit_call *call, int index) {
     return object ? object->type->name : NULL;
 }
 
-/** If the derived type has no `destroy`, the type that the method names destroys the object. */
+/** Uses the derived type's `destroy` if it has one, and otherwise that of `type`. */
 static inline void zhit_return_handle(zhit_call *call, const char *type, void *object) {
     zhitm_object_ *returned = zhitm_return_object_(call, type, object, 0);
     if (returned && returned->owner != returned) {
@@ -256,7 +262,7 @@ static inline void *zhit_share(zhit_call *call, int index) {
     return object->destroyed;
 }
 
-/** A borrowed zhit_self outlives its handles, so its owner gets the link. */
+/** Keeps `kept` alive as long as the owner of zhit_self, because a borrowed zhit_self outlives its handles. */
 static inline int zhitm_keep_(zhit_call *call, zhitm_object_ *kept, const char *name) {
     zhitm_objects_ *all = &call->page->handles.objects;
     const zhitm_object_ *self = zhitm_object_in_(call, ZHIT_SELF);
@@ -291,7 +297,10 @@ static inline void zhitm_free_memory_(void *arena) {
     free(arena);
 }
 
-/** The memory is an object. The call holds it like a handle, until zhitm_pass_on_memory_ fills it. */
+/**
+ * Creates an object that stands for the call's memory, so that other objects can have it as a parent. The call holds a
+ * reference to it until zhitm_pass_on_memory_ moves the allocations there.
+ */
 static inline int zhit_keep_memory(zhit_call *call) {
     static const zhit_type type = {"memory", NULL};
     zhitm_objects_ *all = &call->page->handles.objects;

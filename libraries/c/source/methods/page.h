@@ -1,6 +1,6 @@
-/* The life of a page, and of each of its requests. */
+/* The life of a Hit, and of each of its requests. */
 
-/** Returns NULL without memory. */
+/** Returns NULL if memory runs out. */
 static inline zhitm_page_ *zhitm_new_page_(const zhitm_context_ *context) {
     zhitm_page_ *page = (zhitm_page_ *)calloc(1, sizeof *page);
     if (page) {
@@ -59,8 +59,7 @@ static inline void zhitm_announce_(zhit_call *call) {
                       (size_t)(method - methods->signatures), methods->count);
 }
 
-/** Sets the signature of the call, and the object that has the method, if there is one. Returns whether one must run.
- */
+/** Looks up the requested method and its object, if any. Returns whether there is a method to run. */
 static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
     zhitm_name_ name;
     if (!zhitm_begins_(call->request[ZHITM_KEY_METHOD_], '"')) {
@@ -106,7 +105,7 @@ static inline void zhitm_do_call_(zhit_call *call) {
     zhitm_run_guarded_(call);
 }
 
-/** The reply never asks for `close`, so that the state and the handles of a session outlive its pages. */
+/** The reply never asks for `close`, so that the state and the handles of a session outlive its web requests. */
 static inline void zhitm_do_open_(zhit_call *call) {
     const char *kwargs = call->request[ZHITM_KEY_KWARGS_];
     if (zhitm_first_(call->request[ZHITM_KEY_ARGS_]) || (kwargs && (*kwargs != '{' || zhitm_first_(kwargs)))) {
@@ -125,7 +124,7 @@ static inline void zhitm_do_next_(zhit_call *call) {
     }
 }
 
-/** Runs a request that is no call. */
+/** Runs any request other than a method call. */
 static inline void zhitm_do_other_(zhit_call *call, const char *action) {
     if (strcmp(action, "list") == 0) {
         zhitm_do_list_(call);
@@ -176,7 +175,7 @@ static inline void zhitm_do_request_(zhit_call *call) {
     }
 }
 
-/** Answers one request. That of a broadcast is already in the page's `line`. */
+/** Answers one request. For a broadcast, the request must already be in `page->line`. */
 static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     zhit_call call;
     memset(&call, 0, sizeof call);
@@ -194,7 +193,7 @@ static inline void zhitm_answer_(zhitm_page_ *page, zhit_hit *hit) {
     if (call.error_module) {
         zhit_name_error_(hit, page->error_name);
     }
-    if (call.first_handle && (call.error_module || !zhit_may_write_(hit))) { /* the page never learns of these */
+    if (call.first_handle && (call.error_module || !zhit_may_write_(hit))) { /* the caller never learns of these */
         zhitm_drop_handles_(&page->handles, call.first_handle, 1);
     }
     if (call.is_last) {

@@ -10,7 +10,7 @@ static inline void zhitm_write_(zhit_call *call, const void *bytes, size_t lengt
     }
 }
 
-/** Completes the line behind the results. */
+/** Finishes the reply's JSON line after the last result. */
 static inline void zhitm_end_results_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->results;
     if (call->depth > 0) {
@@ -58,7 +58,7 @@ static inline void zhitm_write_results_(zhit_call *call) {
     }
 }
 
-/** The error has no base class, because Python would then raise that one and lose the name. */
+/** Lists no base class for the error, because a Python client would raise that class and lose the error's name. */
 static inline void zhitm_write_error_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->results;
     zhitm_clear_buffer_(line);

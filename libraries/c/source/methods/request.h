@@ -96,7 +96,7 @@ static inline void zhitm_read_accept_(zhit_call *call) {
     }
 }
 
-/** Checks all sizes before the first buffer takes memory. */
+/** Validates all buffer sizes before any buffer is allocated. */
 static inline int zhitm_read_sizes_(zhit_call *call) {
     size_t count = zhitm_count_items_(call->request[ZHITM_KEY_BUFFERS_]);
     if (count > ZHIT_BUFFERS_MAX) {
@@ -122,7 +122,7 @@ static inline int zhitm_read_sizes_(zhit_call *call) {
     return 1;
 }
 
-/** Each buffer gets aligned memory, where the method can use it, and a 0 byte at its end. */
+/** Reads a buffer into aligned, null-terminated memory, which the method can use in place. */
 static inline int zhitm_read_buffer_(zhit_call *call, zhitm_span_ *buffer) {
     if (!(buffer->bytes = (char *)zhitm_new_(call, buffer->length + 1, 1))) {
         return 0;

@@ -33,7 +33,7 @@ static inline void zhit_return_int64(zhit_call *call, int64_t value) {
     }
 }
 
-/** Returns a number from 2^63 on, for zhit.hpp. Columns and arrays have no room for it, so it must stand alone. */
+/** Returns an integer of 2^63 or more, for zhit.hpp. It needs its own marker, as columns and arrays cannot hold it. */
 static inline void zhitm_return_above_int64_(zhit_call *call, uint64_t value) {
     zhitm_buffer_ *line = zhitm_begin_result_(call);
     zhitm_add_plain_(line, "{\"$\":\"int\",\"v\":\"");
@@ -42,7 +42,7 @@ static inline void zhitm_return_above_int64_(zhit_call *call, uint64_t value) {
 }
 
 static inline void zhit_return_double(zhit_call *call, double value) {
-    int is_nan = (zhitm_bits_of_(value) & ~ZHITM_SIGN_) > ZHITM_INFINITY_; /* JSON has only one */
+    int is_nan = (zhitm_bits_of_(value) & ~ZHITM_SIGN_) > ZHITM_INFINITY_; /* all NaNs become one, as in JSON */
     uint64_t bits = is_nan ? ZHITM_NAN_ : zhitm_bits_of_(value);
     if (!zhitm_put_cell_(call, ZHITM_DOUBLE_, &bits)) {
         zhitm_add_double_(zhitm_begin_result_(call), value);

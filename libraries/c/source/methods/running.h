@@ -1,6 +1,6 @@
 /* Runs a method within `around`, and turns the exceptions of C++ into errors. */
 
-/* It holds nothing that a longjmp could leak. */
+/* This function must hold no resources, because the method may leave it with longjmp. */
 static inline void zhit_run(zhit_call *call) {
     call->has_returned = 0;
     (call->generator ? zhitm_run_steps_ : call->signature->method->run)(call);
@@ -19,7 +19,7 @@ static inline void zhitm_run_around_(zhit_call *call) {
 }
 
 #ifdef ZHITM_DEMANGLES_
-/* Two functions of <cxxabi.h>. That header would take the global name `abi` from the server. */
+/* Declared here because including <cxxabi.h> would claim the global name `abi` in the user's program. */
 #define ZHITM_QUOTE_(prefix) #prefix
 #define ZHITM_SYMBOL_(prefix, name) __asm__(ZHITM_QUOTE_(prefix) name) __attribute__((visibility("default")))
 extern "C" std::type_info *zhitm_thrown_type_() ZHITM_SYMBOL_(__USER_LABEL_PREFIX__, "__cxa_current_exception_type");
@@ -51,7 +51,7 @@ static inline void zhitm_run_guarded_(zhit_call *call) {
     } catch (const char *text) {
         zhit_raise(call, "CppException", "%s", text ? text : "a null pointer");
     } catch (...) {
-        if (!std::current_exception()) { /* pthread_exit unwinds the stack, and must go on */
+        if (!std::current_exception()) { /* pthread_exit is unwinding the stack, which must continue */
             throw;
         }
         zhitm_raise_unknown_(call);

@@ -61,7 +61,7 @@ static inline void zhitm_on_teardown_(void *thread_context) {
     free(thread);
 }
 
-/** Reads a default like an argument. */
+/** Validates a parameter's default value by converting it like an argument. */
 static inline int zhitm_check_default_(zhitm_service_ *service, const char *row, const zhitm_parameter_ *parameter) {
     zhit_call call;
     memset(&call, 0, sizeof call);
@@ -115,11 +115,11 @@ static inline int zhitm_init_service_(zhitm_service_ *service, const zhit_method
 
 static inline int zhitm_serve_(zhitm_service_ *service, const char *address) {
 #ifndef _WIN32
-    if (!zhit_preload_(address)) { /* already here, because each copy has another pid */
+    if (!zhit_preload_(address)) { /* fork first, because the handle numbers below depend on the copy's pid */
         return 1;
     }
 #endif
-    /* Other processes of the pool count from other numbers. All stay below 2^53, which each language can hold. */
+    /* Each process gets its own range of handle numbers. All are below 2^53, so every language can represent them. */
     service->last_handle = ((uint64_t)zhit_process_() & 0xfffff) << 32;
     zhit_server server;
     memset(&server, 0, sizeof server);

@@ -66,7 +66,7 @@ static inline int zhitm_parse_parameter_(zhitm_parser_ *parser, zhitm_parameter_
 
 static inline int zhitm_parse_result_type_(zhitm_parser_ *parser, zhitm_parameter_ *result) {
     const char *rest = zhitm_skip_word_(parser->at, "void");
-    if (rest && strchr("+", *zhitm_skip_spaces_(rest))) { /* or the end */
+    if (rest && strchr("+", *zhitm_skip_spaces_(rest))) { /* strchr also matches the terminator */
         parser->at = rest;
         zhitm_reset_type_(result, ZHITM_VOID_);
         return 1;
@@ -80,7 +80,7 @@ static inline int zhitm_parse_result_type_(zhitm_parser_ *parser, zhitm_paramete
            (zhitm_take_sign_(parser, '>') || zhitm_expected_(parser, ">"));
 }
 
-/** Parses what follows the parameters. Only pages use it. */
+/** Parses what follows the parameters. Only callers use it. */
 static inline int zhitm_parse_result_(zhitm_parser_ *parser, zhitm_signature_ *signature) {
     const char *type = zhitm_skip_word_(zhitm_skip_spaces_(parser->at), "->");
     if (type) {

@@ -1,7 +1,7 @@
 /*
- * Large blocks that later calls reuse, because new memory costs a page fault for each 4 KiB. A library may wrongly keep
- * a pointer to an argument, so a block and its address stay with their page until that ends. A thread frees the memory
- * of unused blocks, and runs only while there are any.
+ * Caches large blocks for later calls, because fresh memory costs a page fault for every 4 KiB. A library may wrongly
+ * keep a pointer to an argument, so a block's address range stays reserved for its Hit until that ends. A sweeper
+ * thread, which runs only while there are spare blocks, frees those that go unused.
  */
 
 #define ZHITM_LARGE_ ((size_t)128 << 10) /* malloc reuses smaller blocks by itself */
@@ -9,11 +9,11 @@
 #define ZHITM_SWEEP_MS_ 100
 
 typedef struct zhitm_large_ {
-    struct zhitm_large_ **page; /* the list of its page; NULL after that has ended */
+    struct zhitm_large_ **page; /* the block list of the Hit that owns it; NULL once that Hit has ended */
     struct zhitm_large_ *next;  /* in this list */
     void *memory;
     size_t size;
-    long is_taken; /* by a call or by the spares. Otherwise it is only an address, without memory */
+    long is_taken; /* set while a call or the cache holds it. Otherwise only its address range is reserved */
     int unused_ms;
 } zhitm_large_;
 
@@ -22,7 +22,7 @@ typedef struct zhitm_spares_ {
     zhitm_large_ *blocks[ZHITM_SPARES_]; /* the oldest first */
     size_t count;
     size_t bytes;
-    zhit_service_ *sweeper; /* the service of the thread, while that runs */
+    zhit_service_ *sweeper; /* the sweeper thread's service; NULL unless that thread is running */
 } zhitm_spares_;
 
 /* With -std=c99 or -std=c11, glibc hides this flag. Linux gives it another number only on a few processors. */
@@ -45,7 +45,7 @@ static inline void *zhitm_map_(void *at, size_t size) {
 #define ZHITM_FILL_BLOCK_ zhitm_map_
 #define ZHITM_EMPTY_BLOCK_(at, size) (void)mmap(at, size, PROT_NONE, MAP_PRIVATE | MAP_FIXED | ZHITM_ANONYMOUS_, -1, 0)
 #define ZHITM_FREE_BLOCK_ munmap
-#else /* the memory stays until the end of its page */
+#else /* the memory stays until the end of its Hit */
 #define ZHITM_FILL_BLOCK_(at, size) ((at) ? (at) : malloc(size))
 #define ZHITM_EMPTY_BLOCK_(at, size) (void)0
 #define ZHITM_FREE_BLOCK_(at, size) free(at)
@@ -53,7 +53,7 @@ static inline void *zhitm_map_(void *at, size_t size) {
 
 static inline void zhitm_drop_large_(zhitm_large_ *block) {
     if (block && block->page) {
-        /* NOLINTNEXTLINE(bugprone-unused-return-value): after a failure, the memory stays until the page ends */
+        /* NOLINTNEXTLINE(bugprone-unused-return-value): after a failure, the memory stays until the Hit ends */
         ZHITM_EMPTY_BLOCK_(block->memory, block->size);
         zhit_unlock_(&block->is_taken);
     } else if (block) {
@@ -72,7 +72,7 @@ static inline zhitm_large_ *zhitm_remove_spare_(zhitm_spares_ *spares, size_t in
     return block;
 }
 
-/** Takes the newest block of this page that has at least `least` bytes, and is not far too large for `size`. */
+/** Takes the newest block of this Hit that has at least `least` bytes, and is not far too large for `size`. */
 static inline zhitm_large_ *zhitm_take_spare_(zhitm_spares_ *spares, zhitm_large_ **page, size_t least, size_t size) {
     zhitm_large_ *block = NULL;
     if (zhit_try_lock_(&spares->lock)) {
@@ -86,7 +86,7 @@ static inline zhitm_large_ *zhitm_take_spare_(zhitm_spares_ *spares, zhitm_large
     return block;
 }
 
-/** It frees a spare block first, so that growing values do not pile blocks up. */
+/** Allocates a block. Frees a spare one first, so that ever larger values do not make blocks pile up. */
 static inline zhitm_large_ *zhitm_new_large_(zhitm_spares_ *spares, zhitm_large_ **page, size_t size) {
     zhitm_large_ *block = zhitm_take_spare_(spares, page, 0, size);
     zhitm_drop_large_(block ? block : zhitm_take_spare_(spares, NULL, 0, size));
@@ -102,7 +102,7 @@ static inline zhitm_large_ *zhitm_new_large_(zhitm_spares_ *spares, zhitm_large_
     return block;
 }
 
-/** A page first reuses its own blocks, so that it does not collect addresses. Returns NULL without memory. */
+/** Prefers the Hit's own blocks, so that its reserved ranges do not accumulate. Returns NULL if memory runs out. */
 static inline zhitm_large_ *zhitm_take_large_(zhitm_spares_ *spares, zhitm_large_ **page, size_t size) {
     zhitm_large_ *block = zhitm_take_spare_(spares, page, size, size);
     for (zhitm_large_ *own = *page; own && !block; own = own->next) {
@@ -121,7 +121,7 @@ static inline zhitm_large_ *zhitm_take_large_(zhitm_spares_ *spares, zhitm_large
     return block;
 }
 
-/** At the end of a page, other pages may get its blocks. */
+/** Makes a finished Hit's spare blocks available to other Hits, and frees its reserved address ranges. */
 static inline void zhitm_pass_on_large_(zhitm_spares_ *spares, zhitm_large_ *first) {
     while (!zhit_try_lock_(&spares->lock)) {
         zhit_pause_(1);

@@ -1,4 +1,4 @@
-/* The state of the server, of a thread, of a page and of a call. */
+/* The state of the server, of a thread, of a Hit and of a call. */
 
 typedef struct zhitm_service_ zhitm_service_;
 typedef struct zhitm_generator_ zhitm_generator_;
@@ -20,7 +20,7 @@ struct zhitm_service_ {
     zhitm_spares_ spares;
     int is_checked;
     zhitm_arena_ arena;
-    uint64_t last_handle ZHIT_ATTRIBUTE_(aligned(8)); /* of all pages, so that one's numbers are invalid in another */
+    uint64_t last_handle ZHIT_ATTRIBUTE_(aligned(8)); /* shared, so one Hit's handles are invalid in another */
 };
 
 /** A list or map of the results that has not ended yet. */
@@ -31,7 +31,7 @@ typedef struct zhitm_level_ {
     int needs_marker;
 } zhitm_level_;
 
-/** A Hit, or a broadcast. */
+/** The state of one Hit or broadcast. Variables named `page` refer to this. */
 typedef struct zhitm_page_ {
     zhitm_service_ *service;
     void *context;
@@ -39,18 +39,18 @@ typedef struct zhitm_page_ {
     int is_open;
     int is_broadcast;
     zhitm_handles_ handles;
-    void *extras; /* of zhit.hpp */
+    void *extras; /* state that zhit.hpp adds */
     void (*free_extras)(void *extras);
 
     /* The memory that its calls reuse. */
     zhitm_arena_ arena;
     zhitm_large_ *large;
-    zhitm_buffer_ line;      /* of the request, and the bytes that have arrived with it */
+    zhitm_buffer_ line;      /* the request's JSON line, and any bytes that were read with it */
     zhitm_buffer_ results;   /* the line of the reply, from its first result on */
-    zhitm_buffer_ collected; /* the pieces, if the page does not take them one by one */
-    zhitm_buffer_ reply;     /* only of a broadcast */
+    zhitm_buffer_ collected; /* the pieces, if the caller does not take them one by one */
+    zhitm_buffer_ reply;     /* the whole reply, for broadcasts only */
     zhitm_level_ levels[ZHIT_NESTING_MAX];
-    zhitm_parameter_ number; /* of zhitm_number_item_ */
+    zhitm_parameter_ number; /* the type of the spare argument in zhitm_number_item_ */
     zhitm_name_ error_name;
     char error_message[ZHIT_ERROR_MAX + 1];
 } zhitm_page_;
@@ -103,7 +103,7 @@ typedef struct zhitm_column_ {
     char *nulls; /* a byte for each row, or NULL */
 } zhitm_column_;
 
-/** How far a reply had come. */
+/** A position in the reply, to roll back to if a generator's item fails. */
 typedef struct zhitm_mark_ {
     size_t result_count;
     size_t length;
@@ -134,7 +134,7 @@ struct zhit_call {
     /* The request. */
     const char *request[ZHITM_KEYS_]; /* the value of each key, or NULL */
     zhitm_span_ ahead;                /* the next bytes of the request or stream */
-    int has_more;                     /* whether the Hit has further bytes behind these */
+    int has_more;                     /* whether more bytes may follow those in `ahead` */
     int is_cut;
     zhitm_span_ *buffers; /* `bytes` is NULL after a marker has used one */
     size_t buffer_count;
@@ -150,17 +150,17 @@ struct zhit_call {
     zhitm_argument_ *arguments; /* those of the parameters, and then their items and fields */
     size_t argument_count;
     size_t argument_room;
-    size_t has_number_item; /* behind the last argument */
+    size_t has_number_item; /* 1 if the spare entry after the last argument is in use */
     int has_stream_marker;
-    zhitm_span_ stream_bytes; /* if the page has passed bytes as the stream */
-    zhitm_object_ **parents;  /* of new objects */
+    zhitm_span_ stream_bytes; /* if the caller has passed bytes as the stream */
+    zhitm_object_ **parents;  /* the objects that newly returned ones keep alive */
     size_t parent_count;
     size_t parent_room;
-    zhitm_object_ *memory; /* of zhit_keep_memory: a further parent */
+    zhitm_object_ *memory; /* an extra parent, created by zhit_keep_memory */
     int is_sibling;
     zhitm_constancy_ constancy; /* of the objects that it returns */
-    int has_temporaries;        /* of zhit.hpp. A borrowed view may point into them */
-    const void *field;          /* of a record, while zhit.hpp converts it */
+    int has_temporaries;        /* set if zhit.hpp made temporaries, which a borrowed view may point into */
+    const void *field;          /* the record field that zhit.hpp is converting */
     int has_returned;
 
     /* The request `next`. */
@@ -176,7 +176,7 @@ struct zhit_call {
     int is_list;
     int is_listing;
     int allows_lossy_text;
-    uint64_t first_handle; /* that this call has returned, or 0 */
+    uint64_t first_handle; /* the first handle that this call returned, or 0 */
     uint64_t last_handle;
     uint64_t new_generator;
     zhitm_part_ *parts;
@@ -185,6 +185,6 @@ struct zhit_call {
     size_t part_bytes;
     zhitm_column_ column;
     int has_collected;
-    int64_t period_start; /* for the limit of pieces that leave at once */
+    int64_t period_start; /* for limiting how often pieces are flushed */
     int period_pieces;
 };

@@ -1,8 +1,8 @@
-/* The stream from the page, and the pieces to it. */
+/* Receives the caller's stream, and sends pieces back. */
 
-#define ZHITM_PIECE_MAX_ ((size_t)1 << 20) /* larger ones are split, because a page may hold a whole piece */
+#define ZHITM_PIECE_MAX_ ((size_t)1 << 20) /* larger ones are split, because a caller may hold a whole piece */
 #define ZHITM_PERIOD_MS_ 100
-#define ZHITM_PERIOD_PIECES_ 100 /* so many pieces of a period leave at once, each with a system call */
+#define ZHITM_PERIOD_PIECES_ 100 /* the most flushes per period, since each costs a system call */
 
 static inline ssize_t zhit_receive(zhit_call *call, void *bytes, size_t size) {
     if (!call->signature->has_stream) {
@@ -15,7 +15,7 @@ static inline ssize_t zhit_receive(zhit_call *call, void *bytes, size_t size) {
     return call->is_cut ? -1 : zhitm_read_(call, bytes, size);
 }
 
-/** Sends what zhit_write has collected, unless many pieces have just left. */
+/** Sends what zhit_write has buffered, unless this period's flushes are used up. */
 static inline void zhitm_flush_(zhit_call *call) {
     int64_t now = zhit_milliseconds_();
     if (now - call->period_start >= ZHITM_PERIOD_MS_) {
@@ -64,7 +64,7 @@ static inline int zhit_send(zhit_call *call, const void *bytes, size_t length) {
         zhitm_send_pieces_(call, (const char *)bytes, length);
     } else {
         zhitm_collect_piece_(call, bytes, length);
-        zhitm_flush_(call); /* nothing waits, but this notices a page that has cancelled or disconnected */
+        zhitm_flush_(call); /* there is nothing to send, but this detects a cancellation or disconnection */
     }
     return !call->error_module && zhit_may_write_(call->hit) ? 0 : -1;
 }

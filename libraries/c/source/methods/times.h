@@ -11,7 +11,7 @@ static inline int64_t zhitm_days_before_(int64_t year, int64_t month) {
     return (year - 1) * 365 + februaries / 4 - februaries / 100 + februaries / 400 + days[month - 1] - 719162;
 }
 
-/** Reads one of `signs`, unless that is empty, and then a number. After a failure, `at` is NULL. */
+/** Reads one character from `signs`, unless that is empty, and then `count` digits. Sets `*at` to NULL on failure. */
 static inline int64_t zhitm_take_digits_(const char **at, const char *signs, int count, int least, int most) {
     int number = 0;
     if (*at && *signs) {
@@ -91,7 +91,7 @@ static inline int zhitm_convert_timedelta_(const zhitm_place_ *place, const zhit
     return 1;
 }
 
-/** Returns the whole days, and leaves a rest that is not negative. */
+/** Returns the whole days, and leaves the non-negative remainder in `microseconds`. */
 static inline int64_t zhitm_take_days_(int64_t *microseconds) {
     int64_t days = *microseconds / ZHITM_DAY_ - (*microseconds % ZHITM_DAY_ < 0);
     *microseconds = (*microseconds % ZHITM_DAY_ + ZHITM_DAY_) % ZHITM_DAY_;

@@ -32,7 +32,7 @@ static inline void *zhitm_new_lasting_(const zhitm_parser_ *parser, size_t size)
     return memory ? memset(memory, 0, size) : NULL;
 }
 
-/** Reserves as many parameters as the rest of the text can have. */
+/** Allocates enough parameters for the rest of the signature, by counting its commas. */
 static inline int zhitm_reserve_parameters_(const zhitm_parser_ *parser, zhitm_signature_ *signature) {
     size_t most = 1;
     for (const char *at = parser->at; *at; at++) {
@@ -42,7 +42,7 @@ static inline int zhitm_reserve_parameters_(const zhitm_parser_ *parser, zhitm_s
     return signature->parameters != NULL;
 }
 
-/** Skips this sign if it comes next, and returns whether it has. */
+/** Consumes the character `sign` if it comes next, and returns whether it did. */
 static inline int zhitm_take_sign_(zhitm_parser_ *parser, char sign) {
     parser->at = zhitm_skip_spaces_(parser->at);
     if (*parser->at != sign) {

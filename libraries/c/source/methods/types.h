@@ -4,9 +4,9 @@ typedef enum zhitm_kind_ {
     ZHITM_INT16_,
     ZHITM_UINT8_,
     ZHITM_FLOAT_,
-    ZHITM_INT_, /* a user's type may have one of the names above, but none from here to `stream` */
+    ZHITM_INT_, /* the names from here to `stream` are reserved; a user's type may reuse those above */
     ZHITM_INT64_,
-    ZHITM_DOUBLE_, /* the last number */
+    ZHITM_DOUBLE_, /* the last numeric kind */
     ZHITM_BOOL_,
     ZHITM_TEXT_,
     ZHITM_BYTES_,
@@ -60,10 +60,10 @@ static inline const zhitm_numeric_ *zhitm_numeric_of_(zhitm_kind_ kind) {
 
 /** A parameter, a field of a record, or the type of their items. */
 typedef struct zhitm_parameter_ {
-    zhitm_name_ name; /* items have that of their parameter */
+    zhitm_name_ name; /* an item type carries its parameter's name */
     zhitm_kind_ kind;
     const zhit_type *type;                 /* of a handle */
-    const struct zhitm_signature_ *record; /* or the items of a tuple */
+    const struct zhitm_signature_ *record; /* the fields of a record, or the items of a tuple */
     const zhit_enumeration *enumeration;
     struct zhitm_parameter_ *item; /* of a list, map or generator */
     int is_array;                  /* a list, or an array of the numbers that `kind` names */
@@ -97,7 +97,7 @@ typedef struct zhitm_signature_ {
     int count;
     const zhitm_parameter_ *result; /* NULL: unknown */
     const char *plain;              /* its text for `list` and for errors */
-    uint64_t *warnings;             /* how often each has been due */
+    uint64_t *warnings;             /* how often each zhitm_warning_ was triggered */
     int sends_pieces;
     int has_stream;
     int has_handles;

@@ -20,7 +20,7 @@ static inline size_t zhitm_read_character_(const char *text, uint32_t *character
     return code < smallest[length] || code > 0x10ffff || is_surrogate ? 0 : length;
 }
 
-/** The same for a text that has `left` bytes, and perhaps no 0 byte. */
+/** The same for text with `left` bytes remaining, which need not be null-terminated. */
 static inline size_t zhitm_character_length_(const char *text, size_t left) {
     uint32_t character;
     char last[4] = {0};

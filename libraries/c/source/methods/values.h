@@ -24,7 +24,7 @@ typedef enum zhitm_form_ {
 
 typedef struct zhitm_value_ {
     zhitm_form_ form;
-    const char *description; /* for errors; NULL for a marker, which has its name */
+    const char *description; /* for error messages; NULL for a marker, where they use `marker` */
     zhitm_name_ marker;
     const char *content; /* the value itself, or `v` of a marker */
     const char *dtype;
@@ -37,7 +37,7 @@ static inline zhitm_form_ zhitm_form_of_marker_(const char *name, const char *co
     static const struct {
         const char *name;
         zhitm_form_ form;
-        char start; /* of its content, if that is fixed */
+        char start; /* the first character that its content must have, or 0 */
     } markers[] = {{"handle", ZHITM_IS_HANDLE_, 0},
                    {"bytes", ZHITM_IS_BYTES_, 0},
                    {"ndarray", ZHITM_IS_NDARRAY_, 0},
@@ -115,7 +115,7 @@ static inline void zhitm_inspect_(const char *json, zhitm_value_ *value) {
     }
 }
 
-/** An empty array counts, because PHP has no other empty dict. */
+/** Also accepts an empty array, because that is how PHP encodes an empty dict. */
 static inline int zhitm_is_dict_(const zhitm_value_ *value) {
     return value->form == ZHITM_IS_OBJECT_ || value->form == ZHITM_IS_PAIRS_ ||
            (value->form == ZHITM_IS_LIST_ && !zhitm_first_(value->content));
@@ -157,7 +157,7 @@ static inline int zhitm_take_buffer_(zhit_call *call, const zhitm_value_ *value,
     return 1;
 }
 
-/** Takes the buffer of an `ndarray` or `npscalar`, which must have so many items. */
+/** Takes the buffer of an `ndarray` or `npscalar`, which must have `count` items. */
 static inline int zhitm_take_items_(zhit_call *call, const zhitm_value_ *value, const zhitm_dtype_ *dtype,
                                     uint64_t count, zhitm_span_ *buffer) {
     if (!zhitm_take_buffer_(call, value, buffer)) {
