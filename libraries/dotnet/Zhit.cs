@@ -41,7 +41,7 @@ using System.Text.RegularExpressions;
 using System.Threading;
 using System.Threading.Tasks;
 
-/// <summary>A Hit: one unit of work, such as a web page. All its requests run in order on one thread of the server.</summary>
+/// <summary>A Hit: one unit of work, such as a web request. All its requests run in order on one thread of the server.</summary>
 /// <remarks>The Hit connects at its first request. Threads and tasks may share it: their requests wait in turn.</remarks>
 /// <example>
 /// <code>
@@ -62,7 +62,7 @@ public sealed class Zhit : System.IDisposable
     /// <summary>The most bytes that a reply can have as an array. Read longer replies into a stream.</summary>
     public const int MaxReplyBytes = 0x7FFFFFC7;
 
-    /// <summary>If a listener is busy after it has taken more bytes of a streamed request, the client tries no other address.</summary>
+    /// <summary>How much of a streamed request is kept for a retry. If a listener reports busy after that, no other address is tried.</summary>
     public const int MaxReplayBytes = 16 << 20;
 
     /// <summary>How long a listener may stay silent while the client connects. Then the client tries the next address.</summary>
@@ -106,12 +106,12 @@ public sealed class Zhit : System.IDisposable
     private readonly System.TimeSpan? _deadline;
     private readonly System.Threading.SemaphoreSlim _turn = new System.Threading.SemaphoreSlim(1);
     private readonly System.Threading.Tasks.TaskCompletionSource<bool> _aborted = new System.Threading.Tasks.TaskCompletionSource<bool>(System.Threading.Tasks.TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly System.Threading.Tasks.TaskCompletionSource<bool> _abortedAtOnce = new System.Threading.Tasks.TaskCompletionSource<bool>(); // For blocking waits: it needs no pool.
+    private readonly System.Threading.Tasks.TaskCompletionSource<bool> _abortedAtOnce = new System.Threading.Tasks.TaskCompletionSource<bool>(); // Wakes blocking waits without the thread pool.
     private readonly Releases _released = new Releases();
-    private readonly Tracing _tracing; // Null if nobody traces this page.
+    private readonly Tracing _tracing; // Null if nobody traces this Hit.
     private System.Collections.Generic.Queue<Address> _addresses;
     private volatile bool _mustClose;
-    private volatile bool _mustAskForExit = true; // Until the page sends open, or a call gets the answer.
+    private volatile bool _mustAskForExit = true; // Cleared by Open, or once a reply says whether the instance has __exit__.
     private volatile bool _hasExit; // A reply has said that the instance has __exit__.
     private volatile bool _hasNativeObjects;
     private volatile Connection _connection;
@@ -127,12 +127,12 @@ public sealed class Zhit : System.IDisposable
     /// <param name="options">Options as text, one <c>key=value</c> on each line. Never put a visitor's text here: it could add options.</param>
     /// <param name="certificate">The client's certificate with its key. For a chain, use <paramref name="credentials"/>.</param>
     /// <param name="ca">The only CA that the client trusts. For several CAs, use <paramref name="credentials"/>.</param>
-    /// <param name="label">Names the Hit in logs. It may be any text, such as the path of the page.</param>
+    /// <param name="label">Names the Hit in logs. It may be any text, such as a URL path.</param>
     /// <param name="pool">The pool, unless the listener has a <c>--pool</c>.</param>
-    /// <param name="ttl">Keeps the Hit for this long after this page, so that another page can continue it with its <see cref="Key"/>.</param>
-    /// <param name="hit">Continues the Hit with this key. Without <paramref name="ttl"/>, that Hit ends with this page.</param>
+    /// <param name="ttl">Keeps the Hit for this long after this web request, so that a later one can continue it with its <see cref="Key"/>.</param>
+    /// <param name="hit">Continues the Hit with this key. Without <paramref name="ttl"/>, that Hit ends with this web request.</param>
     /// <param name="wait">How long to wait for a slot.</param>
-    /// <param name="timeout">Lets each request fail with the code 124 if it takes longer. The Hit goes on.</param>
+    /// <param name="timeout">Fails any request that takes longer, with code 124. The Hit goes on.</param>
     /// <param name="credentials">The certificates for TLS, instead of <paramref name="certificate"/> and <paramref name="ca"/>.</param>
     /// <param name="deadline">
     /// Ends the Hit if a request takes longer, including its wait for a slot. The client itself measures this time, so it also works if the
@@ -186,7 +186,7 @@ public sealed class Zhit : System.IDisposable
         }
     }
 
-    /// <summary>The key that lets another page continue this Hit. It is null until the first reply, and without a ttl.</summary>
+    /// <summary>The key that lets another web request continue this Hit. It is null until the first reply, and without a ttl.</summary>
     public string Key;
 
     /// <summary>
@@ -276,7 +276,7 @@ public sealed class Zhit : System.IDisposable
     /// <param name="method">The name of the method.</param>
     /// <param name="arguments">
     /// Its arguments. These may include <see cref="Named"/> arguments and one <see cref="System.IO.Stream"/>, which is sent in pieces. A
-    /// <see cref="System.Threading.CancellationToken"/>, an <see cref="System.IProgress{Progress}"/> and an <see cref="Into"/> may stand anywhere, and are not sent.
+    /// <see cref="System.Threading.CancellationToken"/>, an <see cref="System.IProgress{Progress}"/> and an <see cref="Into"/> may appear anywhere, and are not sent.
     /// </param>
     /// <returns>The result. Integers are <see cref="long"/>, and several results make a list.</returns>
     /// <exception cref="Raised">The method has failed, or has refused its arguments. The Hit goes on.</exception>
@@ -319,8 +319,8 @@ public sealed class Zhit : System.IDisposable
     }
 
     /// <summary>
-    /// Creates this page's instance of a Python class. Call it before the first method if the class takes arguments, or if the page must
-    /// wait for the end of its <c>close</c>.
+    /// Creates this Hit's instance of a Python class. Call it before the first method if the class takes arguments, or if you need to
+    /// wait for its <c>close</c> to finish.
     /// </summary>
     /// <param name="arguments">As for <see cref="Call(string, object[])"/>, but without streams.</param>
     /// <exception cref="Raised">The class has refused. This ends the Hit, like every other error of this request.</exception>
@@ -454,7 +454,7 @@ public sealed class Zhit : System.IDisposable
 
     /// <summary>
     /// Ends the Hit like <see cref="Dispose"/>, as a success. It throws the error of the class's <c>__exit__</c>, and after
-    /// <see cref="Open"/> also the error of its <c>close</c>. If the page has got handles from a C server, it waits until their
+    /// <see cref="Open"/> also the error of its <c>close</c>. If the caller received handles from a C server, it waits until their
     /// objects are destroyed.
     /// </summary>
     public void Close()
@@ -470,10 +470,10 @@ public sealed class Zhit : System.IDisposable
     }
 
     /// <summary>
-    /// Ends the Hit, and frees its slot. With a ttl, the Hit waits for the next page instead. A request that still runs gets <see cref="Lost"/>.
+    /// Ends the Hit, and frees its slot. With a ttl, the Hit waits for the next web request instead. A request that still runs gets <see cref="Lost"/>.
     /// </summary>
     /// <remarks>
-    /// After <see cref="Open"/>, it waits for the class's <c>close</c>, and ignores its error. It cannot know whether the page has
+    /// After <see cref="Open"/>, it waits for the class's <c>close</c>, and ignores its error. It cannot know whether the web request has
     /// succeeded, so <c>__exit__</c> gets an exception unless <see cref="Close"/> came first.
     /// </remarks>
     public void Dispose()
@@ -696,13 +696,13 @@ public sealed class Zhit : System.IDisposable
         return _tracing == null ? RunAsync(transfer) : RunInSpanAsync(transfer);
     }
 
-    // A method with a lambda allocates at its start, so pages without tracing must not enter it.
+    // A separate method, because the lambda's closure is allocated on entry, which untraced requests should not pay for.
     private System.Threading.Tasks.Task<byte[]> RunInSpanAsync(Transfer transfer)
     {
         return _tracing.RunAsync(null, () => RunAsync(transfer));
     }
 
-    // All methods with a parameter or field `isAsync` serve both kinds of calls. If it is false, they block, and return a finished task.
+    // Code with an `isAsync` flag serves both blocking and asynchronous calls. If it is false, methods block and return a completed task.
     private async System.Threading.Tasks.Task<byte[]> RunAsync(Transfer transfer)
     {
         if (transfer.IsAsync)
@@ -743,7 +743,7 @@ public sealed class Zhit : System.IDisposable
                 timer.Dispose();
             }
 
-            if (isOver) // A part of the reply may be unread, also after an exception such as ThreadAbortException.
+            if (isOver) // A part of the reply may be unread, even after an exception such as ThreadAbortException.
             {
                 var mayHaveRun = _connection == null ? _asked - 1 : _asked;
                 _over = _over ?? new Lost(ConnectionFailed, "the last request was interrupted before the end of its reply", _asked - 1, mayHaveRun);
@@ -773,7 +773,7 @@ public sealed class Zhit : System.IDisposable
         return _asked == 1 ? AskFirstAsync(transfer) : new Exchange(this, transfer).RunAsync();
     }
 
-    // After this Hit's own Busy, nothing ran, so another listener gets the request. A callback or stream can also throw another Hit's Busy.
+    // Tries the next listener after this Hit's own Busy, since nothing ran. A Busy from another Hit, thrown by a callback or stream, is rethrown.
     private async System.Threading.Tasks.Task<Failed> AskFirstAsync(Transfer transfer)
     {
         while (true)
@@ -928,7 +928,7 @@ public sealed class Zhit : System.IDisposable
     {
         var request = new RequestWriter(this, "do", "open", null);
         request.AddArguments(arguments);
-        request.FillGaps(Catalog.None); // Only a class takes arguments here.
+        request.FillGaps(Catalog.None); // Only a Python class takes arguments here.
         if (request.Source != null || request.Into != null)
         {
             throw new System.ArgumentException("cannot open a class with a Stream or an Into: pass it to a method");
@@ -993,7 +993,7 @@ public sealed class Zhit : System.IDisposable
 
     private const int MaxKnownServers = 1000; // Beyond this, the client forgets all signatures, and asks for them again.
 
-    // By addresses and pool, so that only the first page asks for the signatures.
+    // Cached by addresses and pool, so that only the first Hit asks for the signatures.
     private static readonly System.Collections.Concurrent.ConcurrentDictionary<string, Catalog> Catalogs = new System.Collections.Concurrent.ConcurrentDictionary<string, Catalog>();
 
     private volatile Catalog _catalog;
@@ -1043,11 +1043,11 @@ public sealed class Zhit : System.IDisposable
         }
         catch (Raised)
         {
-            return _catalog = Catalog.None; // A class of 0.3.0 has no list.
+            return _catalog = Catalog.None; // Python servers of release 0.3.0 do not support `list`.
         }
     }
 
-    // To evaluate annotations runs code of a Python class, so a page must ask for this.
+    // Annotations are opt-in, because evaluating them runs code in the Python server.
     private async System.Threading.Tasks.Task<Catalog> AskCatalogAsync(bool withAnnotations, bool isAsync, System.Threading.CancellationToken token)
     {
         var request = new RequestWriter(this, "do", "list", null) { Token = token };
@@ -1077,7 +1077,7 @@ public sealed class Zhit : System.IDisposable
     {
         var mustClose = _mustClose && (isSuccess || _turn.CurrentCount > 0); // Dispose does not wait for a call that still runs.
         var hasEnded = _over != null; // A call has already thrown the cause.
-        var mustCommit = isSuccess && _hasExit && !_keepsSession && !hasEnded; // Also without Open.
+        var mustCommit = isSuccess && _hasExit && !_keepsSession && !hasEnded; // Even if Open was never called.
         _mustClose = false;
         _hasExit = false;
         try
@@ -1110,7 +1110,7 @@ public sealed class Zhit : System.IDisposable
         await DisconnectAsync(isAsync).ConfigureAwait(false);
     }
 
-    // A session gets the last releases of its page. Otherwise, Close waits until a C server has destroyed all objects.
+    // Sends a session's pending releases. Outside a session, Close instead waits until a C server has destroyed all objects.
     private async System.Threading.Tasks.Task DropObjectsAsync(bool isSuccess, bool isAsync)
     {
         try
@@ -1126,7 +1126,7 @@ public sealed class Zhit : System.IDisposable
         }
         catch (Lost lost)
         {
-            if (lost.MayHaveRun > lost.Answered) // Otherwise the objects have ended earlier, with the Hit.
+            if (lost.MayHaveRun > lost.Answered) // Otherwise the Hit had already ended, and its objects with it.
             {
                 throw;
             }
@@ -1198,7 +1198,7 @@ public sealed class Zhit : System.IDisposable
     }
 
 #if NET
-    // The spans of a page: one for the page, and below it one for each request and for the wait for a slot.
+    // The spans of a Hit: one for the Hit, and below it one for each request and for the wait for a slot.
     private sealed class Tracing
     {
         private static readonly System.Diagnostics.ActivitySource Source = new System.Diagnostics.ActivitySource("Zhit");
@@ -1211,13 +1211,13 @@ public sealed class Zhit : System.IDisposable
             _page = page;
         }
 
-        // The option `trace`, as a label that the next line replaces. Listeners up to 0.4.0 refuse options that they do not know.
+        // Sends the trace ID disguised as a label, which the next line resets, because listeners up to 0.4.0 refuse unknown options.
         public string Options
         {
             get { return _page.IdFormat == System.Diagnostics.ActivityIdFormat.W3C ? "label=\ttrace=" + _page.TraceId.ToHexString() + "\nlabel=\n" : ""; }
         }
 
-        // Returns null unless a listener wants the spans of this page.
+        // Returns null unless an ActivityListener wants the spans of this Hit.
         public static Tracing Begin(string label, string pool)
         {
             if (!Source.HasListeners())
@@ -1229,7 +1229,7 @@ public sealed class Zhit : System.IDisposable
             return page == null ? null : new Tracing(page.SetTag("zhit.label", label).SetTag("zhit.pool", pool));
         }
 
-        // Runs a request within its span. Its parent is the page, unless the application has begun an activity since. `call` is null for raw bytes.
+        // Runs a request within its span. Its parent is the Hit, unless the application has begun an activity since. `call` is null for raw bytes.
         public async System.Threading.Tasks.Task<T> RunAsync<T>(RequestWriter call, System.Func<System.Threading.Tasks.Task<T>> request)
         {
             var began = System.DateTimeOffset.UtcNow;
@@ -1282,7 +1282,7 @@ public sealed class Zhit : System.IDisposable
             }
         }
 
-        // A page may end in another task than it began. So its spans never become the application's current activity.
+        // Starts a span without making it Activity.Current, because a Hit may end in a different task from the one that began it.
         private static System.Diagnostics.Activity Start(string name, System.Diagnostics.ActivityKind kind, System.Diagnostics.ActivityContext parent, System.DateTimeOffset time)
         {
             var current = System.Diagnostics.Activity.Current;
@@ -1372,10 +1372,10 @@ public sealed class Zhit : System.IDisposable
         /// <summary>Gets the work that is done, in a unit that the server chooses.</summary>
         public long Done { get; private set; }
 
-        /// <summary>Gets the whole work, or 0 if it is unknown.</summary>
+        /// <summary>Gets the total amount of work, or 0 if it is unknown.</summary>
         public long Total { get; private set; }
 
-        /// <summary>Gets a text for people, which may be empty.</summary>
+        /// <summary>Gets a human-readable message, which may be empty.</summary>
         public string Text { get; private set; }
     }
 
@@ -1543,7 +1543,7 @@ public sealed class Zhit : System.IDisposable
         /// <summary>The code of the server or of zhit. Codes from 2³¹ appear as negative numbers.</summary>
         public int Code;
 
-        /// <summary>Gets what has happened, for people.</summary>
+        /// <summary>Gets a human-readable description of the error.</summary>
         public string Reason
         {
             get { return Message; }
@@ -1637,13 +1637,13 @@ public sealed class Zhit : System.IDisposable
         public string Traceback { get; private set; }
 
         /// <summary>Describes the error for a log.</summary>
-        /// <returns>The message, the page's stack, and the server's traceback.</returns>
+        /// <returns>The message, the caller's stack, and the server's traceback.</returns>
         public override string ToString()
         {
             return Traceback.Length == 0 ? base.ToString() : base.ToString() + System.Environment.NewLine + "In the server: " + Traceback;
         }
 
-        // Servers report their limit of handles as a plain ValueError, and do not know the page's language.
+        // Servers report their limit of handles as a plain ValueError, and do not know the caller's language.
         private static string AdviceFor(string text)
         {
             var isAtLimit = text.Contains("for a page (HANDLES)") || text.Contains(" handles; release some");
@@ -1667,7 +1667,7 @@ public sealed class Zhit : System.IDisposable
         }
     }
 
-    /// <summary>Among the arguments of a call, this names the stream for the pieces that the method sends.</summary>
+    /// <summary>Pass this as an argument of a call to receive the pieces that the method sends in a stream.</summary>
     public sealed class Into
     {
         internal readonly System.IO.Stream Sink;
@@ -1684,7 +1684,7 @@ public sealed class Zhit : System.IDisposable
         }
     }
 
-    /// <summary>An object that stays in the server, until you dispose of it or the page ends. It can be an argument in the same Hit.</summary>
+    /// <summary>An object that stays in the server, until you dispose of it or the Hit ends. It can be an argument in the same Hit.</summary>
     public sealed class Handle : System.IDisposable
     {
         internal readonly Lease Lease;
@@ -1749,7 +1749,7 @@ public sealed class Zhit : System.IDisposable
         private readonly Lease _lease;
         private readonly Batches _batches; // Null if each item takes one request.
         private bool _isDone;
-        private System.Exception _interruption; // Of a request whose items are lost.
+        private System.Exception _interruption; // Why a batch was lost, if one was. The generator cannot continue after that.
 
         internal Generator(Lease lease, bool hasBatches)
         {
@@ -1793,7 +1793,7 @@ public sealed class Zhit : System.IDisposable
             return StepAsync(true, cancellationToken);
         }
 
-        /// <summary>Releases the generator with the next call, and the handles in items that you have not read.</summary>
+        /// <summary>Releases the generator and any handles in its unread items. The server learns of this with the next call.</summary>
         public void Dispose()
         {
             _lease.Release();
@@ -1881,7 +1881,7 @@ public sealed class Zhit : System.IDisposable
         }
     }
 
-    /// <summary>A value of Python that has no exact type in .NET, such as a tuple or a dataclass. As an argument, it goes back unchanged.</summary>
+    /// <summary>A Python value that has no exact type in .NET, such as a tuple or a dataclass. As an argument, it goes back unchanged.</summary>
     public sealed class Marker
     {
         internal Marker(string kind, object value, System.Collections.Generic.Dictionary<string, object> details)
@@ -1968,7 +1968,7 @@ public sealed class Zhit : System.IDisposable
         }
     }
 
-    // The items of a C server's generator that have arrived, and that the page has not got yet.
+    // Buffers the items of a C server's generator until the caller reads them.
     private sealed class Batches
     {
         private const int FirstItems = 16; // A loop that ends early wastes little.
@@ -2205,9 +2205,9 @@ public sealed class Zhit : System.IDisposable
         private System.Collections.Generic.List<System.Array> _buffers;
         private long _bufferBytes;
         private bool _hasToken;
-        private int _position; // Of the argument that is being written, from 1.
-        private int _place; // Its index in `args`,
-        private string _keyword; // or its name.
+        private int _position; // The 1-based position of the argument being written.
+        private int _place; // That argument's index in `args`, if it is positional.
+        private string _keyword; // That argument's name, if it has one.
         private bool _acceptsTypes;
 
         public RequestWriter(Zhit hit, string key, string name, Lease target)
@@ -2234,7 +2234,7 @@ public sealed class Zhit : System.IDisposable
 
         public System.Threading.CancellationToken Token { get; set; }
 
-        // Whether each part of the result gets converted, so that it may wait in a form that the page must not see.
+        // Whether the whole result will be converted to declared types, which allows internal forms such as Table until then.
         public bool IsTyped { get; set; }
 
         // Null unless the call comes from an interface.
@@ -2252,7 +2252,7 @@ public sealed class Zhit : System.IDisposable
         {
             if (arguments == null || arguments.GetType() != typeof(object[]))
             {
-                arguments = new object[] { arguments }; // `params` has spread a single null or string[].
+                arguments = new object[] { arguments }; // C# passed a lone null or string[] as the `params` array itself.
             }
 
             var hasNames = false;
@@ -2691,9 +2691,9 @@ public sealed class Zhit : System.IDisposable
             return _json.Raw("{\"$\":\"").Raw(kind).Raw("\",\"v\":");
         }
 
-        // Arrays such as float[] travel raw to a C server, and as lists to a class. The line has gaps for them until the client knows the server.
-        // Writing the arguments twice would run their enumerators twice.
-        private const int FewItems = 4096; // So many numbers take less time as JSON than a request for the signatures.
+        // Arrays such as float[] go to a C server as raw buffers, but to a Python class as lists. The JSON has placeholders (gaps) for them until the kind of
+        // server is known. Serialising the arguments a second time instead would run their enumerators twice.
+        private const int FewItems = 4096; // Sending this many numbers as JSON is faster than asking for the signatures.
 
         private System.Collections.Generic.List<Gap> _gaps;
         private long _itemsInGaps;
@@ -2720,7 +2720,7 @@ public sealed class Zhit : System.IDisposable
                     throw;
                 }
 
-                Rewrite(draft, length, true); // A class gets lists, unless they exceed MaxLineBytes.
+                Rewrite(draft, length, true); // A Python class gets lists, unless they exceed MaxLineBytes.
             }
         }
 
@@ -2763,8 +2763,8 @@ public sealed class Zhit : System.IDisposable
             public System.Array Numbers;
         }
 
-        // Through an interface, an enum travels by name if the server has an enum there, because their numbers may differ.
-        // `Call` sends its number: a request for the signatures would count in Lost.Answered, and would let later calls overtake this one.
+        // Calls through an interface send an enum by name if the server expects an enum, because the two sides' numbers may differ. `Call` sends the number,
+        // because fetching the signatures would count in Lost.Answered and let later calls overtake this one.
         private void WriteEnum(object value)
         {
             var own = EnumType.Of(value.GetType());
@@ -2824,7 +2824,7 @@ public sealed class Zhit : System.IDisposable
                 return;
             }
 
-            // A record may have both enums and integers. Each takes its part of this marker.
+            // A record may have both enum and integer fields, so send the name and the number, and let the server pick.
             Begin("enum").Text(names == null || names.Count == 0 ? value.ToString() : names[0]).Raw(",\"number\":");
             Write(NumberOf(value), 0);
             _json.Raw("}");
@@ -2863,9 +2863,9 @@ public sealed class Zhit : System.IDisposable
     private struct JsonReader
     {
         private const int MaxLineDepth = (3 * MaxDepth) + 10; // A marker needs up to three levels of brackets.
-        private const int SafeDigits = 18; // So many digits always fit into a long.
+        private const int SafeDigits = 18; // This many digits always fit into a long.
         private const int RecentKeys = 127;
-        private const int ShortLineBytes = 1024; // Such a line repeats few keys.
+        private const int ShortLineBytes = 1024; // Shorter lines repeat too few keys to be worth caching them.
 
         private readonly byte[] _bytes;
         private readonly int _start;
@@ -2983,7 +2983,7 @@ public sealed class Zhit : System.IDisposable
             return value;
         }
 
-        // The records of a list share the strings of their keys, if these are plain ASCII.
+        // Reads a key, reusing a cached string if it is plain ASCII, because the records in a list repeat their keys.
         private string ReadKey()
         {
             SkipSpace();
@@ -3428,7 +3428,7 @@ public sealed class Zhit : System.IDisposable
             Advance(0);
         }
 
-        // Lets numbers arrive in the array that the page will get. ValueReader refuses the markers that are invalid.
+        // Allocates typed arrays for ndarray markers, so that numbers are received in place. ValueReader rejects invalid markers later.
         private void ReserveNumbers(object json, System.Collections.Generic.List<long> sizes)
         {
             var members = json as System.Collections.Generic.Dictionary<string, object>;
@@ -3528,7 +3528,7 @@ public sealed class Zhit : System.IDisposable
                 Expect<string>(Read(Member(error, "traceback") ?? "", 0), "the traceback"));
         }
 
-        // The caller never gets these handles, so it cannot dispose of them.
+        // Releases the handles of a result that never reaches the caller, who therefore cannot dispose of them.
         public void ReleaseHandles()
         {
             if (_leases != null)
@@ -3575,7 +3575,7 @@ public sealed class Zhit : System.IDisposable
 
         private System.Collections.Generic.Dictionary<string, object> ReadMembers(System.Collections.Generic.Dictionary<string, object> members, int depth)
         {
-            var read = members; // Only a member that changes needs a copy.
+            var read = members; // Copied only once a member changes.
             foreach (var member in members)
             {
                 var value = Read(member.Value, depth);
@@ -3755,7 +3755,7 @@ public sealed class Zhit : System.IDisposable
             return System.Array.Find(All, one => one.Name == name);
         }
 
-        // Returns the array that the buffer of this marker can arrive in, or null if the page may ask for its bytes.
+        // Allocates a typed array to receive this marker's buffer directly. Returns null if the caller may need the raw bytes instead.
         public static System.Array Reserve(System.Collections.Generic.Dictionary<string, object> ndarray, long bytes, bool isTyped)
         {
             var dtype = Named(Member(ndarray, "dtype") as string);
@@ -3771,13 +3771,13 @@ public sealed class Zhit : System.IDisposable
             return isRaw ? System.Array.Find(All, dtype => dtype._array == type) : null;
         }
 
-        // Also knows the arrays that travel raw only to a C server.
+        // Like OfArray, but includes types such as float[], which only a C server receives as raw buffers.
         public static Dtype OfNumbers(System.Type type)
         {
             return System.BitConverter.IsLittleEndian && type.IsArray && type != typeof(bool[]) ? System.Array.Find(All, dtype => dtype._array == type) : null;
         }
 
-        // Returns an array if this would go back as the same marker. Otherwise it returns the marker.
+        // Converts a marker to an array if sending that array back would produce the same marker. Otherwise returns the marker.
         public static object Read(Marker marker)
         {
             var dtype = Of(marker);
@@ -3918,7 +3918,7 @@ public sealed class Zhit : System.IDisposable
             return exact.Length > 0 ? exact : System.Array.FindAll(Members, one => !one.Name.IsExact && Spelling.AreAlike(one.Name.Own, name));
         }
 
-        // Returns the server's names for a value, or null if it lacks one. Only flags can need none, or several.
+        // Returns the server's member names for a value, or null if it has no equivalent. For flags, the list may be empty or have several names.
         public System.Collections.Generic.List<string> NamesIn(Enumeration theirs, long bits)
         {
             var names = new System.Collections.Generic.List<string>();
@@ -3936,7 +3936,7 @@ public sealed class Zhit : System.IDisposable
             return rest == 0 && (theirs.IsFlags || names.Count > 0) ? names : null;
         }
 
-        // For flags such as All & ~Write, which are no sum of members: whether their number means the same in the server.
+        // Whether these bits mean the same to the server. This covers flags such as All & ~Write, which are not a union of members.
         public bool SharesBits(Enumeration theirs, long bits)
         {
             var rest = bits;
@@ -4167,7 +4167,7 @@ public sealed class Zhit : System.IDisposable
 
             if (from == typeof(byte[]) && Target.Of(type).ItemType != typeof(byte))
             {
-                return null; // The bytes may hold numbers of any type, in any order.
+                return null; // Raw bytes say nothing about the type or byte order of any numbers in them.
             }
 
             if (value is System.Collections.IList)
@@ -4387,7 +4387,7 @@ public sealed class Zhit : System.IDisposable
         public readonly System.Type Concrete; // The Dictionary that implements this type, or null.
         public readonly System.Type[] Arguments;
 
-        private const int MaxTypes = 256; // A generic record can contain ever new types.
+        private const int MaxTypes = 256; // Bounds IsTyped, because a recursive generic record can expand to endlessly many types.
 
         private static readonly System.Collections.Concurrent.ConcurrentDictionary<System.Type, Target> Known = new System.Collections.Concurrent.ConcurrentDictionary<System.Type, Target>();
         private static readonly System.Type[] Containers =
@@ -4420,7 +4420,7 @@ public sealed class Zhit : System.IDisposable
             return Known.GetOrAdd(type, one => new Target(one));
         }
 
-        // Returns false if a part of the type, such as `object`, takes a container as it is. The page would then see a Table.
+        // Returns false if a part of the type, such as `object`, takes a container as it is. The caller would then see a Table.
         public static bool IsTyped(System.Type type, System.Collections.Generic.HashSet<System.Type> seen)
         {
             if (type.IsPrimitive || type == typeof(string) || !seen.Add(type))
@@ -4445,10 +4445,10 @@ public sealed class Zhit : System.IDisposable
             return _collect == null ? items : _collect.Value(new object[] { items });
         }
 
-        // Returns the collection with the type arguments of `wanted`, if it is a `wanted`.
+        // Instantiates the generic `collection` with the type arguments of `wanted`. Returns null unless the result is assignable to `wanted`.
         private System.Type Implement(System.Type wanted, System.Type collection)
         {
-            // Native AOT cannot make a type that the program does not use, such as the dictionary with the items of a tuple.
+            // Check first, because Native AOT cannot create unused types, such as a Dictionary with a tuple's type arguments.
             var mayFit = Arguments.Length == collection.GetGenericArguments().Length && (wanted.IsInterface || wanted.GetGenericTypeDefinition() == collection);
             var concrete = mayFit ? collection.MakeGenericType(Arguments) : null;
             return wanted.IsAssignableFrom(concrete) ? concrete : null;
@@ -4473,7 +4473,7 @@ public sealed class Zhit : System.IDisposable
         private readonly System.Type _type;
         private readonly System.Reflection.ConstructorInfo _constructor; // A struct may have none.
         private readonly Compiled<object[]> _fromValues;
-        private volatile System.Tuple<string[], int[]> _lastPlaces; // The records of a list have the same keys.
+        private volatile System.Tuple<string[], int[]> _lastPlaces; // Caches the last result of PlacesIn, because a list's records have the same keys.
 
         private RecordType(System.Type type)
         {
@@ -4678,14 +4678,14 @@ public sealed class Zhit : System.IDisposable
         private const int UsesBeforeCompiling = 1000;
 
         private readonly System.Lazy<System.Func<TInput, object>> _code;
-        private int _usesLeft = UsesBeforeCompiling; // Threads may lose a count, which only delays the code.
+        private int _usesLeft = UsesBeforeCompiling; // Not synchronised: a lost update only delays compilation.
 
         public Compiled(System.Func<System.Linq.Expressions.Expression, System.Linq.Expressions.Expression> body)
         {
             _code = new System.Lazy<System.Func<TInput, object>>(() => Compile(body));
         }
 
-        // Counts further uses, and returns false if they need reflection.
+        // Counts `uses` more uses, and returns whether the compiled code is available. If not, the caller must use reflection.
         public bool IsReadyFor(int uses)
         {
             var left = _usesLeft;
@@ -4752,7 +4752,7 @@ public sealed class Zhit : System.IDisposable
         }
     }
 
-    // A list of records that has arrived as columns. The page never sees it: it becomes records, or a list of dictionaries.
+    // A list of records that has arrived as columns. The caller never sees it: it becomes records, or a list of dictionaries.
     private sealed class Table
     {
         private readonly int _rows;
@@ -4783,7 +4783,7 @@ public sealed class Zhit : System.IDisposable
             return rows;
         }
 
-        // Returns null if the rows must be converted one by one. That also finds the same first error as in JSON.
+        // Returns null if the rows must be converted one by one. That includes failures, so that the error is the same as for JSON rows.
         public object ToRecords(Target list)
         {
             var record = list.ItemType == null ? null : RecordType.Of(list.ItemType);
@@ -4862,7 +4862,7 @@ public sealed class Zhit : System.IDisposable
             {
                 if (double.IsNaN(reals[row]))
                 {
-                    reals[row] = double.NaN; // JSON has only this one.
+                    reals[row] = double.NaN; // Normalise NaNs, as the JSON form does.
                 }
             }
         }
@@ -4872,7 +4872,7 @@ public sealed class Zhit : System.IDisposable
             get { return IsNull(row) ? null : _cells[row]; }
         }
 
-        // Throws InvalidCastException if a cell does not fit. The usual types need no object for each cell.
+        // Throws InvalidCastException if a cell does not fit. Common types are converted without boxing each cell.
         public System.Array ToArray(System.Type type)
         {
             var plain = Target.Of(type).Plain;
@@ -4919,7 +4919,7 @@ public sealed class Zhit : System.IDisposable
             return System.Array.TrueForAll(wide, real => real.Equals((float)real)) ? System.Array.ConvertAll(wide, real => (float)real) : null;
         }
 
-        // Returns null unless these cells, with their nulls, have the type.
+        // Returns the cells as an array of `type` if that is T?, or if it is T and the column has no nulls. Otherwise returns null.
         private System.Array Offer<T>(T[] cells, System.Type type)
             where T : struct
         {
@@ -4959,7 +4959,7 @@ public sealed class Zhit : System.IDisposable
         }
     }
 
-    // What stands behind an interface: the server of a Hit, or one of its handles.
+    // The target of a proxy: a Hit's server, or one of its handles.
     internal sealed class Remote
     {
         public readonly Zhit Hit;
@@ -5094,20 +5094,20 @@ public sealed class Zhit : System.IDisposable
         public readonly Spelling Name;
         public readonly string Title;
         public readonly System.Reflection.ParameterInfo[] Parameters;
-        public readonly System.Type Result; // Without its task. Null if there is none.
-        public readonly string Defect; // Null unless no server can have such a method.
+        public readonly System.Type Result; // The result type, unwrapped from its Task. Null if there is none.
+        public readonly string Defect; // Why the client cannot support this method, or null.
         public readonly bool IsDispose;
         public readonly System.Reflection.MethodInfo Method;
         public readonly System.Func<Remote, object[], object> Run;
 #if NET
-        public readonly System.Lazy<System.Func<object, object[], object>> Body; // Null unless the interface has the code.
+        public readonly System.Lazy<System.Func<object, object[], object>> Body; // The interface's default implementation, or null.
 #endif
 
         private static readonly System.Collections.Concurrent.ConcurrentDictionary<System.Reflection.MethodInfo, Operation> Known = new System.Collections.Concurrent.ConcurrentDictionary<System.Reflection.MethodInfo, Operation>();
 
         private readonly bool _isAsync;
         private readonly bool _isValueTask;
-        private volatile Binding _last; // Most methods only ever meet one type of one server.
+        private volatile Binding _last; // Cached, because most methods are only ever called on one type of one server.
 
         private Operation(System.Reflection.MethodInfo method)
         {
@@ -5237,7 +5237,7 @@ public sealed class Zhit : System.IDisposable
         }
     }
 
-    // The methods of an interface that have a body. A proxy overrides them like all others.
+    // Finds and calls an interface's default implementations, which a proxy intercepts like any other method.
     private sealed class Bodies
     {
         private static readonly System.Collections.Concurrent.ConcurrentDictionary<System.Type, Bodies> Known = new System.Collections.Concurrent.ConcurrentDictionary<System.Type, Bodies>();
@@ -5291,7 +5291,7 @@ public sealed class Zhit : System.IDisposable
         }
 
 #if NET
-        // Returns a function of the proxy and the arguments. Only IL can call a virtual method without its override.
+        // Returns a delegate that runs the default implementation on a proxy. Only IL can make the non-virtual call that this needs.
         public static System.Func<object, object[], object> Compile(System.Reflection.MethodInfo method)
         {
             var caller = new System.Reflection.Emit.DynamicMethod(method.Name, typeof(object), new[] { typeof(object), typeof(object[]) }, method.Module, true);
@@ -5326,7 +5326,7 @@ public sealed class Zhit : System.IDisposable
     private sealed class Spelling
     {
         public readonly string Own;
-        public readonly string Usual; // For a server that does not list this name.
+        public readonly string Usual; // The ServerName attribute's name, or else snake_case. Used if the server lists no match.
 
         private readonly string _stem; // Null if an attribute gives the exact name.
 
@@ -5351,7 +5351,7 @@ public sealed class Zhit : System.IDisposable
             get { return IsExact ? Usual : Usual.ToUpperInvariant(); }
         }
 
-        // This and the next method return a stem.
+        // Strips the I prefix to get a stem. OfMethod does the same for the Async suffix.
         public static string OfInterface(string name)
         {
             return System.Text.RegularExpressions.Regex.Replace(name, "^I(?=[A-Z])", "");
@@ -5388,7 +5388,7 @@ public sealed class Zhit : System.IDisposable
             return string.Equals(one.Replace("_", ""), other.Replace("_", ""), System.StringComparison.OrdinalIgnoreCase);
         }
 
-        // Returns 0 for another name, and more for a closer one.
+        // Scores a server's name: 0 if it does not match, and higher the closer it is.
         private int Fit(string name)
         {
             if (_stem == null || name == null)
@@ -5410,7 +5410,7 @@ public sealed class Zhit : System.IDisposable
         public readonly bool TakesMore;
         public readonly Shape Result; // Null if the server does not say.
         public readonly bool SendsPieces;
-        public readonly string PythonClass; // Of a record that is not a dict.
+        public readonly string PythonClass; // The Python class of a record; null if it is a plain dict.
         public readonly bool IsNamedTuple;
 
         // `plain` is the line for the same method or record, or null.
@@ -5587,7 +5587,7 @@ public sealed class Zhit : System.IDisposable
         public readonly string PythonClass;
         public readonly bool IsFlags;
         public readonly System.Collections.Generic.List<string> Names;
-        public readonly System.Collections.Generic.List<long?> Numbers; // A member of Python may have another value.
+        public readonly System.Collections.Generic.List<long?> Numbers; // Null for a Python member whose value is not an integer.
 
         public Enumeration(Listed listed)
         {
@@ -5618,7 +5618,7 @@ public sealed class Zhit : System.IDisposable
         private readonly System.Linq.ILookup<string, Listed> _declared; // By "Owner.method".
         private readonly System.Collections.Concurrent.ConcurrentDictionary<System.Tuple<Operation, string>, Binding> _bindings = new System.Collections.Concurrent.ConcurrentDictionary<System.Tuple<Operation, string>, Binding>();
 
-        // Takes the keys of the reply. Servers up to 0.5.0 have no types.
+        // Takes the reply's `value`, `records` and `types`. Servers up to 0.5.0 send no `types`.
         public Catalog(object value, object records, object exactTypes)
         {
             var types = new Listed(exactTypes ?? new System.Collections.Generic.Dictionary<string, object>());
@@ -5684,7 +5684,7 @@ public sealed class Zhit : System.IDisposable
             return Expect<System.Collections.Generic.List<object>>(list, "the list of signatures").ConvertAll(text => new Signature(Expect<string>(text, "a signature")));
         }
 
-        // If several ancestors have the method, its text shows which one the server has chosen.
+        // Adds exact types to a signature. If several ancestors declare the method, the signature's text shows which one the server uses.
         private Signature WithTypes(Signature plain, System.Linq.ILookup<string, Signature> all)
         {
             var declarers = Declarers(plain.Owner, plain.Name).FindAll(owner => all[owner + "." + plain.Name].Any(plain.IsLike));
@@ -5701,14 +5701,14 @@ public sealed class Zhit : System.IDisposable
         public readonly string Name;
         public readonly Signature Signature; // Null if the server does not list it.
         public readonly string Defect; // Null unless the server lacks the method.
-        public readonly Parameter[] Targets; // For each parameter of the operation. Null for an option, and if the server has none.
+        public readonly Parameter[] Targets; // The server's parameter for each of the operation's. Null for client options and unmatched ones.
 
         private readonly System.Reflection.ParameterInfo[] _parameters;
         private readonly bool _hasNames;
 
         public Binding(Catalog catalog, Operation operation, string owner)
         {
-            // A class lists neither the subclasses of its handles, nor, in 0.3.0, anything at all.
+            // A Python server does not list the subclasses of its handles, and in 0.3.0 it lists nothing at all.
             var isListed = catalog.IsNative || catalog.Methods.Contains(owner);
             var methods = (isListed ? catalog.Methods[owner] : catalog.Owners.SelectMany(one => catalog.Methods[one])).ToList();
             var names = operation.Name.AllIn(methods.Select(method => method.Name));
@@ -5728,7 +5728,8 @@ public sealed class Zhit : System.IDisposable
             _hasNames = Targets.Any(target => target != null && target.NeedsName);
         }
 
-        // Leaves out null for options, and for parameters that are optional on both sides. The arguments after such a gap get their names.
+        // Omits null arguments for client options and for parameters that are optional on both sides. Once one of the server's parameters has been
+        // skipped, the remaining arguments are passed by name.
         public object[] Arrange(object[] arguments)
         {
             if (!_hasNames && System.Array.IndexOf(arguments, null) < 0)
@@ -5740,7 +5741,7 @@ public sealed class Zhit : System.IDisposable
             var hasGap = false;
             for (var i = 0; i < arguments.Length; i++)
             {
-                var target = i < Targets.Length ? Targets[i] : null; // A loop may have added its token.
+                var target = i < Targets.Length ? Targets[i] : null; // LoopFor may have appended a CancellationToken.
                 if (arguments[i] == null && (target == null ? Operation.IsOption(_parameters[i]) : target.IsOptional && IsNullByDefault(_parameters[i])))
                 {
                     hasGap |= target != null;
@@ -5877,7 +5878,7 @@ public sealed class Zhit : System.IDisposable
             }
         }
 
-        // Finds the interfaces in a type about which the server says nothing.
+        // Checks the interfaces nested in `type` when the server lists no type to compare it with.
         private void Explore(System.Type type)
         {
             if (!_seen.Add(type))
@@ -5896,7 +5897,7 @@ public sealed class Zhit : System.IDisposable
             System.Array.ForEach(record == null ? parts : System.Array.ConvertAll(record.Fields, field => field.Declared), Explore);
         }
 
-        // Finds the methods whose calls fail with any server.
+        // Finds interface methods that no server could support.
         private static readonly System.Type[] OncePerCall = { typeof(System.Threading.CancellationToken), typeof(System.IO.Stream), typeof(Into), typeof(System.IProgress<Progress>) };
 
         private static readonly System.Type[] Received =
@@ -5956,7 +5957,7 @@ public sealed class Zhit : System.IDisposable
             return type.IsArray ? Describe(type.GetElementType()) + "[]" : type.Name.Split('`')[0] + arguments;
         }
 
-        // A page can send more kinds of collections than it can receive. Returns null for other types.
+        // A caller can send more kinds of collections than it can receive. Returns null for other types.
         private static System.Type ItemTypeOf(System.Type type, bool isSent)
         {
             var item = Target.Of(type).ItemType;
@@ -5986,7 +5987,7 @@ public sealed class Zhit : System.IDisposable
             }
         }
 
-        // The size of an integer is no difference, because each call checks its value.
+        // Integers of any width are compatible, because each call checks that the value is in range.
         private bool Fits(System.Type declared, Shape shape, bool isSent)
         {
             var type = System.Nullable.GetUnderlyingType(declared) ?? declared;
@@ -5998,7 +5999,8 @@ public sealed class Zhit : System.IDisposable
                 return true;
             }
 
-            // A C server may give its own type a name such as `path`. Up to 0.5.0, it has no times, and lists no class without methods.
+            // Look for the server's own types first, because a C server may reuse a name such as `path`. Servers up to 0.5.0 have no built-in time types and
+            // omit classes without methods, so there `datetime` and `timedelta` must be classes.
             var record = _catalog.Records.Find(one => one.Name == shape.Kind);
             var enumeration = _catalog.Enums.Find(one => one.Name == shape.Kind);
             var isClass = _catalog.Classes.Contains(shape.Kind) || (!_catalog.HasExactTypes && (shape.Kind == "datetime" || shape.Kind == "timedelta"));
@@ -6082,7 +6084,7 @@ public sealed class Zhit : System.IDisposable
             return (shape.Items.Length == 1 ? pair[0].IsAssignableFrom(typeof(string)) : Fits(pair[0], shape.Items[0], isSent)) && Fits(pair[1], shape.Item, isSent);
         }
 
-        // Servers of 0.5.0 list no tuples, so their pages may rely on an optional item that is never null.
+        // Treats optional items as required. Servers of 0.5.0 list no tuples, so existing callers may rely on such an item never being null.
         private bool FitsTuple(System.Type type, Shape[] items, bool isSent)
         {
             var itemType = ItemTypeOf(type, isSent);
@@ -6155,7 +6157,7 @@ public sealed class Zhit : System.IDisposable
             return tuple != null ? tuple.ItemTypes : record != null && record.IsPositional ? System.Array.ConvertAll(record.Fields, field => field.Declared) : null;
         }
 
-        // An argument may have a derived class.
+        // For an argument, the interface may stand for a subclass of `owner`.
         private bool FitsHandle(System.Type type, string owner, bool isSent)
         {
             if (Remote.IsInterface(type))
@@ -6233,12 +6235,12 @@ public sealed class Zhit : System.IDisposable
             catalog.Enums.ForEach(writer.AddEnum);
             writer.AddErrors();
 
-            // Within the namespace, the usings come before the application's types.
+            // Usings inside the namespace take precedence over the application's types outside it.
             var body = writer._types.Usings.Select(name => "using global::" + name + ";").Concat(writer._lines);
             var text = "// <auto-generated/> Zhit has written this file from the server's signatures.\n"
                 + (isFramework ? "" : "#nullable enable\n") + "#pragma warning disable 1591 // The server lists no documentation.\n\n"
                 + "namespace " + fullName.Substring(0, dot) + "\n{\n" + string.Concat(body.Select(line => (Indent + line).TrimEnd() + "\n")) + "}\n";
-            return Escape(text, @"[^\n -~]"); // A console of Windows would change other letters.
+            return Escape(text, @"[^\n -~]"); // A Windows console would garble non-ASCII characters.
         }
 
         private static string Escape(string text, string letters)
@@ -6283,7 +6285,7 @@ public sealed class Zhit : System.IDisposable
             return parameter.Shape != null && parameter.Shape.Kind == "text|bytes" && !parameter.IsOptional;
         }
 
-        // A method that needs `text|bytes` has a second form, which takes bytes.
+        // Yields `asBytes` for each overload. A method with a required `text|bytes` parameter gets a second overload that takes byte[].
         private static System.Collections.Generic.IEnumerable<bool> FormsOf(Signature method)
         {
             yield return false;
@@ -6308,7 +6310,7 @@ public sealed class Zhit : System.IDisposable
             AddType(NameUnless(isFound, owner), "partial interface " + name + " : " + string.Join(", ", bases), methods);
         }
 
-        // C# finds a call ambiguous if two bases declare its method.
+        // An inherited method is redeclared only if several bases declare it, because C# would find the call ambiguous.
         private bool NeedsDeclaration(Signature method)
         {
             var declarers = _catalog.Declarers(method.Owner, method.Name);
@@ -6328,7 +6330,8 @@ public sealed class Zhit : System.IDisposable
                 + (hides ? "new " : "") + result + " " + name + "(" + ParametersOf(method, asBytes, false) + ");";
         }
 
-        // In C#, optional parameters come last. Those that need their name may change their place for this.
+        // C# requires optional parameters to come last. Keyword-only parameters are sent by name, so they can be reordered to achieve that. An optional
+        // parameter before a required positional one cannot move, and becomes required.
         private string ParametersOf(Signature method, bool asBytes, bool hasOnlyTypes)
         {
             var all = method.Parameters;
@@ -6361,7 +6364,7 @@ public sealed class Zhit : System.IDisposable
             var name = _types.Own[record.Name];
             var names = Identifiers.ForMembersOf(name);
 
-            // C# reserves the constructor of a record that takes only its own type.
+            // A record whose only field has its own type would clash with C#'s copy constructor, so it becomes a class.
             var isLink = record.Parameters.Count == 1 && _types.Of(record.Parameters[0].Shape, false).TrimEnd('?') == name;
             var fields = record.Parameters.ConvertAll(field =>
             {
@@ -6498,7 +6501,7 @@ public sealed class Zhit : System.IDisposable
                 case "stream":
                     return isSent ? "byte[]" : "object";
                 case "[]":
-                    return _catalog.IsNative ? items[0] + "[]" : Import(Generic + "List", items); // Python would get a long[] as an array of numpy.
+                    return _catalog.IsNative ? items[0] + "[]" : Import(Generic + "List", items); // Python would get a long[] as a NumPy array.
                 case "set<>":
                     return Import(Generic + "HashSet", items);
                 case "map<>":
@@ -6515,7 +6518,7 @@ public sealed class Zhit : System.IDisposable
         }
     }
 
-    // Gives the names of a server their form in .NET. No two names of one scope get the same identifier.
+    // Turns a server's names into .NET identifiers that are unique within one scope.
     private sealed class Identifiers
     {
         private static readonly System.Collections.Generic.HashSet<string> Keywords = new System.Collections.Generic.HashSet<string>((
@@ -6571,7 +6574,7 @@ public sealed class Zhit : System.IDisposable
         }
     }
 
-    // Aborts a Hit after a time. A Timer would need a thread of the pool, and blocking pages may hold all of them.
+    // Runs an action after a delay. A Timer would depend on the thread pool, which blocking calls may have exhausted.
     private sealed class Alarm : System.IDisposable, System.IComparable<Alarm>
     {
         private const int IdleMilliseconds = 5000; // Without alarms, their thread exits after this time.
@@ -6660,7 +6663,7 @@ public sealed class Zhit : System.IDisposable
         }
     }
 
-    // Some bytes of an array of bytes or numbers, which a socket reads or writes in place.
+    // A byte range within an array of bytes or numbers, which a socket reads or writes in place.
     private struct Block
     {
         public readonly System.Array Items;
@@ -6674,7 +6677,7 @@ public sealed class Zhit : System.IDisposable
             Count = count;
         }
 
-        // Safe code can pin an array only at the start of a number. So many bytes precede the next one.
+        // The number of bytes up to the next 8-byte boundary. Safe code can pin an array only at the start of an element.
         public int OddBytes
         {
             get { return Items.GetType() == typeof(byte[]) ? 0 : -Offset & (sizeof(long) - 1); }
@@ -6687,7 +6690,8 @@ public sealed class Zhit : System.IDisposable
         }
 #endif
 
-        // For a small array, a copy costs less than a further call of the system. The streams of .NET Framework take only byte[].
+        // Whether to transfer an array in place. Copying a small one is cheaper than an extra system call, and the streams of .NET Framework accept only
+        // byte[].
         public static bool Suits(System.Array items)
         {
 #if NET
@@ -6806,7 +6810,7 @@ public sealed class Zhit : System.IDisposable
     // Cuts a request into frames: its first bytes, then its buffers, and then its stream. Each frame is valid until the next one.
     private sealed class Outgoing
     {
-        private const int InPlaceBytes = 4 << 20; // So much of a large array makes one frame. It is a whole number of items.
+        private const int InPlaceBytes = 4 << 20; // The frame size for large arrays; a multiple of every item size.
 #if NET
         private const int LongFrameBytes = 256 << 10; // It fits into the processor's cache.
 #endif
@@ -6868,7 +6872,7 @@ public sealed class Zhit : System.IDisposable
             get { return _source != null && _sentArrayBytes == _arrayBytes && _rest.Count == 0; }
         }
 
-        // True for the stream of a call, until it has been read to its end.
+        // Whether cancelling would cut the upload short. True until a method call's stream has been read to its end.
         public bool IsCutByCancel
         {
             get { return _isCutByCancel; }
@@ -6882,7 +6886,8 @@ public sealed class Zhit : System.IDisposable
             return KeepsPieces;
         }
 
-        // Small parts are gathered behind the head. A large array ends their frame, and the next call returns it in place.
+        // Returns the next block to write. Small parts are copied in after the frame's header. A large array completes the frame, and the next call
+        // returns it without copying.
         public Block NextOfArrays()
         {
             var rest = _rest;
@@ -6920,7 +6925,7 @@ public sealed class Zhit : System.IDisposable
                 : _source.Read(_frame, HeadBytes, _frame.Length - HeadBytes);
             if (_isCutByCancel)
             {
-                transfer.Token.ThrowIfCancellationRequested(); // The stream may have ended only because the page is cancelled.
+                transfer.Token.ThrowIfCancellationRequested(); // The stream may have ended only because the call was cancelled.
                 _isCutByCancel = count > 0;
             }
 
@@ -6995,7 +7000,7 @@ public sealed class Zhit : System.IDisposable
         // The caller's stream, or null.
         public System.IO.Stream Sink { get; protected set; }
 
-        // The place of the next bytes, if the socket can put them there. Otherwise it is empty.
+        // Where the socket can write the next bytes directly. Empty if they must go through AddAsync.
         public Block Room { get; protected set; }
 
         public abstract System.Threading.Tasks.Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer);
@@ -7057,7 +7062,7 @@ public sealed class Zhit : System.IDisposable
     private sealed class Exchange
     {
         private const int LastWriteMilliseconds = 200; // After the end of the Hit, a write to the caller's stream gets this long to finish.
-        private const int WatchMilliseconds = 200; // After an early reply, the upload checks so often whether the Hit is over.
+        private const int WatchMilliseconds = 200; // How often to check whether the Hit is over, while uploading after an early reply.
         private const int TimedOut = 124;
 
         private readonly Zhit _hit;
@@ -7112,7 +7117,7 @@ public sealed class Zhit : System.IDisposable
             }
         }
 
-        // The sender may be stuck in the caller's stream. So the end of the Hit also ends this wait.
+        // Waits until the sender finishes or the Hit is aborted, since the sender may be stuck in the caller's stream.
         public async System.Threading.Tasks.Task AwaitSenderAsync()
         {
             if (_isUploadCut)
@@ -7126,7 +7131,8 @@ public sealed class Zhit : System.IDisposable
             ThrowRequestError();
         }
 
-        // After an early reply, the listener ends the Hit if the upload misses the deadline. The reply counts, and the next request throws.
+        // Watches an upload that continues after an early reply, because the listener ends the Hit if it times out. The reply is still returned in that
+        // case, and the next request throws.
         private async System.Threading.Tasks.Task WatchUploadAsync()
         {
             do
@@ -7168,7 +7174,7 @@ public sealed class Zhit : System.IDisposable
             }
         }
 
-        // For a blocking call, this costs a thread. So it needs a deadline or a token.
+        // Whether to guard against a stalled reply stream. That costs a blocking call a thread, so it does so only with a deadline or a token.
         private bool MustWatchSink()
         {
             var sink = _transfer.Reply.Sink;
@@ -7234,7 +7240,7 @@ public sealed class Zhit : System.IDisposable
                     goesOn = await _link.TryWriteAsync(frame, _transfer.IsAsync).ConfigureAwait(false) && !_transfer.Request.IsAtEnd;
                 }
 
-                _transfer.Request.ReleaseMemory(); // After an exception, the caller's stream might still write there.
+                _transfer.Request.ReleaseMemory(); // Skipped after an exception, as the caller's stream may still write to this buffer.
             }
             catch (System.Exception error)
             {
@@ -7247,7 +7253,7 @@ public sealed class Zhit : System.IDisposable
         {
             if (_transfer.Request.IsCutByCancel)
             {
-                _hit.Abort("the call was cancelled during its upload"); // C may only follow E, and E would make the stream whole.
+                _hit.Abort("the call was cancelled during its upload"); // A C frame must follow E, which would mark the upload as complete.
                 return;
             }
 
@@ -7447,7 +7453,7 @@ public sealed class Zhit : System.IDisposable
             }
         }
 
-        // Prepares for a long request. TCP adapts its buffer, but that of a Unix socket would make the sender wait often.
+        // Enlarges a Unix socket's send buffer for a long request, so that the sender blocks less often. TCP tunes its own buffer.
         public void Widen()
         {
             try
@@ -7475,7 +7481,7 @@ public sealed class Zhit : System.IDisposable
         }
 
         // Reads up to the end of a frame into `room`, while the buffer is empty. Returns the number of bytes, or 0 if the connection ends.
-        // The same call of the system reads the next head, which then moves to the buffer.
+        // The same system call reads the next frame's header, which then moves to the buffer.
         public async System.Threading.Tasks.Task<int> ReadInPlaceAsync(Block room, int frameBytes, bool isAsync)
         {
             var most = frameBytes >= room.Count ? room.Count : System.Math.Min(room.Count, frameBytes + HeadBytes + room.Skip(frameBytes).OddBytes);
@@ -7501,7 +7507,7 @@ public sealed class Zhit : System.IDisposable
             return taken;
         }
 
-        // If this fails, the socket holds the reason.
+        // Returns false if the connection has failed. The reader then finds out why.
         public async System.Threading.Tasks.Task<bool> TryWriteAsync(Block bytes, bool isAsync)
         {
             _isWriting = true;
@@ -7814,7 +7820,7 @@ public sealed class Zhit : System.IDisposable
             return System.Threading.Tasks.Task.CompletedTask;
         }
 
-        // This needs no thread of the pool, which may be exhausted by pages that wait for replies.
+        // Connects with a timeout but without the thread pool, which blocking calls may have exhausted.
         private static void ConnectInTime(System.Net.Sockets.Socket socket, System.Net.EndPoint target)
         {
 #if NET
@@ -7854,7 +7860,7 @@ public sealed class Zhit : System.IDisposable
         }
 
 #if NET
-        // Once a socket has been non-blocking, .NET only emulates blocking reads, and some of them need a thread of the pool.
+        // Once a socket has been non-blocking, .NET only emulates blocking reads, and some of them need the thread pool.
         private static void ConnectUntilAlarm(System.Net.Sockets.Socket socket, System.Net.EndPoint target)
         {
             var watch = System.Diagnostics.Stopwatch.StartNew();

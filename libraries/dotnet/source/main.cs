@@ -41,7 +41,7 @@ using System.Text.RegularExpressions;
 using System.Threading;
 using System.Threading.Tasks;
 
-/// <summary>A Hit: one unit of work, such as a web page. All its requests run in order on one thread of the server.</summary>
+/// <summary>A Hit: one unit of work, such as a web request. All its requests run in order on one thread of the server.</summary>
 /// <remarks>The Hit connects at its first request. Threads and tasks may share it: their requests wait in turn.</remarks>
 /// <example>
 /// <code>

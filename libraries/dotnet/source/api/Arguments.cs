@@ -14,7 +14,7 @@ public sealed class Named
     }
 }
 
-/// <summary>Among the arguments of a call, this names the stream for the pieces that the method sends.</summary>
+/// <summary>Pass this as an argument of a call to receive the pieces that the method sends in a stream.</summary>
 public sealed class Into
 {
     internal readonly Stream Sink;

@@ -2,7 +2,7 @@
 /// <param name="method">The name of the method.</param>
 /// <param name="arguments">
 /// Its arguments. These may include <see cref="Named"/> arguments and one <see cref="Stream"/>, which is sent in pieces. A
-/// <see cref="CancellationToken"/>, an <see cref="IProgress{Progress}"/> and an <see cref="Into"/> may stand anywhere, and are not sent.
+/// <see cref="CancellationToken"/>, an <see cref="IProgress{Progress}"/> and an <see cref="Into"/> may appear anywhere, and are not sent.
 /// </param>
 /// <returns>The result. Integers are <see cref="long"/>, and several results make a list.</returns>
 /// <exception cref="Raised">The method has failed, or has refused its arguments. The Hit goes on.</exception>
@@ -45,8 +45,8 @@ public Task<T> CallAsync<T>(string method, params object[] arguments)
 }
 
 /// <summary>
-/// Creates this page's instance of a Python class. Call it before the first method if the class takes arguments, or if the page must
-/// wait for the end of its <c>close</c>.
+/// Creates this Hit's instance of a Python class. Call it before the first method if the class takes arguments, or if you need to
+/// wait for its <c>close</c> to finish.
 /// </summary>
 /// <param name="arguments">As for <see cref="Call(string, object[])"/>, but without streams.</param>
 /// <exception cref="Raised">The class has refused. This ends the Hit, like every other error of this request.</exception>

@@ -1,6 +1,6 @@
 /// <summary>
 /// Ends the Hit like <see cref="Dispose"/>, as a success. It throws the error of the class's <c>__exit__</c>, and after
-/// <see cref="Open"/> also the error of its <c>close</c>. If the page has got handles from a C server, it waits until their
+/// <see cref="Open"/> also the error of its <c>close</c>. If the caller received handles from a C server, it waits until their
 /// objects are destroyed.
 /// </summary>
 public void Close()
@@ -16,10 +16,10 @@ public Task CloseAsync()
 }
 
 /// <summary>
-/// Ends the Hit, and frees its slot. With a ttl, the Hit waits for the next page instead. A request that still runs gets <see cref="Lost"/>.
+/// Ends the Hit, and frees its slot. With a ttl, the Hit waits for the next web request instead. A request that still runs gets <see cref="Lost"/>.
 /// </summary>
 /// <remarks>
-/// After <see cref="Open"/>, it waits for the class's <c>close</c>, and ignores its error. It cannot know whether the page has
+/// After <see cref="Open"/>, it waits for the class's <c>close</c>, and ignores its error. It cannot know whether the web request has
 /// succeeded, so <c>__exit__</c> gets an exception unless <see cref="Close"/> came first.
 /// </remarks>
 public void Dispose()

@@ -6,12 +6,12 @@ private readonly Credentials _credentials;
 private readonly TimeSpan? _deadline;
 private readonly SemaphoreSlim _turn = new SemaphoreSlim(1);
 private readonly TaskCompletionSource<bool> _aborted = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
-private readonly TaskCompletionSource<bool> _abortedAtOnce = new TaskCompletionSource<bool>(); // For blocking waits: it needs no pool.
+private readonly TaskCompletionSource<bool> _abortedAtOnce = new TaskCompletionSource<bool>(); // Wakes blocking waits without the thread pool.
 private readonly Releases _released = new Releases();
-private readonly Tracing _tracing; // Null if nobody traces this page.
+private readonly Tracing _tracing; // Null if nobody traces this Hit.
 private Queue<Address> _addresses;
 private volatile bool _mustClose;
-private volatile bool _mustAskForExit = true; // Until the page sends open, or a call gets the answer.
+private volatile bool _mustAskForExit = true; // Cleared by Open, or once a reply says whether the instance has __exit__.
 private volatile bool _hasExit; // A reply has said that the instance has __exit__.
 private volatile bool _hasNativeObjects;
 private volatile Connection _connection;
@@ -27,12 +27,12 @@ private Exception _over;
 /// <param name="options">Options as text, one <c>key=value</c> on each line. Never put a visitor's text here: it could add options.</param>
 /// <param name="certificate">The client's certificate with its key. For a chain, use <paramref name="credentials"/>.</param>
 /// <param name="ca">The only CA that the client trusts. For several CAs, use <paramref name="credentials"/>.</param>
-/// <param name="label">Names the Hit in logs. It may be any text, such as the path of the page.</param>
+/// <param name="label">Names the Hit in logs. It may be any text, such as a URL path.</param>
 /// <param name="pool">The pool, unless the listener has a <c>--pool</c>.</param>
-/// <param name="ttl">Keeps the Hit for this long after this page, so that another page can continue it with its <see cref="Key"/>.</param>
-/// <param name="hit">Continues the Hit with this key. Without <paramref name="ttl"/>, that Hit ends with this page.</param>
+/// <param name="ttl">Keeps the Hit for this long after this web request, so that a later one can continue it with its <see cref="Key"/>.</param>
+/// <param name="hit">Continues the Hit with this key. Without <paramref name="ttl"/>, that Hit ends with this web request.</param>
 /// <param name="wait">How long to wait for a slot.</param>
-/// <param name="timeout">Lets each request fail with the code 124 if it takes longer. The Hit goes on.</param>
+/// <param name="timeout">Fails any request that takes longer, with code 124. The Hit goes on.</param>
 /// <param name="credentials">The certificates for TLS, instead of <paramref name="certificate"/> and <paramref name="ca"/>.</param>
 /// <param name="deadline">
 /// Ends the Hit if a request takes longer, including its wait for a slot. The client itself measures this time, so it also works if the
@@ -86,7 +86,7 @@ public Zhit(
     }
 }
 
-/// <summary>The key that lets another page continue this Hit. It is null until the first reply, and without a ttl.</summary>
+/// <summary>The key that lets another web request continue this Hit. It is null until the first reply, and without a ttl.</summary>
 public string Key;
 
 /// <summary>

@@ -10,7 +10,7 @@ public abstract class ZhitException : Exception
     /// <summary>The code of the server or of zhit. Codes from 2³¹ appear as negative numbers.</summary>
     public int Code;
 
-    /// <summary>Gets what has happened, for people.</summary>
+    /// <summary>Gets a human-readable description of the error.</summary>
     public string Reason
     {
         get { return Message; }
@@ -104,13 +104,13 @@ public sealed class Raised : Failed
     public string Traceback { get; private set; }
 
     /// <summary>Describes the error for a log.</summary>
-    /// <returns>The message, the page's stack, and the server's traceback.</returns>
+    /// <returns>The message, the caller's stack, and the server's traceback.</returns>
     public override string ToString()
     {
         return Traceback.Length == 0 ? base.ToString() : base.ToString() + Environment.NewLine + "In the server: " + Traceback;
     }
 
-    // Servers report their limit of handles as a plain ValueError, and do not know the page's language.
+    // Servers report their limit of handles as a plain ValueError, and do not know the caller's language.
     private static string AdviceFor(string text)
     {
         var isAtLimit = text.Contains("for a page (HANDLES)") || text.Contains(" handles; release some");

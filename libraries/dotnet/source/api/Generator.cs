@@ -4,7 +4,7 @@ public sealed class Generator : IDisposable
     private readonly Lease _lease;
     private readonly Batches _batches; // Null if each item takes one request.
     private bool _isDone;
-    private Exception _interruption; // Of a request whose items are lost.
+    private Exception _interruption; // Why a batch was lost, if one was. The generator cannot continue after that.
 
     internal Generator(Lease lease, bool hasBatches)
     {
@@ -48,7 +48,7 @@ public sealed class Generator : IDisposable
         return StepAsync(true, cancellationToken);
     }
 
-    /// <summary>Releases the generator with the next call, and the handles in items that you have not read.</summary>
+    /// <summary>Releases the generator and any handles in its unread items. The server learns of this with the next call.</summary>
     public void Dispose()
     {
         _lease.Release();

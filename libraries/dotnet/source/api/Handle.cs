@@ -1,4 +1,4 @@
-/// <summary>An object that stays in the server, until you dispose of it or the page ends. It can be an argument in the same Hit.</summary>
+/// <summary>An object that stays in the server, until you dispose of it or the Hit ends. It can be an argument in the same Hit.</summary>
 public sealed class Handle : IDisposable
 {
     internal readonly Lease Lease;

@@ -4,7 +4,7 @@ public const int MaxLabelBytes = 256;
 /// <summary>The most bytes that a reply can have as an array. Read longer replies into a stream.</summary>
 public const int MaxReplyBytes = 0x7FFFFFC7;
 
-/// <summary>If a listener is busy after it has taken more bytes of a streamed request, the client tries no other address.</summary>
+/// <summary>How much of a streamed request is kept for a retry. If a listener reports busy after that, no other address is tried.</summary>
 public const int MaxReplayBytes = 16 << 20;
 
 /// <summary>How long a listener may stay silent while the client connects. Then the client tries the next address.</summary>

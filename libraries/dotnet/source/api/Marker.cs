@@ -1,4 +1,4 @@
-/// <summary>A value of Python that has no exact type in .NET, such as a tuple or a dataclass. As an argument, it goes back unchanged.</summary>
+/// <summary>A Python value that has no exact type in .NET, such as a tuple or a dataclass. As an argument, it goes back unchanged.</summary>
 public sealed class Marker
 {
     internal Marker(string kind, object value, Dictionary<string, object> details)

@@ -11,9 +11,9 @@ public sealed class Progress
     /// <summary>Gets the work that is done, in a unit that the server chooses.</summary>
     public long Done { get; private set; }
 
-    /// <summary>Gets the whole work, or 0 if it is unknown.</summary>
+    /// <summary>Gets the total amount of work, or 0 if it is unknown.</summary>
     public long Total { get; private set; }
 
-    /// <summary>Gets a text for people, which may be empty.</summary>
+    /// <summary>Gets a human-readable message, which may be empty.</summary>
     public string Text { get; private set; }
 }

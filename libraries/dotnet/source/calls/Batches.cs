@@ -1,4 +1,4 @@
-// The items of a C server's generator that have arrived, and that the page has not got yet.
+// Buffers the items of a C server's generator until the caller reads them.
 private sealed class Batches
 {
     private const int FirstItems = 16; // A loop that ends early wastes little.

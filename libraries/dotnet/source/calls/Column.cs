@@ -38,7 +38,7 @@ private sealed class Column
         {
             if (double.IsNaN(reals[row]))
             {
-                reals[row] = double.NaN; // JSON has only this one.
+                reals[row] = double.NaN; // Normalise NaNs, as the JSON form does.
             }
         }
     }
@@ -48,7 +48,7 @@ private sealed class Column
         get { return IsNull(row) ? null : _cells[row]; }
     }
 
-    // Throws InvalidCastException if a cell does not fit. The usual types need no object for each cell.
+    // Throws InvalidCastException if a cell does not fit. Common types are converted without boxing each cell.
     public Array ToArray(Type type)
     {
         var plain = Target.Of(type).Plain;
@@ -95,7 +95,7 @@ private sealed class Column
         return Array.TrueForAll(wide, real => real.Equals((float)real)) ? Array.ConvertAll(wide, real => (float)real) : null;
     }
 
-    // Returns null unless these cells, with their nulls, have the type.
+    // Returns the cells as an array of `type` if that is T?, or if it is T and the column has no nulls. Otherwise returns null.
     private Array Offer<T>(T[] cells, Type type)
         where T : struct
     {

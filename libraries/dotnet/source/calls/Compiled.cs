@@ -4,14 +4,14 @@ private sealed class Compiled<TInput>
     private const int UsesBeforeCompiling = 1000;
 
     private readonly Lazy<Func<TInput, object>> _code;
-    private int _usesLeft = UsesBeforeCompiling; // Threads may lose a count, which only delays the code.
+    private int _usesLeft = UsesBeforeCompiling; // Not synchronised: a lost update only delays compilation.
 
     public Compiled(Func<Expression, Expression> body)
     {
         _code = new Lazy<Func<TInput, object>>(() => Compile(body));
     }
 
-    // Counts further uses, and returns false if they need reflection.
+    // Counts `uses` more uses, and returns whether the compiled code is available. If not, the caller must use reflection.
     public bool IsReadyFor(int uses)
     {
         var left = _usesLeft;

@@ -117,7 +117,7 @@ private static class Conversion
 
         if (from == typeof(byte[]) && Target.Of(type).ItemType != typeof(byte))
         {
-            return null; // The bytes may hold numbers of any type, in any order.
+            return null; // Raw bytes say nothing about the type or byte order of any numbers in them.
         }
 
         if (value is IList)

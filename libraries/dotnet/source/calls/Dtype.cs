@@ -31,7 +31,7 @@ private sealed class Dtype
         return Array.Find(All, one => one.Name == name);
     }
 
-    // Returns the array that the buffer of this marker can arrive in, or null if the page may ask for its bytes.
+    // Allocates a typed array to receive this marker's buffer directly. Returns null if the caller may need the raw bytes instead.
     public static Array Reserve(Dictionary<string, object> ndarray, long bytes, bool isTyped)
     {
         var dtype = Named(Member(ndarray, "dtype") as string);
@@ -47,13 +47,13 @@ private sealed class Dtype
         return isRaw ? Array.Find(All, dtype => dtype._array == type) : null;
     }
 
-    // Also knows the arrays that travel raw only to a C server.
+    // Like OfArray, but includes types such as float[], which only a C server receives as raw buffers.
     public static Dtype OfNumbers(Type type)
     {
         return BitConverter.IsLittleEndian && type.IsArray && type != typeof(bool[]) ? Array.Find(All, dtype => dtype._array == type) : null;
     }
 
-    // Returns an array if this would go back as the same marker. Otherwise it returns the marker.
+    // Converts a marker to an array if sending that array back would produce the same marker. Otherwise returns the marker.
     public static object Read(Marker marker)
     {
         var dtype = Of(marker);

@@ -32,7 +32,7 @@ private sealed class EnumType
         return exact.Length > 0 ? exact : Array.FindAll(Members, one => !one.Name.IsExact && Spelling.AreAlike(one.Name.Own, name));
     }
 
-    // Returns the server's names for a value, or null if it lacks one. Only flags can need none, or several.
+    // Returns the server's member names for a value, or null if it has no equivalent. For flags, the list may be empty or have several names.
     public List<string> NamesIn(Enumeration theirs, long bits)
     {
         var names = new List<string>();
@@ -50,7 +50,7 @@ private sealed class EnumType
         return rest == 0 && (theirs.IsFlags || names.Count > 0) ? names : null;
     }
 
-    // For flags such as All & ~Write, which are no sum of members: whether their number means the same in the server.
+    // Whether these bits mean the same to the server. This covers flags such as All & ~Write, which are not a union of members.
     public bool SharesBits(Enumeration theirs, long bits)
     {
         var rest = bits;

@@ -2,9 +2,9 @@
 private struct JsonReader
 {
     private const int MaxLineDepth = (3 * MaxDepth) + 10; // A marker needs up to three levels of brackets.
-    private const int SafeDigits = 18; // So many digits always fit into a long.
+    private const int SafeDigits = 18; // This many digits always fit into a long.
     private const int RecentKeys = 127;
-    private const int ShortLineBytes = 1024; // Such a line repeats few keys.
+    private const int ShortLineBytes = 1024; // Shorter lines repeat too few keys to be worth caching them.
 
     private readonly byte[] _bytes;
     private readonly int _start;
@@ -122,7 +122,7 @@ private struct JsonReader
         return value;
     }
 
-    // The records of a list share the strings of their keys, if these are plain ASCII.
+    // Reads a key, reusing a cached string if it is plain ASCII, because the records in a list repeat their keys.
     private string ReadKey()
     {
         SkipSpace();

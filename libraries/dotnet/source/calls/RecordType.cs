@@ -11,7 +11,7 @@ private sealed class RecordType
     private readonly Type _type;
     private readonly ConstructorInfo _constructor; // A struct may have none.
     private readonly Compiled<object[]> _fromValues;
-    private volatile Tuple<string[], int[]> _lastPlaces; // The records of a list have the same keys.
+    private volatile Tuple<string[], int[]> _lastPlaces; // Caches the last result of PlacesIn, because a list's records have the same keys.
 
     private RecordType(Type type)
     {

@@ -187,7 +187,7 @@ private sealed class ReplyReader : Incoming
         Advance(0);
     }
 
-    // Lets numbers arrive in the array that the page will get. ValueReader refuses the markers that are invalid.
+    // Allocates typed arrays for ndarray markers, so that numbers are received in place. ValueReader rejects invalid markers later.
     private void ReserveNumbers(object json, List<long> sizes)
     {
         var members = json as Dictionary<string, object>;

@@ -1,5 +1,5 @@
-// Through an interface, an enum travels by name if the server has an enum there, because their numbers may differ.
-// `Call` sends its number: a request for the signatures would count in Lost.Answered, and would let later calls overtake this one.
+// Calls through an interface send an enum by name if the server expects an enum, because the two sides' numbers may differ. `Call` sends the number,
+// because fetching the signatures would count in Lost.Answered and let later calls overtake this one.
 private void WriteEnum(object value)
 {
     var own = EnumType.Of(value.GetType());
@@ -59,7 +59,7 @@ private void WritePlainEnum(object value, EnumType own)
         return;
     }
 
-    // A record may have both enums and integers. Each takes its part of this marker.
+    // A record may have both enum and integer fields, so send the name and the number, and let the server pick.
     Begin("enum").Text(names == null || names.Count == 0 ? value.ToString() : names[0]).Raw(",\"number\":");
     Write(NumberOf(value), 0);
     _json.Raw("}");

@@ -1,6 +1,6 @@
-// Arrays such as float[] travel raw to a C server, and as lists to a class. The line has gaps for them until the client knows the server.
-// Writing the arguments twice would run their enumerators twice.
-private const int FewItems = 4096; // So many numbers take less time as JSON than a request for the signatures.
+// Arrays such as float[] go to a C server as raw buffers, but to a Python class as lists. The JSON has placeholders (gaps) for them until the kind of
+// server is known. Serialising the arguments a second time instead would run their enumerators twice.
+private const int FewItems = 4096; // Sending this many numbers as JSON is faster than asking for the signatures.
 
 private List<Gap> _gaps;
 private long _itemsInGaps;
@@ -27,7 +27,7 @@ public void FillGaps(Catalog catalog)
             throw;
         }
 
-        Rewrite(draft, length, true); // A class gets lists, unless they exceed MaxLineBytes.
+        Rewrite(draft, length, true); // A Python class gets lists, unless they exceed MaxLineBytes.
     }
 }
 

@@ -12,9 +12,9 @@ private sealed class RequestWriter
     private List<Array> _buffers;
     private long _bufferBytes;
     private bool _hasToken;
-    private int _position; // Of the argument that is being written, from 1.
-    private int _place; // Its index in `args`,
-    private string _keyword; // or its name.
+    private int _position; // The 1-based position of the argument being written.
+    private int _place; // That argument's index in `args`, if it is positional.
+    private string _keyword; // That argument's name, if it has one.
     private bool _acceptsTypes;
 
     public RequestWriter(Zhit hit, string key, string name, Lease target)
@@ -41,7 +41,7 @@ private sealed class RequestWriter
 
     public CancellationToken Token { get; set; }
 
-    // Whether each part of the result gets converted, so that it may wait in a form that the page must not see.
+    // Whether the whole result will be converted to declared types, which allows internal forms such as Table until then.
     public bool IsTyped { get; set; }
 
     // Null unless the call comes from an interface.
@@ -59,7 +59,7 @@ private sealed class RequestWriter
     {
         if (arguments == null || arguments.GetType() != typeof(object[]))
         {
-            arguments = new object[] { arguments }; // `params` has spread a single null or string[].
+            arguments = new object[] { arguments }; // C# passed a lone null or string[] as the `params` array itself.
         }
 
         var hasNames = false;

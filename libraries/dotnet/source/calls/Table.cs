@@ -1,4 +1,4 @@
-// A list of records that has arrived as columns. The page never sees it: it becomes records, or a list of dictionaries.
+// A list of records that has arrived as columns. The caller never sees it: it becomes records, or a list of dictionaries.
 private sealed class Table
 {
     private readonly int _rows;
@@ -29,7 +29,7 @@ private sealed class Table
         return rows;
     }
 
-    // Returns null if the rows must be converted one by one. That also finds the same first error as in JSON.
+    // Returns null if the rows must be converted one by one. That includes failures, so that the error is the same as for JSON rows.
     public object ToRecords(Target list)
     {
         var record = list.ItemType == null ? null : RecordType.Of(list.ItemType);

@@ -6,7 +6,7 @@ private sealed class Target
     public readonly Type Concrete; // The Dictionary that implements this type, or null.
     public readonly Type[] Arguments;
 
-    private const int MaxTypes = 256; // A generic record can contain ever new types.
+    private const int MaxTypes = 256; // Bounds IsTyped, because a recursive generic record can expand to endlessly many types.
 
     private static readonly ConcurrentDictionary<Type, Target> Known = new ConcurrentDictionary<Type, Target>();
     private static readonly Type[] Containers =
@@ -39,7 +39,7 @@ private sealed class Target
         return Known.GetOrAdd(type, one => new Target(one));
     }
 
-    // Returns false if a part of the type, such as `object`, takes a container as it is. The page would then see a Table.
+    // Returns false if a part of the type, such as `object`, takes a container as it is. The caller would then see a Table.
     public static bool IsTyped(Type type, HashSet<Type> seen)
     {
         if (type.IsPrimitive || type == typeof(string) || !seen.Add(type))
@@ -64,10 +64,10 @@ private sealed class Target
         return _collect == null ? items : _collect.Value(new object[] { items });
     }
 
-    // Returns the collection with the type arguments of `wanted`, if it is a `wanted`.
+    // Instantiates the generic `collection` with the type arguments of `wanted`. Returns null unless the result is assignable to `wanted`.
     private Type Implement(Type wanted, Type collection)
     {
-        // Native AOT cannot make a type that the program does not use, such as the dictionary with the items of a tuple.
+        // Check first, because Native AOT cannot create unused types, such as a Dictionary with a tuple's type arguments.
         var mayFit = Arguments.Length == collection.GetGenericArguments().Length && (wanted.IsInterface || wanted.GetGenericTypeDefinition() == collection);
         var concrete = mayFit ? collection.MakeGenericType(Arguments) : null;
         return wanted.IsAssignableFrom(concrete) ? concrete : null;

@@ -53,7 +53,7 @@ private sealed class ValueReader
             Expect<string>(Read(Member(error, "traceback") ?? "", 0), "the traceback"));
     }
 
-    // The caller never gets these handles, so it cannot dispose of them.
+    // Releases the handles of a result that never reaches the caller, who therefore cannot dispose of them.
     public void ReleaseHandles()
     {
         if (_leases != null)
@@ -100,7 +100,7 @@ private sealed class ValueReader
 
     private Dictionary<string, object> ReadMembers(Dictionary<string, object> members, int depth)
     {
-        var read = members; // Only a member that changes needs a copy.
+        var read = members; // Copied only once a member changes.
         foreach (var member in members)
         {
             var value = Read(member.Value, depth);

@@ -36,7 +36,7 @@ private async Task OpenInstanceAsync(object[] arguments, bool isAsync)
 {
     var request = new RequestWriter(this, "do", "open", null);
     request.AddArguments(arguments);
-    request.FillGaps(Catalog.None); // Only a class takes arguments here.
+    request.FillGaps(Catalog.None); // Only a Python class takes arguments here.
     if (request.Source != null || request.Into != null)
     {
         throw new ArgumentException("cannot open a class with a Stream or an Into: pass it to a method");

@@ -1,6 +1,6 @@
 private const int MaxKnownServers = 1000; // Beyond this, the client forgets all signatures, and asks for them again.
 
-// By addresses and pool, so that only the first page asks for the signatures.
+// Cached by addresses and pool, so that only the first Hit asks for the signatures.
 private static readonly ConcurrentDictionary<string, Catalog> Catalogs = new ConcurrentDictionary<string, Catalog>();
 
 private volatile Catalog _catalog;
@@ -50,11 +50,11 @@ private async Task<Catalog> ListAsync(bool isAsync, CancellationToken token)
     }
     catch (Raised)
     {
-        return _catalog = Catalog.None; // A class of 0.3.0 has no list.
+        return _catalog = Catalog.None; // Python servers of release 0.3.0 do not support `list`.
     }
 }
 
-// To evaluate annotations runs code of a Python class, so a page must ask for this.
+// Annotations are opt-in, because evaluating them runs code in the Python server.
 private async Task<Catalog> AskCatalogAsync(bool withAnnotations, bool isAsync, CancellationToken token)
 {
     var request = new RequestWriter(this, "do", "list", null) { Token = token };

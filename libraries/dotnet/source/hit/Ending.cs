@@ -2,7 +2,7 @@ private async Task EndAsync(bool isSuccess, bool isAsync)
 {
     var mustClose = _mustClose && (isSuccess || _turn.CurrentCount > 0); // Dispose does not wait for a call that still runs.
     var hasEnded = _over != null; // A call has already thrown the cause.
-    var mustCommit = isSuccess && _hasExit && !_keepsSession && !hasEnded; // Also without Open.
+    var mustCommit = isSuccess && _hasExit && !_keepsSession && !hasEnded; // Even if Open was never called.
     _mustClose = false;
     _hasExit = false;
     try
@@ -35,7 +35,7 @@ private async Task EndAsync(bool isSuccess, bool isAsync)
     await DisconnectAsync(isAsync).ConfigureAwait(false);
 }
 
-// A session gets the last releases of its page. Otherwise, Close waits until a C server has destroyed all objects.
+// Sends a session's pending releases. Outside a session, Close instead waits until a C server has destroyed all objects.
 private async Task DropObjectsAsync(bool isSuccess, bool isAsync)
 {
     try
@@ -51,7 +51,7 @@ private async Task DropObjectsAsync(bool isSuccess, bool isAsync)
     }
     catch (Lost lost)
     {
-        if (lost.MayHaveRun > lost.Answered) // Otherwise the objects have ended earlier, with the Hit.
+        if (lost.MayHaveRun > lost.Answered) // Otherwise the Hit had already ended, and its objects with it.
         {
             throw;
         }

@@ -8,13 +8,13 @@ private Task<byte[]> RunRawAsync(Transfer transfer)
     return _tracing == null ? RunAsync(transfer) : RunInSpanAsync(transfer);
 }
 
-// A method with a lambda allocates at its start, so pages without tracing must not enter it.
+// A separate method, because the lambda's closure is allocated on entry, which untraced requests should not pay for.
 private Task<byte[]> RunInSpanAsync(Transfer transfer)
 {
     return _tracing.RunAsync(null, () => RunAsync(transfer));
 }
 
-// All methods with a parameter or field `isAsync` serve both kinds of calls. If it is false, they block, and return a finished task.
+// Code with an `isAsync` flag serves both blocking and asynchronous calls. If it is false, methods block and return a completed task.
 private async Task<byte[]> RunAsync(Transfer transfer)
 {
     if (transfer.IsAsync)
@@ -55,7 +55,7 @@ private async Task<byte[]> RunAsync(Transfer transfer)
             timer.Dispose();
         }
 
-        if (isOver) // A part of the reply may be unread, also after an exception such as ThreadAbortException.
+        if (isOver) // A part of the reply may be unread, even after an exception such as ThreadAbortException.
         {
             var mayHaveRun = _connection == null ? _asked - 1 : _asked;
             _over = _over ?? new Lost(ConnectionFailed, "the last request was interrupted before the end of its reply", _asked - 1, mayHaveRun);
@@ -85,7 +85,7 @@ private Task<Failed> AskAnyListenerAsync(Transfer transfer)
     return _asked == 1 ? AskFirstAsync(transfer) : new Exchange(this, transfer).RunAsync();
 }
 
-// After this Hit's own Busy, nothing ran, so another listener gets the request. A callback or stream can also throw another Hit's Busy.
+// Tries the next listener after this Hit's own Busy, since nothing ran. A Busy from another Hit, thrown by a callback or stream, is rethrown.
 private async Task<Failed> AskFirstAsync(Transfer transfer)
 {
     while (true)

@@ -1,5 +1,5 @@
 #if NET
-// The spans of a page: one for the page, and below it one for each request and for the wait for a slot.
+// The spans of a Hit: one for the Hit, and below it one for each request and for the wait for a slot.
 private sealed class Tracing
 {
     private static readonly ActivitySource Source = new ActivitySource("Zhit");
@@ -12,13 +12,13 @@ private sealed class Tracing
         _page = page;
     }
 
-    // The option `trace`, as a label that the next line replaces. Listeners up to 0.4.0 refuse options that they do not know.
+    // Sends the trace ID disguised as a label, which the next line resets, because listeners up to 0.4.0 refuse unknown options.
     public string Options
     {
         get { return _page.IdFormat == ActivityIdFormat.W3C ? "label=\ttrace=" + _page.TraceId.ToHexString() + "\nlabel=\n" : ""; }
     }
 
-    // Returns null unless a listener wants the spans of this page.
+    // Returns null unless an ActivityListener wants the spans of this Hit.
     public static Tracing Begin(string label, string pool)
     {
         if (!Source.HasListeners())
@@ -30,7 +30,7 @@ private sealed class Tracing
         return page == null ? null : new Tracing(page.SetTag("zhit.label", label).SetTag("zhit.pool", pool));
     }
 
-    // Runs a request within its span. Its parent is the page, unless the application has begun an activity since. `call` is null for raw bytes.
+    // Runs a request within its span. Its parent is the Hit, unless the application has begun an activity since. `call` is null for raw bytes.
     public async Task<T> RunAsync<T>(RequestWriter call, Func<Task<T>> request)
     {
         var began = DateTimeOffset.UtcNow;
@@ -83,7 +83,7 @@ private sealed class Tracing
         }
     }
 
-    // A page may end in another task than it began. So its spans never become the application's current activity.
+    // Starts a span without making it Activity.Current, because a Hit may end in a different task from the one that began it.
     private static Activity Start(string name, ActivityKind kind, ActivityContext parent, DateTimeOffset time)
     {
         var current = Activity.Current;

@@ -6,14 +6,14 @@ private sealed class Binding
     public readonly string Name;
     public readonly Signature Signature; // Null if the server does not list it.
     public readonly string Defect; // Null unless the server lacks the method.
-    public readonly Parameter[] Targets; // For each parameter of the operation. Null for an option, and if the server has none.
+    public readonly Parameter[] Targets; // The server's parameter for each of the operation's. Null for client options and unmatched ones.
 
     private readonly ParameterInfo[] _parameters;
     private readonly bool _hasNames;
 
     public Binding(Catalog catalog, Operation operation, string owner)
     {
-        // A class lists neither the subclasses of its handles, nor, in 0.3.0, anything at all.
+        // A Python server does not list the subclasses of its handles, and in 0.3.0 it lists nothing at all.
         var isListed = catalog.IsNative || catalog.Methods.Contains(owner);
         var methods = (isListed ? catalog.Methods[owner] : catalog.Owners.SelectMany(one => catalog.Methods[one])).ToList();
         var names = operation.Name.AllIn(methods.Select(method => method.Name));
@@ -33,7 +33,8 @@ private sealed class Binding
         _hasNames = Targets.Any(target => target != null && target.NeedsName);
     }
 
-    // Leaves out null for options, and for parameters that are optional on both sides. The arguments after such a gap get their names.
+    // Omits null arguments for client options and for parameters that are optional on both sides. Once one of the server's parameters has been
+    // skipped, the remaining arguments are passed by name.
     public object[] Arrange(object[] arguments)
     {
         if (!_hasNames && Array.IndexOf(arguments, null) < 0)
@@ -45,7 +46,7 @@ private sealed class Binding
         var hasGap = false;
         for (var i = 0; i < arguments.Length; i++)
         {
-            var target = i < Targets.Length ? Targets[i] : null; // A loop may have added its token.
+            var target = i < Targets.Length ? Targets[i] : null; // LoopFor may have appended a CancellationToken.
             if (arguments[i] == null && (target == null ? Operation.IsOption(_parameters[i]) : target.IsOptional && IsNullByDefault(_parameters[i])))
             {
                 hasGap |= target != null;

@@ -1,4 +1,4 @@
-// The methods of an interface that have a body. A proxy overrides them like all others.
+// Finds and calls an interface's default implementations, which a proxy intercepts like any other method.
 private sealed class Bodies
 {
     private static readonly ConcurrentDictionary<Type, Bodies> Known = new ConcurrentDictionary<Type, Bodies>();
@@ -52,7 +52,7 @@ private sealed class Bodies
     }
 
 #if NET
-    // Returns a function of the proxy and the arguments. Only IL can call a virtual method without its override.
+    // Returns a delegate that runs the default implementation on a proxy. Only IL can make the non-virtual call that this needs.
     public static Func<object, object[], object> Compile(MethodInfo method)
     {
         var caller = new DynamicMethod(method.Name, typeof(object), new[] { typeof(object), typeof(object[]) }, method.Module, true);

@@ -16,7 +16,7 @@ private sealed class Catalog
     private readonly ILookup<string, Listed> _declared; // By "Owner.method".
     private readonly ConcurrentDictionary<Tuple<Operation, string>, Binding> _bindings = new ConcurrentDictionary<Tuple<Operation, string>, Binding>();
 
-    // Takes the keys of the reply. Servers up to 0.5.0 have no types.
+    // Takes the reply's `value`, `records` and `types`. Servers up to 0.5.0 send no `types`.
     public Catalog(object value, object records, object exactTypes)
     {
         var types = new Listed(exactTypes ?? new Dictionary<string, object>());
@@ -82,7 +82,7 @@ private sealed class Catalog
         return Expect<List<object>>(list, "the list of signatures").ConvertAll(text => new Signature(Expect<string>(text, "a signature")));
     }
 
-    // If several ancestors have the method, its text shows which one the server has chosen.
+    // Adds exact types to a signature. If several ancestors declare the method, the signature's text shows which one the server uses.
     private Signature WithTypes(Signature plain, ILookup<string, Signature> all)
     {
         var declarers = Declarers(plain.Owner, plain.Name).FindAll(owner => all[owner + "." + plain.Name].Any(plain.IsLike));

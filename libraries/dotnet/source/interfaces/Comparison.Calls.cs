@@ -1,4 +1,4 @@
-// Finds the methods whose calls fail with any server.
+// Finds interface methods that no server could support.
 private static readonly Type[] OncePerCall = { typeof(CancellationToken), typeof(Stream), typeof(Into), typeof(IProgress<Progress>) };
 
 private static readonly Type[] Received =

@@ -4,7 +4,7 @@ private static string Describe(Type type)
     return type.IsArray ? Describe(type.GetElementType()) + "[]" : type.Name.Split('`')[0] + arguments;
 }
 
-// A page can send more kinds of collections than it can receive. Returns null for other types.
+// A caller can send more kinds of collections than it can receive. Returns null for other types.
 private static Type ItemTypeOf(Type type, bool isSent)
 {
     var item = Target.Of(type).ItemType;
@@ -34,7 +34,7 @@ private void Compare(string place, Type type, Shape shape, bool isSent)
     }
 }
 
-// The size of an integer is no difference, because each call checks its value.
+// Integers of any width are compatible, because each call checks that the value is in range.
 private bool Fits(Type declared, Shape shape, bool isSent)
 {
     var type = Nullable.GetUnderlyingType(declared) ?? declared;
@@ -46,7 +46,8 @@ private bool Fits(Type declared, Shape shape, bool isSent)
         return true;
     }
 
-    // A C server may give its own type a name such as `path`. Up to 0.5.0, it has no times, and lists no class without methods.
+    // Look for the server's own types first, because a C server may reuse a name such as `path`. Servers up to 0.5.0 have no built-in time types and
+    // omit classes without methods, so there `datetime` and `timedelta` must be classes.
     var record = _catalog.Records.Find(one => one.Name == shape.Kind);
     var enumeration = _catalog.Enums.Find(one => one.Name == shape.Kind);
     var isClass = _catalog.Classes.Contains(shape.Kind) || (!_catalog.HasExactTypes && (shape.Kind == "datetime" || shape.Kind == "timedelta"));
@@ -130,7 +131,7 @@ private bool FitsMap(Type type, Shape shape, bool isSent)
     return (shape.Items.Length == 1 ? pair[0].IsAssignableFrom(typeof(string)) : Fits(pair[0], shape.Items[0], isSent)) && Fits(pair[1], shape.Item, isSent);
 }
 
-// Servers of 0.5.0 list no tuples, so their pages may rely on an optional item that is never null.
+// Treats optional items as required. Servers of 0.5.0 list no tuples, so existing callers may rely on such an item never being null.
 private bool FitsTuple(Type type, Shape[] items, bool isSent)
 {
     var itemType = ItemTypeOf(type, isSent);
@@ -203,7 +204,7 @@ private static Type[] PartsOf(Type type, bool isSent)
     return tuple != null ? tuple.ItemTypes : record != null && record.IsPositional ? Array.ConvertAll(record.Fields, field => field.Declared) : null;
 }
 
-// An argument may have a derived class.
+// For an argument, the interface may stand for a subclass of `owner`.
 private bool FitsHandle(Type type, string owner, bool isSent)
 {
     if (Remote.IsInterface(type))

@@ -103,7 +103,7 @@ private sealed class Comparison
         }
     }
 
-    // Finds the interfaces in a type about which the server says nothing.
+    // Checks the interfaces nested in `type` when the server lists no type to compare it with.
     private void Explore(Type type)
     {
         if (!_seen.Add(type))

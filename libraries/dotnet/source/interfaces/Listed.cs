@@ -46,7 +46,7 @@ private sealed class Enumeration
     public readonly string PythonClass;
     public readonly bool IsFlags;
     public readonly List<string> Names;
-    public readonly List<long?> Numbers; // A member of Python may have another value.
+    public readonly List<long?> Numbers; // Null for a Python member whose value is not an integer.
 
     public Enumeration(Listed listed)
     {

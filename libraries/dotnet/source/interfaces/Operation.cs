@@ -4,20 +4,20 @@ private sealed class Operation
     public readonly Spelling Name;
     public readonly string Title;
     public readonly ParameterInfo[] Parameters;
-    public readonly Type Result; // Without its task. Null if there is none.
-    public readonly string Defect; // Null unless no server can have such a method.
+    public readonly Type Result; // The result type, unwrapped from its Task. Null if there is none.
+    public readonly string Defect; // Why the client cannot support this method, or null.
     public readonly bool IsDispose;
     public readonly MethodInfo Method;
     public readonly Func<Remote, object[], object> Run;
 #if NET
-    public readonly Lazy<Func<object, object[], object>> Body; // Null unless the interface has the code.
+    public readonly Lazy<Func<object, object[], object>> Body; // The interface's default implementation, or null.
 #endif
 
     private static readonly ConcurrentDictionary<MethodInfo, Operation> Known = new ConcurrentDictionary<MethodInfo, Operation>();
 
     private readonly bool _isAsync;
     private readonly bool _isValueTask;
-    private volatile Binding _last; // Most methods only ever meet one type of one server.
+    private volatile Binding _last; // Cached, because most methods are only ever called on one type of one server.
 
     private Operation(MethodInfo method)
     {

@@ -1,4 +1,4 @@
-// What stands behind an interface: the server of a Hit, or one of its handles.
+// The target of a proxy: a Hit's server, or one of its handles.
 internal sealed class Remote
 {
     public readonly Zhit Hit;

@@ -8,7 +8,7 @@ private sealed class Signature
     public readonly bool TakesMore;
     public readonly Shape Result; // Null if the server does not say.
     public readonly bool SendsPieces;
-    public readonly string PythonClass; // Of a record that is not a dict.
+    public readonly string PythonClass; // The Python class of a record; null if it is a plain dict.
     public readonly bool IsNamedTuple;
 
     // `plain` is the line for the same method or record, or null.

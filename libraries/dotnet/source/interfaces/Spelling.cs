@@ -2,7 +2,7 @@
 private sealed class Spelling
 {
     public readonly string Own;
-    public readonly string Usual; // For a server that does not list this name.
+    public readonly string Usual; // The ServerName attribute's name, or else snake_case. Used if the server lists no match.
 
     private readonly string _stem; // Null if an attribute gives the exact name.
 
@@ -27,7 +27,7 @@ private sealed class Spelling
         get { return IsExact ? Usual : Usual.ToUpperInvariant(); }
     }
 
-    // This and the next method return a stem.
+    // Strips the I prefix to get a stem. OfMethod does the same for the Async suffix.
     public static string OfInterface(string name)
     {
         return Regex.Replace(name, "^I(?=[A-Z])", "");
@@ -64,7 +64,7 @@ private sealed class Spelling
         return string.Equals(one.Replace("_", ""), other.Replace("_", ""), StringComparison.OrdinalIgnoreCase);
     }
 
-    // Returns 0 for another name, and more for a closer one.
+    // Scores a server's name: 0 if it does not match, and higher the closer it is.
     private int Fit(string name)
     {
         if (_stem == null || name == null)

@@ -115,7 +115,7 @@ private sealed class Address
         return Task.CompletedTask;
     }
 
-    // This needs no thread of the pool, which may be exhausted by pages that wait for replies.
+    // Connects with a timeout but without the thread pool, which blocking calls may have exhausted.
     private static void ConnectInTime(Socket socket, EndPoint target)
     {
 #if NET
@@ -155,7 +155,7 @@ private sealed class Address
     }
 
 #if NET
-    // Once a socket has been non-blocking, .NET only emulates blocking reads, and some of them need a thread of the pool.
+    // Once a socket has been non-blocking, .NET only emulates blocking reads, and some of them need the thread pool.
     private static void ConnectUntilAlarm(Socket socket, EndPoint target)
     {
         var watch = Stopwatch.StartNew();

@@ -1,4 +1,4 @@
-// Aborts a Hit after a time. A Timer would need a thread of the pool, and blocking pages may hold all of them.
+// Runs an action after a delay. A Timer would depend on the thread pool, which blocking calls may have exhausted.
 private sealed class Alarm : IDisposable, IComparable<Alarm>
 {
     private const int IdleMilliseconds = 5000; // Without alarms, their thread exits after this time.

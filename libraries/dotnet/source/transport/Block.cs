@@ -1,4 +1,4 @@
-// Some bytes of an array of bytes or numbers, which a socket reads or writes in place.
+// A byte range within an array of bytes or numbers, which a socket reads or writes in place.
 private struct Block
 {
     public readonly Array Items;
@@ -12,7 +12,7 @@ private struct Block
         Count = count;
     }
 
-    // Safe code can pin an array only at the start of a number. So many bytes precede the next one.
+    // The number of bytes up to the next 8-byte boundary. Safe code can pin an array only at the start of an element.
     public int OddBytes
     {
         get { return Items.GetType() == typeof(byte[]) ? 0 : -Offset & (sizeof(long) - 1); }
@@ -25,7 +25,8 @@ private struct Block
     }
 #endif
 
-    // For a small array, a copy costs less than a further call of the system. The streams of .NET Framework take only byte[].
+    // Whether to transfer an array in place. Copying a small one is cheaper than an extra system call, and the streams of .NET Framework accept only
+    // byte[].
     public static bool Suits(Array items)
     {
 #if NET

@@ -53,7 +53,7 @@ private sealed class Connection : IDisposable
         }
     }
 
-    // Prepares for a long request. TCP adapts its buffer, but that of a Unix socket would make the sender wait often.
+    // Enlarges a Unix socket's send buffer for a long request, so that the sender blocks less often. TCP tunes its own buffer.
     public void Widen()
     {
         try
@@ -81,7 +81,7 @@ private sealed class Connection : IDisposable
     }
 
     // Reads up to the end of a frame into `room`, while the buffer is empty. Returns the number of bytes, or 0 if the connection ends.
-    // The same call of the system reads the next head, which then moves to the buffer.
+    // The same system call reads the next frame's header, which then moves to the buffer.
     public async Task<int> ReadInPlaceAsync(Block room, int frameBytes, bool isAsync)
     {
         var most = frameBytes >= room.Count ? room.Count : Math.Min(room.Count, frameBytes + HeadBytes + room.Skip(frameBytes).OddBytes);
@@ -107,7 +107,7 @@ private sealed class Connection : IDisposable
         return taken;
     }
 
-    // If this fails, the socket holds the reason.
+    // Returns false if the connection has failed. The reader then finds out why.
     public async Task<bool> TryWriteAsync(Block bytes, bool isAsync)
     {
         _isWriting = true;

@@ -2,7 +2,7 @@
 private sealed class Exchange
 {
     private const int LastWriteMilliseconds = 200; // After the end of the Hit, a write to the caller's stream gets this long to finish.
-    private const int WatchMilliseconds = 200; // After an early reply, the upload checks so often whether the Hit is over.
+    private const int WatchMilliseconds = 200; // How often to check whether the Hit is over, while uploading after an early reply.
     private const int TimedOut = 124;
 
     private readonly Zhit _hit;
@@ -57,7 +57,7 @@ private sealed class Exchange
         }
     }
 
-    // The sender may be stuck in the caller's stream. So the end of the Hit also ends this wait.
+    // Waits until the sender finishes or the Hit is aborted, since the sender may be stuck in the caller's stream.
     public async Task AwaitSenderAsync()
     {
         if (_isUploadCut)
@@ -71,7 +71,8 @@ private sealed class Exchange
         ThrowRequestError();
     }
 
-    // After an early reply, the listener ends the Hit if the upload misses the deadline. The reply counts, and the next request throws.
+    // Watches an upload that continues after an early reply, because the listener ends the Hit if it times out. The reply is still returned in that
+    // case, and the next request throws.
     private async Task WatchUploadAsync()
     {
         do
@@ -113,7 +114,7 @@ private sealed class Exchange
         }
     }
 
-    // For a blocking call, this costs a thread. So it needs a deadline or a token.
+    // Whether to guard against a stalled reply stream. That costs a blocking call a thread, so it does so only with a deadline or a token.
     private bool MustWatchSink()
     {
         var sink = _transfer.Reply.Sink;
@@ -179,7 +180,7 @@ private sealed class Exchange
                 goesOn = await _link.TryWriteAsync(frame, _transfer.IsAsync).ConfigureAwait(false) && !_transfer.Request.IsAtEnd;
             }
 
-            _transfer.Request.ReleaseMemory(); // After an exception, the caller's stream might still write there.
+            _transfer.Request.ReleaseMemory(); // Skipped after an exception, as the caller's stream may still write to this buffer.
         }
         catch (Exception error)
         {
@@ -192,7 +193,7 @@ private sealed class Exchange
     {
         if (_transfer.Request.IsCutByCancel)
         {
-            _hit.Abort("the call was cancelled during its upload"); // C may only follow E, and E would make the stream whole.
+            _hit.Abort("the call was cancelled during its upload"); // A C frame must follow E, which would mark the upload as complete.
             return;
         }
 

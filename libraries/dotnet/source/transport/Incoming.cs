@@ -4,7 +4,7 @@ private abstract class Incoming
     // The caller's stream, or null.
     public Stream Sink { get; protected set; }
 
-    // The place of the next bytes, if the socket can put them there. Otherwise it is empty.
+    // Where the socket can write the next bytes directly. Empty if they must go through AddAsync.
     public Block Room { get; protected set; }
 
     public abstract Task AddAsync(byte[] bytes, int offset, int count, Transfer transfer);

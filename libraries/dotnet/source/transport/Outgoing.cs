@@ -1,7 +1,7 @@
 // Cuts a request into frames: its first bytes, then its buffers, and then its stream. Each frame is valid until the next one.
 private sealed class Outgoing
 {
-    private const int InPlaceBytes = 4 << 20; // So much of a large array makes one frame. It is a whole number of items.
+    private const int InPlaceBytes = 4 << 20; // The frame size for large arrays; a multiple of every item size.
 #if NET
     private const int LongFrameBytes = 256 << 10; // It fits into the processor's cache.
 #endif
@@ -63,7 +63,7 @@ private sealed class Outgoing
         get { return _source != null && _sentArrayBytes == _arrayBytes && _rest.Count == 0; }
     }
 
-    // True for the stream of a call, until it has been read to its end.
+    // Whether cancelling would cut the upload short. True until a method call's stream has been read to its end.
     public bool IsCutByCancel
     {
         get { return _isCutByCancel; }
@@ -77,7 +77,8 @@ private sealed class Outgoing
         return KeepsPieces;
     }
 
-    // Small parts are gathered behind the head. A large array ends their frame, and the next call returns it in place.
+    // Returns the next block to write. Small parts are copied in after the frame's header. A large array completes the frame, and the next call
+    // returns it without copying.
     public Block NextOfArrays()
     {
         var rest = _rest;
@@ -115,7 +116,7 @@ private sealed class Outgoing
             : _source.Read(_frame, HeadBytes, _frame.Length - HeadBytes);
         if (_isCutByCancel)
         {
-            transfer.Token.ThrowIfCancellationRequested(); // The stream may have ended only because the page is cancelled.
+            transfer.Token.ThrowIfCancellationRequested(); // The stream may have ended only because the call was cancelled.
             _isCutByCancel = count > 0;
         }
 

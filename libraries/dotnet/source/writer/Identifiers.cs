@@ -1,4 +1,4 @@
-// Gives the names of a server their form in .NET. No two names of one scope get the same identifier.
+// Turns a server's names into .NET identifiers that are unique within one scope.
 private sealed class Identifiers
 {
     private static readonly HashSet<string> Keywords = new HashSet<string>((

@@ -3,7 +3,7 @@ private static bool TakesBytes(Parameter parameter)
     return parameter.Shape != null && parameter.Shape.Kind == "text|bytes" && !parameter.IsOptional;
 }
 
-// A method that needs `text|bytes` has a second form, which takes bytes.
+// Yields `asBytes` for each overload. A method with a required `text|bytes` parameter gets a second overload that takes byte[].
 private static IEnumerable<bool> FormsOf(Signature method)
 {
     yield return false;
@@ -28,7 +28,7 @@ private void AddInterface(string owner)
     AddType(NameUnless(isFound, owner), "partial interface " + name + " : " + string.Join(", ", bases), methods);
 }
 
-// C# finds a call ambiguous if two bases declare its method.
+// An inherited method is redeclared only if several bases declare it, because C# would find the call ambiguous.
 private bool NeedsDeclaration(Signature method)
 {
     var declarers = _catalog.Declarers(method.Owner, method.Name);
@@ -48,7 +48,8 @@ private string Declare(Signature method, bool asBytes)
         + (hides ? "new " : "") + result + " " + name + "(" + ParametersOf(method, asBytes, false) + ");";
 }
 
-// In C#, optional parameters come last. Those that need their name may change their place for this.
+// C# requires optional parameters to come last. Keyword-only parameters are sent by name, so they can be reordered to achieve that. An optional
+// parameter before a required positional one cannot move, and becomes required.
 private string ParametersOf(Signature method, bool asBytes, bool hasOnlyTypes)
 {
     var all = method.Parameters;

@@ -89,7 +89,7 @@ private sealed class TypeNames
             case "stream":
                 return isSent ? "byte[]" : "object";
             case "[]":
-                return _catalog.IsNative ? items[0] + "[]" : Import(Generic + "List", items); // Python would get a long[] as an array of numpy.
+                return _catalog.IsNative ? items[0] + "[]" : Import(Generic + "List", items); // Python would get a long[] as a NumPy array.
             case "set<>":
                 return Import(Generic + "HashSet", items);
             case "map<>":
