@@ -102,7 +102,7 @@ import javax.net.ssl.TrustManagerFactory;
 import jdk.net.ExtendedSocketOptions;
 
 /**
- * A Hit: one unit of work, such as a web page. All its requests run in order on one thread of the server.
+ * A Hit: one unit of work, such as a web request. All its requests run in order on one thread of the server.
  *
  * <p>{@code zhit serve --listen tcl.sock -- ./tcl} runs the server. Then:
  *
@@ -136,7 +136,7 @@ public final class Zhit implements Closeable {
     /** The most bytes that {@link #ask(byte[])} can return. Read longer replies into a stream. */
     public static final int MAX_REPLY_BYTES = Integer.MAX_VALUE - 8;
 
-    /** If a listener is busy after it has taken more bytes of a streamed request, the client tries no other address. */
+    /** How much of a streamed request is kept for a retry. If a listener reports busy after that, no other address is tried. */
     public static final int MAX_REPLAY_BYTES = 16 << 20;
 
     /** How long a listener may stay silent while the client connects. Then the client tries the next address. */
@@ -159,7 +159,7 @@ public final class Zhit implements Closeable {
     private static final int LINE_DEPTH = 310;
 
     /**
-     * The key that lets another page continue this Hit: see {@link Builder#hit}. It is null until the first reply, and without the option
+     * The key that lets another web request continue this Hit: see {@link Builder#hit}. It is null until the first reply, and without the option
      * {@link Builder#ttl(Duration) ttl}.
      */
     public volatile String key;
@@ -176,7 +176,7 @@ public final class Zhit implements Closeable {
     private final ReentrantLock turn = new ReentrantLock();
     private final Queue<Long> released = new ConcurrentLinkedQueue<>(); // The next call tells the server to drop these objects.
     private volatile boolean mustCloseInstance;
-    private volatile boolean mustAskForExit = true; // Until the page sends open, or a call gets the answer.
+    private volatile boolean mustAskForExit = true; // Cleared by open, or once a reply says whether the instance has __exit__.
     private volatile boolean hasExit; // A reply has said that the instance has __exit__.
     private volatile boolean hasNativeObjects;
     private volatile Server server = Server.UNKNOWN;
@@ -203,7 +203,7 @@ public final class Zhit implements Closeable {
     }
 
     /**
-     * Begins to choose the options of a Hit.
+     * Creates a builder for setting a Hit's options.
      *
      * @param addresses paths of Unix sockets, {@code tcp://HOST:PORT} or {@code tls://HOST:PORT}, with commas between them
      * @return a builder, which can open any number of Hits
@@ -252,7 +252,7 @@ public final class Zhit implements Closeable {
     }
 
     /**
-     * Creates this page's instance of a Python class. Without it, the first call creates one without arguments.
+     * Creates this Hit's instance of a Python class. Without it, the first call creates one without arguments.
      *
      * @param args the arguments of the class, as for {@link #call(Class, String, Object...)}
      * @return this Hit. Its {@link #close} waits until the instance is closed
@@ -304,7 +304,7 @@ public final class Zhit implements Closeable {
     /**
      * Lists the methods of the server.
      *
-     * @return the signature of each method, as text for people
+     * @return the signature of each method, as human-readable text
      * @throws IOException as for a call
      */
     public List<String> signatures() throws IOException {
@@ -417,12 +417,12 @@ public final class Zhit implements Closeable {
     }
 
     /**
-     * Ends the Hit, and frees its slot. With the option {@code ttl}, the Hit waits for the next page instead. If another thread waits for a
-     * reply, it gets {@link Lost}. If the page has got handles from a C server, this waits until their objects are destroyed.
+     * Ends the Hit, and frees its slot. With the option {@code ttl}, the Hit waits for the next web request instead. If another thread waits for a
+     * reply, it gets {@link Lost}. If the caller received handles from a C server, this waits until their objects are destroyed.
      * Without {@link #open}, {@code __exit__} of a Python class gets an exception, and the client warns once.
      *
      * @throws Raised if the instance of {@link #open} fails to close. The Hit ends nevertheless
-     * @throws IOException if this page should end a session without a request, and cannot send its options
+     * @throws IOException if this should end a session on which no request was sent, and the listener cannot be told
      */
     @Override
     public void close() throws IOException {
@@ -460,7 +460,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** Closes the instance. A session keeps it for the next page, and only drops the objects that this page has closed. */
+    /** Closes the instance. A session keeps it for the next web request, and only releases the handles that were closed. */
     private void finishCalls() throws IOException {
         if (!keepsSession && mustCloseInstance) {
             new Call("close", null).run();
@@ -473,7 +473,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** A try block does not tell close about its exception, so a commit could keep half of the work. */
+    /** Warns instead of committing: close cannot tell whether its try block threw, so a commit could save half-finished work. */
     private static void warnOfRollback() {
         if (!HAS_WARNED_OF_ROLLBACK.getAndSet(true)) {
             System.getLogger("zhit").log(System.Logger.Level.WARNING, "zhit: __exit__ of the Python class gets an exception and may roll back, "
@@ -485,7 +485,7 @@ public final class Zhit implements Closeable {
         try {
             new Call("close", null).run();
         } catch (Lost lost) {
-            if (lost.mayHaveRun > lost.answered) { // Otherwise the objects have ended earlier, with the Hit.
+            if (lost.mayHaveRun > lost.answered) { // Otherwise the Hit had already ended, and its objects with it.
                 throw lost;
             }
         }
@@ -535,7 +535,7 @@ public final class Zhit implements Closeable {
         } finally {
             isAsking = false;
             request.isAbandoned = true;
-            if (!goesOn) { // A part of the reply may be unread, also after an error such as OutOfMemoryError.
+            if (!goesOn) { // A part of the reply may be unread, even after an error such as OutOfMemoryError.
                 connection.close();
                 if (over == null) {
                     over = new Lost("the last request was interrupted before the end of its reply", asked - 1, asked);
@@ -597,7 +597,7 @@ public final class Zhit implements Closeable {
     /** One request and its reply, on one connection. */
     private final class Exchange {
         private static final int TIMED_OUT = 124;
-        private static final int WATCH_MILLIS = 200; // While the caller's stream stalls, the request checks so often whether it must end.
+        private static final int WATCH_MILLIS = 200; // How often to check whether the request must end, while the caller's stream stalls.
         private static final int CANCELLED_WRITE_MILLIS = 5000; // After a cancellation, a write that stalls for longer ends the Hit.
 
         private final Connection link = connection;
@@ -635,7 +635,7 @@ public final class Zhit implements Closeable {
                 request.control.exchanges.remove(this);
                 enter(Stage.OVER);
             }
-            sender = cancelSender; // The frame C must not get between the bytes of the next request.
+            sender = cancelSender; // Wait for the C frame, so that it cannot interleave with the next request.
             awaitSender();
             return failure;
         }
@@ -659,7 +659,10 @@ public final class Zhit implements Closeable {
             return failure;
         }
 
-        /** After an early reply, the listener ends the Hit if the upload misses the deadline. The reply counts, and the next request throws. */
+        /**
+         * Watches an upload that continues after an early reply, because the listener ends the Hit if it times out. The reply is still returned in
+         * that case, and the next request throws.
+         */
         private void watchUpload() throws IOException {
             while (sender != null && over == null && abortReason == null && Threads.isStillRunning(sender, WATCH_MILLIS)) {
                 try {
@@ -742,8 +745,8 @@ public final class Zhit implements Closeable {
                 link.write(frame);
                 return true;
             } catch (IOException error) {
-                hasSent |= Thread.currentThread().isInterrupted() || abortReason != null; // The frame may have been written before that.
-                return false; // The socket holds the reason.
+                hasSent |= Thread.currentThread().isInterrupted() || abortReason != null; // The frame may have gone out before the failure.
+                return false; // The reader finds out why.
             }
         }
 
@@ -806,7 +809,7 @@ public final class Zhit implements Closeable {
             }
         }
 
-        /** A deadline or a cancellation can end the request only if another thread writes to the caller's stream. */
+        /** Whether to write to the caller's stream on another thread, so that a deadline or cancellation can end a stalled request. */
         private boolean mustWatchStream() {
             boolean canStall = reply instanceof Reply ? ((Reply) reply).into != null : !(reply instanceof WholeReply);
             return canStall && (deadline != null || request.control != null);
@@ -929,7 +932,7 @@ public final class Zhit implements Closeable {
 
     /** Cuts arrays, and then a stream, into frames. */
     private static final class Request {
-        private static final int LONG_STREAM_BYTES = 1 << 20; // After so many bytes, larger frames are worth their memory.
+        private static final int LONG_STREAM_BYTES = 1 << 20; // After this many bytes, larger frames are worth their memory.
 
         private final List<Bulk> arrays;
         private final long arrayBytes;
@@ -1113,7 +1116,7 @@ public final class Zhit implements Closeable {
             copied += count;
         }
 
-        /** Returns the memory of the next items, and skips it. */
+        /** Returns a little-endian view of the next `count` items, and advances `bytes` past them. */
         private ByteBuffer cut(ByteBuffer bytes, int count) {
             ByteBuffer items = bytes.slice().order(ByteOrder.LITTLE_ENDIAN);
             bytes.position(bytes.position() + count * itemBytes);
@@ -1159,7 +1162,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** The items of a C server's generator that have arrived, and that the page has not got yet. */
+    /** Buffers the items of a C server's generator until the caller reads them. */
     private static final class Batches {
         private static final int FIRST_ITEMS = 16; // A loop that ends early wastes little.
         private static final int MAX_ITEMS = 512;
@@ -1221,7 +1224,7 @@ public final class Zhit implements Closeable {
         private final Encoder encoder = new Encoder(Zhit.this);
         private final List<Object> positional = new ArrayList<>();
         private final Map<String, Object> named = new LinkedHashMap<>();
-        private final boolean isOpen; // Only a class takes arguments for it, and a request for the list could create its instance.
+        private final boolean isOpen; // `open` assumes a Python class: only those take arguments, and asking could create the instance early.
         private InputStream stream;
         private Into into;
         private Control control;
@@ -1262,7 +1265,7 @@ public final class Zhit implements Closeable {
             return this;
         }
 
-        /** Only a C server lists a type before the name of a parameter. */
+        /** Tells a C server from a Python class by its signatures: only a C server lists parameter types. */
         private Server identifyServer() throws IOException {
             var list = new Call("list", null);
             list.control = control;
@@ -1270,7 +1273,7 @@ public final class Zhit implements Closeable {
                 String signatures = String.join(",", list.run().value(String[].class, "list"));
                 return Pattern.compile("\\w\\s+\\w|[\\[<?]").matcher(signatures).find() ? Server.NATIVE : Server.CLASS;
             } catch (Raised error) {
-                return Server.CLASS; // A class of 0.3.0 has no list.
+                return Server.CLASS; // Python servers of release 0.3.0 do not support `list`.
             }
         }
 
@@ -1297,7 +1300,7 @@ public final class Zhit implements Closeable {
             try {
                 ask(new Request(encoder.finish(), stream, control), reply);
             } catch (IOException | RuntimeException error) {
-                released.addAll(numbers); // The server may not have got them. It ignores numbers that it has dropped.
+                released.addAll(numbers); // Send them again with the next call. The server ignores handles that it has already released.
                 throw error;
             }
             if (reply.isSet("exit")) {
@@ -1342,9 +1345,9 @@ public final class Zhit implements Closeable {
 
     /** Writes the line of a request, and collects its buffers. It throws IllegalArgumentException for a value that it cannot send. */
     private static final class Encoder {
-        private static final int EXACT_BITS = 53; // Every reader of JSON keeps an integer with this many bits.
+        private static final int EXACT_BITS = 53; // Every JSON parser represents integers of this many bits exactly.
         private static final int LONG_TEXT_CHARS = 65536; // Longer text goes into a buffer.
-        private static final int FEW_ITEMS = 4096; // So many numbers take less time as JSON than a request for the signatures.
+        private static final int FEW_ITEMS = 4096; // Sending this many numbers as JSON is faster than asking for the signatures.
         private static final DateTimeFormatter LOCAL_TIME = DateTimeFormatter.ofPattern("uuuu-MM-dd'T'HH:mm:ss.SSSSSS", Locale.ROOT);
         private static final DateTimeFormatter OFFSET_TIME = DateTimeFormatter.ofPattern("uuuu-MM-dd'T'HH:mm:ss.SSSSSSxxxxx", Locale.ROOT);
 
@@ -1353,9 +1356,9 @@ public final class Zhit implements Closeable {
         private final List<Bulk> buffers = new ArrayList<>();
         private long bufferBytes;
         private Server server;
-        private boolean needsServer; // If true, the line is incomplete.
+        private boolean needsServer; // Set if an array was left out because the kind of server is still unknown.
         private boolean packsAll; // Whether float[] and short[] travel raw.
-        private long furtherItems; // The items of these arrays.
+        private long furtherItems; // The total number of items in float[] and short[] arguments.
 
         Encoder(Zhit hit) {
             this.hit = hit;
@@ -1380,7 +1383,7 @@ public final class Zhit implements Closeable {
                 if (line.length() <= LINE_BYTES || furtherItems == 0) {
                     throw error;
                 }
-                rewind(start); // A class gets lists, unless they exceed the limit.
+                rewind(start); // A Python class gets lists, unless they exceed the limit.
                 packsAll = true;
                 writeArguments(method, positional, named);
             }
@@ -1690,7 +1693,7 @@ public final class Zhit implements Closeable {
         private final ByteArrayOutputStream line = new ByteArrayOutputStream();
         private final List<Bulk> buffers = new ArrayList<>();
         private Map<?, ?> head; // Null until the line is complete.
-        private long pieceBytes; // What is missing of the current piece.
+        private long pieceBytes; // The bytes remaining in the current piece.
         private int bufferIndex;
         private ProtocolException defect; // It is thrown only after the end of the reply, so that the Hit can go on.
         private Object value;
@@ -1841,7 +1844,7 @@ public final class Zhit implements Closeable {
             }
         }
 
-        /** Returns N of a line {"piece":N}, and otherwise -1. The garbage of the general parser would let the heap grow with a download. */
+        /** Returns N for a line {"piece":N}, or else -1. Avoids the general parser, whose garbage would grow the heap during a download. */
         private static long plainPiece(byte[] bytes, int start, int end) {
             int first = start + PIECE_START.length;
             int digits = end - 1 - first;
@@ -1873,9 +1876,9 @@ public final class Zhit implements Closeable {
         private static final int LONG_CHARS = 18; // Every integer of this length fits into a long.
 
         private final String text;
-        private final Map<Object, Map<?, ?>> ndarrays = new HashMap<>(); // These markers, by the index of their buffer.
+        private final Map<Object, Map<?, ?>> ndarrays = new HashMap<>(); // The `ndarray` markers, by buffer index.
         private int at;
-        private long digits; // Those of the current number, without its point. Negative if there are too many.
+        private long digits; // The current number's digits, without the decimal point. Negative after an overflow.
 
         Json(String text) {
             this.text = text;
@@ -2107,7 +2110,7 @@ public final class Zhit implements Closeable {
         private final Zhit hit;
         private final List<Bulk> buffers;
         private final List<Reference> references = new ArrayList<>(0);
-        private Map<Object, Boolean> keeps = Map.of(); // For markers of columns: whether all their uses are lists of records.
+        private Map<Object, Boolean> keeps = Map.of(); // For each `columns` marker: whether it is only ever converted to records.
 
         Decoder(Zhit hit, List<Bulk> buffers) {
             this.hit = hit;
@@ -2133,7 +2136,7 @@ public final class Zhit implements Closeable {
             return start == 0 ? rest : text.append(rest).toString();
         }
 
-        /** Finds the columns that `type` turns into records, at the top or in fields of records. They need no map for each row. */
+        /** Marks the columns that `type` turns into records, at the top level or in a record's fields, so that no map is built for each row. */
         void keepColumns(Object json, Type type) {
             if (buffers.isEmpty()) {
                 return;
@@ -2154,7 +2157,7 @@ public final class Zhit implements Closeable {
             }
         }
 
-        /** Reuses the lists and maps of the JSON. It tests for their classes, because a failing test for an interface is slow. */
+        /** Decodes JSON, reusing its lists and maps. Tests for concrete classes, because a failing instanceof is slow for interfaces. */
         Object value(Object json, int depth) throws ProtocolException {
             if (depth > DEPTH) {
                 throw invalid("its value is nested more than " + DEPTH + " deep (DEPTH)");
@@ -2229,7 +2232,7 @@ public final class Zhit implements Closeable {
         }
 
         private List<Object> list(Object json, int depth) throws ProtocolException {
-            @SuppressWarnings("unchecked") // Json has made it.
+            @SuppressWarnings("unchecked") // Json creates only List<Object>.
             List<Object> items = expect(List.class, json, "an array");
             for (int i = 0; i < items.size(); i++) {
                 items.set(i, value(items.get(i), depth + 1));
@@ -2238,7 +2241,7 @@ public final class Zhit implements Closeable {
         }
 
         private Map<String, Object> fields(Map<?, ?> json, int fieldDepth) throws ProtocolException {
-            @SuppressWarnings("unchecked") // Json has made it.
+            @SuppressWarnings("unchecked") // Json creates only Map<String, Object>.
             var fields = (Map<String, Object>) json;
             for (Map.Entry<String, Object> field : fields.entrySet()) {
                 field.setValue(value(field.getValue(), fieldDepth));
@@ -2293,7 +2296,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** The marker columns, as a list of maps. A page never gets this class: it gets a copy, or records. */
+    /** Presents a `columns` marker as a list of maps. Callers never see this class, only a copy or records. */
     private static final class Columns extends AbstractList<Object> {
         private final int rows;
         private final Map<String, Column> byName = new LinkedHashMap<>();
@@ -2330,7 +2333,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** One field of all rows. The constructor checks all of it. */
+    /** One field's values for all rows. The constructor validates them all. */
     private static final class Column {
         private final String name;
         private Object[] values; // Null for numbers and booleans, which stay in their cells.
@@ -2432,7 +2435,7 @@ public final class Zhit implements Closeable {
             return !dtype.isEmpty() && "<>|".indexOf(dtype.charAt(0)) >= 0 && NUMERIC.contains(dtype.substring(1));
         }
 
-        /** Returns the memory for a buffer: the page's own array if the marker is a valid vector of DTYPES. The marker may be null. */
+        /** Allocates a buffer: a typed array for the caller if `marker` is a valid vector of DTYPES, or else a byte[]. `marker` may be null. */
         static Object allocate(Map<?, ?> marker, int size) {
             Object dtype = marker == null ? null : marker.get("dtype");
             if (dtype != null && DTYPES.containsValue(dtype)) {
@@ -2458,7 +2461,7 @@ public final class Zhit implements Closeable {
             return slice(0, 0);
         }
 
-        /** Like {@link #toItems}, but copies a vector at once if the target has its type of items. Java keeps uint8 in a byte[]. */
+        /** Like {@link #toItems}, but copies a vector in bulk if its item type matches `target`. uint8 maps to byte[]. */
         Object toItemsFor(Class<?> target) {
             String vector = shape.size() == 1 ? String.valueOf(kind) + itemBytes : "";
             if (target == float[].class && vector.equals("f4")) {
@@ -2479,7 +2482,7 @@ public final class Zhit implements Closeable {
                 if (!(length instanceof Long) || (Long) length < 0 || (Long) length > Integer.MAX_VALUE) {
                     return false;
                 }
-                size = Math.min(size * (Long) length, MESSAGE_BYTES); // No buffer has this size, and the product cannot overflow.
+                size = Math.min(size * (Long) length, MESSAGE_BYTES); // The cap prevents overflow, and never equals a real buffer's size.
             }
             return size == bytes.capacity();
         }
@@ -2523,7 +2526,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** Converts a value to the type that the caller wants. It throws ClassCastException instead of changing the value. */
+    /** Converts a value to the type that the caller wants. Throws ClassCastException if that would lose information. */
     private static final class Converter {
         private static final Map<Class<?>, Class<?>> BOXES = Map.of(boolean.class, Boolean.class, byte.class, Byte.class, short.class, Short.class,
                 int.class, Integer.class, long.class, Long.class, float.class, Float.class, double.class, Double.class);
@@ -2760,7 +2763,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** A record class, which is inspected once. With reflection, this file also compiles and runs before Java 16, which has brought records. */
+    /** Cached information about a record class. It uses reflection so that this file also works before Java 16, which introduced records. */
     private static final class RecordType {
         private static final ClassValue<RecordType> OF_CLASS = new ClassValue<>() {
             @Override
@@ -2813,7 +2816,7 @@ public final class Zhit implements Closeable {
             }
         }
 
-        /** It goes row by row, so that its first error is the same as for a list of maps. */
+        /** Creates the records row by row, so that the first error is the same as for a list of maps. */
         Object[] createAll(Columns columns) {
             var sources = new Column[components.length];
             Arrays.setAll(sources, i -> columns.byName.get(components[i].findIn(columns.byName.keySet())));
@@ -2860,7 +2863,7 @@ public final class Zhit implements Closeable {
             return new ClassCastException("it has no field " + name);
         }
 
-        /** Returns this name if `names` has it. Otherwise, pageCount also finds page_count. Returns null unless exactly one name fits. */
+        /** Finds this component in `names`. Without an exact match, pageCount also matches page_count. Returns null unless the match is unique. */
         String findIn(Collection<?> names) {
             if (names.contains(name)) {
                 return name;
@@ -3019,7 +3022,7 @@ public final class Zhit implements Closeable {
         private final Closeable socket;
         private final ByteBuffer small = ByteBuffer.allocate(SMALL_BYTES).limit(0);
         private ByteBuffer input = small;
-        private Future<ByteBuffer> watcher; // Only its thread may use `input` until it is done.
+        private Future<ByteBuffer> watcher; // A background read. No other thread may use `input` until it is done.
 
         Connection(Closeable socket) {
             this.socket = socket;
@@ -3100,7 +3103,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** A Unix socket. It does without the streams of {@code Channels}, because they block each other before Java 19. */
+    /** A Unix socket. It avoids the streams of {@code Channels}, because they block each other before Java 19. */
     private static final class LocalConnection extends Connection {
         private final SocketChannel channel;
 
@@ -3127,7 +3130,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** TCP, with or without TLS. It closes the TCP socket, because closing TLS would wait for a thread that writes. */
+    /** TCP, with or without TLS. Closing goes straight to the TCP socket, because closing TLS would wait for a pending write. */
     private static final class RemoteConnection extends Connection {
         private final Socket outer;
         private final InputStream source;
@@ -3177,7 +3180,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** Memory outside the heap for large messages. Java passes it to a Unix socket without a copy of its own. */
+    /** A pool of direct buffers for large messages, which Java passes to a Unix socket without an extra copy. */
     private static final class Blocks {
         private static final int BLOCK_BYTES = 256 << 10; // Few system calls, and it stays in the processor's cache.
         private static final int PAGE_BYTES = 4096; // On some processors, the kernel copies several times as fast to aligned memory.
@@ -3278,7 +3281,7 @@ public final class Zhit implements Closeable {
         private static Certificate[] certificates(String path) throws IOException, GeneralSecurityException {
             var encoded = new ByteArrayOutputStream();
             blocks(path, "CERTIFICATE").forEach(encoded::writeBytes);
-            byte[] bytes = encoded.size() > 0 ? encoded.toByteArray() : Files.readAllBytes(Path.of(path)); // Then it may be DER.
+            byte[] bytes = encoded.size() > 0 ? encoded.toByteArray() : Files.readAllBytes(Path.of(path)); // A file without PEM blocks may be DER.
             return CertificateFactory.getInstance("X.509").generateCertificates(new ByteArrayInputStream(bytes)).toArray(new Certificate[0]);
         }
 
@@ -3299,8 +3302,8 @@ public final class Zhit implements Closeable {
     }
 
     /**
-     * The options of a Hit. With null, an option is not set. A method throws {@link IllegalArgumentException} if a duration is negative, or
-     * if a value other than the label has a line break.
+     * The options of a Hit. Passing null unsets an option. A method throws {@link IllegalArgumentException} if a duration is negative, or if a value
+     * other than the label has a line break.
      */
     public static final class Builder {
         private static final Pattern CONTROL = Pattern.compile("[\\p{Cc}\\p{Zl}\\p{Zp}]");
@@ -3320,7 +3323,7 @@ public final class Zhit implements Closeable {
         /**
          * Names the Hit in logs, and in {@code zhit ping --hits}.
          *
-         * @param label any text, such as the path of the page. Control characters become spaces
+         * @param label any text, such as a URL path. Control characters become spaces
          * @return this builder
          */
         public Builder label(String label) {
@@ -3343,9 +3346,9 @@ public final class Zhit implements Closeable {
         }
 
         /**
-         * Continues a session. Without the option {@code ttl}, the session ends when this page closes the Hit.
+         * Continues a session. Without the option {@code ttl}, the session ends when this web request closes the Hit.
          *
-         * @param key the {@link Zhit#key} of an earlier page
+         * @param key the {@link Zhit#key} of an earlier web request
          * @return this builder
          */
         public Builder hit(String key) {
@@ -3353,7 +3356,7 @@ public final class Zhit implements Closeable {
         }
 
         /**
-         * Keeps the Hit after this page has closed it, so that another page can continue it.
+         * Keeps the Hit after this web request has closed it, so that a later one can continue it.
          *
          * @param time at most 24 hours
          * @return this builder
@@ -3373,7 +3376,7 @@ public final class Zhit implements Closeable {
         }
 
         /**
-         * Sets the option {@code wait}. Every object of Java already has a method with that name.
+         * Sets the {@code wait} option. The method's name differs because {@code Object.wait} already exists.
          *
          * @param time how long to wait for a slot
          * @return this builder
@@ -3393,7 +3396,7 @@ public final class Zhit implements Closeable {
         }
 
         /**
-         * Lets each request fail with the code 124 if it takes longer. The Hit goes on.
+         * Fails any request that takes longer, with code 124. The Hit goes on.
          *
          * @param time how long a request may take
          * @return this builder
@@ -3511,7 +3514,7 @@ public final class Zhit implements Closeable {
             return time;
         }
 
-        /** Rounds up, because 0 has a meaning of its own. */
+        /** Formats a duration in milliseconds. Rounds up, because 0 has a special meaning. */
         private static String text(Duration time) {
             return time == null ? null : time.plusMillis(1).minusNanos(1).toMillis() + "ms";
         }
@@ -3528,7 +3531,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** Among the arguments of a call, it takes the pieces that the method sends. */
+    /** Pass this as an argument of a call to receive the pieces that the method sends. */
     public static final class Into {
         private final OutputStream stream;
 
@@ -3742,7 +3745,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** Several results of a method, or a tuple of Python. This list cannot be changed. */
+    /** An immutable list that holds a Python tuple, or the results of a method that returns several. */
     public static final class Tuple extends AbstractList<Object> {
         private final Object[] items;
 
@@ -3778,7 +3781,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** A value of Python that has no exact counterpart in Java. If you send it back, it arrives unchanged. */
+    /** A Python value that has no exact counterpart in Java. If you send it back, it arrives unchanged. */
     public static final class Value {
         private static final Map<String, Class<?>> CONTENTS = Map.ofEntries(
                 Map.entry("complex", List.class), Map.entry("fraction", List.class), Map.entry("timedelta", List.class),
@@ -3851,10 +3854,10 @@ public final class Zhit implements Closeable {
     public abstract static class ZhitException extends IOException {
         private static final long serialVersionUID = 1L;
 
-        /** The code of the server or of zhit. Its 32 bits have no sign. */
+        /** The error code from the server or zhit, as an unsigned 32-bit number. */
         public final int code;
 
-        /** What has happened, for people. */
+        /** A human-readable description of the error. */
         public final String reason;
 
         ZhitException(int code, String reason) {

@@ -102,7 +102,7 @@ import javax.net.ssl.TrustManagerFactory;
 import jdk.net.ExtendedSocketOptions;
 
 /**
- * A Hit: one unit of work, such as a web page. All its requests run in order on one thread of the server.
+ * A Hit: one unit of work, such as a web request. All its requests run in order on one thread of the server.
  *
  * <p>{@code zhit serve --listen tcl.sock -- ./tcl} runs the server. Then:
  *

@@ -9,7 +9,7 @@ public static final class Named {
     }
 }
 
-/** Among the arguments of a call, it takes the pieces that the method sends. */
+/** Pass this as an argument of a call to receive the pieces that the method sends. */
 public static final class Into {
     private final OutputStream stream;
 

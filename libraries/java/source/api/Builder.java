@@ -1,6 +1,6 @@
 /**
- * The options of a Hit. With null, an option is not set. A method throws {@link IllegalArgumentException} if a duration is negative, or
- * if a value other than the label has a line break.
+ * The options of a Hit. Passing null unsets an option. A method throws {@link IllegalArgumentException} if a duration is negative, or if a value
+ * other than the label has a line break.
  */
 public static final class Builder {
     private static final Pattern CONTROL = Pattern.compile("[\\p{Cc}\\p{Zl}\\p{Zp}]");
@@ -20,7 +20,7 @@ public static final class Builder {
     /**
      * Names the Hit in logs, and in {@code zhit ping --hits}.
      *
-     * @param label any text, such as the path of the page. Control characters become spaces
+     * @param label any text, such as a URL path. Control characters become spaces
      * @return this builder
      */
     public Builder label(String label) {
@@ -43,9 +43,9 @@ public static final class Builder {
     }
 
     /**
-     * Continues a session. Without the option {@code ttl}, the session ends when this page closes the Hit.
+     * Continues a session. Without the option {@code ttl}, the session ends when this web request closes the Hit.
      *
-     * @param key the {@link Zhit#key} of an earlier page
+     * @param key the {@link Zhit#key} of an earlier web request
      * @return this builder
      */
     public Builder hit(String key) {
@@ -53,7 +53,7 @@ public static final class Builder {
     }
 
     /**
-     * Keeps the Hit after this page has closed it, so that another page can continue it.
+     * Keeps the Hit after this web request has closed it, so that a later one can continue it.
      *
      * @param time at most 24 hours
      * @return this builder
@@ -73,7 +73,7 @@ public static final class Builder {
     }
 
     /**
-     * Sets the option {@code wait}. Every object of Java already has a method with that name.
+     * Sets the {@code wait} option. The method's name differs because {@code Object.wait} already exists.
      *
      * @param time how long to wait for a slot
      * @return this builder
@@ -93,7 +93,7 @@ public static final class Builder {
     }
 
     /**
-     * Lets each request fail with the code 124 if it takes longer. The Hit goes on.
+     * Fails any request that takes longer, with code 124. The Hit goes on.
      *
      * @param time how long a request may take
      * @return this builder
@@ -211,7 +211,7 @@ public static final class Builder {
         return time;
     }
 
-    /** Rounds up, because 0 has a meaning of its own. */
+    /** Formats a duration in milliseconds. Rounds up, because 0 has a special meaning. */
     private static String text(Duration time) {
         return time == null ? null : time.plusMillis(1).minusNanos(1).toMillis() + "ms";
     }

@@ -1,5 +1,5 @@
 /**
- * Creates this page's instance of a Python class. Without it, the first call creates one without arguments.
+ * Creates this Hit's instance of a Python class. Without it, the first call creates one without arguments.
  *
  * @param args the arguments of the class, as for {@link #call(Class, String, Object...)}
  * @return this Hit. Its {@link #close} waits until the instance is closed
@@ -51,7 +51,7 @@ public <T> T call(Class<T> type, String method, Object... args) throws IOExcepti
 /**
  * Lists the methods of the server.
  *
- * @return the signature of each method, as text for people
+ * @return the signature of each method, as human-readable text
  * @throws IOException as for a call
  */
 public List<String> signatures() throws IOException {

@@ -8,12 +8,12 @@ public String getKey() {
 }
 
 /**
- * Ends the Hit, and frees its slot. With the option {@code ttl}, the Hit waits for the next page instead. If another thread waits for a
- * reply, it gets {@link Lost}. If the page has got handles from a C server, this waits until their objects are destroyed.
+ * Ends the Hit, and frees its slot. With the option {@code ttl}, the Hit waits for the next web request instead. If another thread waits for a
+ * reply, it gets {@link Lost}. If the caller received handles from a C server, this waits until their objects are destroyed.
  * Without {@link #open}, {@code __exit__} of a Python class gets an exception, and the client warns once.
  *
  * @throws Raised if the instance of {@link #open} fails to close. The Hit ends nevertheless
- * @throws IOException if this page should end a session without a request, and cannot send its options
+ * @throws IOException if this should end a session on which no request was sent, and the listener cannot be told
  */
 @Override
 public void close() throws IOException {

@@ -1,5 +1,5 @@
 /**
- * Begins to choose the options of a Hit.
+ * Creates a builder for setting a Hit's options.
  *
  * @param addresses paths of Unix sockets, {@code tcp://HOST:PORT} or {@code tls://HOST:PORT}, with commas between them
  * @return a builder, which can open any number of Hits

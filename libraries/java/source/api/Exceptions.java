@@ -2,10 +2,10 @@
 public abstract static class ZhitException extends IOException {
     private static final long serialVersionUID = 1L;
 
-    /** The code of the server or of zhit. Its 32 bits have no sign. */
+    /** The error code from the server or zhit, as an unsigned 32-bit number. */
     public final int code;
 
-    /** What has happened, for people. */
+    /** A human-readable description of the error. */
     public final String reason;
 
     ZhitException(int code, String reason) {

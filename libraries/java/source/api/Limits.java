@@ -4,7 +4,7 @@ public static final int MAX_LABEL_BYTES = 256;
 /** The most bytes that {@link #ask(byte[])} can return. Read longer replies into a stream. */
 public static final int MAX_REPLY_BYTES = Integer.MAX_VALUE - 8;
 
-/** If a listener is busy after it has taken more bytes of a streamed request, the client tries no other address. */
+/** How much of a streamed request is kept for a retry. If a listener reports busy after that, no other address is tried. */
 public static final int MAX_REPLAY_BYTES = 16 << 20;
 
 /** How long a listener may stay silent while the client connects. Then the client tries the next address. */

@@ -1,4 +1,4 @@
-/** Several results of a method, or a tuple of Python. This list cannot be changed. */
+/** An immutable list that holds a Python tuple, or the results of a method that returns several. */
 public static final class Tuple extends AbstractList<Object> {
     private final Object[] items;
 

@@ -1,4 +1,4 @@
-/** A value of Python that has no exact counterpart in Java. If you send it back, it arrives unchanged. */
+/** A Python value that has no exact counterpart in Java. If you send it back, it arrives unchanged. */
 public static final class Value {
     private static final Map<String, Class<?>> CONTENTS = Map.ofEntries(
             Map.entry("complex", List.class), Map.entry("fraction", List.class), Map.entry("timedelta", List.class),

@@ -1,4 +1,4 @@
-/** The items of a C server's generator that have arrived, and that the page has not got yet. */
+/** Buffers the items of a C server's generator until the caller reads them. */
 private static final class Batches {
     private static final int FIRST_ITEMS = 16; // A loop that ends early wastes little.
     private static final int MAX_ITEMS = 512;

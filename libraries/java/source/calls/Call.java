@@ -3,7 +3,7 @@ private final class Call {
     private final Encoder encoder = new Encoder(Zhit.this);
     private final List<Object> positional = new ArrayList<>();
     private final Map<String, Object> named = new LinkedHashMap<>();
-    private final boolean isOpen; // Only a class takes arguments for it, and a request for the list could create its instance.
+    private final boolean isOpen; // `open` assumes a Python class: only those take arguments, and asking could create the instance early.
     private InputStream stream;
     private Into into;
     private Control control;
@@ -44,7 +44,7 @@ private final class Call {
         return this;
     }
 
-    /** Only a C server lists a type before the name of a parameter. */
+    /** Tells a C server from a Python class by its signatures: only a C server lists parameter types. */
     private Server identifyServer() throws IOException {
         var list = new Call("list", null);
         list.control = control;
@@ -52,7 +52,7 @@ private final class Call {
             String signatures = String.join(",", list.run().value(String[].class, "list"));
             return Pattern.compile("\\w\\s+\\w|[\\[<?]").matcher(signatures).find() ? Server.NATIVE : Server.CLASS;
         } catch (Raised error) {
-            return Server.CLASS; // A class of 0.3.0 has no list.
+            return Server.CLASS; // Python servers of release 0.3.0 do not support `list`.
         }
     }
 
@@ -79,7 +79,7 @@ private final class Call {
         try {
             ask(new Request(encoder.finish(), stream, control), reply);
         } catch (IOException | RuntimeException error) {
-            released.addAll(numbers); // The server may not have got them. It ignores numbers that it has dropped.
+            released.addAll(numbers); // Send them again with the next call. The server ignores handles that it has already released.
             throw error;
         }
         if (reply.isSet("exit")) {

@@ -1,4 +1,4 @@
-/** The marker columns, as a list of maps. A page never gets this class: it gets a copy, or records. */
+/** Presents a `columns` marker as a list of maps. Callers never see this class, only a copy or records. */
 private static final class Columns extends AbstractList<Object> {
     private final int rows;
     private final Map<String, Column> byName = new LinkedHashMap<>();
@@ -35,7 +35,7 @@ private static final class Columns extends AbstractList<Object> {
     }
 }
 
-/** One field of all rows. The constructor checks all of it. */
+/** One field's values for all rows. The constructor validates them all. */
 private static final class Column {
     private final String name;
     private Object[] values; // Null for numbers and booleans, which stay in their cells.

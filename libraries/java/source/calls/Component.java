@@ -22,7 +22,7 @@ private static final class Component {
         return new ClassCastException("it has no field " + name);
     }
 
-    /** Returns this name if `names` has it. Otherwise, pageCount also finds page_count. Returns null unless exactly one name fits. */
+    /** Finds this component in `names`. Without an exact match, pageCount also matches page_count. Returns null unless the match is unique. */
     String findIn(Collection<?> names) {
         if (names.contains(name)) {
             return name;

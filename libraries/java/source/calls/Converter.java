@@ -1,4 +1,4 @@
-/** Converts a value to the type that the caller wants. It throws ClassCastException instead of changing the value. */
+/** Converts a value to the type that the caller wants. Throws ClassCastException if that would lose information. */
 private static final class Converter {
     private static final Map<Class<?>, Class<?>> BOXES = Map.of(boolean.class, Boolean.class, byte.class, Byte.class, short.class, Short.class,
             int.class, Integer.class, long.class, Long.class, float.class, Float.class, double.class, Double.class);

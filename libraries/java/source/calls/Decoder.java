@@ -7,7 +7,7 @@ private static final class Decoder {
     private final Zhit hit;
     private final List<Bulk> buffers;
     private final List<Reference> references = new ArrayList<>(0);
-    private Map<Object, Boolean> keeps = Map.of(); // For markers of columns: whether all their uses are lists of records.
+    private Map<Object, Boolean> keeps = Map.of(); // For each `columns` marker: whether it is only ever converted to records.
 
     Decoder(Zhit hit, List<Bulk> buffers) {
         this.hit = hit;
@@ -33,7 +33,7 @@ private static final class Decoder {
         return start == 0 ? rest : text.append(rest).toString();
     }
 
-    /** Finds the columns that `type` turns into records, at the top or in fields of records. They need no map for each row. */
+    /** Marks the columns that `type` turns into records, at the top level or in a record's fields, so that no map is built for each row. */
     void keepColumns(Object json, Type type) {
         if (buffers.isEmpty()) {
             return;
@@ -54,7 +54,7 @@ private static final class Decoder {
         }
     }
 
-    /** Reuses the lists and maps of the JSON. It tests for their classes, because a failing test for an interface is slow. */
+    /** Decodes JSON, reusing its lists and maps. Tests for concrete classes, because a failing instanceof is slow for interfaces. */
     Object value(Object json, int depth) throws ProtocolException {
         if (depth > DEPTH) {
             throw invalid("its value is nested more than " + DEPTH + " deep (DEPTH)");
@@ -129,7 +129,7 @@ private static final class Decoder {
     }
 
     private List<Object> list(Object json, int depth) throws ProtocolException {
-        @SuppressWarnings("unchecked") // Json has made it.
+        @SuppressWarnings("unchecked") // Json creates only List<Object>.
         List<Object> items = expect(List.class, json, "an array");
         for (int i = 0; i < items.size(); i++) {
             items.set(i, value(items.get(i), depth + 1));
@@ -138,7 +138,7 @@ private static final class Decoder {
     }
 
     private Map<String, Object> fields(Map<?, ?> json, int fieldDepth) throws ProtocolException {
-        @SuppressWarnings("unchecked") // Json has made it.
+        @SuppressWarnings("unchecked") // Json creates only Map<String, Object>.
         var fields = (Map<String, Object>) json;
         for (Map.Entry<String, Object> field : fields.entrySet()) {
             field.setValue(value(field.getValue(), fieldDepth));

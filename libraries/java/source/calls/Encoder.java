@@ -1,8 +1,8 @@
 /** Writes the line of a request, and collects its buffers. It throws IllegalArgumentException for a value that it cannot send. */
 private static final class Encoder {
-    private static final int EXACT_BITS = 53; // Every reader of JSON keeps an integer with this many bits.
+    private static final int EXACT_BITS = 53; // Every JSON parser represents integers of this many bits exactly.
     private static final int LONG_TEXT_CHARS = 65536; // Longer text goes into a buffer.
-    private static final int FEW_ITEMS = 4096; // So many numbers take less time as JSON than a request for the signatures.
+    private static final int FEW_ITEMS = 4096; // Sending this many numbers as JSON is faster than asking for the signatures.
     private static final DateTimeFormatter LOCAL_TIME = DateTimeFormatter.ofPattern("uuuu-MM-dd'T'HH:mm:ss.SSSSSS", Locale.ROOT);
     private static final DateTimeFormatter OFFSET_TIME = DateTimeFormatter.ofPattern("uuuu-MM-dd'T'HH:mm:ss.SSSSSSxxxxx", Locale.ROOT);
 
@@ -11,9 +11,9 @@ private static final class Encoder {
     private final List<Bulk> buffers = new ArrayList<>();
     private long bufferBytes;
     private Server server;
-    private boolean needsServer; // If true, the line is incomplete.
+    private boolean needsServer; // Set if an array was left out because the kind of server is still unknown.
     private boolean packsAll; // Whether float[] and short[] travel raw.
-    private long furtherItems; // The items of these arrays.
+    private long furtherItems; // The total number of items in float[] and short[] arguments.
 
     Encoder(Zhit hit) {
         this.hit = hit;
@@ -38,7 +38,7 @@ private static final class Encoder {
             if (line.length() <= LINE_BYTES || furtherItems == 0) {
                 throw error;
             }
-            rewind(start); // A class gets lists, unless they exceed the limit.
+            rewind(start); // A Python class gets lists, unless they exceed the limit.
             packsAll = true;
             writeArguments(method, positional, named);
         }

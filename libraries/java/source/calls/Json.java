@@ -4,9 +4,9 @@ private static final class Json {
     private static final int LONG_CHARS = 18; // Every integer of this length fits into a long.
 
     private final String text;
-    private final Map<Object, Map<?, ?>> ndarrays = new HashMap<>(); // These markers, by the index of their buffer.
+    private final Map<Object, Map<?, ?>> ndarrays = new HashMap<>(); // The `ndarray` markers, by buffer index.
     private int at;
-    private long digits; // Those of the current number, without its point. Negative if there are too many.
+    private long digits; // The current number's digits, without the decimal point. Negative after an overflow.
 
     Json(String text) {
         this.text = text;

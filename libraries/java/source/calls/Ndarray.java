@@ -28,7 +28,7 @@ private static final class Ndarray {
         return !dtype.isEmpty() && "<>|".indexOf(dtype.charAt(0)) >= 0 && NUMERIC.contains(dtype.substring(1));
     }
 
-    /** Returns the memory for a buffer: the page's own array if the marker is a valid vector of DTYPES. The marker may be null. */
+    /** Allocates a buffer: a typed array for the caller if `marker` is a valid vector of DTYPES, or else a byte[]. `marker` may be null. */
     static Object allocate(Map<?, ?> marker, int size) {
         Object dtype = marker == null ? null : marker.get("dtype");
         if (dtype != null && DTYPES.containsValue(dtype)) {
@@ -54,7 +54,7 @@ private static final class Ndarray {
         return slice(0, 0);
     }
 
-    /** Like {@link #toItems}, but copies a vector at once if the target has its type of items. Java keeps uint8 in a byte[]. */
+    /** Like {@link #toItems}, but copies a vector in bulk if its item type matches `target`. uint8 maps to byte[]. */
     Object toItemsFor(Class<?> target) {
         String vector = shape.size() == 1 ? String.valueOf(kind) + itemBytes : "";
         if (target == float[].class && vector.equals("f4")) {
@@ -75,7 +75,7 @@ private static final class Ndarray {
             if (!(length instanceof Long) || (Long) length < 0 || (Long) length > Integer.MAX_VALUE) {
                 return false;
             }
-            size = Math.min(size * (Long) length, MESSAGE_BYTES); // No buffer has this size, and the product cannot overflow.
+            size = Math.min(size * (Long) length, MESSAGE_BYTES); // The cap prevents overflow, and never equals a real buffer's size.
         }
         return size == bytes.capacity();
     }

@@ -1,4 +1,4 @@
-/** A record class, which is inspected once. With reflection, this file also compiles and runs before Java 16, which has brought records. */
+/** Cached information about a record class. It uses reflection so that this file also works before Java 16, which introduced records. */
 private static final class RecordType {
     private static final ClassValue<RecordType> OF_CLASS = new ClassValue<>() {
         @Override
@@ -51,7 +51,7 @@ private static final class RecordType {
         }
     }
 
-    /** It goes row by row, so that its first error is the same as for a list of maps. */
+    /** Creates the records row by row, so that the first error is the same as for a list of maps. */
     Object[] createAll(Columns columns) {
         var sources = new Column[components.length];
         Arrays.setAll(sources, i -> columns.byName.get(components[i].findIn(columns.byName.keySet())));

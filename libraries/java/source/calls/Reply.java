@@ -6,7 +6,7 @@ private static final class Reply extends OutputStream {
     private final ByteArrayOutputStream line = new ByteArrayOutputStream();
     private final List<Bulk> buffers = new ArrayList<>();
     private Map<?, ?> head; // Null until the line is complete.
-    private long pieceBytes; // What is missing of the current piece.
+    private long pieceBytes; // The bytes remaining in the current piece.
     private int bufferIndex;
     private ProtocolException defect; // It is thrown only after the end of the reply, so that the Hit can go on.
     private Object value;
@@ -157,7 +157,7 @@ private static final class Reply extends OutputStream {
         }
     }
 
-    /** Returns N of a line {"piece":N}, and otherwise -1. The garbage of the general parser would let the heap grow with a download. */
+    /** Returns N for a line {"piece":N}, or else -1. Avoids the general parser, whose garbage would grow the heap during a download. */
     private static long plainPiece(byte[] bytes, int start, int end) {
         int first = start + PIECE_START.length;
         int digits = end - 1 - first;

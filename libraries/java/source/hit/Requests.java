@@ -1,4 +1,4 @@
-/** Closes the instance. A session keeps it for the next page, and only drops the objects that this page has closed. */
+/** Closes the instance. A session keeps it for the next web request, and only releases the handles that were closed. */
 private void finishCalls() throws IOException {
     if (!keepsSession && mustCloseInstance) {
         new Call("close", null).run();
@@ -11,7 +11,7 @@ private void finishCalls() throws IOException {
     }
 }
 
-/** A try block does not tell close about its exception, so a commit could keep half of the work. */
+/** Warns instead of committing: close cannot tell whether its try block threw, so a commit could save half-finished work. */
 private static void warnOfRollback() {
     if (!HAS_WARNED_OF_ROLLBACK.getAndSet(true)) {
         System.getLogger("zhit").log(System.Logger.Level.WARNING, "zhit: __exit__ of the Python class gets an exception and may roll back, "
@@ -23,7 +23,7 @@ private void destroyObjects() throws IOException {
     try {
         new Call("close", null).run();
     } catch (Lost lost) {
-        if (lost.mayHaveRun > lost.answered) { // Otherwise the objects have ended earlier, with the Hit.
+        if (lost.mayHaveRun > lost.answered) { // Otherwise the Hit had already ended, and its objects with it.
             throw lost;
         }
     }
@@ -73,7 +73,7 @@ private void askInTurn(Request request, OutputStream reply) throws IOException {
     } finally {
         isAsking = false;
         request.isAbandoned = true;
-        if (!goesOn) { // A part of the reply may be unread, also after an error such as OutOfMemoryError.
+        if (!goesOn) { // A part of the reply may be unread, even after an error such as OutOfMemoryError.
             connection.close();
             if (over == null) {
                 over = new Lost("the last request was interrupted before the end of its reply", asked - 1, asked);

@@ -1,5 +1,5 @@
 /**
- * The key that lets another page continue this Hit: see {@link Builder#hit}. It is null until the first reply, and without the option
+ * The key that lets another web request continue this Hit: see {@link Builder#hit}. It is null until the first reply, and without the option
  * {@link Builder#ttl(Duration) ttl}.
  */
 public volatile String key;
@@ -16,7 +16,7 @@ private final boolean waitsForStreams;
 private final ReentrantLock turn = new ReentrantLock();
 private final Queue<Long> released = new ConcurrentLinkedQueue<>(); // The next call tells the server to drop these objects.
 private volatile boolean mustCloseInstance;
-private volatile boolean mustAskForExit = true; // Until the page sends open, or a call gets the answer.
+private volatile boolean mustAskForExit = true; // Cleared by open, or once a reply says whether the instance has __exit__.
 private volatile boolean hasExit; // A reply has said that the instance has __exit__.
 private volatile boolean hasNativeObjects;
 private volatile Server server = Server.UNKNOWN;

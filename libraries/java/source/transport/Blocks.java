@@ -1,4 +1,4 @@
-/** Memory outside the heap for large messages. Java passes it to a Unix socket without a copy of its own. */
+/** A pool of direct buffers for large messages, which Java passes to a Unix socket without an extra copy. */
 private static final class Blocks {
     private static final int BLOCK_BYTES = 256 << 10; // Few system calls, and it stays in the processor's cache.
     private static final int PAGE_BYTES = 4096; // On some processors, the kernel copies several times as fast to aligned memory.

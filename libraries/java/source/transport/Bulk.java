@@ -69,7 +69,7 @@ private static final class Bulk {
         copied += count;
     }
 
-    /** Returns the memory of the next items, and skips it. */
+    /** Returns a little-endian view of the next `count` items, and advances `bytes` past them. */
     private ByteBuffer cut(ByteBuffer bytes, int count) {
         ByteBuffer items = bytes.slice().order(ByteOrder.LITTLE_ENDIAN);
         bytes.position(bytes.position() + count * itemBytes);

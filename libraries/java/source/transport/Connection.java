@@ -5,7 +5,7 @@ private abstract static class Connection {
     private final Closeable socket;
     private final ByteBuffer small = ByteBuffer.allocate(SMALL_BYTES).limit(0);
     private ByteBuffer input = small;
-    private Future<ByteBuffer> watcher; // Only its thread may use `input` until it is done.
+    private Future<ByteBuffer> watcher; // A background read. No other thread may use `input` until it is done.
 
     Connection(Closeable socket) {
         this.socket = socket;
@@ -86,7 +86,7 @@ private abstract static class Connection {
     }
 }
 
-/** A Unix socket. It does without the streams of {@code Channels}, because they block each other before Java 19. */
+/** A Unix socket. It avoids the streams of {@code Channels}, because they block each other before Java 19. */
 private static final class LocalConnection extends Connection {
     private final SocketChannel channel;
 
@@ -113,7 +113,7 @@ private static final class LocalConnection extends Connection {
     }
 }
 
-/** TCP, with or without TLS. It closes the TCP socket, because closing TLS would wait for a thread that writes. */
+/** TCP, with or without TLS. Closing goes straight to the TCP socket, because closing TLS would wait for a pending write. */
 private static final class RemoteConnection extends Connection {
     private final Socket outer;
     private final InputStream source;

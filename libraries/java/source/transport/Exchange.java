@@ -1,7 +1,7 @@
 /** One request and its reply, on one connection. */
 private final class Exchange {
     private static final int TIMED_OUT = 124;
-    private static final int WATCH_MILLIS = 200; // While the caller's stream stalls, the request checks so often whether it must end.
+    private static final int WATCH_MILLIS = 200; // How often to check whether the request must end, while the caller's stream stalls.
     private static final int CANCELLED_WRITE_MILLIS = 5000; // After a cancellation, a write that stalls for longer ends the Hit.
 
     private final Connection link = connection;
@@ -39,7 +39,7 @@ private final class Exchange {
             request.control.exchanges.remove(this);
             enter(Stage.OVER);
         }
-        sender = cancelSender; // The frame C must not get between the bytes of the next request.
+        sender = cancelSender; // Wait for the C frame, so that it cannot interleave with the next request.
         awaitSender();
         return failure;
     }
@@ -63,7 +63,10 @@ private final class Exchange {
         return failure;
     }
 
-    /** After an early reply, the listener ends the Hit if the upload misses the deadline. The reply counts, and the next request throws. */
+    /**
+     * Watches an upload that continues after an early reply, because the listener ends the Hit if it times out. The reply is still returned in
+     * that case, and the next request throws.
+     */
     private void watchUpload() throws IOException {
         while (sender != null && over == null && abortReason == null && Threads.isStillRunning(sender, WATCH_MILLIS)) {
             try {
@@ -146,8 +149,8 @@ private final class Exchange {
             link.write(frame);
             return true;
         } catch (IOException error) {
-            hasSent |= Thread.currentThread().isInterrupted() || abortReason != null; // The frame may have been written before that.
-            return false; // The socket holds the reason.
+            hasSent |= Thread.currentThread().isInterrupted() || abortReason != null; // The frame may have gone out before the failure.
+            return false; // The reader finds out why.
         }
     }
 
@@ -210,7 +213,7 @@ private final class Exchange {
         }
     }
 
-    /** A deadline or a cancellation can end the request only if another thread writes to the caller's stream. */
+    /** Whether to write to the caller's stream on another thread, so that a deadline or cancellation can end a stalled request. */
     private boolean mustWatchStream() {
         boolean canStall = reply instanceof Reply ? ((Reply) reply).into != null : !(reply instanceof WholeReply);
         return canStall && (deadline != null || request.control != null);

@@ -42,7 +42,7 @@ private static final class Pem {
     private static Certificate[] certificates(String path) throws IOException, GeneralSecurityException {
         var encoded = new ByteArrayOutputStream();
         blocks(path, "CERTIFICATE").forEach(encoded::writeBytes);
-        byte[] bytes = encoded.size() > 0 ? encoded.toByteArray() : Files.readAllBytes(Path.of(path)); // Then it may be DER.
+        byte[] bytes = encoded.size() > 0 ? encoded.toByteArray() : Files.readAllBytes(Path.of(path)); // A file without PEM blocks may be DER.
         return CertificateFactory.getInstance("X.509").generateCertificates(new ByteArrayInputStream(bytes)).toArray(new Certificate[0]);
     }
 

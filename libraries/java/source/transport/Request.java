@@ -1,6 +1,6 @@
 /** Cuts arrays, and then a stream, into frames. */
 private static final class Request {
-    private static final int LONG_STREAM_BYTES = 1 << 20; // After so many bytes, larger frames are worth their memory.
+    private static final int LONG_STREAM_BYTES = 1 << 20; // After this many bytes, larger frames are worth their memory.
 
     private final List<Bulk> arrays;
     private final long arrayBytes;
