@@ -39,23 +39,38 @@ impl FromStr for Target {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let bad = || format!("invalid target {text:?}: write HOST, HOST/wN or HOST/wN/SLOT, such as alpha/w3/2");
-        let mut parts = text.split('/');
-        let host = parts.next().filter(|host| is_name(host)).ok_or_else(bad)?.to_owned();
-        let number = |digits: &str| digits.parse::<u32>().ok().filter(|number| *number > 0).ok_or_else(bad);
-        let worker = parts
-            .next()
-            .map(|worker| number(worker.strip_prefix('w').ok_or_else(bad)?).map(WorkerId));
-        let slot = parts.next().map(number);
-        match parts.next() {
-            None => Ok(Self {
-                host,
-                worker: worker.transpose()?,
-                slot: slot.transpose()?,
-            }),
-            Some(_) => Err(bad()),
+        match parse_target(text) {
+            Some(target) => Ok(target),
+            None => Err(format!(
+                "invalid target {text:?}: write HOST, HOST/wN or HOST/wN/SLOT, such as alpha/w3/2"
+            )),
         }
     }
+}
+
+fn parse_target(text: &str) -> Option<Target> {
+    let mut parts = text.split('/');
+    let host = parts.next()?;
+    let worker = match parts.next() {
+        Some(worker) => Some(WorkerId(parse_positive(worker.strip_prefix('w')?)?)),
+        None => None,
+    };
+    let slot = match parts.next() {
+        Some(slot) => Some(parse_positive(slot)?),
+        None => None,
+    };
+    if !is_name(host) || parts.next().is_some() {
+        return None;
+    }
+    Some(Target {
+        host: host.to_owned(),
+        worker,
+        slot,
+    })
+}
+
+fn parse_positive(digits: &str) -> Option<u32> {
+    digits.parse().ok().filter(|number| *number > 0)
 }
 
 /// The values of `--format`.

@@ -29,6 +29,11 @@ pub fn line<T: Serialize + ?Sized>(value: &T) -> String {
     text
 }
 
+/// The value for a key that is `null` when there is no text.
+pub const fn null_if_empty(text: &str) -> Option<&str> {
+    if text.is_empty() { None } else { Some(text) }
+}
+
 /// Milliseconds for a key that ends in `_ms`, exact to the microsecond.
 pub fn millis(span: Duration) -> f64 {
     span.as_micros() as f64 / 1e3

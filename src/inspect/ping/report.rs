@@ -235,30 +235,41 @@ fn pools(pong: &Pong, screen: Screen) -> String {
     let has_demand = pools.iter().any(|(_, pool)| pool.servers.is_some());
     let has_peak = pong.workers.iter().any(|worker| peak_memory(worker).is_some());
     let mut headings = vec!["POOL", ">SLOTS", ">IDLE", ">BUSY"];
-    headings.extend(has_demand.then_some(SERVERS));
-    headings.extend(has_sandbox.then_some("SANDBOX"));
+    if has_demand {
+        headings.push(SERVERS);
+    }
+    if has_sandbox {
+        headings.push("SANDBOX");
+    }
     headings.push("STATE");
     // Put the peak after the state, because scripts find the state by its column number.
-    headings.extend(has_peak.then_some(">PEAK MEMORY"));
+    if has_peak {
+        headings.push(">PEAK MEMORY");
+    }
     headings.push("LAST CRASH");
     let mut table = Table::new(&headings);
     let mut reports = String::new();
     for (name, pool) in pools {
-        let numbers = [pool.slots, pool.idle, pool.busy].map(|number| number.to_string().into());
-        let sandbox = has_sandbox.then(|| sandbox_of(name, pong));
         let [state, last_crash] = pool.cells();
-        table.row(
-            [name.into()]
-                .into_iter()
-                .chain(numbers)
-                .chain(has_demand.then(|| pool.servers_cell()))
-                .chain(sandbox)
-                .chain([state])
-                .chain(has_peak.then(|| peak_of(name, pong)))
-                .chain([last_crash])
-                .collect(),
-        );
-        if let Some(crash) = pool.crash.filter(|crash| !crash.report.is_empty()) {
+        let mut row: Vec<Cell> = vec![name.into()];
+        for number in [pool.slots, pool.idle, pool.busy] {
+            row.push(number.to_string().into());
+        }
+        if has_demand {
+            row.push(pool.servers_cell());
+        }
+        if has_sandbox {
+            row.push(sandbox_of(name, pong));
+        }
+        row.push(state);
+        if has_peak {
+            row.push(peak_of(name, pong));
+        }
+        row.push(last_crash);
+        table.row(row);
+        if let Some(crash) = pool.crash
+            && !crash.report.is_empty()
+        {
             // Leave the wrapping of this line to the terminal, so that users can copy the path.
             reports.extend([
                 "crash report of ",

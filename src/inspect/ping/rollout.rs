@@ -26,17 +26,17 @@ impl Rollout {
     /// One sentence for each remaining step. Suggested commands begin with `zhit`.
     pub(super) fn notes(&self, zhit: &str) -> Vec<String> {
         let mut notes = Vec::new();
-        let refusing = self.states().filter(|(.., state)| state.has_refused);
-        let refusing: Vec<String> = refusing.map(|(host, ..)| host.clone()).collect();
         // If a host refused the layout, do not suggest copying it to the others.
-        let warning =
-            (!refusing.is_empty()).then(|| format!("{} refused the last reload, so fix that first", fold(&refusing)));
+        let warning = self.refusal_warning();
         for (host, _, state) in self.states() {
             let outdated = state.remarks.iter().filter(|remark| remark.is_outdated);
             let names: Vec<&str> = outdated.map(|remark| remark.process.as_str()).collect();
             if !names.is_empty() {
                 let names = names.join(", ");
-                let advice = warning.clone().unwrap_or_else(|| format!("run {zhit} reload {host}"));
+                let advice = match &warning {
+                    Some(warning) => warning.clone(),
+                    None => format!("run {zhit} reload {host}"),
+                };
                 notes.push(format!(
                     "the layout on {host} has changed, and was not read by: {names}; {advice}"
                 ));
@@ -51,6 +51,23 @@ impl Rollout {
         let advice = warning.unwrap_or_else(|| format!("copy one to all hosts, and run {zhit} reload --all"));
         notes.extend(self.disagreements(&advice));
         notes
+    }
+
+    /// Names the hosts that refused the last reload, if any did.
+    fn refusal_warning(&self) -> Option<String> {
+        let mut refusing = Vec::new();
+        for (host, _, state) in self.states() {
+            if state.has_refused {
+                refusing.push(host.clone());
+            }
+        }
+        if refusing.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "{} refused the last reload, so fix that first",
+            fold(&refusing)
+        ))
     }
 
     /// Describes the versions in use, if hosts differ. This is separate from the [notes](Self::notes), because scripts

@@ -100,25 +100,36 @@ pub(crate) fn pool_of<'a>(hosts: &'a Inquiry, host: &str, worker: WorkerId) -> O
 /// any pool. Older brokers do not report which slots are busy, so all slots of their busy workers are listed.
 /// Needed by: `zhit ping --hits` and `zhit top`, on hosts whose brokers do not list their busy slots.
 pub(crate) fn busy_slots(hosts: &Inquiry, target: Option<&Target>, pool: Option<&str>) -> Vec<Recipient> {
-    let worker = target.and_then(|target| target.worker);
-    let number = target.and_then(|target| target.slot);
-    let is_wanted = |host: &str, slot: &SlotId| {
-        worker.is_none_or(|worker| worker == slot.worker)
-            && number.is_none_or(|number| number == slot.number)
-            && pool.is_none_or(|pool| pool_of(hosts, host, slot.worker).is_none_or(|known| known == pool))
-    };
-    let slots = hosts.answers().flat_map(|((host, _), answer)| {
+    let mut recipients = Vec::new();
+    for ((host, _), answer) in hosts.answers() {
         let slots: Vec<SlotId> = match answer {
             Answer::Usage(usage) => usage.busy.clone(),
             Answer::Pong(pong, _) if matches!(hosts.answer(host, Question::Usage), Some(Answer::Unsupported)) => {
                 pong.workers.iter().flat_map(slots_if_busy).collect()
             }
-            _ => Vec::new(),
+            _ => continue,
         };
-        slots.into_iter().map(move |slot| (host, slot))
-    });
-    let slots = slots.filter(|(host, slot)| is_wanted(host, slot));
-    slots.map(|(host, slot)| (host.clone(), Question::Slot(slot))).collect()
+        for slot in slots {
+            if let Some(target) = target
+                && !includes_slot(target, slot)
+            {
+                continue;
+            }
+            if let Some(wanted) = pool
+                && let Some(known) = pool_of(hosts, host, slot.worker)
+                && known != wanted
+            {
+                continue;
+            }
+            recipients.push((host.clone(), Question::Slot(slot)));
+        }
+    }
+    recipients
+}
+
+/// Whether the slot matches the target's worker and slot number, where given.
+fn includes_slot(target: &Target, slot: SlotId) -> bool {
+    target.worker.is_none_or(|worker| worker == slot.worker) && target.slot.is_none_or(|number| number == slot.number)
 }
 
 fn slots_if_busy(worker: &PongWorker) -> impl Iterator<Item = SlotId> {

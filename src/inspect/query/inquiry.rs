@@ -208,31 +208,28 @@ impl Inquiry {
     ) {
         let (question, answer) = match message {
             Ok(Message::Pong(pong)) => {
-                let answer = rtt(pong.nonce).map(|rtt| Answer::Pong(Box::new(pong), rtt));
-                (Question::Broker, answer)
+                let Some(rtt) = rtt(pong.nonce) else { return };
+                (Question::Broker, Answer::Pong(Box::new(pong), rtt))
             }
             Ok(Message::State(state)) => {
-                let question = Question::Slot(state.slot);
-                (
-                    question,
-                    rtt(state.nonce).map(|rtt| Answer::State(Box::new(state), rtt)),
-                )
+                let Some(rtt) = rtt(state.nonce) else { return };
+                (Question::Slot(state.slot), Answer::State(Box::new(state), rtt))
             }
-            Ok(Message::Usage(usage)) => (Question::Usage, rtt(usage.nonce).map(|_| Answer::Usage(usage))),
-            Ok(Message::Ending(end)) => {
-                let answer = rtt(end.nonce).map(|_| Answer::End(end.result));
+            Ok(Message::Usage(usage)) if rtt(usage.nonce).is_some() => (Question::Usage, Answer::Usage(usage)),
+            Ok(Message::Ending(end)) if rtt(end.nonce).is_some() => {
                 let mut asked = self.all.keys().map(|(_, question)| *question);
                 let Some(question) = asked.find(|asked| matches!(asked, Question::End(hit, _) if *hit == end.hit))
                 else {
                     return;
                 };
-                (question, answer)
+                (question, Answer::End(end.result))
             }
-            Ok(Message::Managed(managed)) => (Question::Order, rtt(managed.nonce).map(|_| Answer::Managed(managed))),
+            Ok(Message::Managed(managed)) if rtt(managed.nonce).is_some() => {
+                (Question::Order, Answer::Managed(managed))
+            }
             Ok(_) => return,
             Err(reason) => return self.record_others(&host, |_| true, &Answer::Unreachable(reason)),
         };
-        let Some(answer) = answer else { return };
         if question == Question::Broker {
             // A broker answers its questions in order.
             self.record_others(&host, |other| other < Question::Broker, &Answer::Unsupported);

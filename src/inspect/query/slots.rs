@@ -1,7 +1,9 @@
 //! Shows what the slots of one worker are doing. The slots themselves answer, through their broker. Pure.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
+use serde::Serialize;
 use serde_json::{Value, json};
 use zhit_core::protocol::SlotId;
 use zhit_core::protocol::message::{Pong, State, WorkState};
@@ -141,37 +143,97 @@ fn row(name: String, state: &State, rtt: Duration) -> Vec<Cell> {
 }
 
 /// The JSON object of a slot. Programs read it: add keys, but never change one. `null` means unknown or not applicable.
+#[derive(Default, Serialize)]
+struct SlotJson<'a> {
+    kind: &'static str,
+    slot: String,
+    answered: bool,
+    rtt_ms: Option<f64>,
+    state: Option<&'static str>,
+    #[serde(flatten)]
+    hit: HitJson<'a>,
+    #[serde(flatten)]
+    client: ClientJson<'a>,
+}
+
+/// The keys of [`SlotJson`] that describe the slot's Hit and its current request.
+#[derive(Default, Serialize)]
+struct HitJson<'a> {
+    hit: Option<String>,
+    held_ms: Option<u64>,
+    seq: Option<u64>,
+    method: Option<&'a str>,
+    elapsed_ms: Option<u64>,
+    idle_ms: Option<u64>,
+    pid: Option<NonZeroU32>,
+    thread: Option<NonZeroU32>,
+    bytes_in: Option<u64>,
+    bytes_out: Option<u64>,
+    done: Option<u64>,
+    total: Option<u64>,
+    note: Option<&'a str>,
+}
+
+impl<'a> HitJson<'a> {
+    fn new(host: &str, state: &'a State) -> Self {
+        let progress = state.progress.as_ref();
+        Self {
+            hit: Some(format!("{host}/{}", state.hit)),
+            held_ms: Some(state.held_ms),
+            seq: Some(state.seq),
+            method: json::null_if_empty(&state.method),
+            elapsed_ms: Some(state.elapsed_ms),
+            idle_ms: state.idle_ms,
+            pid: NonZeroU32::new(state.pid),
+            thread: NonZeroU32::new(state.thread),
+            bytes_in: Some(state.bytes_in),
+            bytes_out: Some(state.bytes_out),
+            done: progress.map(|progress| progress.done),
+            total: progress.map(|progress| progress.total),
+            note: progress.map(|progress| progress.note.as_str()),
+        }
+    }
+}
+
+/// The keys of [`SlotJson`] that describe the client that holds the Hit.
+#[derive(Default, Serialize)]
+struct ClientJson<'a> {
+    client_pid: Option<NonZeroU32>,
+    client_uid: Option<u32>,
+    client_user: Option<&'a str>,
+    client_program: Option<&'a str>,
+    label: Option<&'a str>,
+}
+
+impl<'a> ClientJson<'a> {
+    fn new(state: &'a State) -> Self {
+        Self {
+            client_pid: NonZeroU32::new(state.client_pid),
+            client_uid: state.client_uid,
+            client_user: json::null_if_empty(&state.user),
+            client_program: json::null_if_empty(&state.program),
+            label: json::null_if_empty(&state.label),
+        }
+    }
+}
+
+/// Describes a slot for `--format json`.
 pub(crate) fn object(seen: &Seen<'_>) -> Value {
-    let host = seen.host;
-    let answer = seen.answer;
-    let state = answer.map(|(state, _)| state);
-    let leased = state.filter(|state| !state.hit.is_none());
-    let progress = leased.and_then(|state| state.progress.as_ref());
-    json!({
-        "kind": "slot",
-        "slot": seen.name(),
-        "answered": answer.is_some(),
-        "rtt_ms": answer.map(|(_, rtt)| json::millis(rtt)),
-        "hit": leased.map(|state| format!("{host}/{}", state.hit)),
-        "held_ms": leased.map(|state| state.held_ms),
-        "client_pid": leased.map(|state| state.client_pid).filter(|pid| *pid != 0),
-        "client_uid": leased.and_then(|state| state.client_uid),
-        "client_user": leased.map(|state| &state.user).filter(|user| !user.is_empty()),
-        "client_program": leased.map(|state| &state.program).filter(|program| !program.is_empty()),
-        "label": leased.map(|state| &state.label).filter(|label| !label.is_empty()),
-        "state": state.map(state_name),
-        "seq": leased.map(|state| state.seq),
-        "method": leased.map(|state| &state.method).filter(|method| !method.is_empty()),
-        "elapsed_ms": leased.map(|state| state.elapsed_ms),
-        "idle_ms": leased.and_then(|state| state.idle_ms),
-        "pid": leased.map(|state| state.pid).filter(|pid| *pid != 0),
-        "thread": leased.map(|state| state.thread).filter(|thread| *thread != 0),
-        "bytes_in": leased.map(|state| state.bytes_in),
-        "bytes_out": leased.map(|state| state.bytes_out),
-        "done": progress.map(|progress| progress.done),
-        "total": progress.map(|progress| progress.total),
-        "note": progress.map(|progress| &progress.note),
-    })
+    let mut object = SlotJson {
+        kind: "slot",
+        slot: seen.name(),
+        ..SlotJson::default()
+    };
+    if let Some((state, rtt)) = seen.answer {
+        object.answered = true;
+        object.rtt_ms = Some(json::millis(rtt));
+        object.state = Some(state_name(state));
+        if !state.hit.is_none() {
+            object.hit = HitJson::new(seen.host, state);
+            object.client = ClientJson::new(state);
+        }
+    }
+    json!(object)
 }
 
 /// The client that holds the Hit, such as `/orders (www-data, php-fpm 4711)`.

@@ -78,8 +78,12 @@ impl Facts {
     ) -> Self {
         let is_wanted = |name: &str| pool.is_none_or(|pool| pool == name);
         let mut pongs = Vec::new();
+        let title = match pool {
+            Some(pool) => format!("{cluster}, pool {pool}"),
+            None => cluster.to_owned(),
+        };
         let mut facts = Self {
-            title: pool.map_or_else(|| cluster.to_owned(), |pool| format!("{cluster}, pool {pool}")),
+            title,
             requests,
             ..Self::default()
         };
@@ -103,10 +107,9 @@ impl Facts {
                     for queue in usage.queues.iter().filter(|queue| is_wanted(&queue.pool)) {
                         host.pools.entry(queue.pool.clone()).or_default().waiting += queue.waiting;
                     }
-                    let waiting = usage.waiting.iter().filter(|client| is_wanted(&client.pool));
-                    facts
-                        .waiting
-                        .extend(waiting.map(|client| (name.clone(), client.clone())));
+                    for client in usage.waiting.iter().filter(|client| is_wanted(&client.pool)) {
+                        facts.waiting.push((name.clone(), client.clone()));
+                    }
                 }
                 _ => {}
             }
@@ -122,20 +125,28 @@ impl Facts {
             let pool = pool_of(answers, &request.host, request.slot.worker);
             request.pool = pool.unwrap_or_default().to_owned();
         }
-        let pools = facts.hosts.values().flat_map(|host| &host.pools);
-        let queues: BTreeSet<&String> = pools
-            .filter(|(_, load)| load.waiting > 0)
-            .map(|(pool, _)| pool)
-            .collect();
         facts.requests.retain(|request| is_wanted(&request.pool));
-        facts.requests.retain(|request| {
+        facts.keep_notable_requests();
+        facts
+    }
+
+    /// Keeps only slow requests, and idle Hits that occupy a slot while other clients wait for their pool.
+    fn keep_notable_requests(&mut self) {
+        let mut pools_with_queue = BTreeSet::new();
+        for host in self.hosts.values() {
+            for (pool, load) in &host.pools {
+                if load.waiting > 0 {
+                    pools_with_queue.insert(pool);
+                }
+            }
+        }
+        self.requests.retain(|request| {
             if request.is_idle() {
-                queues.contains(&request.pool)
+                pools_with_queue.contains(&request.pool)
             } else {
                 request.took >= SHOWN_AFTER
             }
         });
-        facts
     }
 
     /// Adds the note about unqueried hosts above all other problems, because it affects every figure on the screen.

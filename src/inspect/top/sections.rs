@@ -159,30 +159,14 @@ fn pools(facts: &Facts, filter: &Filter) -> Vec<Row> {
 fn hosts(facts: &Facts, filter: &Filter) -> Vec<Row> {
     let mut hosts = Vec::new();
     for (name, host) in &facts.hosts {
-        let has_text = |cell: &Cell| filter.has(cell.text());
-        // If the filter matches a pool, ignore matches in the host's problem text, so that the numbers cover only that
-        // pool.
-        let has_pool = host.pools.keys().any(|pool| filter.has(pool));
-        let is_wanted = filter.has_name(name) || (!has_pool && host.problem.as_ref().is_some_and(has_text));
-        let wanted: Vec<_> = host
-            .pools
-            .iter()
-            .filter(|(pool, _)| is_wanted || filter.has_name(pool))
-            .collect();
-        if is_wanted || !wanted.is_empty() {
-            let mut load = Load::default();
-            for (_, more) in wanted {
-                load.add(more);
-            }
-            if is_wanted {
-                load.waiting = host.queued;
-            }
+        if let Some(load) = matching_load(name, host, filter) {
             hosts.push((name, host, load));
         }
     }
     hosts.sort_by_key(|(_, host, load)| (host.problem.is_none(), by_load(load)));
     let width = hosts.iter().map(|(name, ..)| name.len()).max().unwrap_or_default();
-    let row = |(name, host, load): (&String, &Host, Load)| {
+    let mut rows = Vec::new();
+    for (name, host, load) in hosts {
         let mut row = Row::new(name, &load);
         let state = host.problem.clone().unwrap_or_else(|| "ok".into());
         if host.is_reached {
@@ -190,9 +174,32 @@ fn hosts(facts: &Facts, filter: &Filter) -> Vec<Row> {
         } else {
             row.cells = vec![Cell::painted(format!("{name:width$}  {}", state.text()), state.paint())];
         }
-        row
-    };
-    hosts.into_iter().map(row).collect()
+        rows.push(row);
+    }
+    rows
+}
+
+/// The load of the whole host if it matches the filter, or else of its matching pools. `None` if nothing matches.
+fn matching_load(name: &str, host: &Host, filter: &Filter) -> Option<Load> {
+    // If the filter matches a pool, ignore matches in the host's problem text, so that the numbers cover only that
+    // pool.
+    let has_pool = host.pools.keys().any(|pool| filter.has(pool));
+    let problem_matches = host.problem.as_ref().is_some_and(|problem| filter.has(problem.text()));
+    let host_matches = filter.has_name(name) || (!has_pool && problem_matches);
+    let mut load = Load::default();
+    let mut any_pool_matches = false;
+    for (pool, pool_load) in &host.pools {
+        if host_matches || filter.has_name(pool) {
+            load.add(pool_load);
+            any_pool_matches = true;
+        }
+    }
+    if host_matches {
+        load.waiting = host.queued;
+    } else if !any_pool_matches {
+        return None;
+    }
+    Some(load)
 }
 
 fn requests(facts: &Facts) -> Vec<Row> {

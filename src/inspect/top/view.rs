@@ -185,13 +185,14 @@ pub(super) fn lines(facts: &Facts, choices: &Choices, width: usize, height: usiz
         }
         x += width + GAP;
     }
-    let line = |piece| fit(vec![piece], width);
-    let all = head
-        .into_iter()
-        .map(line)
-        .chain(middle)
-        .chain([line((choices.help(), Paint::Faint))]);
-    all.take(height).collect()
+    let mut lines = Vec::new();
+    for piece in head {
+        lines.push(fit(vec![piece], width));
+    }
+    lines.extend(middle);
+    lines.push(fit(vec![(choices.help(), Paint::Faint)], width));
+    lines.truncate(height);
+    lines
 }
 
 /// The tables of one column, in at most `room` lines.
