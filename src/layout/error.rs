@@ -64,26 +64,12 @@ impl Source<'_> {
         }
         let known = in_plain_words(cause);
         // A missing space or quote can also turn keys into a string. The parser often notices only on the next line.
-        if known.is_none()
-            || ["invalid type: string", "invalid address"]
-                .iter()
-                .any(|start| cause.starts_with(start))
-        {
+        let may_be_typo =
+            known.is_none() || cause.starts_with("invalid type: string") || cause.starts_with("invalid address");
+        if may_be_typo {
             for number in [number, number - 1] {
-                let line = self.line(number);
-                // A word that mixes ASCII and non-ASCII letters is taken to be a key rather than text in another
-                // language.
-                let mut words = line.split([':', ' ']).filter(|word| !word.is_empty());
-                let key = words
-                    .next()
-                    .filter(|word| word.contains(|c: char| c.is_ascii_lowercase()));
-                if let Some(found) = misleading(line).or_else(|| misleading_in_name(key?)) {
-                    let cause = format!("found {found}: {}", found.advice());
-                    return self.error(Some((number, found.index + 1)), &cause);
-                }
-                if let Some((key, value)) = key_without_space(line) {
-                    let column = line.len() - line.trim_start().len() + 1;
-                    return self.error(Some((number, column)), &missing_space(key, value));
+                if let Some(message) = self.typo_in_line(number) {
+                    return message;
                 }
             }
         }
@@ -92,12 +78,34 @@ impl Source<'_> {
             if let Some(place) = start_of("a simple key", &error) {
                 return self.error(Some(place), "this line has no colon: write KEY: VALUE");
             }
-            if let Some(place) = place.and_then(|place| self.open_quote(place, &error)) {
-                return self.error(Some(place), "this quote is not closed: close it");
+            if let Some(place) = place
+                && let Some(quote) = self.open_quote(place, &error)
+            {
+                return self.error(Some(quote), "this quote is not closed: close it");
             }
         }
         let cause = known.unwrap_or_else(|| syntax_error(cause, self.line(number)));
         self.error(place, &(path + &cause))
+    }
+
+    /// Describes a misleading character in this line, or a missing space after its key.
+    fn typo_in_line(self, number: usize) -> Option<String> {
+        let line = self.line(number);
+        let mut found = misleading(line);
+        // A word that mixes ASCII and non-ASCII letters is taken to be a key rather than text in another language.
+        if found.is_none()
+            && let Some(first_word) = line.split([':', ' ']).find(|word| !word.is_empty())
+            && first_word.contains(|c: char| c.is_ascii_lowercase())
+        {
+            found = misleading_in_name(first_word);
+        }
+        if let Some(found) = found {
+            let cause = format!("found {found}: {}", found.advice());
+            return Some(self.error(Some((number, found.index + 1)), &cause));
+        }
+        let (key, value) = key_without_space(line)?;
+        let column = line.len() - line.trim_start().len() + 1;
+        Some(self.error(Some((number, column)), &missing_space(key, value)))
     }
 
     /// Finds control characters and conflict markers left by other programs, which never belong in YAML, and says what

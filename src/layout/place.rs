@@ -123,14 +123,20 @@ pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: b
     // Ignore a failure here, because opening the directory will report the same error.
     let name = given.as_deref().unwrap_or(fallback);
     let place = runtime::RuntimePath::from_env(cluster, name).ok();
+    let mut recorded = place.as_ref().and_then(Identity::recorded);
     // A client may use the machine's system services if its user has no workers.
-    let of_services = || Identity::recorded(&runtime::RuntimePath::for_client(cluster, name).ok()?);
-    let recorded = place.as_ref().and_then(Identity::recorded);
-    let recorded = recorded.or_else(|| if serves { None } else { of_services() });
+    if recorded.is_none()
+        && !serves
+        && let Ok(of_services) = runtime::RuntimePath::for_client(cluster, name)
+    {
+        recorded = Identity::recorded(&of_services);
+    }
     if let Some(host) = given {
         // Handlers are given the host's name, while brokers started by workers are given the directory's name.
-        let is_chosen = |recorded: &Identity| recorded.host == host || recorded.dir == host;
-        return recorded.filter(is_chosen).unwrap_or_else(|| Identity::new(host));
+        return match recorded {
+            Some(recorded) if recorded.host == host || recorded.dir == host => recorded,
+            _ => Identity::new(host),
+        };
     }
     // This checks the address of every host, which takes milliseconds in a large layout.
     let by_address = LazyCell::new(|| layout.host_here());
@@ -140,21 +146,32 @@ pub fn identify(cluster: &str, given: Option<String>, layout: &Layout, serves: b
     {
         return recorded.clone();
     }
-    let listed = by_address.map(str::to_owned).or_else(|| host_named(&hostname, layout));
-    let ask = || host_by_lookup(layout).or_else(|| host_in_records(&hostname, &records(layout), LOOKUP_MAX));
-    let listed = listed.or_else(|| if serves { ask() } else { None });
-    match (listed, recorded) {
-        (Some(host), Some(recorded)) => {
-            // Keep the running processes' directory, unless other processes already use the directory named after the
-            // host.
-            let own = place.and_then(|place| place.with_host(&host).ok());
-            let is_free = own.is_some_and(|own| matches!(runtime::expects_broker(&own), Ok(false)));
-            let dir = if is_free { recorded.dir } else { host.clone() };
-            Identity { host, dir }
-        }
-        (Some(host), None) => Identity::new(host),
-        (None, recorded) => recorded.unwrap_or_else(|| Identity::new(fallback.to_owned())),
+    let mut listed = match *by_address {
+        Some(host) => Some(host.to_owned()),
+        None => host_named(&hostname, layout),
+    };
+    if listed.is_none() && serves {
+        listed = host_by_lookup(layout).or_else(|| host_in_records(&hostname, &records(layout), LOOKUP_MAX));
     }
+    match (listed, recorded) {
+        // Keep the running processes' directory, unless other processes already use the directory named after the host.
+        (Some(host), Some(recorded)) if is_directory_unused(place.as_ref(), &host) => Identity {
+            host,
+            dir: recorded.dir,
+        },
+        (Some(host), _) => Identity::new(host),
+        (None, Some(recorded)) => recorded,
+        (None, None) => Identity::new(fallback.to_owned()),
+    }
+}
+
+/// Whether the runtime directory named after `host`, next to `place`, is known to have no broker or worker.
+fn is_directory_unused(place: Option<&runtime::RuntimePath>, host: &str) -> bool {
+    let Some(place) = place else { return false };
+    let Ok(directory) = place.with_host(host) else {
+        return false;
+    };
+    matches!(runtime::expects_broker(&directory), Ok(false))
 }
 
 impl Place {

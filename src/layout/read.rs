@@ -1,6 +1,7 @@
 //! Reads layouts from text.
 
 use std::collections::BTreeMap;
+use std::iter::Enumerate;
 
 use serde::Deserialize as _;
 use zhit_core::text::shortened;
@@ -96,35 +97,59 @@ fn parse_documents(
     if text.contains('*') {
         weight::check(source)?;
     }
-    // Only messages need a second pass over a document. This parser follows the first, and reads each at most once.
-    let mut second_pass = serde_yaml::Deserializer::from_str(text).enumerate();
+    let mut second_pass = SecondPass::new(source);
     for (number, document) in serde_yaml::Deserializer::from_str(text).enumerate() {
         // An empty document, such as after a `---` at the end of the file, is not a layout.
         let layout = Option::<Document>::deserialize(document).map_err(|error| source.yaml_error(&error))?;
         let Some(Document(mut layout)) = layout else { continue };
-        let mut describe = |all: &[Misplaced]| -> Vec<String> {
-            let paths: Vec<_> = all.iter().map(|(keys, _)| keys.as_slice()).collect();
-            let document = second_pass.find(|(again, _)| *again == number);
-            let positions = document.map(|(_, document)| position::of_values(document, &paths));
-            let mut positions = positions.into_iter().flatten();
-            all.iter()
-                .map(|(_, cause)| source.error(positions.next().flatten(), cause))
-                .collect()
+        let warnings = match check(&layout).and_then(|()| check_more(&layout)) {
+            Ok(warnings) => warnings,
+            Err(error) => return Err(second_pass.describe(number, &[error]).concat()),
         };
-        let warnings = check(&layout).and_then(|()| check_more(&layout));
-        let warnings = warnings.map_err(|error| describe(&[error]).concat())?;
         let cluster = layout.cluster.clone();
         if layouts.contains_key(&cluster) {
             let cause = format!("there are two layouts of the cluster {cluster}: remove or rename one");
-            return Err(describe(&[(vec!["cluster".to_owned()], cause)]).concat());
+            return Err(second_pass
+                .describe(number, &[(vec!["cluster".to_owned()], cause)])
+                .concat());
         }
         if !warnings.is_empty() {
-            doubts.extend(describe(&warnings));
+            doubts.extend(second_pass.describe(number, &warnings));
         }
         layout.listings = layout.hosts.extract_if(.., |_, host| host.srv.is_some()).collect();
         layouts.insert(cluster, layout);
     }
     Ok((layouts, doubts))
+}
+
+/// Finds the positions for error messages and warnings. This parser follows the first one, and reads each document at
+/// most once.
+struct SecondPass<'a> {
+    source: Source<'a>,
+    documents: Enumerate<serde_yaml::Deserializer<'a>>,
+}
+
+impl<'a> SecondPass<'a> {
+    fn new(source: Source<'a>) -> Self {
+        Self {
+            source,
+            documents: serde_yaml::Deserializer::from_str(source.text).enumerate(),
+        }
+    }
+
+    /// Returns a message for each problem in the document with this number.
+    fn describe(&mut self, number: usize, problems: &[Misplaced]) -> Vec<String> {
+        let paths: Vec<_> = problems.iter().map(|(keys, _)| keys.as_slice()).collect();
+        let positions = match self.documents.find(|(index, _)| *index == number) {
+            Some((_, document)) => position::of_values(document, &paths),
+            None => vec![None; problems.len()],
+        };
+        let mut messages = Vec::new();
+        for ((_, cause), position) in problems.iter().zip(positions) {
+            messages.push(self.source.error(position, cause));
+        }
+        messages
+    }
 }
 
 /// Whether brackets are nested so deeply that the parser would need minutes, since it revisits every open bracket at
