@@ -30,34 +30,25 @@ pub(super) fn kill_groups<'a>(dead: impl IntoIterator<Item = &'a WorkerState>) -
     }
     // A worker that gave up its entry may still be running under a new one (rule L22). Its current handlers carry the
     // same environment variables as the old ones, so only workers that really exited are matched by environment.
-    let exited = dead
-        .iter()
-        .filter(|worker| !(worker.left && is_running(worker.pid, worker.start_ticks)));
-    let workers: Vec<_> = exited.map(|worker| (worker.pid, worker.start_ticks)).collect();
+    let mut exited = dead.clone();
+    exited.retain(|worker| !(worker.left && is_running(worker.pid, worker.start_ticks)));
     let mut groups: BTreeSet<Group> = dead.into_iter().flat_map(groups_of).collect();
     groups.retain(|group| Stat::of(group.number).is_none_or(|leader| leader.start_ticks == group.leader_started));
     let mut killed = BTreeSet::new();
-    let is_theirs = |pid: u32| {
-        if is_in(&groups, pid) {
-            return !outlives_handler(pid);
-        }
-        workers.iter().any(|worker| belongs_to_worker(pid, *worker))
-    };
     let mut running = Vec::new();
     // A process that is forked while its parent is killed is found by the next scan.
     for _ in 0..SCANS_MAX {
-        let theirs = all_processes().filter(|(pid, stat)| !stat.has_ended() && is_theirs(*pid));
-        let ending: Vec<Signalled> = theirs.filter_map(|(pid, stat)| kill(pid, stat.start_ticks)).collect();
+        let ending = scan_and_kill(&groups, &exited);
         // Rule O9: a client's retry must not overlap with the old handler. The wait is limited, because a process stuck
         // in the kernel must not block the cleanup.
         let until = clock::now() + END_WAIT;
-        killed.extend(ending.iter().map(Signalled::pid));
-        let is_left = |process: &Signalled| !process.ends_within(until.since(clock::now()));
-        running = ending
-            .iter()
-            .filter(|process| is_left(process))
-            .map(Signalled::pid)
-            .collect();
+        running.clear();
+        for process in &ending {
+            killed.insert(process.pid());
+            if !process.ends_within(until.since(clock::now())) {
+                running.push(process.pid());
+            }
+        }
         if ending.is_empty() {
             break;
         }
@@ -66,6 +57,27 @@ pub(super) fn kill_groups<'a>(dead: impl IntoIterator<Item = &'a WorkerState>) -
         warn!("processes {running:?}, started by handlers of dead workers, are still running after SIGKILL");
     }
     killed.len()
+}
+
+/// Scans `/proc` once, and kills the processes that belong to these groups or to the handlers of the `exited` workers.
+fn scan_and_kill(groups: &BTreeSet<Group>, exited: &[&WorkerState]) -> Vec<Signalled> {
+    let mut signalled = Vec::new();
+    for (pid, stat) in all_processes() {
+        if stat.has_ended() {
+            continue;
+        }
+        let must_end = if is_in(groups, pid) {
+            !outlives_handler(pid)
+        } else {
+            exited
+                .iter()
+                .any(|worker| belongs_to_worker(pid, (worker.pid, worker.start_ticks)))
+        };
+        if must_end && let Some(process) = kill(pid, stat.start_ticks) {
+            signalled.push(process);
+        }
+    }
+    signalled
 }
 
 fn groups_of(worker: &WorkerState) -> impl Iterator<Item = Group> {

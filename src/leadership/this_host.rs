@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use tracing::{debug, error, info, warn};
 use zhit_core::leadership::detector;
 use zhit_core::leadership::detector::{Evidence, LastTurn, Tally, Voter};
-use zhit_core::protocol::{Moment, Term, Timing, WorkerId};
+use zhit_core::protocol::{Member, Moment, Term, Timing, WorkerId};
 use zhit_core::text::human::span;
 
 use super::incident::Incident;
@@ -269,25 +269,42 @@ fn has_left_cleanly(dir: &RuntimeDir, pid: u32) -> bool {
 /// The votes of all living workers (rule L13).
 pub fn voters(dir: &RuntimeDir, lock: HostLock) -> Result<Vec<Voter>, RuntimeError> {
     let members = Workers::with_file(dir)?;
-    let file_of = |id| {
-        // A dead worker with the same number may have left its file behind. The living worker's file has the more
-        // recent turn.
-        let its = members.iter().filter(|member| member.worker == id);
-        let files = its.filter_map(|member| WorkerFile::open(dir, *member).ok().flatten());
-        files.max_by_key(WorkerFile::turned_at)
-    };
-    let workers = lock.workers()?.into_iter();
-    let workers: Vec<_> = workers.map(|(id, pid)| (id, pid, file_of(id))).collect();
-    // A worker whose file was removed registers again and votes under its new number, so its old number has no vote.
-    // Processes in other containers appear with pid 0.
-    let has_another = |pid| pid != 0 && workers.iter().any(|(_, other, file)| *other == pid && file.is_some());
-    let vote = |(id, pid, file): &(WorkerId, u32, Option<WorkerFile>)| {
-        let votes = file.as_ref().map_or_else(|| !has_another(*pid), WorkerFile::is_voter);
-        votes.then(|| Voter {
-            id: *id,
-            vote: file.as_ref().map_or(0, WorkerFile::vote),
-            turned_at: file.as_ref().map(WorkerFile::turned_at),
-        })
-    };
-    Ok(workers.iter().filter_map(vote).collect())
+    let mut workers = Vec::new();
+    for (id, pid) in lock.workers()? {
+        workers.push((id, pid, latest_file(dir, &members, id)));
+    }
+    let mut voters = Vec::new();
+    for (id, pid, file) in &workers {
+        if let Some(file) = file {
+            if file.is_voter() {
+                voters.push(Voter {
+                    id: *id,
+                    vote: file.vote(),
+                    turned_at: Some(file.turned_at()),
+                });
+            }
+            continue;
+        }
+        // A worker whose file was removed registers again and votes under its new number, so its old number has no
+        // vote. Processes in other containers appear with pid 0.
+        let has_new_number = *pid != 0 && workers.iter().any(|(_, other, file)| other == pid && file.is_some());
+        if !has_new_number {
+            voters.push(Voter {
+                id: *id,
+                vote: 0,
+                turned_at: None,
+            });
+        }
+    }
+    Ok(voters)
+}
+
+/// Opens the state file of the worker with this number. A dead worker with the same number may have left its file
+/// behind, but the living worker's file has the more recent turn.
+fn latest_file(dir: &RuntimeDir, members: &[Member], id: WorkerId) -> Option<WorkerFile> {
+    members
+        .iter()
+        .filter(|member| member.worker == id)
+        .filter_map(|member| WorkerFile::open(dir, *member).ok().flatten())
+        .max_by_key(WorkerFile::turned_at)
 }

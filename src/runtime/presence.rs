@@ -128,14 +128,19 @@ impl Workers {
     }
 
     fn read_once(dir: &RuntimeDir, others: &BTreeSet<Member>) -> Result<Self, RuntimeError> {
-        let living = HostLock::find(dir)?.map(HostLock::workers).transpose()?;
-        let living = living.unwrap_or_default();
-        let is_living = |member: &Member| living.iter().any(|(id, _)| *id == member.worker);
-        // If the lock file was replaced, it does not show all living workers.
-        let runs = |member: &Member| life_of_worker(dir, *member) == Life::Runs;
-        let is_wanted = |member: &Member| others.contains(member) || is_living(member) || runs(member);
-        let files = Self::with_file(dir)?.into_iter().filter(is_wanted);
-        let all: Vec<_> = files.filter_map(|member| WorkerFile::read(dir, member)).collect();
+        let living = match HostLock::find(dir)? {
+            Some(lock) => lock.workers()?,
+            None => Vec::new(),
+        };
+        let mut all = Vec::new();
+        for member in Self::with_file(dir)? {
+            let holds_lock = living.iter().any(|(id, _)| *id == member.worker);
+            // If the lock file was replaced, it does not show all living workers.
+            let is_wanted = others.contains(&member) || holds_lock || life_of_worker(dir, member) == Life::Runs;
+            if is_wanted && let Some(state) = WorkerFile::read(dir, member) {
+                all.push(state);
+            }
+        }
         // A dead worker with the same number may have left its file.
         let has_file = |(id, _): &(WorkerId, u32)| all.iter().any(|state| state.member.worker == *id && state.alive);
         let complete = living.iter().all(has_file);
@@ -211,19 +216,28 @@ pub fn clean_up_after(dir: &RuntimeDir, dead: &[Member]) -> Result<(), RuntimeEr
     for room in ["scratch", "members"] {
         for name in names(dir, room)? {
             let path = dir.open_path().join(room).join(&name);
-            let is_dead = |owner| dead.contains(&owner) && life_of_worker(dir, owner) == Life::Ended;
-            let is_theirs = |owner| room == "scratch" && is_dead(owner);
-            let id = socket_of(&name).filter(|id| dead.iter().any(|member| member.worker == *id));
             // Another worker may have taken the number by now, in which case the sockets are in use. Otherwise, hold
             // the number until the socket is removed, so that no worker takes it in the meantime.
-            let number = lock.zip(id).map(|(lock, id)| lock.try_take(Role::worker(id)));
-            let held_number = number.transpose()?.flatten();
-            if held_number.is_some() || worker_of(&name).is_some_and(is_theirs) {
+            let held_number = if let Some(lock) = lock
+                && let Some(id) = socket_of(&name)
+                && dead.iter().any(|member| member.worker == id)
+            {
+                lock.try_take(Role::worker(id))?
+            } else {
+                None
+            };
+            if held_number.is_some() || (room == "scratch" && has_dead_owner(dir, &name, dead)) {
                 remove(&path, &dir.path().join(room).join(&name));
             }
         }
     }
     Ok(())
+}
+
+/// Whether the entry with this name belongs to one of the `dead` workers, and that worker has really exited.
+fn has_dead_owner(dir: &RuntimeDir, name: &str, dead: &[Member]) -> bool {
+    let Some(owner) = worker_of(name) else { return false };
+    dead.contains(&owner) && life_of_worker(dir, owner) == Life::Ended
 }
 
 /// Removes a file or directory. `shown` is its path in messages.

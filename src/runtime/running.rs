@@ -105,6 +105,22 @@ impl Running {
         })
     }
 
+    /// Tells the current user how to reach this host instead of `place`.
+    fn how_to_use(&self, place: &RuntimePath) -> String {
+        if let Some(advice) = how_to_join(&self.base) {
+            return advice;
+        }
+        let mut is_member = false;
+        let mut layout = None;
+        if let Ok(there) = RuntimePath::new(Some(&self.base), &self.cluster, &self.host) {
+            is_member = there.socket_for_member().is_some();
+            layout = layout_of_broker(&there);
+        }
+        let owner = if is_member { None } else { owner(&self.base) };
+        let command = self.command(place, layout.as_deref(), owner, geteuid().as_raw());
+        format!("{command} …")
+    }
+
     /// Builds the start of a command that lets user `us` reach this host instead of `place`. `owner` is the user who
     /// runs the host's processes, if known. The command includes the broker's `layout`, because it could not reach
     /// other hosts without it.
@@ -145,13 +161,19 @@ enum Sight {
 
 /// The root directories of the zhit processes that this user can see.
 fn roots() -> impl Iterator<Item = PathBuf> {
+    let processes = std::fs::read_dir("/proc").into_iter().flatten();
+    processes.filter_map(|entry| root_if_zhit(&entry.ok()?.path()))
+}
+
+/// The root directory of the process with this directory in `/proc`, if it is a zhit process.
+fn root_if_zhit(process: &Path) -> Option<PathBuf> {
     // Reading `cmdline` would block on every process on the machine that is waiting for disk I/O.
-    let is_zhit = |process: &Path| std::fs::read(process.join("comm")).is_ok_and(|name| name.starts_with(b"zhit"));
-    let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let processes = processes.map(|process| process.path());
-    processes
-        .filter(move |process| is_zhit(process))
-        .map(|process| process.join("root"))
+    let name = std::fs::read(process.join("comm")).ok()?;
+    if name.starts_with(b"zhit") {
+        Some(process.join("root"))
+    } else {
+        None
+    }
 }
 
 /// The user to whom a directory belongs.
@@ -164,38 +186,37 @@ fn owner(base: &Path) -> Option<(u32, String)> {
 /// For a command that found no broker at `place`, explains how to use the brokers that run here under another runtime
 /// directory, user, cluster or host name. Returns `None` if there are none, or the sockets cannot be listed.
 pub fn other_brokers(place: &RuntimePath) -> Option<String> {
-    let all = Running::all().ok()?.into_iter();
-    let all = all.filter_map(|(host, socket)| host.with_path_here(&socket));
-    let others = all.filter(|(other, _)| {
-        other.base != place.base() || other.cluster != place.cluster() || other.host != place.host()
-    });
-    let (mut usable, hidden): (Vec<_>, Vec<_>) = others.partition(|(_, sight)| *sight != Sight::Hidden);
+    let mut usable = Vec::new();
+    let mut hidden = Vec::new();
+    for (running, socket) in Running::all().ok()? {
+        let Some((other, sight)) = running.with_path_here(&socket) else {
+            continue;
+        };
+        if other.base == place.base() && other.cluster == place.cluster() && other.host == place.host() {
+            continue;
+        }
+        if sight == Sight::Hidden {
+            hidden.push(other);
+        } else {
+            usable.push((other, sight));
+        }
+    }
     // List the requested cluster first.
     usable.sort_by_key(|(other, _)| other.cluster != place.cluster());
-    let us = geteuid().as_raw();
-    let command = |(other, _): &(Running, Sight)| {
-        let there = RuntimePath::new(Some(&other.base), &other.cluster, &other.host).ok();
-        let is_member = there.as_ref().is_some_and(|there| there.socket_for_member().is_some());
-        let layout = there.as_ref().and_then(layout_of_broker);
-        let owner = owner(&other.base);
-        let owner = if is_member { None } else { owner };
-        how_to_join(&other.base).unwrap_or_else(|| format!("{} …", other.command(place, layout.as_deref(), owner, us)))
-    };
-    let commands: Vec<String> = usable.iter().take(SHOWN_MAX).map(command).collect();
+    let shown = usable.iter().take(SHOWN_MAX);
+    let commands: Vec<String> = shown.map(|(other, _)| other.how_to_use(place)).collect();
     let advice = "set ZHIT_RUNTIME_DIR to a RuntimeDirectory= of this service, for both the service and this process";
-    let text = if commands.is_empty() {
-        let (hidden, _) = hidden.first()?;
-        let base = hidden.base.display();
+    if commands.is_empty() {
+        let base = hidden.first()?.base.display();
         return Some(format!(
             "zhit is running on this host with the runtime directory {base}, but this process sees different files there, because the \
              service has a private /tmp (PrivateTmp=yes) or is in a container; {advice}"
         ));
-    } else {
-        format!(
-            "zhit runs here with other settings; to use them: {}",
-            commands.join(", or: ")
-        )
-    };
+    }
+    let text = format!(
+        "zhit runs here with other settings; to use them: {}",
+        commands.join(", or: ")
+    );
     let is_private = usable.iter().any(|(_, sight)| *sight == Sight::ThroughProcess);
     Some(if is_private {
         format!("{text}; this service has a private /tmp (PrivateTmp=yes), so the path changes: {advice}")
