@@ -80,23 +80,29 @@ fn missing(all: &Coordinator, empty: &[String], late: &[String]) -> Vec<String> 
         let host = name.split('/').next().unwrap_or_default();
         by_host.entry(host.to_owned()).or_default().push(name);
     }
-    let has_match = |glob: &Glob| {
-        let is_among = |names: &Vec<String>| names.iter().any(|name| glob.matches(name));
-        // Most patterns name their host literally, so try a direct lookup before searching all hosts.
-        let spelled = glob.text().split('/').next().unwrap_or_default();
-        by_host.get(spelled).is_some_and(is_among)
-            || by_host
-                .iter()
-                .any(|(host, names)| glob.matches_host(host) && is_among(names))
-    };
-    let is_explained = |glob: &Glob| {
+    let mut missing = Vec::new();
+    for glob in globs.iter().flat_map(|glob| glob.split(NAMES_CHECKED_MAX)) {
         let is_of_hosts = !glob.text().contains('/');
-        has_match(glob)
+        let is_explained = matches_any_worker(&glob, &by_host)
             || all.config().targets.excludes(glob.text())
             || silent.iter().any(|host| glob.matches_host(host))
-            || (is_of_hosts && empty.iter().any(|host| glob.matches_host(host)))
-    };
-    let parts = globs.iter().flat_map(|glob| glob.split(NAMES_CHECKED_MAX));
-    let missing = parts.filter(|part| !is_explained(part));
-    missing.map(|part| part.text().to_owned()).collect()
+            || (is_of_hosts && empty.iter().any(|host| glob.matches_host(host)));
+        if !is_explained {
+            missing.push(glob.text().to_owned());
+        }
+    }
+    missing
+}
+
+fn matches_any_worker(glob: &Glob, names_by_host: &BTreeMap<String, Vec<String>>) -> bool {
+    // Most patterns name their host literally, so try a direct lookup before searching all hosts.
+    let spelled = glob.text().split('/').next().unwrap_or_default();
+    if let Some(names) = names_by_host.get(spelled)
+        && names.iter().any(|name| glob.matches(name))
+    {
+        return true;
+    }
+    names_by_host
+        .iter()
+        .any(|(host, names)| glob.matches_host(host) && names.iter().any(|name| glob.matches(name)))
 }

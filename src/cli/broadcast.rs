@@ -135,7 +135,11 @@ fn mode(args: &BroadcastArgs) -> Result<Mode, String> {
         return Ok(Mode::DryRun);
     }
     if !args.stream {
-        return Ok(args.cancel.map_or(Mode::Reply, |_| Mode::Cancel));
+        return Ok(if args.cancel.is_some() {
+            Mode::Cancel
+        } else {
+            Mode::Reply
+        });
     }
     if args.fold || args.json.choose(ReportFormat::Json, args.format) == ReportFormat::Json {
         let text = "cannot use --stream with --fold or --format json: they print only at the end; omit them, or use --format jsonl";
@@ -262,26 +266,42 @@ fn targets(pool: Option<String>, to: &[String], here: &str, layout: &Layout) -> 
         ..Targets::default()
     };
     for text in to {
-        let Some(tag) = text.strip_prefix('@') else {
-            let globs = Glob::parse_list(text)?;
-            let unknown = |host: &String| host != here && !layout.hosts.contains_key(host);
-            if let Some(host) = globs.iter().filter_map(Glob::single_host).find(unknown) {
+        if let Some(tag) = text.strip_prefix('@') {
+            add_tagged(&mut targets, tag, layout)?;
+            continue;
+        }
+        let globs = Glob::parse_list(text)?;
+        for host in globs.iter().filter_map(Glob::single_host) {
+            if host != here && !layout.hosts.contains_key(&host) {
                 return Err(unknown_host(&host, here, layout));
             }
-            targets.globs.extend(globs);
-            continue;
-        };
-        let has = |tags: &[String]| tags.iter().any(|one| one == tag);
-        let hosts: Vec<_> = layout.hosts.iter().filter(|(_, host)| has(&host.tags)).collect();
-        let pools: Vec<_> = layout.pools.iter().filter(|(_, pool)| has(&pool.tags)).collect();
-        if hosts.is_empty() && pools.is_empty() {
-            return Err(format!(
-                "no host or pool of the layout has the tag {tag}: add it there, or use another one"
-            ));
         }
-        let tagged = targets.tagged.get_or_insert_default();
-        tagged.hosts.extend(hosts.into_iter().map(|(name, _)| name.clone()));
-        tagged.pools.extend(pools.into_iter().map(|(name, _)| name.clone()));
+        targets.globs.extend(globs);
     }
     Ok(targets)
+}
+
+/// Adds the hosts and pools that have this tag, and fails if there are none.
+fn add_tagged(targets: &mut Targets, tag: &str, layout: &Layout) -> Result<(), String> {
+    let mut hosts = Vec::new();
+    for (name, host) in &layout.hosts {
+        if host.tags.iter().any(|one| one == tag) {
+            hosts.push(name.clone());
+        }
+    }
+    let mut pools = Vec::new();
+    for (name, pool) in &layout.pools {
+        if pool.tags.iter().any(|one| one == tag) {
+            pools.push(name.clone());
+        }
+    }
+    if hosts.is_empty() && pools.is_empty() {
+        return Err(format!(
+            "no host or pool of the layout has the tag {tag}: add it there, or use another one"
+        ));
+    }
+    let tagged = targets.tagged.get_or_insert_default();
+    tagged.hosts.extend(hosts);
+    tagged.pools.extend(pools);
+    Ok(())
 }

@@ -74,12 +74,12 @@ pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
         .filter(|word| *word != "=")
         .collect();
     let (kind, word) = wanted(&words).ok_or("there are no names for the last word")?;
-    let is_place = |word: &OsStr| PLACE.iter().any(|flag| word == *flag);
-    let place = words[..words.len() - 1]
-        .windows(2)
-        .filter(|pair| is_place(pair[0]))
-        .flatten();
-    let line = [OsStr::new("zhit"), OsStr::new(PING)].into_iter().chain(place.copied());
+    let mut line = vec![OsStr::new("zhit"), OsStr::new(PING)];
+    for pair in words[..words.len() - 1].windows(2) {
+        if PLACE.iter().any(|flag| pair[0] == *flag) {
+            line.extend_from_slice(pair);
+        }
+    }
     let cli = Cli::try_parse_from(line).map_err(|error| error.to_string())?;
     let location = match kind {
         // The file may define several clusters, and the user has not chosen one yet.
@@ -90,10 +90,12 @@ pub(super) fn parse(words: &[OsString]) -> Result<Command, String> {
     let mut options = ping::defaults(location.place, timing, &location.layout);
     if matches!(kind, NameKind::Host | NameKind::Worker) {
         // Listing the workers of every host would offer too many choices.
-        let typed = word.split_once('/').map(|(host, _)| host);
-        let host = typed.filter(|host| options.others.contains_key(*host));
+        let host = match word.split_once('/') {
+            Some((typed, _)) if options.others.contains_key(typed) => typed.to_owned(),
+            _ => options.place.host.clone(),
+        };
         options.target = Some(Target {
-            host: host.unwrap_or(&options.place.host).to_owned(),
+            host,
             worker: None,
             slot: None,
         });

@@ -125,28 +125,26 @@ fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Comman
     let stdin_is_layout = place.layout.as_deref() == Some(Path::new(layout::STDIN));
     let timing = settings::timing_of(&role, &layout)?;
     let command = match role {
-        CommandArgs::Serve(args) => {
-            serve::options(place, *args, timing, &layout, is_reload).map(|options| Command::Serve(Box::new(options)))
-        }
-        CommandArgs::Client(args) => client::options(place, args, stdin_is_terminal, timing, &layout),
+        CommandArgs::Serve(args) => Command::Serve(Box::new(serve::options(place, *args, timing, &layout, is_reload)?)),
+        CommandArgs::Client(args) => client::options(place, args, stdin_is_terminal, timing, &layout)?,
         CommandArgs::Broadcast(args) => {
-            broadcast::options(place, args, stdin_is_terminal, timing, &layout).map(Command::Broadcast)
+            Command::Broadcast(broadcast::options(place, args, stdin_is_terminal, timing, &layout)?)
         }
-        CommandArgs::Ping(args) => ping::options(place, args, timing, &layout),
-        CommandArgs::Top(args) => top::options(place, args, timing, &layout),
-        CommandArgs::Metrics(args) => Ok(metrics::options(place, args, timing, &layout)),
-        CommandArgs::Reload(args) => orders::reload(place, args, timing, &layout),
-        CommandArgs::Drain(args) => orders::drain(place, args, timing, &layout),
-        CommandArgs::Resume(args) => orders::resume(place, args, timing, &layout),
-        CommandArgs::Worker(args) => worker::options(place, *args, timing, &layout)
-            .map(Box::new)
-            .map(Command::Worker),
-        CommandArgs::Listen(args) => listen::options(place, *args, timing, &layout).map(Command::Listen),
-        CommandArgs::Broker(args) if args.stop => Ok(Command::StopBroker(place)),
-        CommandArgs::Broker(args) => Ok(Command::Broker(broker::options(place, &args, timing, &layout))),
-        CommandArgs::Check(args) => check::options(place, &args, layout.clone(), cluster).map(Command::Check),
-        CommandArgs::Keygen(_) | CommandArgs::Completions(_) => Err("this command does not use a layout".to_owned()),
-    }?;
+        CommandArgs::Ping(args) => ping::options(place, args, timing, &layout)?,
+        CommandArgs::Top(args) => top::options(place, args, timing, &layout)?,
+        CommandArgs::Metrics(args) => metrics::options(place, args, timing, &layout),
+        CommandArgs::Reload(args) => orders::reload(place, args, timing, &layout)?,
+        CommandArgs::Drain(args) => orders::drain(place, args, timing, &layout)?,
+        CommandArgs::Resume(args) => orders::resume(place, args, timing, &layout)?,
+        CommandArgs::Worker(args) => Command::Worker(Box::new(worker::options(place, *args, timing, &layout)?)),
+        CommandArgs::Listen(args) => Command::Listen(listen::options(place, *args, timing, &layout)?),
+        CommandArgs::Broker(args) if args.stop => Command::StopBroker(place),
+        CommandArgs::Broker(args) => Command::Broker(broker::options(place, &args, timing, &layout)),
+        CommandArgs::Check(args) => Command::Check(check::options(place, &args, layout.clone(), cluster)?),
+        CommandArgs::Keygen(_) | CommandArgs::Completions(_) => {
+            return Err("this command does not use a layout".to_owned());
+        }
+    };
     let reads_stdin = match &command {
         Command::Client(options, _) => options.input.reads_stdin(),
         Command::Broadcast(options) => options.request.is_none() && options.config.mode.sends_request(),

@@ -14,34 +14,43 @@ use crate::term::shell::{join, quote};
 /// Rejects an option or `--` that begins with a long dash, as chat apps and word processors produce. It would otherwise
 /// be sent as a request.
 pub(super) fn long_dash(words: &[OsString]) -> Option<String> {
-    let is_plain = |word: &&OsString| *word != "--";
     let runs_program = words
         .iter()
         .any(|word| word == "worker" || word == "serve" || word == "listen");
-    let words = words
-        .iter()
-        .skip(1)
-        .take_while(is_plain)
-        .filter_map(|word| word.to_str());
-    let mut words = words.filter(|word| !word.is_ascii());
-    words.find_map(|word| {
-        let found = text::misleading_dash(word).filter(|found| found.index == 0)?;
-        let option = word.trim_start_matches(text::is_dash);
-        let name = option.split('=').next().filter(|name| !name.is_empty());
-        let mut all = super::command();
-        all.build();
-        let mut arguments = all.get_subcommands().flat_map(clap::Command::get_arguments);
-        let is_known = name.map_or(runs_program, |name| {
-            arguments.any(|argument| argument.get_long() == Some(name))
-        });
-        is_known.then(|| {
-            format!(
-                "{} begins with {found}: write {}; to send it as text, write -- before it",
-                text::quoted(word),
-                quote(format!("--{option}"))
-            )
-        })
-    })
+    for word in words.iter().skip(1) {
+        if word == "--" {
+            break;
+        }
+        if let Some(word) = word.to_str()
+            && !word.is_ascii()
+            && let Some(found) = text::misleading_dash(word)
+            && found.index == 0
+        {
+            let option = word.trim_start_matches(text::is_dash);
+            let name = option.split('=').next().unwrap_or_default();
+            let is_known = if name.is_empty() {
+                runs_program
+            } else {
+                is_long_option(name)
+            };
+            if is_known {
+                return Some(format!(
+                    "{} begins with {found}: write {}; to send it as text, write -- before it",
+                    text::quoted(word),
+                    quote(format!("--{option}"))
+                ));
+            }
+        }
+    }
+    None
+}
+
+/// Whether any command has the option `--name`.
+fn is_long_option(name: &str) -> bool {
+    let mut zhit = super::command();
+    zhit.build();
+    let mut arguments = zhit.get_subcommands().flat_map(clap::Command::get_arguments);
+    arguments.any(|argument| argument.get_long() == Some(name))
 }
 
 /// Warns about `--layout "$UNSET"`, which may select the wrong cluster. An empty `$ZHIT_LAYOUT` is the usual way to

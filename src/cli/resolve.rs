@@ -93,22 +93,37 @@ pub(super) fn worker_options(
     let used_slots = slots.min(slots_max(&handler, descriptors_max()));
     settings.records.check(Source::Flags)?;
     let pool = layout.pools.get(&name);
-    let here = layout.hosts.get(&place.host);
     let mut guests = layout.principals();
     guests.retain(|_, guest| guest.may_use(&name));
     check_sandbox(&settings, &handler)?;
     settings.records.crashes = settings.records.crashes.or_else(crashes_of_service);
     let doubts = reuse_doubts(&handler, pool.is_some_and(|pool| pool.has_overruled_reuse));
+    let direct = if let Some(host) = layout.hosts.get(&place.host)
+        && let Some(remote) = host.remote_here(&place.host)
+        && let Some(ports) = &host.direct_ports
+    {
+        Some((remote, ports.clone()))
+    } else {
+        None
+    };
+    let client_wait = if let Some(pool) = pool
+        && let Some(listen) = &pool.listen
+        && listen.wait.is_some()
+    {
+        listen.wait
+    } else {
+        layout.client.wait
+    };
     Ok(WorkerOptions {
         guests: guests.into_keys().collect(),
         fixed: FixedOptions {
-            direct: here.and_then(|host| Some((host.remote_here(&place.host)?, host.direct_ports.clone()?))),
+            direct,
             place,
             timing,
             pool: name,
             settings: FixedSettings::of(&settings),
             slots: used_slots,
-            client_wait: pool.and_then(|pool| pool.listen.as_ref()?.wait).or(layout.client.wait),
+            client_wait,
             elects: true,
         },
         reloadable: ReloadableOptions {

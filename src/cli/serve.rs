@@ -12,8 +12,10 @@ use super::{resolve, texts, values, worker};
 use crate::layout::{
     AnyFraming, Handler, Key, Kind as _, Layout, Listen, Name, Place, Role, ServerAddress, Setting, SpanOrZero, Upkeep,
 };
+use crate::listener::ListenOptions;
 use crate::os::descriptors_max;
 use crate::serve::{ServeOptions, private_pool};
+use crate::worker::WorkerOptions;
 
 /// The number of file descriptors that the listener needs for itself, and for each connection over TCP or to a slot on
 /// another host.
@@ -141,38 +143,32 @@ pub(super) fn options(
     if !is_private {
         worker::warn_if_unreachable(&place, layout);
     }
-    let mut keys = ListenerArgs::keys(args.listen, args.pool.as_deref(), &place, layout);
-    keys.framing = Some(framing);
-    let pool = args.pool.or_else(|| keys.address.as_ref().map(private_pool));
+    let mut listen_keys = ListenerArgs::keys(args.listen, args.pool.as_deref(), &place, layout);
+    listen_keys.framing = Some(framing);
+    let pool = args.pool.or_else(|| listen_keys.address.as_ref().map(private_pool));
     // Scripts run long jobs in named pools, and in private ones that have only the implicit deadline.
-    let timeout_default = args.listener.timeout().filter(|_| is_private);
-    let mut listen = args.listener.options(place.clone(), pool, keys, timing, layout)?;
-    listen.hit.wait.get_or_insert(Listen::SERVE_WAIT);
+    let timeout_default = if is_private { args.listener.timeout() } else { None };
+    let mut listen = args
+        .listener
+        .options(place.clone(), pool, listen_keys, timing, layout)?;
     listen.hit.start_wait = args.start_wait;
     let reloads = args.reload || !args.watch.is_empty();
-    let watched = reloads.then(|| watched(&handler, &args.watch, is_reload)).transpose()?;
-    let pool = listen.hit.pool.clone();
-    let mut keys = resolve::inherited_keys(layout.pools.get(&pool), &handler, names_handler, &place);
-    if handler.is_started_server() {
-        keys.upkeep.processes.get_or_insert(PROCESSES);
-        // A keeper cannot pass --plain-output, because it must also work with releases that lack the flag.
-        keys.upkeep.has_plain_output |= args.kept;
-    }
-    let settings = resolve::settings(&args.settings.values, keys, &mut handler)?;
-    let mut worker = resolve::worker_options(settings, place, pool, handler, timing, layout)?;
-    listen
-        .hit
-        .timeout
-        .get_or_insert(worker.reloadable.timeout_max.unwrap_or(Listen::SERVE_TIMEOUT));
-    worker.reloadable.timeout_default = timeout_default;
-    worker.fixed.client_wait = if args.start_wait.is_some() {
-        None
+    let watched = if reloads {
+        Some(watched(&handler, &args.watch, is_reload)?)
     } else {
-        listen.hit.wait
+        None
     };
-    listen.grace = worker.reloadable.grace;
-    let files = descriptors_max().saturating_sub(worker.files() + LISTENER_FILES);
-    listen.clients_max = (files / FILES_PER_CALLER).max(worker.fixed.slots as usize + 1);
+    let pool = listen.hit.pool.clone();
+    let mut pool_keys = resolve::inherited_keys(layout.pools.get(&pool), &handler, names_handler, &place);
+    if handler.is_started_server() {
+        pool_keys.upkeep.processes.get_or_insert(PROCESSES);
+        // A keeper cannot pass --plain-output, because it must also work with releases that lack the flag.
+        pool_keys.upkeep.has_plain_output |= args.kept;
+    }
+    let settings = resolve::settings(&args.settings.values, pool_keys, &mut handler)?;
+    let mut worker = resolve::worker_options(settings, place, pool, handler, timing, layout)?;
+    worker.reloadable.timeout_default = timeout_default;
+    align_limits(&mut listen, &mut worker);
     Ok(ServeOptions {
         worker,
         listen,
@@ -181,6 +177,24 @@ pub(super) fn options(
         replay_with: args.replay_with,
         watched,
     })
+}
+
+/// Sets the limits that the listener and the worker derive from each other. Flags and layout keys must have been
+/// applied to both, because they take precedence over the default wait and timeout.
+fn align_limits(listen: &mut ListenOptions, worker: &mut WorkerOptions) {
+    let wait = listen.hit.wait.unwrap_or(Listen::SERVE_WAIT);
+    listen.hit.wait = Some(wait);
+    worker.fixed.client_wait = if listen.hit.start_wait.is_some() {
+        None
+    } else {
+        Some(wait)
+    };
+    if listen.hit.timeout.is_none() {
+        listen.hit.timeout = Some(worker.reloadable.timeout_max.unwrap_or(Listen::SERVE_TIMEOUT));
+    }
+    listen.grace = worker.reloadable.grace;
+    let files = descriptors_max().saturating_sub(worker.files() + LISTENER_FILES);
+    listen.clients_max = (files / FILES_PER_CALLER).max(worker.fixed.slots as usize + 1);
 }
 
 /// Returns the server or program named on the command line, or else the pool's handler. CMD is treated as a program if

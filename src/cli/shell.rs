@@ -17,25 +17,35 @@ use crate::worker::handler::cannot_start;
 pub(super) fn check(layout: &Layout, host: &str) -> Result<Vec<Misplaced>, Misplaced> {
     let mut doubts = Vec::new();
     for (name, pool) in &layout.pools {
-        let at = |key: &str, cause: String| {
-            let keys = ["pools", name, key].map(str::to_owned);
-            (keys.to_vec(), format!("{}: {cause}", keys.join(".")))
-        };
         if let Some(text) = &pool.settings.worker.on_broadcast {
-            refusal(text).map_or(Ok(()), |cause| Err(at("on_broadcast", cause)))?;
-            doubts.extend(unknown_command(text, host).map(|cause| at("on_broadcast", cause)));
-        }
-        let misplaced = |cause| at("handler", cause);
-        match command_of(&pool.handler) {
-            Some(Handler::Shell(text)) => {
-                refusal(text).map_or(Ok(()), |cause| Err(misplaced(cause)))?;
-                doubts.extend(unknown_command(text, host).map(misplaced));
+            if let Some(cause) = refusal(text) {
+                return Err(at_key(name, "on_broadcast", &cause));
             }
-            Some(Handler::Command(words)) => doubts.extend(doubt(words, host).map(misplaced)),
-            _ => {}
+            if let Some(cause) = unknown_command(text, host) {
+                doubts.push(at_key(name, "on_broadcast", &cause));
+            }
+        }
+        let warning = match command_of(&pool.handler) {
+            Some(Handler::Shell(text)) => {
+                if let Some(cause) = refusal(text) {
+                    return Err(at_key(name, "handler", &cause));
+                }
+                unknown_command(text, host)
+            }
+            Some(Handler::Command(words)) => doubt(words, host),
+            _ => None,
+        };
+        if let Some(cause) = warning {
+            doubts.push(at_key(name, "handler", &cause));
         }
     }
     Ok(doubts)
+}
+
+/// Attributes a problem to one of the pool's keys.
+fn at_key(pool: &str, key: &str, cause: &str) -> Misplaced {
+    let keys = ["pools", pool, key].map(str::to_owned);
+    (keys.to_vec(), format!("{}: {cause}", keys.join(".")))
 }
 
 /// The command of a program, co-process or server.

@@ -198,33 +198,41 @@ fn require_other_slots(host: &mut Host<'_, '_>, pools: &[&str]) -> Result<(), Fa
     if last.is_empty() {
         return Ok(());
     }
-    let is_broken = |pool: &&str| {
-        let mut workers = answers.pongs().flat_map(|pong| workers_of(pong, Some(pool)));
-        workers.any(|worker| {
-            worker.processes.is_frozen || matches!(worker.server, ServerState::NoProgram | ServerState::Failed)
-        })
-    };
-    let pools = last.join(", ");
-    let has_setback = |pool: &&str| {
-        let mut workers = answers.pongs().flat_map(|pong| workers_of(pong, Some(pool)));
-        workers.any(|worker| worker.processes.setback.is_some())
-    };
-    let zhit = shell::zhit();
+    Err(host.error(Exit::Incomplete, &explain_missing_slots(&answers, &last)))
+}
+
+/// Explains why no other host has a healthy slot for these pools, and what to do about it.
+fn explain_missing_slots(answers: &Inquiry, pools: &[&str]) -> String {
     // A worker that has stepped back may be healthy by now, but without traffic only a reload resets it.
-    let stepped_back = |pool: &&str| answers.pongs().find(|pong| has_slot(pong, Some(pool)));
-    let hosts: BTreeSet<&str> = last.iter().filter_map(stepped_back).map(|pong| &*pong.host).collect();
-    let reloads: Vec<String> = hosts.iter().map(|host| format!("{zhit} reload {host}")).collect();
+    let mut hosts_to_reload = BTreeSet::new();
+    let mut only_failing_versions = true;
+    let mut only_broken_workers = true;
+    for pool in pools {
+        let workers: Vec<_> = answers.pongs().flat_map(|pong| workers_of(pong, Some(pool))).collect();
+        let is_broken = workers.iter().any(|worker| {
+            worker.processes.is_frozen || matches!(worker.server, ServerState::NoProgram | ServerState::Failed)
+        });
+        let has_setback = workers.iter().any(|worker| worker.processes.setback.is_some());
+        let stepped_back = answers.pongs().find(|pong| has_slot(pong, Some(pool)));
+        if let Some(pong) = stepped_back {
+            hosts_to_reload.insert(&pong.host);
+        }
+        only_failing_versions &= stepped_back.is_some() && !has_setback;
+        only_broken_workers &= stepped_back.is_some() || has_setback || is_broken;
+    }
+    let pools = pools.join(", ");
+    let zhit = shell::zhit();
+    let reloads: Vec<String> = hosts_to_reload
+        .iter()
+        .map(|host| format!("{zhit} reload {host}"))
+        .collect();
     let reloads = reloads.join(" and ");
-    let is_failing = |pool: &&str| stepped_back(pool).is_some();
-    let why = if last.iter().all(is_failing) && !last.iter().any(has_setback) {
+    if only_failing_versions {
         format!(
             "the other hosts have only a failing version of pool {pools}; install a working one and run {reloads}, or add --force"
         )
-    } else if last
-        .iter()
-        .all(|pool| is_broken(pool) || has_setback(pool) || is_failing(pool))
-    {
-        let then = if hosts.is_empty() {
+    } else if only_broken_workers {
+        let then = if hosts_to_reload.is_empty() {
             String::new()
         } else {
             format!(" and run {reloads}")
@@ -234,8 +242,7 @@ fn require_other_slots(host: &mut Host<'_, '_>, pools: &[&str]) -> Result<(), Fa
         )
     } else {
         format!("no other host has slots of pool {pools}; start a worker on another host, or add --force")
-    };
-    Err(host.error(Exit::Incomplete, &why))
+    }
 }
 
 /// Ends the drain of the host.
@@ -295,7 +302,9 @@ fn running(host: &mut Host<'_, '_>) -> Result<String, Failure> {
 fn describe(state: &State, pool: Option<&str>) -> String {
     let mut facts: Vec<String> = pool.map(str::to_owned).into_iter().collect();
     facts.push(span(Duration::from_millis(state.held_ms)));
-    facts.extend(state.idle_ms.map(|_| "idle".to_owned()));
+    if state.idle_ms.is_some() {
+        facts.push("idle".to_owned());
+    }
     facts.extend(
         [&state.label, &state.user]
             .into_iter()
