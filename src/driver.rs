@@ -160,7 +160,11 @@ impl Driver {
 
     /// Advances the session's clock, which may make it give up on another host.
     fn tick(&mut self, brokers: &mut impl Brokers) -> Result<(), NetError> {
-        let waits_at = self.session.wait_reason().and(self.session.host()).map(str::to_owned);
+        let waits_at = if self.session.wait_reason().is_some() {
+            self.session.host().map(str::to_owned)
+        } else {
+            None
+        };
         let was_asked = waits_at.is_some() && self.session.asked_host().is_some();
         self.session.on_tick(clock::now(), &mut self.outbox);
         let Some(host) = waits_at else { return Ok(()) };

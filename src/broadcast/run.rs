@@ -110,7 +110,10 @@ fn explain_outside(options: &BroadcastOptions, host: &str) -> Option<String> {
 /// What this process can see of the broker that it uses.
 fn presence(brokers: &mut BrokerClient, home: &RuntimePath) -> Result<Presence, Failure> {
     if brokers.other_host().is_none() {
-        return Ok(broker_of(home)?.map_or(Presence::NoBroker, |_| Presence::Present));
+        return Ok(match broker_of(home)? {
+            Some(_) => Presence::Present,
+            None => Presence::NoBroker,
+        });
     }
     Ok(if brokers.is_down() || brokers.explain_unknown_key().is_some() {
         Presence::Down

@@ -64,7 +64,9 @@ pub(super) fn start(command: &Command) {
     let place = match command {
         Command::Inspect(task, _) if matches!(task, Task::Serve(_)) || would_garble_screen(task) => return,
         Command::Client(options, _) => {
-            only_thread = options.local.as_ref().map(|_| thread::current().id());
+            if options.local.is_some() {
+                only_thread = Some(thread::current().id());
+            }
             &options.place
         }
         Command::Broadcast(options) => &options.place,

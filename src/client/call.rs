@@ -178,7 +178,11 @@ impl Caller {
             );
         }
         let Some(file) = self.file.take() else { return Ok(()) };
-        let emptied = file.path_with_content().filter(|_| arrival == Arrival::Nothing);
+        let emptied = if arrival == Arrival::Nothing {
+            file.path_with_content()
+        } else {
+            None
+        };
         file.keep()?;
         if let Some(path) = emptied {
             note(&format_args!(

@@ -36,7 +36,7 @@ pub fn reuse_doubts(handler: &Handler, has_overruled_reuse: bool) -> Vec<(&'stat
         Ends::Framed(_) | Ends::Marked(_) => None,
     };
     let has_later_hits = lifecycle.reuse.as_ref().is_some_and(|reuse| reuse.max_hits != Some(1));
-    if let Some((key, ends)) = unsafe_ends.filter(|_| has_later_hits) {
+    if has_later_hits && let Some((key, ends)) = unsafe_ends {
         let warning = format!(
             "--reuse is unsafe with {ends}: if the program ever answers a request twice, later callers can receive each other's \
              replies; use --request-end with a {{mark}}, or a length prefix (--framing u32)"

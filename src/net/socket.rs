@@ -578,7 +578,13 @@ impl Router {
             };
             // Connections on this host have no key, because the socket's file belongs to one user.
             let keyring = self.keyring.as_ref();
-            let key = keyring.and_then(|_| id.gets(KEY_PROPERTY)?.parse().ok());
+            let key = if keyring.is_some()
+                && let Some(text) = id.gets(KEY_PROPERTY)
+            {
+                text.parse().ok()
+            } else {
+                None
+            };
             if key.is_none_or(|key| keyring.is_some_and(|keyring| keyring.admits(key))) {
                 if trace::is_enabled()
                     && let Received::Encoded(frames) = &received

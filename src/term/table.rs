@@ -221,7 +221,10 @@ impl Table {
         let mut below = String::new();
         for row in &mut self.rows[1..] {
             let is_long = row.get(last).is_some_and(|cell| !fits(&cell.text));
-            let Some(Cell { text, paint }) = row.pop_if(|_| is_long) else {
+            if !is_long {
+                continue;
+            }
+            let Some(Cell { text, paint }) = row.pop() else {
                 continue;
             };
             let name = row.first().map_or("", Cell::text);

@@ -161,8 +161,8 @@ impl Conversation {
             },
             Phase::Next { batch: None, .. } if is_done => self.printing.message(Role::GeneratorResult, message)?,
             Phase::Next { generator, batch } => {
-                self.printing
-                    .message(batch.map_or(Role::Item, |_| Role::Batch), message)?;
+                let role = if batch.is_some() { Role::Batch } else { Role::Item };
+                self.printing.message(role, message)?;
                 if !is_done {
                     return Ok(self.next(generator, batch.map(|batch| batch.next(now))));
                 }

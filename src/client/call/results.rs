@@ -47,7 +47,10 @@ impl Results {
     pub(super) fn new(format: Format, download: Option<&Download>) -> Self {
         Self {
             format: (download != Some(&Download::Stdout)).then_some(format),
-            arrival: download.map_or(Arrival::Unwanted, |_| Arrival::Nothing),
+            arrival: match download {
+                Some(_) => Arrival::Nothing,
+                None => Arrival::Unwanted,
+            },
         }
     }
 

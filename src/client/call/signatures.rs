@@ -75,7 +75,7 @@ impl<'a> Types<'a> {
                 classes.extend(bases.iter().map(String::as_str).filter(|base| seen.insert(*base)));
             }
         }
-        found.pop().filter(|_| found.is_empty())
+        if found.len() == 1 { found.pop() } else { None }
     }
 }
 
