@@ -71,7 +71,7 @@ fn scan_and_kill(groups: &BTreeSet<Group>, exited: &[&WorkerState]) -> Vec<Signa
         } else {
             exited
                 .iter()
-                .any(|worker| belongs_to_worker(pid, (worker.pid, worker.start_ticks)))
+                .any(|worker| belongs_to_worker(pid, worker.pid, worker.start_ticks))
         };
         if must_end && let Some(process) = kill(pid, stat.start_ticks) {
             signalled.push(process);
@@ -172,7 +172,7 @@ mod tests {
             "ZHIT_OWNER={pid}-{start_ticks}-0 exec sh -c 'echo; sleep 1000; :'"
         ));
         handler.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
-        assert!(belongs_to_worker(handler.id(), (pid, start_ticks)));
+        assert!(belongs_to_worker(handler.id(), pid, start_ticks));
         let earlier = WorkerState {
             pid,
             start_ticks,

@@ -144,7 +144,10 @@ fn complete(read: impl Fn() -> Option<BTreeSet<u32>>) -> Option<BTreeSet<u32>> {
 /// If this process cannot adopt orphans, they go to one of its ancestors or to PID 1. Returns those processes' running
 /// children that are not older than this process. Most of them have nothing to do with zhit.
 fn adopted_by_others() -> BTreeMap<u32, Stat> {
-    let Some(own) = CANNOT_ADOPT.load(Ordering::Relaxed).then(Stat::own).flatten() else {
+    if !CANNOT_ADOPT.load(Ordering::Relaxed) {
+        return BTreeMap::new();
+    }
+    let Some(own) = Stat::own() else {
         return BTreeMap::new();
     };
     let mut all: BTreeMap<u32, Stat> = all_processes().collect();
@@ -180,9 +183,15 @@ pub fn all_processes() -> impl Iterator<Item = (u32, Stat)> {
     pids.filter_map(|pid| Some((pid, Stat::of(pid)?)))
 }
 
-/// Returns the running descendants of `leader` that must be killed with it. The flag is set if some other process in
-/// its group is allowed to outlive it.
-fn descendants(leader: u32) -> (Vec<(u32, Stat)>, bool) {
+/// The result of a search for a leader's descendants.
+struct Descendants {
+    /// The running descendants that must be killed with the leader, each with its pid.
+    found: Vec<(u32, Stat)>,
+    /// Whether some other process in the leader's group is allowed to outlive it.
+    keeps_some: bool,
+}
+
+fn descendants(leader: u32) -> Descendants {
     static LISTS_CHILDREN: LazyLock<bool> = LazyLock::new(|| adopted().is_some());
     if *LISTS_CHILDREN {
         return walk(leader, children_of);
@@ -195,7 +204,7 @@ fn descendants(leader: u32) -> (Vec<(u32, Stat)>, bool) {
 }
 
 /// Finds the [`descendants`] with a function that lists the children of a process.
-fn walk(leader: u32, mut children_of: impl FnMut(u32) -> BTreeSet<u32>) -> (Vec<(u32, Stat)>, bool) {
+fn walk(leader: u32, mut children_of: impl FnMut(u32) -> BTreeSet<u32>) -> Descendants {
     let mut found = Vec::new();
     let mut keeps_some = false;
     let mut seen = BTreeSet::from([leader]);
@@ -210,7 +219,10 @@ fn walk(leader: u32, mut children_of: impl FnMut(u32) -> BTreeSet<u32>) -> (Vec<
         while let Some(pid) = next.pop()
             && seen.len() < WALKED_MAX
         {
-            let Some(stat) = seen.insert(pid).then(|| Stat::of(pid)).flatten() else {
+            if !seen.insert(pid) {
+                continue;
+            }
+            let Some(stat) = Stat::of(pid) else {
                 continue;
             };
             if outlives_handler(pid) {
@@ -222,12 +234,12 @@ fn walk(leader: u32, mut children_of: impl FnMut(u32) -> BTreeSet<u32>) -> (Vec<
         }
     }
     found.retain(|(_, stat)| !stat.has_ended());
-    (found, keeps_some)
+    Descendants { found, keeps_some }
 }
 
 /// The running descendants of `leader`, except those that are allowed to outlive it.
 pub fn started_by(leader: u32) -> Vec<u32> {
-    descendants(leader).0.into_iter().map(|(pid, _)| pid).collect()
+    descendants(leader).found.into_iter().map(|(pid, _)| pid).collect()
 }
 
 /// Whether a process exists, and has not ended.
@@ -314,8 +326,8 @@ pub fn outlives_handler(pid: u32) -> bool {
 
 /// Whether a process was started by one of a worker's handlers and does not outlive it. The worker is identified by its
 /// pid and start time.
-pub fn belongs_to_worker(pid: u32, (worker, started): (u32, u64)) -> bool {
-    let owner = format!("{worker}-{started}-");
+pub fn belongs_to_worker(pid: u32, worker_pid: u32, worker_started: u64) -> bool {
+    let owner = format!("{worker_pid}-{worker_started}-");
     Marks::of(pid).is_some_and(|marks| marks.owner.starts_with(&owner) && !marks.keep)
 }
 
@@ -404,13 +416,13 @@ impl Family {
     /// group signal also reaches processes that are just being started.
     #[must_use]
     pub fn signal(&mut self, leader: u32, signal: Signal) -> bool {
-        let (found, keeps_some) = descendants(leader);
+        let Descendants { found, keeps_some } = descendants(leader);
         for (pid, stat) in found {
             if stat.group == leader && !keeps_some {
                 // Remember the process, because the kernel may refuse to deliver the group signal to it.
                 self.found.insert((pid, stat.start_ticks), None);
             } else {
-                self.signal_one((pid, stat.start_ticks), signal);
+                self.signal_one(pid, stat.start_ticks, signal);
             }
         }
         !keeps_some
@@ -521,7 +533,9 @@ impl Family {
         self.found
             .retain(|(pid, _), _| Marks::of_started(*pid).is_none_or(|marks| !marks.keep));
         let found: Vec<_> = self.found.keys().copied().collect();
-        let signalled = found.into_iter().filter_map(|one| self.signal_one(one, Signal::KILL));
+        let signalled = found
+            .into_iter()
+            .filter_map(|(pid, started)| self.signal_one(pid, started, Signal::KILL));
         let (refused, mut ending): (Vec<_>, Vec<_>) = signalled.partition(|process| process.refusal.is_some());
         if refused.is_empty() {
             return (ending, None);
@@ -536,7 +550,7 @@ impl Family {
     }
 
     /// Sends a signal to a process, and remembers the process. `None`: it has ended.
-    fn signal_one(&mut self, (pid, started): (u32, u64), signal: Signal) -> Option<Signalled> {
+    fn signal_one(&mut self, pid: u32, started: u64, signal: Signal) -> Option<Signalled> {
         let process = signal_process(pid, started, signal)?;
         let refusal = process.refusal.as_ref().map(ToString::to_string);
         self.found.insert((pid, started), refusal);
