@@ -358,7 +358,9 @@ impl Loop {
                     Action::SendToHost(host, message) => self.send_to_host(&host, &message)?,
                     Action::HangUp(host) => self.sockets.others.hang_up(&host),
                     Action::Log(host, notice) => log_notice(&host, &notice),
-                    Action::Watch(worker, process) => self.workers.watch(worker, process, &mut self.machine),
+                    Action::Watch(worker, (pid, start_ticks)) => {
+                        self.workers.watch(worker, pid, start_ticks, &mut self.machine);
+                    }
                     Action::Record(lease) => {
                         self.file.lease(&lease);
                         steps::log_lease(&lease);

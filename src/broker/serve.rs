@@ -34,7 +34,7 @@ pub fn serve(
     stop.register(&waker);
     let lock = HostLock::open(dir)?;
     // Rule L2: lock byte 0 before anything else.
-    let Some(role) = takeover::become_broker(options.origin, (dir, lock), (stop, &waker))? else {
+    let Some(role) = takeover::become_broker(options.origin, dir, lock, stop, &waker)? else {
         return Ok(());
     };
     fault::at(Point::Locked);

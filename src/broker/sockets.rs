@@ -176,9 +176,13 @@ impl Listener {
     }
 }
 
-/// The poll keys of the socket for other hosts and of the connection to each of them. A connection is polled only while
-/// an answer is expected.
-pub(super) type PollKeys = (Option<Key>, Vec<Option<Key>>);
+/// Identifies the broker's sockets in the result of a poll.
+pub(super) struct PollKeys {
+    /// The socket that other hosts connect to.
+    public: Option<Key>,
+    /// The connection to each other host. A connection is polled only while an answer is expected.
+    others: Vec<Option<Key>>,
+}
 
 /// All sockets of a broker.
 pub(super) struct Sockets {
@@ -289,20 +293,15 @@ impl Sockets {
         poll.socket(&self.local, Interest::READ);
         let public = self.public.as_ref();
         let public = public.map(|public| poll.socket(&public.router, Interest::READ));
-        (public, self.others.poll(now, poll))
+        let others = self.others.poll(now, poll);
+        PollKeys { public, others }
     }
 
     /// Records the poll's results, and returns the hosts whose connections broke. `pause` is how long news from other
     /// hosts may stay unread in a small cluster.
-    pub(super) fn on_polled(
-        &mut self,
-        now: Moment,
-        ready: &Ready,
-        (public, others): PollKeys,
-        pause: Duration,
-    ) -> Vec<String> {
-        self.public_ready = public.is_some_and(|key| ready.readable(key));
-        self.others.on_polled(now, ready, others, pause)
+    pub(super) fn on_polled(&mut self, now: Moment, ready: &Ready, keys: PollKeys, pause: Duration) -> Vec<String> {
+        self.public_ready = keys.public.is_some_and(|key| ready.readable(key));
+        self.others.on_polled(now, ready, keys.others, pause)
     }
 
     /// Why other hosts cannot reach this one. `None` if they can, or if the layout gives this host no address.

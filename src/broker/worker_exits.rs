@@ -53,7 +53,7 @@ impl WorkerExits {
     }
 
     /// Watches the worker process with this pid and start time. Returns `Unknown` if only its locks can be watched.
-    pub(super) fn add(&mut self, dir: &RuntimeDir, member: Member, (pid, start_ticks): (u32, u64)) -> Life {
+    pub(super) fn add(&mut self, dir: &RuntimeDir, member: Member, pid: u32, start_ticks: u64) -> Life {
         let is_elsewhere = || {
             let file = WorkerFile::open(dir, member).ok().flatten();
             file.is_some_and(|file| !file.is_in_this_container())
@@ -155,7 +155,7 @@ mod tests {
         let member = worker.member();
         let mut exits = WorkerExits::new().unwrap();
         worker.file().move_to_another_container();
-        assert!(matches!(exits.add(&dir, member, (1, 0)), Life::Unknown(_)));
+        assert!(matches!(exits.add(&dir, member, 1, 0), Life::Unknown(_)));
         assert!(exits.has(member) && exits.check_locks(&dir).is_empty());
         // Another worker with the same number does not count.
         drop(worker);
@@ -179,7 +179,7 @@ mod tests {
         let (_base, dir) = opened();
         let mut exits = WorkerExits::new().unwrap();
         let (mut child, started) = process();
-        assert_eq!(exits.add(&dir, WORKER, (child.id(), started)), Life::Runs);
+        assert_eq!(exits.add(&dir, WORKER, child.id(), started), Life::Runs);
         assert!(exits.has(WORKER) && !is_readable(&exits, 0));
         child.kill().unwrap();
         assert!(is_readable(&exits, 20));
@@ -193,7 +193,7 @@ mod tests {
         let (_base, dir) = opened();
         let mut exits = WorkerExits::new().unwrap();
         let (mut child, started) = process();
-        assert_eq!(exits.add(&dir, WORKER, (child.id(), started - 1)), Life::Ended);
+        assert_eq!(exits.add(&dir, WORKER, child.id(), started - 1), Life::Ended);
         assert!(!exits.has(WORKER));
         child.kill().unwrap();
         child.wait().unwrap();
@@ -207,7 +207,7 @@ mod tests {
             .map(|number| {
                 let member = Member::new(WorkerId(number), Incarnation(7));
                 let (child, started) = process();
-                assert_eq!(exits.add(&dir, member, (child.id(), started)), Life::Runs);
+                assert_eq!(exits.add(&dir, member, child.id(), started), Life::Runs);
                 (member, child)
             })
             .collect();

@@ -66,12 +66,12 @@ impl WorkerMonitor {
         workers
     }
 
-    pub(super) fn watch(&mut self, worker: Member, (pid, start_ticks): (u32, u64), machine: &mut Machine) {
+    pub(super) fn watch(&mut self, worker: Member, pid: u32, start_ticks: u64, machine: &mut Machine) {
         if self.exits.has(worker) {
             // The broker has been watching this process since startup, because a state file listed it.
             return;
         }
-        match self.exits.add(&self.dir, worker, (pid, start_ticks)) {
+        match self.exits.add(&self.dir, worker, pid, start_ticks) {
             Life::Runs => return info!("worker {} is running (pid {pid})", worker.worker),
             Life::Unknown(why) => {
                 return info!(

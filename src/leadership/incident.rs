@@ -67,7 +67,7 @@ struct Successor {
 
 impl Incident {
     /// Creates an incident for a hung broker, with no action recorded yet.
-    pub fn new(at: Moment, (host, pid, term): (&str, u32, Term), tally: Tally, evidence: Evidence) -> Self {
+    pub fn new(at: Moment, host: &str, pid: u32, term: Term, tally: Tally, evidence: Evidence) -> Self {
         Self {
             host: host.to_owned(),
             pid,

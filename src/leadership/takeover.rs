@@ -54,8 +54,10 @@ pub enum Takeover {
 /// Locks the broker's byte. Returns `None` if a worker started this broker and the host already has one.
 pub fn become_broker(
     origin: Origin,
-    (dir, lock): (&RuntimeDir, HostLock),
-    (stop, waker): (&Stop, &Waker),
+    dir: &RuntimeDir,
+    lock: HostLock,
+    stop: &Stop,
+    waker: &Waker,
 ) -> Result<Option<RoleLock>, Failure> {
     if let Some(role) = lock.try_take(Role::BROKER)? {
         return Ok(Some(role));

@@ -8,13 +8,13 @@ use std::time::Duration;
 use rustix::process::Signal;
 use tracing::{debug, error, info, warn};
 use zhit_core::leadership::detector;
-use zhit_core::leadership::detector::{Evidence, LastTurn, Tally, Voter};
+use zhit_core::leadership::detector::Voter;
 use zhit_core::protocol::{Member, Moment, Term, Timing, WorkerId};
 use zhit_core::text::human::span;
 
 use super::incident::Incident;
 use super::spawn::start_broker;
-use super::watcher::{Host, Watcher};
+use super::watcher::{BrokerHang, Host, Watcher};
 use crate::layout::Place;
 use crate::os::fault::Point;
 use crate::os::{WatchedProcess, clock, fault};
@@ -46,7 +46,8 @@ impl BrokerWatcher {
     /// [`into_started`](Self::into_started).
     pub fn new(
         dir: &RuntimeDir,
-        (place, timing): (Place, Timing),
+        place: Place,
+        timing: Timing,
         me: Arc<Presence>,
         started: Vec<WatchedProcess>,
     ) -> Result<Self, RuntimeError> {
@@ -101,12 +102,14 @@ impl BrokerWatcher {
 }
 
 impl ThisHost {
-    fn incident(&self, (last_turn, tally, evidence): (LastTurn, Tally, Evidence), served: Term) -> Incident {
+    fn incident(&self, hang: BrokerHang, served: Term) -> Incident {
         Incident::new(
             clock::now(),
-            (&*self.place.host, last_turn.pid, served),
-            tally,
-            evidence,
+            &self.place.host,
+            hang.last_turn.pid,
+            served,
+            hang.tally,
+            hang.evidence,
         )
     }
 }
@@ -201,7 +204,12 @@ impl Host for ThisHost {
                 info!("the broker (pid {pid}) {reason}");
             }
             detector::Action::NoMajority(last_turn, tally, evidence) => {
-                let incident = self.incident((last_turn, tally, evidence), served);
+                let hang = BrokerHang {
+                    last_turn,
+                    tally,
+                    evidence,
+                };
+                let incident = self.incident(hang, served);
                 warn!("{incident}");
                 file.keep_incident(&incident.to_json());
             }
@@ -209,8 +217,8 @@ impl Host for ThisHost {
         }
     }
 
-    fn kill_broker(&mut self, case: (LastTurn, Tally, Evidence), served: Term, hangs: impl FnOnce(&Self) -> bool) {
-        let pid = case.0.pid;
+    fn kill_broker(&mut self, hang: BrokerHang, served: Term, hangs: impl FnOnce(&Self) -> bool) {
+        let pid = hang.last_turn.pid;
         let file = self.me.file();
         let process = match &self.broker {
             Some(Ok(process)) => process,
@@ -222,7 +230,7 @@ impl Host for ThisHost {
         if process.has_ended() {
             return;
         }
-        let incident = self.incident(case, served).killing();
+        let incident = self.incident(hang, served).killing();
         file.keep_incident(&incident.to_json());
         fault::at(Point::Killing);
         // Check again right before the kill, because this worker may have been suspended since it counted the votes.

@@ -15,6 +15,17 @@ use zhit_core::protocol::{Moment, Term, Timing, WorkerId};
 use crate::runtime::RuntimeError;
 use crate::runtime::state::BrokerFile;
 
+/// A worker's grounds for considering the broker hung.
+#[derive(Debug)]
+pub struct BrokerHang {
+    /// The broker's process, and when its loop last ran.
+    pub last_turn: LastTurn,
+    /// How the host's workers voted.
+    pub tally: Tally,
+    /// What this worker observed.
+    pub evidence: Evidence,
+}
+
 /// The host of a worker.
 pub trait Host {
     /// A locked byte of the lock file. Dropping it releases the lock.
@@ -45,7 +56,7 @@ pub trait Host {
     /// the last broker that served.
     fn record_action(&mut self, action: detector::Action, served: Term);
     /// Records the kill (rule L15), and then kills the broker if `hangs` confirms that it is still hung (rule L14).
-    fn kill_broker(&mut self, case: (LastTurn, Tally, Evidence), served: Term, hangs: impl FnOnce(&Self) -> bool);
+    fn kill_broker(&mut self, hang: BrokerHang, served: Term, hangs: impl FnOnce(&Self) -> bool);
 }
 
 /// What this worker knows about the current broker.
@@ -237,7 +248,13 @@ impl<H: Host> Watcher<H> {
         for action in out {
             match action {
                 detector::Action::Ping => self.due.ping = true,
-                detector::Action::Kill(last_turn, tally, evidence) => self.kill((last_turn, tally, evidence)),
+                detector::Action::Kill(last_turn, tally, evidence) => {
+                    self.kill(BrokerHang {
+                        last_turn,
+                        tally,
+                        evidence,
+                    });
+                }
                 other => self.host.record_action(other, self.served),
             }
         }
@@ -245,14 +262,17 @@ impl<H: Host> Watcher<H> {
 
     /// Kills the broker once a majority agrees. The other workers reach this point too, but only the one holding a
     /// starter's byte acts.
-    fn kill(&mut self, case: (LastTurn, Tally, Evidence)) {
+    fn kill(&mut self, hang: BrokerHang) {
         // The worker holding the first byte may be stopped, so one more byte becomes available every second.
-        let late = case.2.loop_stopped().saturating_sub(self.detector.silence_limit());
+        let late = hang
+            .evidence
+            .loop_stopped()
+            .saturating_sub(self.detector.silence_limit());
         let (Some(broker), Ok(Some(_byte))) = (&self.broker, self.host.try_starter_byte(late.as_secs())) else {
             return;
         };
-        let last_turn = case.0;
-        self.host.kill_broker(case, self.served, |host| {
+        let last_turn = hang.last_turn;
+        self.host.kill_broker(hang, self.served, |host| {
             // A broker that was slow to start may be serving by now, even though this worker has not seen its loop run
             // yet.
             let serves = || {

@@ -253,7 +253,8 @@ impl Entry {
         let watch = if fixed.elects {
             Some(BrokerWatcher::new(
                 &dir,
-                (fixed.place.clone(), fixed.timing),
+                fixed.place.clone(),
+                fixed.timing,
                 presence,
                 std::mem::take(&mut handover.started_brokers),
             )?)

@@ -17,7 +17,9 @@ fn incident() -> Incident {
     };
     Incident::new(
         Moment::from_micros(5_000_000),
-        ("alpha", u32::MAX, Term(17)),
+        "alpha",
+        u32::MAX,
+        Term(17),
         tally,
         evidence,
     )
@@ -75,7 +77,9 @@ fn the_longest_incident_fits_into_a_state_file() {
     let host = "x".repeat(64);
     let long = Incident::new(
         Moment::from_micros(u64::MAX),
-        (&host, std::process::id(), Term(u64::MAX)),
+        &host,
+        std::process::id(),
+        Term(u64::MAX),
         tally,
         evidence,
     );

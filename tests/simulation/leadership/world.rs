@@ -4,11 +4,11 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use support::rng::Rng;
-use zhit::leadership::watcher::{Host, Watcher};
+use zhit::leadership::watcher::{BrokerHang, Host, Watcher};
 use zhit::os::Words;
 use zhit::runtime::RuntimeError;
 use zhit::runtime::state::{BrokerFile, next_term};
-use zhit_core::leadership::detector::{Action, Evidence, LastTurn, Tally as Votes, Voter};
+use zhit_core::leadership::detector::{Action, Voter};
 use zhit_core::protocol::{Moment, Term, Timing, WorkerId};
 
 use crate::seeds::{BrokenPromise, Summary, Tally};
@@ -613,12 +613,9 @@ impl Host for World {
         }
     }
 
-    fn kill_broker(
-        &mut self,
-        (last_turn, votes, _): (LastTurn, Votes, Evidence),
-        _: Term,
-        hangs: impl FnOnce(&Self) -> bool,
-    ) {
+    fn kill_broker(&mut self, hang: BrokerHang, _: Term, hangs: impl FnOnce(&Self) -> bool) {
+        let last_turn = hang.last_turn;
+        let votes = hang.tally;
         let workers = self.voters().unwrap_or_default();
         let agrees = |voter: &&Voter| voter.vote == last_turn.to_word();
         let is_here = |voter: &&Voter| voter.turned_at.is_some_and(|at| self.now.since(at) < PATIENCE * 2);
