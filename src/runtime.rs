@@ -33,7 +33,7 @@ mod temporary;
 use dir::DIR_BYTES_MAX;
 pub use dir::{RuntimeDir, RuntimePath};
 pub use drained::{read_drain, store_drain};
-pub use files::PlacedFile;
+pub use files::{DeviceAndInode, PlacedFile};
 pub use identity::Identity;
 pub use layout_link::{layout_of_broker, link_layout};
 pub use lock::{HostLock, Role, RoleLock, broker_of, expects_broker, has_workers};

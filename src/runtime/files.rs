@@ -43,11 +43,20 @@ pub(super) fn create<T>(dir: impl AsFd, name: &str, fill: impl FnOnce(&File) -> 
     made
 }
 
+/// Identifies a file regardless of its path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeviceAndInode {
+    /// The device that contains the file.
+    pub device: u64,
+    /// The file's inode number on that device.
+    pub inode: u64,
+}
+
 /// A particular file and its path. Another process may remove the file or replace it.
 #[derive(Clone, Debug)]
 pub struct PlacedFile {
     path: PathBuf,
-    id: (u64, u64),
+    id: DeviceAndInode,
 }
 
 impl PlacedFile {
@@ -58,12 +67,12 @@ impl PlacedFile {
     }
 
     /// The file with this [`id`](Self::id), which another process has created at `path`.
-    pub const fn with_id(path: PathBuf, id: (u64, u64)) -> Self {
+    pub const fn with_id(path: PathBuf, id: DeviceAndInode) -> Self {
         Self { path, id }
     }
 
     /// The device and inode numbers.
-    pub const fn id(&self) -> (u64, u64) {
+    pub const fn id(&self) -> DeviceAndInode {
         self.id
     }
 
@@ -89,8 +98,11 @@ impl PlacedFile {
     }
 }
 
-fn id(found: &Metadata) -> (u64, u64) {
-    (found.dev(), found.ino())
+fn id(found: &Metadata) -> DeviceAndInode {
+    DeviceAndInode {
+        device: found.dev(),
+        inode: found.ino(),
+    }
 }
 
 /// A directory owned by this process, whose lock shows others that it is in use. Dropping it removes the directory and

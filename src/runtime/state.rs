@@ -12,7 +12,7 @@ use rustix::fs::OFlags;
 
 pub use broker::{BrokerFile, BrokerState, next_term};
 pub use slots::{HitStage, ServedHit, SlotFile};
-pub use worker::{WorkerFile, WorkerInfo};
+pub use worker::{WorkerFile, WorkerInfo, WorkerTotals};
 pub(super) use worker::{name as worker_name, owner as worker_of};
 
 use zhit_core::protocol::Moment;

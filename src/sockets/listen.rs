@@ -22,7 +22,7 @@ use rustix::process::geteuid;
 
 use crate::net::{Address, is_own};
 use crate::os::spawn::InheritedSocket;
-use crate::runtime::{PlacedFile, RuntimeError};
+use crate::runtime::{DeviceAndInode, PlacedFile, RuntimeError};
 use crate::term::shell;
 
 /// The maximum number of connections waiting to be accepted.
@@ -249,7 +249,7 @@ impl Listening {
     /// The name under which another process of this program inherits the socket.
     pub fn inherited_name(&self) -> String {
         match self.file.as_ref().map(PlacedFile::id) {
-            Some((device, inode)) => format!("{CREATED}{device}-{inode}"),
+            Some(DeviceAndInode { device, inode }) => format!("{CREATED}{device}-{inode}"),
             None => OF_SERVICE_MANAGER.to_owned(),
         }
     }
@@ -277,7 +277,10 @@ impl Drop for Listening {
 /// The file of a socket with this [name](Listening::inherited_name), if an earlier process has created it.
 fn created_file(path: &Path, name: &str) -> Option<PlacedFile> {
     let (device, inode) = name.strip_prefix(CREATED)?.split_once('-')?;
-    let id = (device.parse().ok()?, inode.parse().ok()?);
+    let id = DeviceAndInode {
+        device: device.parse().ok()?,
+        inode: inode.parse().ok()?,
+    };
     Some(PlacedFile::with_id(path.to_owned(), id))
 }
 

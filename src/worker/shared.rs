@@ -207,7 +207,7 @@ impl Worker {
 
     /// The totals across all slots, including their Hit count.
     pub(super) fn total_work(&self) -> Work {
-        let (.., hits) = self.presence.file().tally();
+        let hits = self.presence.file().tally().ended_hits;
         Work {
             hits,
             memory_kills: memory_kills().0,

@@ -6,10 +6,11 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::shared::Worker;
+use crate::runtime::state::WorkerTotals;
 
 /// One line of JSON. New versions may add keys, but never change one.
 pub(super) fn stats(worker: &Worker, uptime: Duration) -> String {
-    let (slots, busy, _) = worker.presence.file().tally();
+    let WorkerTotals { slots, busy, .. } = worker.presence.file().tally();
     let work = worker.total_work();
     let stats = json!({
         // `hits` counts this worker's finished Hits; `busy` counts the slots that are serving one now.

@@ -231,9 +231,12 @@ pub(super) fn activity(slot: &Words) -> (Moment, bool) {
     (Moment::from_micros(slot.load(TURNED)), slot.load(HUNG) != 0)
 }
 
-/// Whether the slot serves a Hit, and how many have ended on it.
-pub(super) fn tally(slot: &Words) -> (bool, u64) {
-    (slot.load(STATE) == SERVES, slot.load(ENDED))
+pub(super) fn is_serving(slot: &Words) -> bool {
+    slot.load(STATE) == SERVES
+}
+
+pub(super) fn ended_hits(slot: &Words) -> u64 {
+    slot.load(ENDED)
 }
 
 /// Reads the state of a slot from its part of the file.

@@ -253,7 +253,8 @@ fn the_file_of_a_worker_stays_when_it_exits() {
     );
     let slots: Vec<_> = view.slots().map(|(at, hung)| (at.as_micros(), hung)).collect();
     assert_eq!(slots, [(0, false), (6, true)]);
-    assert_eq!(worker.file().tally(), (2, 1, 0));
+    let totals = worker.file().tally();
+    assert_eq!((totals.slots, totals.busy, totals.ended_hits), (2, 1, 0));
     let state = Workers::read(&dir, &BTreeSet::from([MEMBER])).unwrap().all.remove(0);
     assert!(state.alive && state.slots[0].serves() && state.incident == "{}");
     worker.file().leave();

@@ -84,6 +84,17 @@ impl WorkerInfo {
     }
 }
 
+/// Counts over all slots of a worker.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct WorkerTotals {
+    /// The number of slots.
+    pub slots: u32,
+    /// The slots that are serving a Hit.
+    pub busy: u32,
+    /// The Hits that have ended since the file was created.
+    pub ended_hits: u64,
+}
+
 /// The state file of a worker. The worker writes it, and other processes read it.
 #[derive(Clone, Debug)]
 pub struct WorkerFile(pub(super) StateFile);
@@ -272,11 +283,14 @@ impl WorkerFile {
     }
 
     /// The number of slots, of busy slots, and of Hits that have ended.
-    pub fn tally(&self) -> (u32, u32, u64) {
-        let slots = self.0.records().map(|slot| slots::tally(&slot));
-        slots.fold((0, 0, 0), |(all, busy, ended), (serves, over)| {
-            (all + 1, busy + u32::from(serves), ended + over)
-        })
+    pub fn tally(&self) -> WorkerTotals {
+        let mut totals = WorkerTotals::default();
+        for slot in self.0.records() {
+            totals.slots += 1;
+            totals.busy += u32::from(slots::is_serving(&slot));
+            totals.ended_hits += slots::ended_hits(&slot);
+        }
+        totals
     }
 
     /// For each slot, when its loop last ran and whether its handler hangs.
