@@ -17,9 +17,35 @@ from zhit.server import thread
 METHOD_BYTES, ERROR_BYTES = 127, 63  # Longer names are truncated.
 
 _WORD, _CALL, _RAISED = struct.Struct("=Q"), struct.Struct(f"=Q{METHOD_BYTES}s2x"), struct.Struct(f"{ERROR_BYTES}sx")
-_OFFSET_AT, _TOTALS_BYTES = 24, 8 * (1 + 1024 * 19)
-_CALLS_KEPT, _CALL_BYTES, _RAISED_AT = 64, 200, 136
-_SLOT_BYTES = 16 + _CALLS_KEPT * _CALL_BYTES
+
+# The layout in 64-bit words, with the names that calls.rs uses.
+_METHOD_WORDS = 16
+_RAISED_WORDS = 8
+
+# The totals come first: the number of rows, each row's counters, and the rows' names. Python servers skip them.
+_ROWS_MAX = 1024
+_ROW_WORDS = 3
+_NAMES = 1 + _ROWS_MAX * _ROW_WORDS
+_TOTALS_WORDS = _NAMES + _ROWS_MAX * _METHOD_WORDS
+
+# Each slot's section follows: the stamp before its Hit's first request, the stamp of the running call, and the most recent calls.
+# A call's stamp is that first stamp plus its request number.
+_FIRST = 0
+_RUNNING = 1
+_LAST = 2
+_CALLS_KEPT = 64
+_CALL_WORDS = 1 + _METHOD_WORDS + _RAISED_WORDS  # The stamp, the method's name and the exception's name.
+_SLOT_WORDS = _LAST + _CALLS_KEPT * _CALL_WORDS
+
+# This word of the memory's first page holds the byte offset of the totals. See src/worker/server/hit/loan/memory.rs.
+_CALLS = 3
+
+# Sizes and offsets in bytes.
+_OFFSET_AT = _CALLS * _WORD.size
+_TOTALS_BYTES = _TOTALS_WORDS * _WORD.size
+_SLOT_BYTES = _SLOT_WORDS * _WORD.size
+_CALL_BYTES = _CALL_WORDS * _WORD.size
+_RAISED_AT = (1 + _METHOD_WORDS) * _WORD.size  # From the start of a call.
 
 
 class Namer:
@@ -38,8 +64,10 @@ class _InMemory(Namer):
     __slots__ = ("_calls_at", "_first", "_memory", "_running_at")
 
     def __init__(self, memory: mmap.mmap, slot_at: int) -> None:
-        self._memory, self._running_at, self._calls_at = memory, slot_at + 8, slot_at + 16
-        self._first: int = _WORD.unpack_from(memory, slot_at)[0]
+        self._memory = memory
+        self._running_at = slot_at + _RUNNING * _WORD.size
+        self._calls_at = slot_at + _LAST * _WORD.size
+        self._first: int = _WORD.unpack_from(memory, slot_at + _FIRST * _WORD.size)[0]
 
     def begin(self, method: str) -> None:
         if connection := thread.connection:
