@@ -37,15 +37,49 @@ private bool NeedsDeclaration(Signature method)
 
 private string Declare(Signature method, bool asBytes)
 {
-    const string TaskType = "System.Threading.Tasks.Task";
     var name = _methods[method.Name];
-    var hides = _catalog.Lineage(method.Owner).Skip(1).SelectMany(owner => _catalog.Methods[owner]).Where(one => one.Name == method.Name)
-        .Any(one => FormsOf(one).Any(form => ParametersOf(one, form, true) == ParametersOf(method, asBytes, true)));
+    var isFound = Finds(name, Spelling.OfMethod(name), method.Name, _methods.Keys);
+    var modifier = HidesInherited(method, asBytes) ? "new " : "";
+    var result = ReturnTypeOf(method);
+    var parameters = ParametersOf(method, asBytes, hasOnlyTypes: false);
+    return NameUnless(isFound, method.Name) + modifier + result + " " + name + "(" + parameters + ");";
+}
+
+// Whether a base interface has an overload with the same name and parameter types.
+private bool HidesInherited(Signature method, bool asBytes)
+{
+    var ownTypes = ParametersOf(method, asBytes, hasOnlyTypes: true);
+    var inherited = _catalog.Lineage(method.Owner).Skip(1).SelectMany(owner => _catalog.Methods[owner]);
+    foreach (var other in inherited.Where(one => one.Name == method.Name))
+    {
+        foreach (var otherAsBytes in FormsOf(other))
+        {
+            if (ParametersOf(other, otherAsBytes, hasOnlyTypes: true) == ownTypes)
+            {
+                return true;
+            }
+        }
+    }
+
+    return false;
+}
+
+private string ReturnTypeOf(Signature method)
+{
+    const string TaskType = "System.Threading.Tasks.Task";
     var kind = method.Result == null ? null : method.Result.Kind;
-    var result = _types.Of(method.Result, false);
-    result = kind == "void" ? _types.Import(TaskType) : kind == "generator<>" && !_isFramework ? result : _types.Import(TaskType, result);
-    return NameUnless(Finds(name, Spelling.OfMethod(name), method.Name, _methods.Keys), method.Name)
-        + (hides ? "new " : "") + result + " " + name + "(" + ParametersOf(method, asBytes, false) + ");";
+    if (kind == "void")
+    {
+        return _types.Import(TaskType);
+    }
+
+    var result = _types.Of(method.Result, isSent: false);
+    if (kind == "generator<>" && !_isFramework)
+    {
+        return result; // An IAsyncEnumerable needs no Task around it.
+    }
+
+    return _types.Import(TaskType, result);
 }
 
 // C# requires optional parameters to come last. Keyword-only parameters are sent by name, so they can be reordered to achieve that. An optional
@@ -59,11 +93,22 @@ private string ParametersOf(Signature method, bool asBytes, bool hasOnlyTypes)
     var upload = all.Find(one => one.Shape != null && one.Shape.Text.TrimEnd('?') == "stream"); // A call takes only one Stream.
     Func<Parameter, string> declare = one =>
     {
-        var type = asBytes && TakesBytes(one) ? "byte[]" : _types.Of(one.Shape, true, optional.Contains(one), !hasOnlyTypes);
-        type = one == upload ? type.Replace("byte[]", _types.Import("System.IO.Stream")) : type;
+        var isOptional = optional.Contains(one);
+        var type = asBytes && TakesBytes(one) ? "byte[]" : _types.Of(one.Shape, isSent: true, isOptional: isOptional, marksNull: !hasOnlyTypes);
+        if (one == upload)
+        {
+            type = type.Replace("byte[]", _types.Import("System.IO.Stream"));
+        }
+
+        if (hasOnlyTypes)
+        {
+            return type;
+        }
+
         var own = names.Take(Identifiers.Camel(Identifiers.Pascal(one.Name)));
-        var mark = NameUnless(Finds(own, own, one.Name, all.Select(other => other.Name)), one.Name);
-        return hasOnlyTypes ? type : mark + type + " " + Identifiers.Escape(own) + (optional.Contains(one) ? " = null" : "");
+        var isFound = Finds(own, own, one.Name, all.Select(other => other.Name));
+        var defaultValue = isOptional ? " = null" : "";
+        return NameUnless(isFound, one.Name) + type + " " + Identifiers.Escape(own) + defaultValue;
     };
     var parts = all.Except(optional).Select(declare).ToList();
     if (method.SendsPieces)
