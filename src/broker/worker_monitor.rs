@@ -135,11 +135,7 @@ impl WorkerMonitor {
             }
             if let Some(view) = self.files.get(&worker) {
                 let control = ThreadActivity::at(view.turned_at());
-                let slots = view.slots().map(|(turned_at, has_hung_handler)| ThreadActivity {
-                    turned_at,
-                    has_hung_handler,
-                });
-                let loops = [control].into_iter().chain(slots);
+                let loops = [control].into_iter().chain(view.slots());
                 machine.on_loop_turns(worker, loops.collect());
             }
         }

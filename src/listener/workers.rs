@@ -124,13 +124,13 @@ impl<'a> WatchedWorkers<'a> {
             };
             let has_ended = life_of_worker(self.dir, worker) == Life::Ended;
             let slots = file.state(worker).map(|state| state.slots).unwrap_or_default();
-            for (number, ((turned_at, _), slot)) in (1..).zip(file.slots().zip(slots)) {
+            for (number, (activity, slot)) in (1..).zip(file.slots().zip(slots)) {
                 let hit = slot.last.filter(|hit| hit.over.is_none());
                 records.push(SlotRecord {
                     worker,
                     number,
                     has_ended,
-                    turned_at,
+                    turned_at: activity.turned_at,
                     serves: hit.map(|hit| (hit.key, hit.started)),
                 });
             }

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use zhit_core::broker::ThreadActivity;
 use zhit_core::protocol::limits::{LABEL_BYTES_MAX, SEQ_UNKNOWN, WARM_MAX};
 use zhit_core::protocol::message::{ClosedReason, LastHit};
 use zhit_core::protocol::{Attach, HitId, HitKey, Moment, TraceId};
@@ -227,8 +228,11 @@ pub(super) fn groups_ahead(slot: Words) -> impl Iterator<Item = (u32, u64)> {
 }
 
 /// When the slot's loop last ran, and whether its handler hangs.
-pub(super) fn activity(slot: &Words) -> (Moment, bool) {
-    (Moment::from_micros(slot.load(TURNED)), slot.load(HUNG) != 0)
+pub(super) fn activity(slot: &Words) -> ThreadActivity {
+    ThreadActivity {
+        turned_at: Moment::from_micros(slot.load(TURNED)),
+        has_hung_handler: slot.load(HUNG) != 0,
+    }
 }
 
 pub(super) fn is_serving(slot: &Words) -> bool {

@@ -251,7 +251,10 @@ fn the_file_of_a_worker_stays_when_it_exits() {
         (view.turned_at().as_micros(), view.vote(), view.is_voter()),
         (5, 99, true)
     );
-    let slots: Vec<_> = view.slots().map(|(at, hung)| (at.as_micros(), hung)).collect();
+    let slots: Vec<_> = view
+        .slots()
+        .map(|slot| (slot.turned_at.as_micros(), slot.has_hung_handler))
+        .collect();
     assert_eq!(slots, [(0, false), (6, true)]);
     let totals = worker.file().tally();
     assert_eq!((totals.slots, totals.busy, totals.ended_hits), (2, 1, 0));

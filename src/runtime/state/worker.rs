@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use zhit_core::broker::ThreadActivity;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::ids::{BroadcastId, Incarnation, Member, WorkerId, is_name};
 use zhit_core::protocol::limits::{BROADCASTS_IN_STATE_FILE, INCIDENT_WORDS, NAME_BYTES_MAX, SERVERS_IN_STATE_FILE};
@@ -294,7 +295,7 @@ impl WorkerFile {
     }
 
     /// For each slot, when its loop last ran and whether its handler hangs.
-    pub fn slots(&self) -> impl Iterator<Item = (Moment, bool)> {
+    pub fn slots(&self) -> impl Iterator<Item = ThreadActivity> {
         self.0.records().map(|slot| slots::activity(&slot))
     }
 

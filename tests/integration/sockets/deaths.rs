@@ -272,7 +272,7 @@ fn wait_until_passed(site: &SocketHost) {
     });
     let recorded_at = clock::now();
     eventually("the slot's next turn", || {
-        let (turned_at, _) = file.slots().next()?;
+        let turned_at = file.slots().next()?.turned_at;
         (turned_at > recorded_at).then_some(())
     });
 }
