@@ -12,7 +12,7 @@ use zhit_core::broadcast::coordinator::{Action, Coordinator, Phase};
 use zhit_core::broadcast::member::Member;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, CHUNK_BYTES_MAX, MESSAGES_PER_TURN_MAX};
-use zhit_core::protocol::message::Ping;
+use zhit_core::protocol::message::{Ping, Progress};
 use zhit_core::relay::{Presence, RelayStep, RelayWatch};
 use zhit_core::text::human::count;
 
@@ -408,8 +408,11 @@ impl<'a> Runner<'a> {
         if first.len() < books.outstanding {
             names.push('…');
         }
-        let (settled, expected) = (books.settled() as u64, books.expected as u64);
-        self.bar.work(Some((settled, expected, &names)));
+        self.bar.work(Some(&Progress {
+            done: books.settled() as u64,
+            total: books.expected as u64,
+            note: names,
+        }));
         self.bar.tick(now);
     }
 

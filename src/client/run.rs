@@ -287,7 +287,6 @@ impl Client {
     fn draw(&mut self) {
         let session = &self.driver.session;
         let progress = session.work().and_then(|work| work.progress.as_ref());
-        let progress = progress.map(|progress| (progress.done, progress.total, progress.note.as_str()));
         self.sink.bar.work(progress);
         self.sink.bar.extent(self.source.meter.extent(session));
         self.sink.bar.wait_for(|| report::wait_reason(session));

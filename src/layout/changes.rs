@@ -20,11 +20,12 @@ pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
             next.cluster, now.cluster
         ));
     }
-    let fates = ["is new", "is removed: the other hosts disconnect from it"];
     lines.extend(of_each(
         "host",
-        [&now.entries(), &next.entries()],
-        fates,
+        &now.entries(),
+        &next.entries(),
+        "is new",
+        "is removed: the other hosts disconnect from it",
         by_facts("host", |host: &Host| {
             let ports = host.direct_ports.as_ref();
             let ports = ports.map(|ports| format!("{}-{}", ports.start(), ports.end()));
@@ -38,14 +39,12 @@ pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
         }),
     ));
     lines.extend(host_restarts(now, next));
-    let fates = [
-        "is new",
-        "is removed: Hits opened with its key end, and callers connected with its certificate may finish",
-    ];
     lines.extend(of_each(
         "guest",
-        [&now.access, &next.access],
-        fates,
+        &now.access,
+        &next.access,
+        "is new",
+        "is removed: Hits opened with its key end, and callers connected with its certificate may finish",
         by_facts("guest", |guest: &Guest| {
             let pools = if guest.operator {
                 "all".to_owned()
@@ -55,14 +54,17 @@ pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
             vec![("key", keys(&guest.keys)), ("pools", pools), ("hits", list(guest.hits))]
         }),
     ));
-    let fates = [
+    lines.extend(of_each(
+        "pool",
+        &now.pools,
+        &next.pools,
         "is new: start workers for it",
         "is removed: its running workers keep their handler",
-    ];
-    lines.extend(of_each("pool", [&now.pools, &next.pools], fates, pool_changes));
+        pool_changes,
+    ));
     for (name, pool) in &now.pools {
         if let Some(next_pool) = next.pools.get(name) {
-            lines.extend(listener_restarts(name, [pool, next_pool], [&now.client, &next.client]));
+            lines.extend(listener_restarts(name, pool, next_pool, &now.client, &next.client));
         }
     }
     if now.insecure != next.insecure {
@@ -88,16 +90,18 @@ pub fn changes(now: &Layout, next: &Layout) -> Vec<String> {
 /// The lines for each name that is new, removed or different. `compare` describes an entry that differs.
 fn of_each<T: PartialEq>(
     what: &str,
-    [now, next]: [&BTreeMap<String, T>; 2],
-    [is_new, is_removed]: [&str; 2],
+    now: &BTreeMap<String, T>,
+    next: &BTreeMap<String, T>,
+    if_new: &str,
+    if_removed: &str,
     compare: impl Fn(&str, &T, &T) -> Vec<String>,
 ) -> Vec<String> {
     let names: BTreeSet<&String> = now.keys().chain(next.keys()).collect();
     let changed = names.into_iter().filter(|name| now.get(*name) != next.get(*name));
     let lines = changed.flat_map(|name| match (now.get(name), next.get(name)) {
         (Some(now), Some(next)) => compare(name, now, next),
-        (None, _) => vec![format!("{what} {name} {is_new}")],
-        (_, None) => vec![format!("{what} {name} {is_removed}")],
+        (None, _) => vec![format!("{what} {name} {if_new}")],
+        (_, None) => vec![format!("{what} {name} {if_removed}")],
     });
     lines.collect()
 }
@@ -174,7 +178,13 @@ fn pool_changes(name: &str, now: &Pool, next: &Pool) -> Vec<String> {
 }
 
 /// Describes the changes to a pool's listener.
-fn listener_restarts(name: &str, [now, next]: [&Pool; 2], [client, next_client]: [&ClientDefaults; 2]) -> Vec<String> {
+fn listener_restarts(
+    name: &str,
+    now: &Pool,
+    next: &Pool,
+    client: &ClientDefaults,
+    next_client: &ClientDefaults,
+) -> Vec<String> {
     // Most pools without `listen` have no listener, so the general line about client defaults is enough.
     let client = if now.listen.is_some() { client } else { next_client };
     let before = listener_keys(now.listen.as_ref(), client);

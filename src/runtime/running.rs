@@ -124,9 +124,9 @@ impl Running {
     /// Builds the start of a command that lets user `us` reach this host instead of `place`. `owner` is the user who
     /// runs the host's processes, if known. The command includes the broker's `layout`, because it could not reach
     /// other hosts without it.
-    fn command(&self, place: &RuntimePath, layout: Option<&Path>, owner: Option<(u32, String)>, us: u32) -> String {
+    fn command(&self, place: &RuntimePath, layout: Option<&Path>, owner: Option<DirectoryOwner>, us: u32) -> String {
         let mut words = Vec::new();
-        if let Some((uid, name)) = owner
+        if let Some(DirectoryOwner { uid, name }) = owner
             && uid != us
             && us != 0
         {
@@ -177,10 +177,19 @@ fn root_if_zhit(process: &Path) -> Option<PathBuf> {
 }
 
 /// The user to whom a directory belongs.
-fn owner(base: &Path) -> Option<(u32, String)> {
+struct DirectoryOwner {
+    uid: u32,
+    /// The user name, or `#UID` if the user has none.
+    name: String,
+}
+
+fn owner(base: &Path) -> Option<DirectoryOwner> {
     let uid = base.symlink_metadata().ok()?.uid();
-    let user = User::from_uid(Uid::from_raw(uid)).ok().flatten();
-    Some((uid, user.map_or_else(|| format!("#{uid}"), |user| user.name)))
+    let name = match User::from_uid(Uid::from_raw(uid)) {
+        Ok(Some(user)) => user.name,
+        _ => format!("#{uid}"),
+    };
+    Some(DirectoryOwner { uid, name })
 }
 
 /// For a command that found no broker at `place`, explains how to use the brokers that run here under another runtime
@@ -239,7 +248,7 @@ pub fn rivals(place: &RuntimePath) -> Option<String> {
     let is_rival =
         |other: &Running| other.host == place.host() && other.cluster == place.cluster() && other.base != place.base();
     let rival = all.find(is_rival)?;
-    let user = owner(&rival.base).map_or_else(String::new, |(_, name)| format!(" of user {name}"));
+    let user = owner(&rival.base).map_or_else(String::new, |owner| format!(" of user {}", owner.name));
     Some(format!(
         "a broker{user} also serves host {} here, with the runtime directory {}: other hosts reach only one of you; use the same \
          ZHIT_RUNTIME_DIR, or another host with its own address",
@@ -288,7 +297,10 @@ ffff9a13: 00000002 00000000 00000000 0002 01 27007
     fn a_command_names_only_what_differs() {
         let place = RuntimePath::new(Some(Path::new("/run/zhit")), "shop", "alpha").unwrap();
         let other = |base, cluster, host, owner: Option<(u32, &str)>, us| {
-            let owner = owner.map(|(uid, name)| (uid, name.to_owned()));
+            let owner = owner.map(|(uid, name)| DirectoryOwner {
+                uid,
+                name: name.to_owned(),
+            });
             running(base, cluster, host).command(&place, None, owner, us)
         };
         assert_eq!(other("/run/zhit", "farm", "alpha", None, 7), "zhit --cluster farm");

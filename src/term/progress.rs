@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle, WeakProgressBar};
 use rustix::fs::{FileType, fstat};
-use zhit_core::protocol::Moment;
+use zhit_core::protocol::{Moment, message};
 use zhit_core::text::{Choice, human, one_line};
 
 use super::log;
@@ -137,8 +137,8 @@ pub struct Bar {
     wait_reason: Option<String>,
     /// A fault that prolongs the wait, such as an unreachable host.
     obstacle: Option<String>,
-    /// Progress that the handler has reported: done, total (0: unknown), and a text.
-    work: Option<(u64, u64, String)>,
+    /// Progress that the handler has reported. Its total is 0 if unknown.
+    work: Option<message::Progress>,
     next_draw_at: Moment,
     wait_appears_at: Moment,
     /// Whether the last output ended without a newline, in which case drawing the bar would overwrite it.
@@ -206,10 +206,13 @@ impl Bar {
         self.extent = extent;
     }
 
-    /// Sets the progress that the handler has reported for the current request: done, total (0: unknown), and a text.
-    pub fn work(&mut self, progress: Option<(u64, u64, &str)>) {
+    /// Sets the progress that the handler has reported for the current request.
+    pub fn work(&mut self, progress: Option<&message::Progress>) {
         if self.is_shown() {
-            self.work = progress.map(|(done, total, text)| (done, total, one_line(text).into_owned()));
+            self.work = progress.map(|progress| message::Progress {
+                note: one_line(&progress.note).into_owned(),
+                ..*progress
+            });
         }
     }
 
@@ -251,7 +254,7 @@ impl Bar {
                 // Queued lines would be written into the bar.
                 if (self.is_in_foreground)() && !log::is_behind() {
                     let (done, total) = match &self.work {
-                        Some((done, total, _)) if *total > 0 => (*done, *total),
+                        Some(work) if work.total > 0 => (work.done, work.total),
                         // If no total is known, show the number of bytes sent or received, whichever is larger.
                         _ => self.extent.share().unwrap_or((self.sent.max(self.received), 0)),
                     };
@@ -284,14 +287,14 @@ impl Bar {
         match (&self.wait_reason, &self.work) {
             (Some(reason), _) => (WAITING, self.with_obstacle(reason)),
             _ if self.extent.is_idle && self.progress == Progress::Auto => (HIDDEN, String::new()),
-            (None, Some((done, total, text))) if *total > 0 => {
+            (None, Some(message::Progress { done, total, note })) if *total > 0 => {
                 // The time left cannot be estimated until something is done.
                 let template = if *done == 0 { STARTING } else { WORKING };
-                (template, format!("{}{done} of {total}  {text}", self.extent.count()))
+                (template, format!("{}{done} of {total}  {note}", self.extent.count()))
             }
             (None, work) => {
                 let (sent, received) = (bytes(self.sent), bytes(self.received));
-                let work = work.as_ref().map(|(done, _, text)| format!("  {done} done  {text}"));
+                let work = work.as_ref().map(|work| format!("  {} done  {}", work.done, work.note));
                 let work = work.unwrap_or_default();
                 let extent = self.extent.text(now.since(self.began_at));
                 match (self.extent.share(), self.extent.answered, &self.place) {

@@ -87,7 +87,8 @@ impl<'a> Decoder<'a> {
     /// Writes entries with commas between them.
     fn list<T>(
         &mut self,
-        [open, close]: [&str; 2],
+        open: &str,
+        close: &str,
         entries: impl Iterator<Item = T>,
         write: impl Fn(&mut Self, T) -> Result<(), String>,
     ) -> Result<(), String> {
@@ -103,12 +104,12 @@ impl<'a> Decoder<'a> {
     }
 
     fn items<'v>(&mut self, items: impl Iterator<Item = Value<'v>>, depth: usize) -> Result<(), String> {
-        self.list(["[", "]"], items, |decoder, item| decoder.write(item, depth + 1))
+        self.list("[", "]", items, |decoder, item| decoder.write(item, depth + 1))
     }
 
     /// Writes an object. Each key must be text.
     fn fields<'v>(&mut self, fields: impl Iterator<Item = [Value<'v>; 2]>, depth: usize) -> Result<(), String> {
-        self.list(["{", "}"], fields, |decoder, [key, value]| {
+        self.list("{", "}", fields, |decoder, [key, value]| {
             decoder.write(key, depth)?;
             decoder.put(Token::Literal(":"));
             decoder.write(value, depth + 1)
@@ -158,7 +159,7 @@ impl<'a> Decoder<'a> {
                 if has_text_keys.ok_or_else(invalid)? {
                     self.fields(pairs.flatten(), depth)?;
                 } else {
-                    self.list(["[", "]"], pairs.flatten(), |decoder, pair| {
+                    self.list("[", "]", pairs.flatten(), |decoder, pair| {
                         decoder.items(pair.into_iter(), depth)
                     })?;
                 }

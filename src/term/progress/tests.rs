@@ -88,7 +88,11 @@ fn the_bar_appears_after_a_second_and_disappears_at_the_end() {
         "{}",
         line.contents()
     );
-    bar.work(Some((30, 50, "page\n30")));
+    bar.work(Some(&message::Progress {
+        done: 30,
+        total: 50,
+        note: "page\n30".to_owned(),
+    }));
     bar.tick(millis(1099));
     assert!(line.contents().contains("sent"), "at most ten times a second");
     bar.tick(millis(1100));

@@ -3,7 +3,7 @@ use zhit_core::protocol::Term;
 use super::*;
 
 /// Statistics of a hundred answers with these percentiles.
-fn trips([min, p50, p90, p99, max]: [u64; 5]) -> Statistics {
+fn trips(min: u64, p50: u64, p90: u64, p99: u64, max: u64) -> Statistics {
     let mut all = Statistics::default();
     for (micros, times) in [(min, 1), (p50, 49), (p90, 40), (p99, 9), (max, 1)] {
         (0..times).for_each(|_| all.add(Some(Duration::from_micros(micros))));
@@ -24,10 +24,10 @@ fn findings() -> Findings {
         rounds: 100,
         last_round: 100,
         hops: [
-            (Hop::Broker, trips([42, 46, 110, 291, 309])),
-            (Hop::Slot, trips([84, 89, 183, 275, 906])),
-            (Hop::Handler, trips([1054, 1750, 2420, 5360, 8894])),
-            (Hop::Direct, trips([1012, 1690, 2310, 4970, 7215])),
+            (Hop::Broker, trips(42, 46, 110, 291, 309)),
+            (Hop::Slot, trips(84, 89, 183, 275, 906)),
+            (Hop::Handler, trips(1054, 1750, 2420, 5360, 8894)),
+            (Hop::Direct, trips(1012, 1690, 2310, 4970, 7215)),
         ]
         .into(),
         ended: None,
