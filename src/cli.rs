@@ -45,6 +45,7 @@ use std::path::PathBuf;
 use clap::{ArgAction, Args, CommandFactory as _, Parser, Subcommand};
 
 pub use complete::has_names;
+use convert::ParseContext;
 use roles::{CheckOptions, KeygenOptions};
 pub use texts::{Entry, examples, pairs};
 
@@ -98,12 +99,16 @@ pub fn parse() -> Command {
         std::process::exit(0);
     }
     crate::term::shell::remember_place(&words);
-    let passes_status = words
+    let has_exit_status_flag = words
         .iter()
         .take_while(|word| *word != "--")
         .any(|word| word == "--exit-status");
-    convert::parse(words, std::io::stdin().is_terminal(), false).unwrap_or_else(|error| {
-        if passes_status && error.use_stderr() {
+    let context = ParseContext {
+        stdin_is_terminal: std::io::stdin().is_terminal(),
+        is_reload: false,
+    };
+    convert::parse(words, context).unwrap_or_else(|error| {
+        if has_exit_status_flag && error.use_stderr() {
             let _ = error.print();
             std::process::exit(crate::client::exit_status::OWN_FAILURE.code().into());
         }
@@ -113,7 +118,11 @@ pub fn parse() -> Command {
 
 /// Parses the same command line again after SIGHUP, because the layout may have changed.
 fn parse_again() -> Result<Command, String> {
-    convert::parse(std::env::args_os(), false, true).map_err(|error| first_paragraph(&error))
+    let context = ParseContext {
+        stdin_is_terminal: false,
+        is_reload: true,
+    };
+    convert::parse(std::env::args_os(), context).map_err(|error| first_paragraph(&error))
 }
 
 /// The error without clap's usage advice.

@@ -26,16 +26,26 @@ pub(super) struct Invocation {
     verbose: u8,
 }
 
-/// Parses a command line that begins with the program's name. `is_reload` is set when a running process rereads its
-/// layout.
-pub(super) fn parse(
-    words: impl IntoIterator<Item = OsString>,
-    stdin_is_terminal: bool,
-    is_reload: bool,
-) -> Result<Command, clap::Error> {
+/// The circumstances in which a command line is parsed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ParseContext {
+    pub(super) stdin_is_terminal: bool,
+    /// Set when a running process rereads its layout.
+    pub(super) is_reload: bool,
+}
+
+/// The result of parsing a command line.
+pub(super) struct ParsedCommandLine {
+    pub(super) invocation: Invocation,
+    /// Warnings about flags that have no effect.
+    pub(super) warnings: Vec<String>,
+}
+
+/// Parses a command line that begins with the program's name.
+pub(super) fn parse(words: impl IntoIterator<Item = OsString>, context: ParseContext) -> Result<Command, clap::Error> {
     let started_at = clock::now();
-    let (invocation, warnings) = parse_quietly(words, stdin_is_terminal, is_reload)?;
-    if !is_reload {
+    let ParsedCommandLine { invocation, warnings } = parse_quietly(words, context)?;
+    if !context.is_reload {
         Verbosity::set(invocation.verbose, started_at);
         for warning in &warnings {
             crate::term::note(warning);
@@ -47,25 +57,23 @@ pub(super) fn parse(
 /// Like `parse`, but returns the warnings about ineffective flags instead of printing them.
 pub(super) fn parse_quietly(
     words: impl IntoIterator<Item = OsString>,
-    stdin_is_terminal: bool,
-    is_reload: bool,
-) -> Result<(Invocation, Vec<String>), clap::Error> {
+    context: ParseContext,
+) -> Result<ParsedCommandLine, clap::Error> {
     let words: Vec<OsString> = words.into_iter().collect();
     let command = match long_dash(&words) {
         Some(cause) => Err(usage_error(&cause)),
-        None => parse_words(words, stdin_is_terminal, is_reload),
+        None => parse_words(words, context),
     };
     command.map_err(without_keys)
 }
 
-fn parse_words(
-    words: Vec<OsString>,
-    stdin_is_terminal: bool,
-    is_reload: bool,
-) -> Result<(Invocation, Vec<String>), clap::Error> {
+fn parse_words(words: Vec<OsString>, context: ParseContext) -> Result<ParsedCommandLine, clap::Error> {
     if let Some(line) = complete::line(&words) {
         let command = complete::parse(line).map_err(|text| usage_error(&text))?;
-        return Ok((Invocation { command, verbose: 0 }, Vec::new()));
+        return Ok(ParsedCommandLine {
+            invocation: Invocation { command, verbose: 0 },
+            warnings: Vec::new(),
+        });
     }
     let words = spellings::current(words).map_err(|text| usage_error(&text))?;
     let ends_in_dashes = words.last().is_some_and(|last| last == "--");
@@ -73,7 +81,9 @@ fn parse_words(
     let matches = zhit.try_get_matches_from_mut(&words);
     let mut matches = matches.map_err(|error| with_tip(with_short_values(error), &words))?;
     // Print this immediately, because it may explain an error below.
-    if !is_reload && let Some(warning) = empty_layout(&matches) {
+    if !context.is_reload
+        && let Some(warning) = empty_layout(&matches)
+    {
         crate::term::note(&warning);
     }
     let typed = Typed::new(&zhit, &matches);
@@ -94,7 +104,7 @@ fn parse_words(
         ));
     }
     let verbose = cli.verbose;
-    let (mut command, layout) = convert(cli, stdin_is_terminal, is_reload).map_err(|text| usage_error(&text))?;
+    let (mut command, layout) = convert(cli, context).map_err(|text| usage_error(&text))?;
     let mut warnings = ignored::warnings(&typed, &command, &layout);
     if typed.has("host")
         && let Some(hint) = host_flag::hint(&command, &layout)
@@ -104,10 +114,17 @@ fn parse_words(
             _ => warnings.push(hint),
         }
     }
-    Ok((Invocation { command, verbose }, warnings))
+    Ok(ParsedCommandLine {
+        invocation: Invocation { command, verbose },
+        warnings,
+    })
 }
 
-fn convert(cli: Cli, stdin_is_terminal: bool, is_reload: bool) -> Result<(Command, Layout), String> {
+fn convert(cli: Cli, context: ParseContext) -> Result<(Command, Layout), String> {
+    let ParseContext {
+        stdin_is_terminal,
+        is_reload,
+    } = context;
     let Cli { mut place, role, .. } = cli;
     place.host.take_if(|host| host.is_empty());
     for file in [&mut place.layout, &mut place.key] {

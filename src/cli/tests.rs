@@ -13,8 +13,13 @@ use super::*;
 use crate::client::Input;
 use crate::layout::{Builtin, Handler};
 
+const IN_TERMINAL: ParseContext = ParseContext {
+    stdin_is_terminal: true,
+    is_reload: false,
+};
+
 fn read(line: &str) -> Result<Command, clap::Error> {
-    convert::parse(line.split_whitespace().map(OsString::from), false, false)
+    convert::parse(line.split_whitespace().map(OsString::from), ParseContext::default())
 }
 
 /// The error for this command line.
@@ -224,7 +229,7 @@ fn requests_keep_their_bytes_and_order() {
     );
     for odd in [vec![0xff], vec![]] {
         let words = ["zhit".into(), "client".into(), OsString::from_vec(odd.clone())];
-        match convert::parse(words, true, false) {
+        match convert::parse(words, IN_TERMINAL) {
             Ok(Command::Client(options, _)) => assert_eq!(options.input, Input::Arguments(vec![odd])),
             other => panic!("{other:?}"),
         }
@@ -236,7 +241,7 @@ fn without_arguments_the_request_is_stdin_unless_that_is_a_terminal() {
     assert_eq!(client("zhit client").input, Input::Stdin);
     assert_eq!(client("zhit client --lines").input, Input::Lines);
     let words = ["zhit", "client"].map(OsString::from);
-    let error = convert::parse(words, true, false).expect_err("a terminal");
+    let error = convert::parse(words, IN_TERMINAL).expect_err("a terminal");
     assert_eq!(error.exit_code(), 2);
     let error = error.to_string();
     assert!(

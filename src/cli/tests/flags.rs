@@ -8,7 +8,7 @@ use std::fs;
 use zhit_core::frame::{OPTIONS, head_of_body};
 
 use crate::cli::command;
-use crate::cli::convert::{self, Invocation};
+use crate::cli::convert::{self, ParseContext, ParsedCommandLine};
 use crate::net::KeyPair;
 use crate::net::keys::file as keys;
 
@@ -131,14 +131,14 @@ fn enter_directory() -> tempfile::TempDir {
 }
 
 /// Returns `None` if zhit rejects the command line.
-fn parse(command: &str, parts: &[&str]) -> Option<(Invocation, Vec<String>)> {
+fn parse(command: &str, parts: &[&str]) -> Option<ParsedCommandLine> {
     let words = parts.iter().flat_map(|part| part.split(' '));
     let words = ["zhit", command].into_iter().chain(words).map(OsString::from);
-    convert::parse_quietly(words, false, false).ok()
+    convert::parse_quietly(words, ParseContext::default()).ok()
 }
 
 /// What a flag does in a command line: `None` if zhit rejects it, and `Harmless` if it does nothing.
-fn observe(command: &str, line: &[&str], parsed: Option<&(Invocation, Vec<String>)>, sample: &str) -> Option<Outcome> {
+fn observe(command: &str, line: &[&str], parsed: Option<&ParsedCommandLine>, sample: &str) -> Option<Outcome> {
     let name = name_of(sample);
     let without: Vec<&str> = line.iter().copied().filter(|part| name_of(part) != name).collect();
     let other;
@@ -149,11 +149,11 @@ fn observe(command: &str, line: &[&str], parsed: Option<&(Invocation, Vec<String
         other = parse(command, &[&[sample], line].concat());
         (other.as_ref(), parsed)
     };
-    let (options, warnings) = with?;
+    let ParsedCommandLine { invocation, warnings } = with?;
     let start = format!("{command}: {name} ");
     Some(if warnings.iter().any(|warning| warning.starts_with(&start)) {
         Outcome::Warning
-    } else if without.is_some_and(|(same, _)| same == options) {
+    } else if without.is_some_and(|without| without.invocation == *invocation) {
         Outcome::Harmless
     } else {
         Outcome::Effect
@@ -233,6 +233,10 @@ fn a_flag_that_repeats_what_holds_has_no_warning() {
         ("ping", "--vote --wait 5s"),
         ("keygen", "--key new.key --out new.key"),
     ] {
-        assert_eq!(parse(command, &[line]).expect(line).1, [""; 0], "{command} {line}");
+        assert_eq!(
+            parse(command, &[line]).expect(line).warnings,
+            [""; 0],
+            "{command} {line}"
+        );
     }
 }
