@@ -3,9 +3,10 @@
 use std::net::SocketAddrV6;
 
 use zhit_core::text::choice::nearest;
-use zhit_core::text::{end_of, misleading, misleading_in_name, quoted, shortened};
+use zhit_core::text::{misleading, misleading_in_name, quoted, shortened};
 
 use super::anchors::{Suffix, original_column};
+use super::position::Position;
 use super::settings::{Key, Setting};
 
 /// The text of a layout, and the name of its file in messages.
@@ -19,10 +20,10 @@ pub(super) struct Source<'a> {
 
 impl Source<'_> {
     /// An error at this line and column, or in the file as a whole.
-    pub(super) fn error(self, place: Option<(usize, usize)>, cause: &str) -> String {
+    pub(super) fn error(self, place: Option<Position>, cause: &str) -> String {
         let file = self.file;
         match place.map(|place| self.named_character(place, cause).unwrap_or(place)) {
-            Some((line, column)) => format!(
+            Some(Position { line, column }) => format!(
                 "{file}:{line}:{}: {cause}",
                 original_column(self.suffixes, line, column)
             ),
@@ -32,20 +33,27 @@ impl Source<'_> {
 
     /// If the cause names a character by its code point, as in `(U+2013)`, finds that character in the value at this
     /// position.
-    fn named_character(self, (line, column): (usize, usize), cause: &str) -> Option<(usize, usize)> {
+    fn named_character(self, place: Position, cause: &str) -> Option<Position> {
+        let Position { line, column } = place;
         let (number, _) = cause.rsplit_once("(U+")?.1.split_once(')')?;
         let character = char::from_u32(u32::from_str_radix(number, 16).ok()?)?;
         let lines = self.text.lines().zip(1..).skip(line - 1);
         lines.into_iter().find_map(|(text, number)| {
             let before = if number == line { column - 1 } else { 0 };
             let index = text.chars().skip(before).position(|c| c == character)?;
-            Some((number, before + index + 1))
+            Some(Position {
+                line: number,
+                column: before + index + 1,
+            })
         })
     }
 
     /// Describes an error of `serde_yaml`.
     pub(super) fn yaml_error(self, error: &serde_yaml::Error) -> String {
-        let place = error.location().map(|place| (place.line(), place.column()));
+        let place = error.location().map(|place| Position {
+            line: place.line(),
+            column: place.column(),
+        });
         let text = error.to_string();
         // Strip the position from the end of the text, since our message begins with it.
         let text = text.rsplit_once(" at line ").map_or(text.as_str(), |(text, _)| text);
@@ -57,7 +65,7 @@ impl Source<'_> {
         if let Some((place, cause)) = self.stray_text() {
             return self.error(Some(place), cause);
         }
-        let number = place.map_or(1, |(line, _)| line);
+        let number = place.map_or(1, |place| place.line);
         if let Some(address) = address_without_quotes(self.line(number)) {
             let cause = format!("write the address {address} in quotes, because brackets begin a list in YAML");
             return self.error(place, &(path + &cause));
@@ -101,20 +109,21 @@ impl Source<'_> {
         }
         if let Some(found) = found {
             let cause = format!("found {found}: {}", found.advice());
-            return Some(self.error(Some((number, found.index + 1)), &cause));
+            let column = found.index + 1;
+            return Some(self.error(Some(Position { line: number, column }), &cause));
         }
         let (key, value) = key_without_space(line)?;
         let column = line.len() - line.trim_start().len() + 1;
-        Some(self.error(Some((number, column)), &missing_space(key, value)))
+        Some(self.error(Some(Position { line: number, column }), &missing_space(key, value)))
     }
 
     /// Finds control characters and conflict markers left by other programs, which never belong in YAML, and says what
     /// to do.
-    fn stray_text(self) -> Option<((usize, usize), &'static str)> {
+    fn stray_text(self) -> Option<(Position, &'static str)> {
         let is_stray = |c: char| c.is_control() && !matches!(c, '\n' | '\r' | '\t' | '\u{85}');
         if let Some(index) = self.text.find(is_stray) {
             let cause = "found an invisible control character: delete it, or save the file again";
-            return Some((end_of(&self.text[..index]), cause));
+            return Some((Position::after(&self.text[..index]), cause));
         }
         let is_mark = |line: &str| {
             ["<<<<<<<", "=======", ">>>>>>>"]
@@ -123,12 +132,19 @@ impl Source<'_> {
         };
         let line = self.text.lines().position(is_mark)?;
         let cause = "git has marked a conflict here: keep one of the two versions, and delete the conflict markers";
-        Some(((line + 1, 1), cause))
+        Some((
+            Position {
+                line: line + 1,
+                column: 1,
+            },
+            cause,
+        ))
     }
 
     /// Finds the opening quote of a multi-line string, if that string caused the parser's error. Such a string runs
     /// either to the end of the file, or to a quote directly before the error's position.
-    fn open_quote(self, (line, column): (usize, usize), error: &str) -> Option<(usize, usize)> {
+    fn open_quote(self, place: Position, error: &str) -> Option<Position> {
+        let Position { line, column } = place;
         if let Some(place) = start_of("a quoted scalar", error) {
             return Some(place);
         }
@@ -139,7 +155,7 @@ impl Source<'_> {
         let quote = before.chars().next_back().filter(|c| matches!(c, '"' | '\''))?;
         let before = &before[..before.len() - 1];
         let open = before.rfind(quote)?;
-        before[open..].contains('\n').then(|| end_of(&before[..open]))
+        before[open..].contains('\n').then(|| Position::after(&before[..open]))
     }
 
     /// The line with this number, from 1.
@@ -150,10 +166,9 @@ impl Source<'_> {
 }
 
 /// Where the parser began scanning `part`, if that is where it failed.
-fn start_of(part: &str, error: &str) -> Option<(usize, usize)> {
+fn start_of(part: &str, error: &str) -> Option<Position> {
     let (_, place) = error.split_once(&format!("while scanning {part} at line "))?;
-    let (line, column) = place.split_once(" column ")?;
-    Some((line.parse().ok()?, column.parse().ok()?))
+    Position::parse(place)
 }
 
 /// Describes a YAML syntax error that the parser found in this line.

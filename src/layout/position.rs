@@ -13,11 +13,33 @@ use serde::de::{
     Deserialize as _, DeserializeSeed, Deserializer, EnumAccess, IgnoredAny, MapAccess, SeqAccess, VariantAccess as _,
     Visitor,
 };
+use zhit_core::text::end_of;
 
 use super::kind::visit_scalars;
 
 /// A line and a column, from 1.
-type Position = (usize, usize);
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Position {
+    pub(super) line: usize,
+    pub(super) column: usize,
+}
+
+impl Position {
+    /// The position just after this text.
+    pub(super) fn after(text: &str) -> Self {
+        let (line, column) = end_of(text);
+        Self { line, column }
+    }
+
+    /// Parses the end of a `serde_yaml` error, such as `3 column 21`.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let (line, column) = text.split_once(" column ")?;
+        Some(Self {
+            line: line.parse().ok()?,
+            column: column.parse().ok()?,
+        })
+    }
+}
 
 /// What a [`Step`] returns.
 type Found = Option<Position>;
@@ -159,8 +181,8 @@ impl<'de> Visitor<'de> for Locate {
         let refusal = self.visit_newtype_struct(deserializer).err();
         Ok(refusal.and_then(|error| {
             let text = error.to_string();
-            let (line, column) = text.rsplit_once(" at line ")?.1.split_once(" column ")?;
-            Some((line.parse().ok()?, column.parse().ok()?))
+            let (_, position) = text.rsplit_once(" at line ")?;
+            Position::parse(position)
         }))
     }
 

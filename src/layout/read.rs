@@ -9,6 +9,7 @@ use zhit_core::text::shortened;
 use super::check::{Misplaced, check};
 use super::error::Source;
 use super::extensions::Document;
+use super::position::Position;
 use super::{LAYOUT_BYTES_MAX, Layout, anchors, kind, position, weight};
 
 /// The maximum number of times that the parser may revisit an open bracket. At this limit, parsing takes less than a
@@ -81,7 +82,11 @@ pub fn parse_checked(
         let cause = format!(
             "&{name} occurs more than once, so hosts with zhit 0.12.0 or earlier still misread this *{name}; give each anchor its own name"
         );
-        warnings.push(source.error(Some((alias.line, alias.column)), &cause));
+        let position = Position {
+            line: alias.line,
+            column: alias.column,
+        };
+        warnings.push(source.error(Some(position), &cause));
     }
     Ok((layouts, warnings))
 }
