@@ -195,11 +195,20 @@ pub fn has_other_scripts(text: &str) -> bool {
     text.chars().any(is_other)
 }
 
+/// A position in a text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TextPosition {
+    /// The line, from 1.
+    pub line: usize,
+    /// The column in characters, from 1.
+    pub column: usize,
+}
+
 /// Decodes a file: UTF-8, or UTF-16 with a byte order mark, which Notepad calls Unicode.
 ///
 /// # Errors
 /// Line and column of the first byte that is neither.
-pub fn decode(mut bytes: Vec<u8>) -> Result<String, (usize, usize)> {
+pub fn decode(mut bytes: Vec<u8>) -> Result<String, TextPosition> {
     let of_utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (units, _) = bytes.as_chunks();
         let units = units.iter().copied().map(unit);
@@ -221,10 +230,13 @@ pub fn decode(mut bytes: Vec<u8>) -> Result<String, (usize, usize)> {
     })
 }
 
-/// The one-based line and column of the position just after this text.
-pub fn end_of(text: &str) -> (usize, usize) {
+/// The position just after this text.
+pub fn end_of(text: &str) -> TextPosition {
     let last = text.rsplit('\n').next().unwrap_or_default();
-    (text.matches('\n').count() + 1, last.chars().count() + 1)
+    TextPosition {
+        line: text.matches('\n').count() + 1,
+        column: last.chars().count() + 1,
+    }
 }
 
 /// Strips the white space, invisible characters and quotes around a value.
@@ -318,8 +330,14 @@ mod tests {
         ] {
             assert_eq!(decode(bytes).as_deref(), Ok(text));
         }
-        assert_eq!(decode(b"a\nb\xc3\xb6\xff".to_vec()), Err((2, 3)));
-        assert_eq!(decode(b"\xff\xfea\0\0\xd8".to_vec()), Err((1, 2)));
+        assert_eq!(
+            decode(b"a\nb\xc3\xb6\xff".to_vec()),
+            Err(TextPosition { line: 2, column: 3 })
+        );
+        assert_eq!(
+            decode(b"\xff\xfea\0\0\xd8".to_vec()),
+            Err(TextPosition { line: 1, column: 2 })
+        );
     }
 
     #[test]

@@ -3,10 +3,10 @@
 use std::net::SocketAddrV6;
 
 use zhit_core::text::choice::nearest;
-use zhit_core::text::{misleading, misleading_in_name, quoted, shortened};
+use zhit_core::text::{TextPosition, end_of, misleading, misleading_in_name, quoted, shortened};
 
 use super::anchors::{Suffix, original_column};
-use super::position::Position;
+use super::position::parse_position;
 use super::settings::{Key, Setting};
 
 /// The text of a layout, and the name of its file in messages.
@@ -20,10 +20,10 @@ pub(super) struct Source<'a> {
 
 impl Source<'_> {
     /// An error at this line and column, or in the file as a whole.
-    pub(super) fn error(self, place: Option<Position>, cause: &str) -> String {
+    pub(super) fn error(self, place: Option<TextPosition>, cause: &str) -> String {
         let file = self.file;
         match place.map(|place| self.named_character(place, cause).unwrap_or(place)) {
-            Some(Position { line, column }) => format!(
+            Some(TextPosition { line, column }) => format!(
                 "{file}:{line}:{}: {cause}",
                 original_column(self.suffixes, line, column)
             ),
@@ -33,15 +33,15 @@ impl Source<'_> {
 
     /// If the cause names a character by its code point, as in `(U+2013)`, finds that character in the value at this
     /// position.
-    fn named_character(self, place: Position, cause: &str) -> Option<Position> {
-        let Position { line, column } = place;
+    fn named_character(self, place: TextPosition, cause: &str) -> Option<TextPosition> {
+        let TextPosition { line, column } = place;
         let (number, _) = cause.rsplit_once("(U+")?.1.split_once(')')?;
         let character = char::from_u32(u32::from_str_radix(number, 16).ok()?)?;
         let lines = self.text.lines().zip(1..).skip(line - 1);
         lines.into_iter().find_map(|(text, number)| {
             let before = if number == line { column - 1 } else { 0 };
             let index = text.chars().skip(before).position(|c| c == character)?;
-            Some(Position {
+            Some(TextPosition {
                 line: number,
                 column: before + index + 1,
             })
@@ -50,7 +50,7 @@ impl Source<'_> {
 
     /// Describes an error of `serde_yaml`.
     pub(super) fn yaml_error(self, error: &serde_yaml::Error) -> String {
-        let place = error.location().map(|place| Position {
+        let place = error.location().map(|place| TextPosition {
             line: place.line(),
             column: place.column(),
         });
@@ -110,20 +110,20 @@ impl Source<'_> {
         if let Some(found) = found {
             let cause = format!("found {found}: {}", found.advice());
             let column = found.index + 1;
-            return Some(self.error(Some(Position { line: number, column }), &cause));
+            return Some(self.error(Some(TextPosition { line: number, column }), &cause));
         }
         let (key, value) = key_without_space(line)?;
         let column = line.len() - line.trim_start().len() + 1;
-        Some(self.error(Some(Position { line: number, column }), &missing_space(key, value)))
+        Some(self.error(Some(TextPosition { line: number, column }), &missing_space(key, value)))
     }
 
     /// Finds control characters and conflict markers left by other programs, which never belong in YAML, and says what
     /// to do.
-    fn stray_text(self) -> Option<(Position, &'static str)> {
+    fn stray_text(self) -> Option<(TextPosition, &'static str)> {
         let is_stray = |c: char| c.is_control() && !matches!(c, '\n' | '\r' | '\t' | '\u{85}');
         if let Some(index) = self.text.find(is_stray) {
             let cause = "found an invisible control character: delete it, or save the file again";
-            return Some((Position::after(&self.text[..index]), cause));
+            return Some((end_of(&self.text[..index]), cause));
         }
         let is_mark = |line: &str| {
             ["<<<<<<<", "=======", ">>>>>>>"]
@@ -133,7 +133,7 @@ impl Source<'_> {
         let line = self.text.lines().position(is_mark)?;
         let cause = "git has marked a conflict here: keep one of the two versions, and delete the conflict markers";
         Some((
-            Position {
+            TextPosition {
                 line: line + 1,
                 column: 1,
             },
@@ -143,8 +143,8 @@ impl Source<'_> {
 
     /// Finds the opening quote of a multi-line string, if that string caused the parser's error. Such a string runs
     /// either to the end of the file, or to a quote directly before the error's position.
-    fn open_quote(self, place: Position, error: &str) -> Option<Position> {
-        let Position { line, column } = place;
+    fn open_quote(self, place: TextPosition, error: &str) -> Option<TextPosition> {
+        let TextPosition { line, column } = place;
         if let Some(place) = start_of("a quoted scalar", error) {
             return Some(place);
         }
@@ -155,7 +155,7 @@ impl Source<'_> {
         let quote = before.chars().next_back().filter(|c| matches!(c, '"' | '\''))?;
         let before = &before[..before.len() - 1];
         let open = before.rfind(quote)?;
-        before[open..].contains('\n').then(|| Position::after(&before[..open]))
+        before[open..].contains('\n').then(|| end_of(&before[..open]))
     }
 
     /// The line with this number, from 1.
@@ -166,9 +166,9 @@ impl Source<'_> {
 }
 
 /// Where the parser began scanning `part`, if that is where it failed.
-fn start_of(part: &str, error: &str) -> Option<Position> {
+fn start_of(part: &str, error: &str) -> Option<TextPosition> {
     let (_, place) = error.split_once(&format!("while scanning {part} at line "))?;
-    Position::parse(place)
+    parse_position(place)
 }
 
 /// Describes a YAML syntax error that the parser found in this line.

@@ -106,8 +106,9 @@ pub fn read_file(path: &Path, advice: &str) -> Result<String, String> {
             "{name}: the file exceeds the 1 MiB limit for a layout: check the path"
         ));
     }
-    let text = text::decode(bytes)
-        .map_err(|(line, column)| format!("{name}:{line}:{column}: this is not UTF-8 text: save the file as UTF-8"))?;
+    let text = text::decode(bytes).map_err(|text::TextPosition { line, column }| {
+        format!("{name}:{line}:{column}: this is not UTF-8 text: save the file as UTF-8")
+    })?;
     if is_stream {
         streams().insert(absolute(path.to_owned()), text.clone());
     }

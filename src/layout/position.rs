@@ -13,40 +13,25 @@ use serde::de::{
     Deserialize as _, DeserializeSeed, Deserializer, EnumAccess, IgnoredAny, MapAccess, SeqAccess, VariantAccess as _,
     Visitor,
 };
-use zhit_core::text::end_of;
+use zhit_core::text::TextPosition;
 
 use super::kind::visit_scalars;
 
-/// A line and a column, from 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position {
-    pub(super) line: usize,
-    pub(super) column: usize,
-}
-
-impl Position {
-    /// The position just after this text.
-    pub(super) fn after(text: &str) -> Self {
-        let (line, column) = end_of(text);
-        Self { line, column }
-    }
-
-    /// Parses the end of a `serde_yaml` error, such as `3 column 21`.
-    pub(super) fn parse(text: &str) -> Option<Self> {
-        let (line, column) = text.split_once(" column ")?;
-        Some(Self {
-            line: line.parse().ok()?,
-            column: column.parse().ok()?,
-        })
-    }
+/// Parses the end of a `serde_yaml` error, such as `3 column 21`.
+pub(super) fn parse_position(text: &str) -> Option<TextPosition> {
+    let (line, column) = text.split_once(" column ")?;
+    Some(TextPosition {
+        line: line.parse().ok()?,
+        column: column.parse().ok()?,
+    })
 }
 
 /// What a [`Step`] returns.
-type Found = Option<Position>;
+type Found = Option<TextPosition>;
 
 /// The position of the value under each path of keys. If a path's last keys are missing because the entry inherits them
 /// through a merge key, its position is the entry's.
-pub(super) fn of_values(document: serde_yaml::Deserializer<'_>, paths: &[&[String]]) -> Vec<Option<Position>> {
+pub(super) fn of_values(document: serde_yaml::Deserializer<'_>, paths: &[&[String]]) -> Vec<Option<TextPosition>> {
     let mut root = Wanted::default();
     for path in paths {
         path.iter()
@@ -60,13 +45,13 @@ pub(super) fn of_values(document: serde_yaml::Deserializer<'_>, paths: &[&[Strin
 /// A value on one of the paths.
 #[derive(Default)]
 struct Wanted<'k> {
-    position: Option<Position>,
+    position: Option<TextPosition>,
     /// By key, or by index in a list.
     children: BTreeMap<&'k str, Self>,
 }
 
 impl<'k> Wanted<'k> {
-    fn position_of(&self, path: &[String]) -> Option<Position> {
+    fn position_of(&self, path: &[String]) -> Option<TextPosition> {
         let inner = path
             .split_first()
             .and_then(|(key, rest)| self.children.get(key.as_str())?.position_of(rest));
@@ -182,7 +167,7 @@ impl<'de> Visitor<'de> for Locate {
         Ok(refusal.and_then(|error| {
             let text = error.to_string();
             let (_, position) = text.rsplit_once(" at line ")?;
-            Position::parse(position)
+            parse_position(position)
         }))
     }
 

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::iter::Enumerate;
 
 use serde::Deserialize as _;
-use zhit_core::text::shortened;
+use zhit_core::text::{TextPosition, shortened};
 
 use super::check::{Misplaced, check};
 use super::error::Source;
 use super::extensions::Document;
-use super::position::Position;
 use super::{LAYOUT_BYTES_MAX, Layout, anchors, kind, position, weight};
 
 /// The maximum number of times that the parser may revisit an open bracket. At this limit, parsing takes less than a
@@ -82,7 +81,7 @@ pub fn parse_checked(
         let cause = format!(
             "&{name} occurs more than once, so hosts with zhit 0.12.0 or earlier still misread this *{name}; give each anchor its own name"
         );
-        let position = Position {
+        let position = TextPosition {
             line: alias.line,
             column: alias.column,
         };

@@ -1,6 +1,6 @@
 //! Names the mistake in an argument that is not JSON, and says what to write instead.
 
-use zhit_core::text::{end_of, quoted};
+use zhit_core::text::{TextPosition, end_of, quoted};
 
 use super::syntax::{Expected, Invalid};
 
@@ -28,7 +28,7 @@ pub(super) fn explain(source: &[u8], invalid: Invalid, origin: Origin) -> String
     match origin {
         Origin::Shell => format!("{invalid}: {advice}"),
         Origin::File => {
-            let (line, column) = end_of(&String::from_utf8_lossy(&source[..at]));
+            let TextPosition { line, column } = end_of(&String::from_utf8_lossy(&source[..at]));
             format!("invalid JSON at line {line}, column {column}: {advice}")
         }
     }

@@ -1,4 +1,4 @@
-use super::{Position, of_values};
+use super::{TextPosition, of_values};
 
 const TEXT: &str = "\
 x-base: &base {handler: &words [a, b]}
@@ -37,5 +37,8 @@ fn one_pass_finds_every_position() {
     let paths = cases.map(|(path, _)| path.split('.').map(str::to_owned).collect::<Vec<_>>());
     let paths: Vec<&[String]> = paths.iter().map(Vec::as_slice).collect();
     let found = of_values(serde_yaml::Deserializer::from_str(TEXT), &paths);
-    assert_eq!(found, cases.map(|(_, (line, column))| Some(Position { line, column })));
+    assert_eq!(
+        found,
+        cases.map(|(_, (line, column))| Some(TextPosition { line, column }))
+    );
 }
