@@ -53,7 +53,7 @@ use crate::broadcast::BroadcastOptions;
 use crate::broker::BrokerOptions;
 use crate::client::ClientOptions;
 use crate::inspect::{HopsOptions, PingOptions, Task};
-use crate::layout::{Kind as _, Name, Place, Settings};
+use crate::layout::{Kind as _, Name, PlaceInCluster, Settings};
 use crate::listener::ListenOptions;
 use crate::manage::Operation;
 use crate::serve::ServeOptions;
@@ -67,7 +67,7 @@ pub enum Command {
     /// `zhit broker`.
     Broker(BrokerOptions),
     /// `zhit broker --stop`.
-    StopBroker(Place),
+    StopBroker(PlaceInCluster),
     /// `zhit worker`.
     Worker(Box<WorkerOptions>),
     /// `zhit client`, and the settings for the worker of `--local`.

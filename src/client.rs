@@ -15,5 +15,5 @@ mod report;
 mod run;
 mod wire;
 
-pub use options::{ClientOptions, Expected, HitToClose, HitUse, Input, PoolSocket};
+pub use options::{ClientOptions, ExpectedSettings, HitToClose, HitUse, Input, PoolSocket};
 pub use run::run;

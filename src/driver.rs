@@ -366,7 +366,7 @@ mod tests {
     use zhit_core::session::Config;
 
     use super::*;
-    use crate::net::{Context, Dealer, Others};
+    use crate::net::{Context, Dealer, OtherBrokers};
     use crate::runtime::RuntimePath;
 
     /// An overloaded listener can repeat OPEN before it has sent the first one.
@@ -387,7 +387,7 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let place = RuntimePath::new(Some(&base.path().join("rt")), "c", "web").unwrap();
         let dealer = Dealer::new(&Context::new().unwrap()).unwrap();
-        let broker = BrokerClient::new(dealer, &place, "web", &Others::default(), Duration::MAX).unwrap();
+        let broker = BrokerClient::new(dealer, &place, "web", &OtherBrokers::default(), Duration::MAX).unwrap();
         let (now, mut config) = (clock::now(), Config::default());
         config.pool = "pages".to_owned();
         config.hosts.others = vec!["alpha".to_owned(), "beta".to_owned()];
@@ -409,7 +409,7 @@ mod tests {
         let endpoint = format!("ipc://{}", place.path().join("members/slot").display());
         let context = Context::new().unwrap();
         let dealer = || Dealer::new(&context).unwrap();
-        let mut broker = BrokerClient::new(dealer(), &place, "alpha", &Others::default(), Duration::MAX).unwrap();
+        let mut broker = BrokerClient::new(dealer(), &place, "alpha", &OtherBrokers::default(), Duration::MAX).unwrap();
         for (host, is_new) in [(None, false), (Some("beta".to_owned()), true)] {
             let config = Config {
                 routing: Routing::Direct,

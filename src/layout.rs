@@ -54,7 +54,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 pub use changes::changes;
-pub use check::{Misplaced, check_workers_start, odd_modes, odd_programs, sample_keys};
+pub use check::{InvalidValue, check_workers_start, odd_modes, odd_programs, sample_keys};
 pub use files::{STDIN, Search, absolute, copy_of_stream, find, name_of, read_file};
 pub use handler::{
     AnyFraming, BROADCAST_VARIABLE, Builtin, Ends, Framing, Handler, SLOTS_MAX, Server, ServerAddress, ServerSource,
@@ -63,7 +63,7 @@ pub use kind::Kind;
 pub use lifecycle::{Lifecycle, Reuse, has_several_lines};
 pub use listen::{Listen, ListenAddress, Mode};
 pub use marks::Marks;
-pub use place::{DURATION_MAX, DURATION_MIN, INTERVAL_MIN, Place, identify};
+pub use place::{DURATION_MAX, DURATION_MIN, INTERVAL_MIN, PlaceInCluster, identify};
 pub use read::{Layouts, choose, names, parse, parse_all, parse_checked, parse_stored};
 pub use restart::{Difference, WorkerStart};
 pub use reuse_doubts::reuse_doubts;
@@ -72,7 +72,7 @@ pub use scalars::{
 };
 pub use settings::{
     Allowed, Change, FixedSettings, Key, Listing, OnBroadcast, ProgramSettings, RecordSettings, RecordedHits,
-    Recording, Role, Setting, Settings, Shape, Source, Syntax, Upkeep, WorkerSettings,
+    Recording, Role, ServerSettings, Setting, Settings, Shape, Source, Syntax, WorkerSettings,
 };
 pub use tracker::Tracker;
 

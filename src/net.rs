@@ -26,10 +26,10 @@ pub mod trace;
 
 pub use context::Context;
 pub use gate::KeyChecker;
-pub use here::{Places, is_own, usable};
+pub use here::{ListenAddresses, is_own, usable};
 pub use keys::KeyPair;
 pub use names::Unresolved;
-pub use others::{HostsFile, Listing, Others, listed, listing_error};
+pub use others::{HostsFile, Listing, OtherBrokers, listed, listing_error};
 pub use poll::{AnySocket, Interest, Key, Poll, Ready};
 pub use remote::{Address, Remote};
 pub use socket::{

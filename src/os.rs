@@ -48,7 +48,7 @@ pub use debugger::{Debugged, thread_named};
 pub(crate) use descriptors::original_limit;
 pub use descriptors::{descriptors_max, raise_descriptor_limit};
 pub use group::give_to_group;
-pub use mapped::Words;
+pub use mapped::MappedWords;
 pub use pipe::PipeWidener;
 pub use process::{
     Container, Life, Signalled, Stat, WatchedProcess, has_ended, is_running, moment_of, signal_process, start_ticks,

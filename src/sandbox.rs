@@ -24,7 +24,7 @@ use zhit_core::text::SANDBOX_HINT;
 use self::paths::Link;
 use self::resolved::Resolved;
 use self::sqlite::ReservedNumber;
-use crate::layout::{Allowed, Handler, Place};
+use crate::layout::{Allowed, Handler, PlaceInCluster};
 use crate::os::confinement::{Confinement, Grant, Guards, PathGrant};
 use crate::os::spawn::{FIRST_OTHER_FD, KEEPER_VARIABLE};
 use crate::os::{path_of, remove_tree, signals, start_dir};
@@ -59,7 +59,7 @@ pub struct Sandbox {
 
 /// Everything that one process needs to enter the sandbox. Keep it until the process has started.
 #[derive(Debug)]
-pub struct Cell {
+pub struct SandboxEntry {
     /// The sandbox's rules. They are taken out of here when the process starts.
     pub confinement: Option<Confinement>,
     /// Its private directory.
@@ -67,7 +67,7 @@ pub struct Cell {
     keeper: Option<OwnedFd>,
 }
 
-impl Cell {
+impl SandboxEntry {
     /// The connection to the keeper of a Python pool.
     pub fn keeper(&self) -> Option<BorrowedFd<'_>> {
         self.keeper.as_ref().map(OwnedFd::as_fd)
@@ -96,7 +96,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// If this system cannot enforce it, or a path of `--allow-home` is unusable.
-    pub fn new(allowed: &Allowed, handler: &Handler, place: &Place, runtime: &Path) -> Result<Self, String> {
+    pub fn new(allowed: &Allowed, handler: &Handler, place: &PlaceInCluster, runtime: &Path) -> Result<Self, String> {
         let guards = Guards::new(allowed.network, allowed.ignores_chmod);
         let guards = guards.map_err(|why| format!("cannot use a sandbox: {why}"))?;
         let user_home = std::env::home_dir().filter(|dir| dir.is_absolute()).unwrap_or_default();
@@ -154,7 +154,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// A system error, as a message for the user.
-    pub fn enclose(&self, command: &mut Command, scratch: Option<&Path>) -> Result<Cell, String> {
+    pub fn enclose(&self, command: &mut Command, scratch: Option<&Path>) -> Result<SandboxEntry, String> {
         self.enclose_with(command, Role::Alone, |_| Some(Grant::Write.for_path(scratch?)))
     }
 
@@ -162,7 +162,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// A system error, as a message for the user.
-    pub fn enclose_server(&self, command: &mut Command, role: Role<'_>) -> Result<Cell, String> {
+    pub fn enclose_server(&self, command: &mut Command, role: Role<'_>) -> Result<SandboxEntry, String> {
         self.enclose_with(command, role, |home| match role {
             Role::Alone => None,
             Role::Template => Some(Grant::Write.for_path(home.path.parent()?)),
@@ -176,19 +176,19 @@ impl Sandbox {
         command: &mut Command,
         role: Role<'_>,
         further: impl Fn(&Home) -> Option<PathGrant>,
-    ) -> Result<Cell, String> {
+    ) -> Result<SandboxEntry, String> {
         let mut enclose = || {
             let home = self.new_home(role)?;
-            let mut cell = self.enclose_in(Arc::clone(&home), command, further(&home))?;
+            let mut sandbox_entry = self.enclose_in(Arc::clone(&home), command, further(&home))?;
             if let Some(number) = home.fd {
                 command.env(sqlite::VARIABLE, sqlite::path_of(number));
             }
             if let Some(socket) = &self.allowed.keeper {
                 let keeper = rustix::io::fcntl_dupfd_cloexec(UnixStream::connect(socket)?, FIRST_OTHER_FD)?;
                 command.env(KEEPER_VARIABLE, keeper.as_raw_fd().to_string());
-                cell.keeper = Some(keeper);
+                sandbox_entry.keeper = Some(keeper);
             }
-            Ok(cell)
+            Ok(sandbox_entry)
         };
         enclose().map_err(|error: io::Error| {
             let parent = self.parent.display();
@@ -200,7 +200,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// A system error.
-    pub fn enclose_debugger(&self, command: &mut Command, home: &Arc<Home>) -> io::Result<Cell> {
+    pub fn enclose_debugger(&self, command: &mut Command, home: &Arc<Home>) -> io::Result<SandboxEntry> {
         self.enclose_in(Arc::clone(home), command, None)
     }
 
@@ -289,7 +289,12 @@ impl Sandbox {
         Ok(Arc::new(home))
     }
 
-    fn enclose_in(&self, home: Arc<Home>, command: &mut Command, further: Option<PathGrant>) -> io::Result<Cell> {
+    fn enclose_in(
+        &self,
+        home: Arc<Home>,
+        command: &mut Command,
+        further: Option<PathGrant>,
+    ) -> io::Result<SandboxEntry> {
         let dir = std::path::absolute(start_dir())?;
         if command.get_program().as_encoded_bytes().contains(&b'/') {
             let mut absolute = Command::new(dir.join(command.get_program()));
@@ -323,7 +328,7 @@ impl Sandbox {
             grants.push(Grant::Read.for_path(program));
         }
         grants.extend(resolved.grants());
-        Ok(Cell {
+        Ok(SandboxEntry {
             confinement: Some(self.guards.confine(&grants)?),
             home,
             keeper: None,

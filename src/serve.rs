@@ -13,7 +13,7 @@ use tracing::info;
 pub use self::lookup::{find_private_pool, pool_socket, wait_for_private_pool};
 pub use self::options::ServeOptions;
 pub use self::private::private_pool;
-use crate::layout::{Handler, Place};
+use crate::layout::{Handler, PlaceInCluster};
 use crate::listener;
 use crate::net::Context;
 use crate::os::notify::notify;
@@ -34,7 +34,7 @@ use crate::worker::{self, Foreground};
 /// If the listener, the worker or its server cannot start, the program is missing, or the listener or the worker fails.
 pub fn run(
     mut options: ServeOptions,
-    open: fn(&Place) -> Result<RuntimeDir, RuntimeError>,
+    open: fn(&PlaceInCluster) -> Result<RuntimeDir, RuntimeError>,
     reread: fn() -> Result<ServeOptions, String>,
     context: &Context,
     stop: &Arc<Stop>,
@@ -65,7 +65,7 @@ pub fn run(
         .map_or_else(|| options.listen.address.to_string(), |port| port.to_string());
     let private_pool = options
         .is_private
-        .then(|| private::unused(&options.worker.fixed.pool, &dir));
+        .then(|| private::unused_name(&options.worker.fixed.pool, &dir));
     if let Some(pool) = &private_pool {
         private::confine(&mut options, pool);
     }

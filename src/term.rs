@@ -15,8 +15,8 @@ pub mod style;
 pub mod table;
 pub mod wrap;
 
-pub use exit::{Ended, Failure, print};
-pub use fold::{Folder, fold};
+pub use exit::{ExitError, Failure, print};
+pub use fold::{NameFolder, fold};
 pub use json::Format;
 pub use progress::{Bar, Progress};
 pub use statistics::Statistics;

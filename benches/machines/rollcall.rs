@@ -6,15 +6,15 @@ use bytes::Bytes;
 use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
 use zhit_core::broadcast::Targets;
 use zhit_core::broadcast::coordinator::{Config, Coordinator, Phase};
-use zhit_core::protocol::ids::{BroadcastId, Member, ReturnPath};
+use zhit_core::protocol::ids::{BroadcastId, ReturnPath, WorkerInstance};
 use zhit_core::protocol::message::{Answer, ListedWorker, Roster};
 use zhit_core::protocol::{Incarnation, Message, Moment, Status, WorkerId};
 
 const MEMBERS: u32 = 1000;
 const ID: BroadcastId = BroadcastId([7; 16]);
 
-fn member(number: u32) -> Member {
-    Member::new(WorkerId(number), Incarnation(number.into()))
+fn member(number: u32) -> WorkerInstance {
+    WorkerInstance::new(WorkerId(number), Incarnation(number.into()))
 }
 
 fn config() -> Config {

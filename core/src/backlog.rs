@@ -14,7 +14,7 @@ use crate::protocol::limits::PERMIT_LIFETIME;
 
 /// A caller's progress in its search for a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum SearchProgress {
     /// Waiting in the listener, unknown to any broker.
     InBacklog,
     /// Asking brokers for a slot.
@@ -100,20 +100,20 @@ impl<K: Copy + Ord> Backlog<K> {
     }
 
     /// Records a caller's new standing.
-    pub fn set(&mut self, caller: K, standing: Standing) {
+    pub fn set(&mut self, caller: K, progress: SearchProgress) {
         self.callers.remove(&caller);
         let before = self.asking.remove(&caller);
         self.queued -= usize::from(before == Some(true));
-        match standing {
-            Standing::InBacklog => _ = self.callers.insert(caller),
-            Standing::Asking { was_queued } => {
+        match progress {
+            SearchProgress::InBacklog => _ = self.callers.insert(caller),
+            SearchProgress::Asking { was_queued } => {
                 self.asking.insert(caller, was_queued);
                 self.queued += usize::from(was_queued);
                 if before.is_none() {
                     self.on_recall();
                 }
             }
-            Standing::Gone => {}
+            SearchProgress::Gone => {}
         }
     }
 
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     const NOW: Moment = Moment::from_micros(60_000_000);
-    const QUEUED: Standing = Standing::Asking { was_queued: true };
+    const QUEUED: SearchProgress = SearchProgress::Asking { was_queued: true };
 
     /// Caller 0 is in the broker's queue, and callers 1 to 5 are in the backlog.
     fn full() -> Backlog<u8> {
@@ -147,7 +147,7 @@ mod tests {
         backlog.on_permit(NOW);
         for caller in 1..=5 {
             assert_eq!(backlog.arrival(NOW, false), None);
-            backlog.set(caller, Standing::InBacklog);
+            backlog.set(caller, SearchProgress::InBacklog);
         }
         backlog
     }
@@ -165,12 +165,12 @@ mod tests {
     #[test]
     fn without_a_permit_no_caller_enters_the_backlog_and_none_overtakes_the_queue() {
         let mut backlog = Backlog::new();
-        backlog.set(0, Standing::Asking { was_queued: false });
+        backlog.set(0, SearchProgress::Asking { was_queued: false });
         let turns = |backlog: &Backlog<u8>| [false, true].map(|has_offer| backlog.arrival(NOW, has_offer));
         assert_eq!(turns(&backlog), [Some(Turn::Ask), Some(Turn::Offer)]);
         backlog.set(0, QUEUED);
         assert_eq!(turns(&backlog), [Some(Turn::Ask); 2]);
-        backlog.set(0, Standing::Gone);
+        backlog.set(0, SearchProgress::Gone);
         assert!(backlog.is_idle(NOW));
     }
 
@@ -180,7 +180,7 @@ mod tests {
         for caller in 1..=5 {
             assert_eq!((backlog.next(NOW, false), backlog.arrival(NOW, true)), (None, None));
             assert_eq!(backlog.next(NOW, true), Some((caller, Turn::Offer)));
-            backlog.set(caller, Standing::Gone);
+            backlog.set(caller, SearchProgress::Gone);
         }
         assert_eq!(backlog.arrival(NOW, true), Some(Turn::Offer));
     }

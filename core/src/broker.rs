@@ -73,7 +73,7 @@ use crate::protocol::message::{
     RefusalReason, TurnedAway, Watch,
 };
 use crate::protocol::mutation::{Rule, is_off};
-use crate::protocol::{Attach, HitKey, Member, Moment, Peer, Term};
+use crate::protocol::{Attach, HitKey, Moment, Peer, Term, WorkerInstance};
 use crate::state::WorkerState;
 use crate::unreachable::UnreachableCause;
 
@@ -187,7 +187,7 @@ impl Machine {
             machine.shared.drain = drain;
             for pool in machine.shared.registry.public_pools() {
                 machine.on_pool_turned(&pool);
-                machine.leasing.on_room(&mut machine.shared, &pool, 0);
+                machine.leasing.on_capacity(&mut machine.shared, &pool, 0);
             }
             machine.mesh.announce(&mut machine.shared);
         });
@@ -211,7 +211,7 @@ impl Machine {
             (_, stored) => {
                 let drain = Drain {
                     by: manage.by.clone(),
-                    unstored: stored.err().unwrap_or_default(),
+                    store_error: stored.err().unwrap_or_default(),
                 };
                 self.set_drain(now, Some(drain), out);
             }
@@ -233,9 +233,9 @@ impl Machine {
     }
 
     /// Handles a message from another local user in the services' group. Such users may not manage the host.
-    pub fn on_member_message(&mut self, now: Moment, from: Peer, mut message: Message, out: &mut Vec<Action>) {
+    pub fn on_group_message(&mut self, now: Moment, from: Peer, mut message: Message, out: &mut Vec<Action>) {
         self.handle(now, out, |machine| {
-            if guests::authorise_member(&mut machine.shared, &machine.leasing, from, &mut message) {
+            if guests::authorise_group_user(&mut machine.shared, &machine.leasing, from, &mut message) {
                 machine.dispatch(from, message);
             }
         });
@@ -371,13 +371,19 @@ impl Machine {
 
     /// Handles the exit of a worker's process. Its slots receive no new Hits, but its handler processes may still be
     /// running. Returns the worker's connections.
-    pub fn on_process_ended(&mut self, worker: Member) -> BTreeSet<Peer> {
+    pub fn on_process_ended(&mut self, worker: WorkerInstance) -> BTreeSet<Peer> {
         self.members.on_process_ended(&mut self.shared, worker)
     }
 
     /// Handles a worker's death once its last handler process has exited (rule O9). `state` is its state file, if there
     /// is one, and shows which requests ran.
-    pub fn on_worker_died(&mut self, now: Moment, id: Member, state: Option<&WorkerState>, out: &mut Vec<Action>) {
+    pub fn on_worker_died(
+        &mut self,
+        now: Moment,
+        id: WorkerInstance,
+        state: Option<&WorkerState>,
+        out: &mut Vec<Action>,
+    ) {
         self.handle(now, out, |machine| {
             let members = &mut machine.members;
             let leasing = &mut machine.leasing;
@@ -540,7 +546,7 @@ impl Machine {
 
     /// Records when each of a worker's event loops last ran, and whether the corresponding handler is hung. The control
     /// thread comes first, followed by the slots.
-    pub fn on_loop_turns(&mut self, id: Member, loops: Vec<ThreadActivity>) {
+    pub fn on_loop_turns(&mut self, id: WorkerInstance, loops: Vec<ThreadActivity>) {
         self.shared.registry.set_loops(id, loops);
     }
 
@@ -619,12 +625,12 @@ impl Machine {
     }
 
     /// The registered workers.
-    pub fn workers(&self) -> impl Iterator<Item = Member> {
+    pub fn workers(&self) -> impl Iterator<Item = WorkerInstance> {
         self.shared.registry.workers().map(|(worker, _)| worker)
     }
 
     /// Whether this worker is registered.
-    pub fn is_registered(&self, worker: Member) -> bool {
+    pub fn is_registered(&self, worker: WorkerInstance) -> bool {
         self.shared.registry.worker(worker).is_some()
     }
 
@@ -663,7 +669,7 @@ impl Machine {
     }
 
     /// The workers that have a Hit in a hung slot. Used by the simulator.
-    pub fn hung_workers(&self, now: Moment) -> Vec<Member> {
+    pub fn hung_workers(&self, now: Moment) -> Vec<WorkerInstance> {
         self.shared.registry.hung_workers(now, self.shared.config.patience)
     }
 }

@@ -9,7 +9,7 @@
 //! |---|---|---|
 //! | `Idle` | keep the line open, and send no reply | the Hit ends |
 //! | `Resumed` | nothing yet: the slot begins this request next | |
-//! | `Replying` | reply before the deadline | the request fails, and the server owes a [late](Late) reply |
+//! | `Replying` | reply before the deadline | the request fails, and the server owes a [late](LateReplies) reply |
 //! | `ReadingRest` | read the rest of the request within the grace | it counts as hung |
 //! | `Retiring` | close the line within the grace | it counts as hung |
 //! | `Finished` | nothing | |
@@ -37,7 +37,7 @@ use crate::protocol::limits::CALLER_BYTES_MAX;
 use crate::protocol::message::Progress;
 use crate::protocol::time::earliest;
 use crate::protocol::{Moment, SlotId, SocketFraming};
-use crate::slot::{End, Next, Reply, Resume};
+use crate::slot::{End, NextHandler, Reply, Resume};
 
 /// The minimum time between two checks of whether the server is still paused by a debugger.
 const HELD_PAUSE: Duration = Duration::from_millis(500);
@@ -94,7 +94,7 @@ pub trait Line {
     fn is_being_read(&self) -> bool;
 
     /// Tells the worker what its server has done.
-    fn notify(&mut self, news: News);
+    fn notify(&mut self, event: DialogueEvent);
     /// Tells the worker that its server hangs. Returns the path of the report about it.
     fn notify_hung(&mut self, now: Moment, grace: Duration) -> Option<PathBuf>;
 
@@ -109,7 +109,7 @@ pub trait Line {
 
 /// Something that a server did, which the worker must be told about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum News {
+pub enum DialogueEvent {
     /// A request has succeeded.
     Succeeded,
     /// The server failed a request that nobody had cancelled.
@@ -135,7 +135,7 @@ pub struct Dialogue {
     requests_sent: u64,
     /// The last label sent to the server, or `None` before the first frame.
     label: Option<String>,
-    late: Option<Late>,
+    late: Option<LateReplies>,
     /// The deadline by which the server must reply, resume reading, or close the line of a finished Hit. After that, it
     /// is considered hung.
     give_up_at: Option<Moment>,
@@ -165,7 +165,7 @@ enum Phase {
 
 /// The replies that the server still owes to requests that passed their deadline.
 #[derive(Clone, Copy, Debug)]
-pub struct Late {
+pub struct LateReplies {
     /// The number of replies owed; at least 1.
     pub replies: u32,
     /// When the server began the first of these requests.
@@ -174,7 +174,7 @@ pub struct Late {
 
 /// The source of a request.
 #[derive(Clone, Copy, Debug)]
-pub enum Asker<'a> {
+pub enum RequestSource<'a> {
     /// The Hit of this slot, with this label.
     Hit(SlotId, &'a str),
     /// The broadcast with this id.
@@ -202,16 +202,22 @@ impl Dialogue {
     // Methods for sending requests and receiving replies.
 
     /// Begins the next request. The server may already have started on it during a loan.
-    pub fn begin(&mut self, began_at: Moment, asker: Asker<'_>, timeout: Option<Duration>, line: &mut impl Line) {
+    pub fn begin(
+        &mut self,
+        began_at: Moment,
+        source: RequestSource<'_>,
+        timeout: Option<Duration>,
+        line: &mut impl Line,
+    ) {
         self.phase = Phase::Replying(Request {
-            options: self.introduce(asker, line),
+            options: self.introduce(source, line),
             timeout,
             timeout_at: timeout.map(|timeout| began_at + timeout),
             is_complete: matches!(self.phase, Phase::Resumed { is_complete: true }),
             recording_room: self.recorded_bytes,
             ..Request::default()
         });
-        if let Asker::Broadcast(_) = asker {
+        if let RequestSource::Broadcast(_) = source {
             line.stay_with_server();
         }
         self.requests_sent += 1;
@@ -220,14 +226,14 @@ impl Dialogue {
 
     /// Builds the frames that precede a request. Before the first request, these tell the server what the line is for.
     /// In a lasting Hit, each caller sends its own label.
-    fn introduce(&mut self, asker: Asker<'_>, line: &impl Line) -> Option<Bytes> {
+    fn introduce(&mut self, source: RequestSource<'_>, line: &impl Line) -> Option<Bytes> {
         if !matches!(self.phase, Phase::Idle) || self.framing != SocketFraming::Zhit {
             return None;
         }
         let is_first = self.requests_sent == 0;
-        let (slot, label) = match asker {
-            Asker::Hit(slot, label) => (slot, label),
-            Asker::Broadcast(id) => return is_first.then(|| frame::options(&format!("broadcast={id}"))),
+        let (slot, label) = match source {
+            RequestSource::Hit(slot, label) => (slot, label),
+            RequestSource::Broadcast(id) => return is_first.then(|| frame::options(&format!("broadcast={id}"))),
         };
         // A server that runs elsewhere may be a listener, which refuses options that it does not know.
         let has_options = is_first && line.is_own_process();
@@ -286,14 +292,14 @@ impl Dialogue {
                 self.turn_idle(now, line).map(|next| End { reply: None, next })
             }
         }?;
-        if let (None, Next::Nothing(why)) = (&end.reply, &mut end.next) {
+        if let (None, NextHandler::Nothing(why)) = (&end.reply, &mut end.next) {
             *why = during(&line.method(), std::mem::take(why));
         }
         Some(end)
     }
 
     /// Runs a turn between two requests. If the line can no longer be used, returns how the Hit ends.
-    fn turn_idle(&mut self, now: Moment, line: &mut impl Line) -> Option<Next> {
+    fn turn_idle(&mut self, now: Moment, line: &mut impl Line) -> Option<NextHandler> {
         if !self.is_watched() {
             return None;
         }
@@ -302,24 +308,24 @@ impl Dialogue {
             match self.next_current(now, CALLER_BYTES_MAX, line) {
                 Ok(Some(Frame::Body { .. } | Frame::Failed { .. })) if !is_retired => {
                     let why = line.describe("replied without a request, so its replies cannot be trusted");
-                    return Some(Next::Nothing(why));
+                    return Some(NextHandler::Nothing(why));
                 }
                 // Output that arrives after the Hit has ended is ignored.
                 Ok(Some(_)) => {}
                 Ok(None) => break,
-                Err(why) => return Some(Next::Nothing(why)),
+                Err(why) => return Some(NextHandler::Nothing(why)),
             }
         }
         let why = match (line.is_closed() || line.is_broken(), is_retired) {
             // The server crashed while freeing the Hit's state, which the recording must show.
             (true, true) if self.recorded_bytes > 0 && line.has_process_ended() => line.describe_loss(now, ""),
-            (true, true) => return Some(Next::Done),
+            (true, true) => return Some(NextHandler::Done),
             // Nothing is lost if the line closes before the first request, because that request will go to another
             // server.
             (true, false) if self.has_begun(line) => line.describe_loss(now, ""),
             _ => self.give_up_if_due(now, line),
         };
-        why.map(Next::Nothing)
+        why.map(NextHandler::Nothing)
     }
 
     /// The next frame, or a piece of one. Skips late replies to requests that passed their deadline.
@@ -329,7 +335,7 @@ impl Dialogue {
                 None => return Ok(None),
                 Some(Frame::Body { last: true, .. } | Frame::Failed { .. }) => {
                     let replies = late.replies - 1;
-                    self.late = (replies > 0).then_some(Late { replies, since: now });
+                    self.late = (replies > 0).then_some(LateReplies { replies, since: now });
                     if !matches!(self.phase, Phase::Retiring) {
                         // The server's next obligation starts with a full grace period.
                         self.give_up_at = None;
@@ -574,7 +580,7 @@ impl Dialogue {
     }
 
     /// The late replies, if there are any.
-    pub const fn late(&self) -> Option<Late> {
+    pub const fn late(&self) -> Option<LateReplies> {
         self.late
     }
 

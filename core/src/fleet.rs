@@ -23,16 +23,16 @@ mod versions;
 
 use std::time::Duration;
 
-use self::demand::Orders;
+use self::demand::DemandState;
 pub use self::demand::Shrinking;
 pub use self::position::Position;
 pub use self::proof::{HitEvent, Proof};
 use self::proof::{PASS_AFTER, PASS_SOON_AFTER};
 use self::templates::Templates;
 pub use self::templates::{Loss, Preload, TemplateAction, TemplateId};
-use self::trial::{Old, Trial};
-pub use self::verdict::Standing;
-use self::versions::{Attempts, Version};
+use self::trial::{OldVersion, Trial};
+pub use self::verdict::VersionStatus;
+use self::versions::{StartAttempts, Version};
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
 use crate::protocol::mutation::{Rule, is_off};
@@ -170,11 +170,11 @@ pub struct Fleet {
     turn: Option<(usize, ServerId)>,
     /// `None` once a Hit has succeeded on the latest version, or if that version needs no trial.
     trial: Option<Trial>,
-    attempts: Attempts,
+    attempts: StartAttempts,
     /// See [`is_failing`](Self::is_failing).
     is_failing: bool,
     templates: Templates,
-    orders: Orders,
+    demand_state: DemandState,
 }
 
 impl Fleet {
@@ -190,10 +190,10 @@ impl Fleet {
             renewed: Vec::new(),
             turn: None,
             trial: None,
-            attempts: Attempts::Unlimited,
+            attempts: StartAttempts::Unlimited,
             is_failing: false,
             templates: Templates::default(),
-            orders: Orders::default(),
+            demand_state: DemandState::default(),
         }
     }
 
@@ -246,9 +246,9 @@ impl Fleet {
             self.offer_to_sleeping_pool(id);
         }
         let is_news = self.position_mut(id).on(now, id, event, out);
-        self.orders.has_worked |= is_news && event == Event::Works;
+        self.demand_state.has_worked |= is_news && event == Event::Works;
         if gives_up {
-            self.attempts = Attempts::GivenUp;
+            self.attempts = StartAttempts::GivenUp;
             self.end_servers(now, out);
         }
         match event {
@@ -384,7 +384,7 @@ impl Fleet {
     pub fn next_deadline(&self) -> Option<Moment> {
         let deadlines = self.all().filter_map(Position::next_deadline);
         deadlines
-            .chain(self.orders.look_at)
+            .chain(self.demand_state.look_at)
             .chain(self.templates.next_deadline())
             .min()
     }
@@ -397,7 +397,7 @@ impl Fleet {
     /// Whether free slots must wait for the trial: the old servers have retired or are busy, and no template can
     /// replace them. Once none is left, the new version gets all Hits anyway.
     pub fn is_blocked_by_trial(&self) -> bool {
-        if self.trial.is_none_or(|trial| trial.old != Old::Servers) {
+        if self.trial.is_none_or(|trial| trial.old != OldVersion::Servers) {
             return false;
         }
         let mut all = self.positions.iter().zip(&self.renewed);
@@ -413,7 +413,9 @@ impl Fleet {
         let pass_after = match trial {
             None => Duration::ZERO,
             Some(_) if is_off(Rule::FirstSuccessPasses) => Duration::ZERO,
-            Some(trial) if trial.old == Old::Servers && self.latest.policy.shrinking.is_some() => PASS_SOON_AFTER,
+            Some(trial) if trial.old == OldVersion::Servers && self.latest.policy.shrinking.is_some() => {
+                PASS_SOON_AFTER
+            }
             Some(_) => PASS_AFTER,
         };
         Proof::passing_after(pass_after)

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 pub use self::hit::{Crash, HitResults};
 use self::program::Program;
-pub use self::report::{ReloadReport, Report, ServerCondition, Surroundings};
+pub use self::report::{HandlerFacts, ReloadReport, Report, ServerCondition};
 use self::results::Results;
 pub use self::results::{IN_A_ROW, RequestResult};
 use self::shortages::Shortages;
@@ -184,8 +184,8 @@ impl Health {
     }
 
     /// The answer to "can this worker serve?".
-    pub fn report(&self, now: Moment, surroundings: &Surroundings) -> Report {
-        let Surroundings { servers, held_back, .. } = surroundings;
+    pub fn report(&self, now: Moment, handler_facts: &HandlerFacts) -> Report {
+        let HandlerFacts { servers, held_back, .. } = handler_facts;
         let problems = [
             self.program.file_problem(),
             self.shortages.of_start().map(String::as_str),
@@ -203,18 +203,18 @@ impl Health {
             setback: self.setback(),
             cannot_run_code: self.results.cannot_run_code(),
             test_hit_pause: self.test_hit_pause().or(servers.test_hit_pause),
-            reload: self.reload_report(surroundings),
+            reload: self.reload_report(handler_facts),
         }
     }
 
-    fn reload_report(&self, surroundings: &Surroundings) -> ReloadReport {
-        let test = surroundings.start_test.as_ref();
+    fn reload_report(&self, handler_facts: &HandlerFacts) -> ReloadReport {
+        let test = handler_facts.start_test.as_ref();
         let (mut outcome, mut cause) = match test {
             Some(test) => test.outcome(),
-            None => surroundings.servers.renewal.clone(),
+            None => handler_facts.servers.renewal.clone(),
         };
         let has_passed = outcome == Outcome::Done;
-        let mut refusal = surroundings.held_back.as_deref();
+        let mut refusal = handler_facts.held_back.as_deref();
         // A test decides alone. Another start may have failed only because an old program had not exited yet.
         if refusal.is_none() && has_passed && test.is_none() {
             refusal = self.program.file_problem().or(self.program.start_failure());

@@ -1,8 +1,8 @@
 //! Decides when a slot takes a lent connection back. Pure.
 //!
-//! The server's thread and the slot share a [`Word`]. Each changes it only if the other one has not done so meanwhile.
-//! The thread moves from `Lent` to `Idle`, and for each request to `Read`, `Run`, `Write` and `Idle`. If something
-//! unusual happens, one side ends the loan:
+//! The server's thread and the slot share a [`LoanStateWord`]. Each changes it only if the other one has not done so
+//! meanwhile. The thread moves from `Lent` to `Idle`, and for each request to `Read`, `Run`, `Write` and `Idle`. If
+//! something unusual happens, one side ends the loan:
 //!
 //! | phase | the slot takes the connection | then the Hit |
 //! |---|---|---|
@@ -55,7 +55,7 @@ pub enum Phase {
 
 /// The state of a loan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Word {
+pub struct LoanStateWord {
     /// The loan's number, which keeps the thread of an earlier loan from changing this one.
     pub loan: u64,
     /// The request.
@@ -64,7 +64,7 @@ pub struct Word {
     pub phase: Phase,
 }
 
-impl Word {
+impl LoanStateWord {
     /// The first word of the loan with this number.
     pub const fn first(loan: u64) -> Self {
         Self {
@@ -84,8 +84,8 @@ impl Word {
     fn requests(self) -> Requests {
         let begun = match self.phase {
             Phase::Over | Phase::Lent | Phase::Idle => None,
-            Phase::Read | Phase::Given => Some(Begun::Part),
-            Phase::Run | Phase::Write | Phase::Back => Some(Begun::Whole),
+            Phase::Read | Phase::Given => Some(BegunRequest::Part),
+            Phase::Run | Phase::Write | Phase::Back => Some(BegunRequest::Whole),
         };
         Requests {
             answered: self.request.saturating_sub(begun.is_some().into()),
@@ -94,7 +94,7 @@ impl Word {
     }
 }
 
-impl From<u64> for Word {
+impl From<u64> for LoanStateWord {
     fn from(word: u64) -> Self {
         use Phase::{Back, Given, Idle, Lent, Over, Read, Run, Write};
         let phases = [Over, Lent, Idle, Read, Run, Write, Back, Given];
@@ -106,8 +106,8 @@ impl From<u64> for Word {
     }
 }
 
-impl From<Word> for u64 {
-    fn from(word: Word) -> Self {
+impl From<LoanStateWord> for u64 {
+    fn from(word: LoanStateWord) -> Self {
         (word.loan << REQUEST_BITS | word.request) << PHASE_BITS | word.phase as Self
     }
 }
@@ -140,12 +140,12 @@ pub struct Requests {
     /// The last request that was answered. The client may have received one more reply.
     pub answered: u64,
     /// The next request, if it has begun.
-    pub begun: Option<Begun>,
+    pub begun: Option<BegunRequest>,
 }
 
 /// How much of a started request the thread has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Begun {
+pub enum BegunRequest {
     /// The client must still send the rest.
     Part,
     /// All of it.
@@ -241,7 +241,7 @@ pub struct Activity {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct View {
     /// The word.
-    pub word: Word,
+    pub word: LoanStateWord,
     /// The times of the requests.
     pub times: RequestTimes,
     /// The thread's counters.
@@ -263,7 +263,7 @@ pub struct View {
 /// The slot's side of a loan.
 #[derive(Clone, Debug)]
 pub struct Lender {
-    word: Word,
+    word: LoanStateWord,
     /// When the request recorded in the shared word began or ended.
     since: Moment,
     moved: Activity,
@@ -288,7 +288,7 @@ pub struct Lender {
 
 impl Lender {
     /// The loan that begins with this word.
-    pub const fn new(now: Moment, word: Word, timeout: Option<Duration>, idle_max: Option<Duration>) -> Self {
+    pub const fn new(now: Moment, word: LoanStateWord, timeout: Option<Duration>, idle_max: Option<Duration>) -> Self {
         Self {
             word,
             since: now,
@@ -375,14 +375,14 @@ impl Lender {
 
     /// Whether this word is a valid successor to the last one. A faulty server can write anything into the shared
     /// memory.
-    pub fn is_possible(&self, word: Word) -> bool {
+    pub fn is_possible(&self, word: LoanStateWord) -> bool {
         let is_old = word.phase == Phase::Back
             || (word.phase == Phase::Lent && (self.word.phase != Phase::Lent || word.request > 0));
         word.loan == self.word.loan && word.request >= self.word.request && !is_old
     }
 
     /// Records the current word. Returns whether a request has begun or ended since the previous one.
-    pub fn follow(&mut self, now: Moment, word: Word, times: RequestTimes) -> bool {
+    pub fn follow(&mut self, now: Moment, word: LoanStateWord, times: RequestTimes) -> bool {
         let before = std::mem::replace(&mut self.word, word).requests();
         let after = word.requests();
         let has_changed = before.answered != after.answered || before.begun.is_some() != after.begun.is_some();

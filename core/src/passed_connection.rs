@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use crate::protocol::limits::SEQ_UNKNOWN;
 use crate::protocol::message::{Closed, ClosedReason, Opened};
-use crate::protocol::{Attach, HitKey, Member, Moment, SlotId, SocketFraming, Timing};
+use crate::protocol::{Attach, HitKey, Moment, SlotId, SocketFraming, Timing, WorkerInstance};
 use crate::session::describe;
 
 /// An event that concerns a passed connection.
@@ -72,7 +72,7 @@ pub enum Action {
 
 /// What the listener sees through its copy of the connection. Each look costs system calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Look {
+pub struct ConnectionView {
     /// The connection is marked to show that the first request has begun.
     pub has_begun: bool,
     /// The client has disconnected, and no server needs its bytes.
@@ -83,7 +83,7 @@ pub struct Look {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlotRecord {
     /// The worker.
-    pub worker: Member,
+    pub worker: WorkerInstance,
     /// The number of the slot.
     pub number: u32,
     /// Whether the worker has terminated.
@@ -114,7 +114,7 @@ pub struct PassedConnection {
     key: HitKey,
     slot: SlotId,
     /// The slot's worker, if the listener can detect its death.
-    watched: Option<Member>,
+    watched: Option<WorkerInstance>,
     /// Whether the slot offered the Hit, in which case it may not have seen the caller yet.
     was_offered: bool,
     passed_at: Moment,
@@ -139,7 +139,7 @@ impl PassedConnection {
     pub fn new(
         now: Moment,
         opened: &Opened,
-        watched: Option<Member>,
+        watched: Option<WorkerInstance>,
         framing: SocketFraming,
         timeout: Option<Duration>,
         timing: &Timing,
@@ -170,7 +170,7 @@ impl PassedConnection {
     }
 
     /// The worker, if the listener can detect its death.
-    pub const fn watched(&self) -> Option<Member> {
+    pub const fn watched(&self) -> Option<WorkerInstance> {
         self.watched
     }
 
@@ -181,8 +181,8 @@ impl PassedConnection {
     }
 
     /// Whether the caller would get another slot if its worker died now.
-    pub fn can_move(&self, look: impl Fn() -> Look) -> bool {
-        self.keeps_copy && self.watched.is_some() && look() == Look::default()
+    pub fn can_move(&self, view: impl Fn() -> ConnectionView) -> bool {
+        self.keeps_copy && self.watched.is_some() && view() == ConnectionView::default()
     }
 
     /// Whether [`event_of_tick`](Self::event_of_tick) needs the records of the slots now.
@@ -253,14 +253,14 @@ impl PassedConnection {
         }
     }
 
-    /// Handles an event. Calls `look` only while it [keeps the copy](Self::keeps_copy), and never for a Hit that ends
+    /// Handles an event. Calls `view` only while it [keeps the copy](Self::keeps_copy), and never for a Hit that ends
     /// normally.
-    pub fn on_event(&mut self, now: Moment, event: Event<'_>, look: impl Fn() -> Look) -> Option<Action> {
+    pub fn on_event(&mut self, now: Moment, event: Event<'_>, view: impl Fn() -> ConnectionView) -> Option<Action> {
         match event {
             Event::SlotEnded => Some(Action::End(None)),
             Event::HandedBack => Some(Action::Move),
             Event::BrokerClosed(_) if matches!(self.state, State::Orphaned { .. }) => None,
-            Event::BrokerClosed(closed) if closed.reason == ClosedReason::WorkerDied && self.can_move(&look) => {
+            Event::BrokerClosed(closed) if closed.reason == ClosedReason::WorkerDied && self.can_move(&view) => {
                 self.state = State::Orphaned {
                     since: now,
                     closed: closed.clone(),
@@ -271,32 +271,32 @@ impl PassedConnection {
                 self.state = State::InDoubt;
                 None
             }
-            Event::BrokerClosed(closed) => Some(self.end(closed, look)),
-            Event::WorkerEnded { with_servers } => self.on_worker_ended(with_servers, look),
+            Event::BrokerClosed(closed) => Some(self.end(closed, view)),
+            Event::WorkerEnded { with_servers } => self.on_worker_ended(with_servers, view),
             Event::WorkerStopped { has_started } => Some(Action::TimeOut { has_started }),
-            Event::Tick { has_turned } => self.on_tick(now, has_turned, look),
+            Event::Tick { has_turned } => self.on_tick(now, has_turned, view),
         }
     }
 
-    fn on_worker_ended(&mut self, with_servers: bool, look: impl Fn() -> Look) -> Option<Action> {
+    fn on_worker_ended(&mut self, with_servers: bool, view: impl Fn() -> ConnectionView) -> Option<Action> {
         if matches!(self.state, State::Offered) {
             // The slot will never run again, so the broker has nothing more to learn.
             self.state = State::Leased;
         }
-        match std::mem::take(&mut self.keeps_copy).then(look)? {
-            Look { has_left: true, .. } => Some(Action::End(None)),
-            Look { has_begun: false, .. } if with_servers => Some(Action::Move),
+        match std::mem::take(&mut self.keeps_copy).then(view)? {
+            ConnectionView { has_left: true, .. } => Some(Action::End(None)),
+            ConnectionView { has_begun: false, .. } if with_servers => Some(Action::Move),
             // Closing the copy lets the client notice the end. The broker will supply the reason for the log.
             _ => None,
         }
     }
 
-    fn on_tick(&mut self, now: Moment, has_turned: bool, look: impl Fn() -> Look) -> Option<Action> {
-        if self.keeps_copy && self.silence_max.is_none() && look().has_begun {
+    fn on_tick(&mut self, now: Moment, has_turned: bool, view: impl Fn() -> ConnectionView) -> Option<Action> {
+        if self.keeps_copy && self.silence_max.is_none() && view().has_begun {
             self.keeps_copy = false;
         }
         match &self.state {
-            State::Orphaned { since, closed } => (now.since(*since) >= self.interval).then(|| self.end(closed, look)),
+            State::Orphaned { since, closed } => (now.since(*since) >= self.interval).then(|| self.end(closed, view)),
             _ if now.since(self.passed_at) < self.interval => None,
             // Do not ask yet, because the broker would report a Hit that it does not know as ended.
             State::Offered if !has_turned => None,
@@ -307,13 +307,13 @@ impl PassedConnection {
         }
     }
 
-    fn end(&self, closed: &Closed, look: impl Fn() -> Look) -> Action {
+    fn end(&self, closed: &Closed, view: impl Fn() -> ConnectionView) -> Action {
         let is_loss = match closed.reason {
             ClosedReason::Done | ClosedReason::Unknown | ClosedReason::Superseded | ClosedReason::HolderGone => false,
             // A client that left before its worker died has lost nothing. For any other reason, the slot already knows
             // whether the client had left, and a client that is gone now may have left only because it received the
             // error.
-            ClosedReason::WorkerDied if self.keeps_copy && look().has_left => false,
+            ClosedReason::WorkerDied if self.keeps_copy && view().has_left => false,
             // With `raw`, a server ends its reply by closing the connection.
             _ => self.framing != SocketFraming::Raw || closed.answered == 0,
         };

@@ -33,7 +33,9 @@ pub mod summary;
 pub(crate) mod tables;
 pub mod time;
 
-pub use ids::{Attach, Attempt, DirId, HitId, HitKey, Incarnation, Member, Peer, SlotId, Term, TraceId, WorkerId};
+pub use ids::{
+    Attach, Attempt, DirId, HitId, HitKey, Incarnation, Peer, SlotId, Term, TraceId, WorkerId, WorkerInstance,
+};
 pub use message::Message;
 pub use route::SocketFraming;
 pub use status::Status;

@@ -39,7 +39,7 @@ mod start_over;
 use direct::Direct;
 use exchange::Exchange;
 use host_selector::HostSelector;
-use phase::{Asking, OpenHit, Phase, Sent, SilentLease, Step};
+use phase::{Asking, OpenHit, Phase, SentOpens, SilentLease, Step};
 
 pub use host_selector::Hosts;
 pub use name::HitName;
@@ -474,7 +474,7 @@ impl Session {
     }
 
     /// The client's OPEN, if a broker may have it, and no slot has answered.
-    fn sent(&self) -> Option<Sent> {
+    fn sent(&self) -> Option<SentOpens> {
         self.phase.asking()?.sent
     }
 

@@ -22,7 +22,7 @@ pub mod connection;
 mod hit;
 mod registration;
 
-pub use hit::{End, Hit, Next, PassedClient, Reply, RequestProgress, Resume, Running};
+pub use hit::{End, Hit, NextHandler, PassedClient, Reply, RequestProgress, Resume, Running};
 use registration::Registration;
 
 /// The maximum time for which the broker may believe that a slot is idle after a client took the slot's offer. Most

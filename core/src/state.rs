@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::protocol::ids::BroadcastId;
 use crate::protocol::message::{ClosedReason, LastHit};
-use crate::protocol::{Attach, HitKey, Member, Moment};
+use crate::protocol::{Attach, HitKey, Moment, WorkerInstance};
 
 /// A lease. The broker records it before it sends the lease to the slot (rule L16).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub struct LeaseRecord {
     /// Key of the Hit.
     pub key: HitKey,
     /// The worker and its slot number. `None` if the lease was withdrawn because the slot never served it.
-    pub slot: Option<(Member, u32)>,
+    pub slot: Option<(WorkerInstance, u32)>,
     /// Time of the lease.
     pub at: Moment,
     /// How long the client may be silent. The broker remembers the key for twice this long (rule O4).
@@ -74,7 +74,7 @@ pub struct RanBroadcast {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct WorkerState {
     /// The worker.
-    pub member: Member,
+    pub member: WorkerInstance,
     /// The worker's process id.
     pub pid: u32,
     /// Start time of that process, in clock ticks since boot.

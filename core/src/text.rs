@@ -47,7 +47,7 @@ const QUOTES: [(char, char); 6] = [
 
 /// What a character is mistaken for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Looks {
+pub enum MistakenFor {
     /// A plain space.
     Space,
     /// Nothing: the character is invisible.
@@ -61,34 +61,34 @@ pub enum Looks {
 }
 
 /// Characters that are easily mistaken for others, each with its name.
-const MISLEADING: [(char, &str, Looks); 17] = [
-    ('\u{a0}', "a no-break space", Looks::Space),
-    ('\u{2007}', "a figure space", Looks::Space),
-    ('\u{202f}', "a narrow no-break space", Looks::Space),
-    ('\u{3000}', "a wide space", Looks::Space),
-    ('\u{ad}', "an invisible hyphen", Looks::Nothing),
-    ('\u{200b}', "an invisible space", Looks::Nothing),
-    ('\u{200c}', "an invisible character", Looks::Nothing),
-    ('\u{200d}', "an invisible character", Looks::Nothing),
-    ('\u{200e}', "an invisible character", Looks::Nothing),
-    ('\u{200f}', "an invisible character", Looks::Nothing),
-    ('\u{2060}', "an invisible character", Looks::Nothing),
-    ('\u{feff}', "an invisible byte order mark", Looks::Nothing),
-    ('\u{2018}', "a curved quote", Looks::Quote),
-    ('\u{2019}', "a curved quote", Looks::Quote),
-    ('\u{201c}', "a curved quote", Looks::Quote),
-    ('\u{201d}', "a curved quote", Looks::Quote),
-    ('\u{201e}', "a curved quote", Looks::Quote),
+const MISLEADING: [(char, &str, MistakenFor); 17] = [
+    ('\u{a0}', "a no-break space", MistakenFor::Space),
+    ('\u{2007}', "a figure space", MistakenFor::Space),
+    ('\u{202f}', "a narrow no-break space", MistakenFor::Space),
+    ('\u{3000}', "a wide space", MistakenFor::Space),
+    ('\u{ad}', "an invisible hyphen", MistakenFor::Nothing),
+    ('\u{200b}', "an invisible space", MistakenFor::Nothing),
+    ('\u{200c}', "an invisible character", MistakenFor::Nothing),
+    ('\u{200d}', "an invisible character", MistakenFor::Nothing),
+    ('\u{200e}', "an invisible character", MistakenFor::Nothing),
+    ('\u{200f}', "an invisible character", MistakenFor::Nothing),
+    ('\u{2060}', "an invisible character", MistakenFor::Nothing),
+    ('\u{feff}', "an invisible byte order mark", MistakenFor::Nothing),
+    ('\u{2018}', "a curved quote", MistakenFor::Quote),
+    ('\u{2019}', "a curved quote", MistakenFor::Quote),
+    ('\u{201c}', "a curved quote", MistakenFor::Quote),
+    ('\u{201d}', "a curved quote", MistakenFor::Quote),
+    ('\u{201e}', "a curved quote", MistakenFor::Quote),
 ];
 
 /// Dashes that word processors type instead of hyphens.
-const DASHES: [(char, &str, Looks); 6] = [
-    ('\u{2010}', "a typographic hyphen", Looks::Hyphen),
-    ('\u{2011}', "a no-break hyphen", Looks::Hyphen),
-    ('\u{2012}', "a long dash", Looks::Hyphen),
-    ('\u{2013}', "a long dash", Looks::Hyphen),
-    ('\u{2014}', "a long dash", Looks::Hyphen),
-    ('\u{2212}', "a minus sign", Looks::Hyphen),
+const DASHES: [(char, &str, MistakenFor); 6] = [
+    ('\u{2010}', "a typographic hyphen", MistakenFor::Hyphen),
+    ('\u{2011}', "a no-break hyphen", MistakenFor::Hyphen),
+    ('\u{2012}', "a long dash", MistakenFor::Hyphen),
+    ('\u{2013}', "a long dash", MistakenFor::Hyphen),
+    ('\u{2014}', "a long dash", MistakenFor::Hyphen),
+    ('\u{2212}', "a minus sign", MistakenFor::Hyphen),
 ];
 
 /// A character that is easily mistaken for another.
@@ -97,17 +97,17 @@ pub struct Misleading {
     /// Its zero-based position in the text, in characters.
     pub index: usize,
     /// What it is mistaken for.
-    pub looks: Looks,
+    pub mistaken_for: MistakenFor,
     character: char,
     name: &'static str,
 }
 
 impl Misleading {
-    fn new(known: &[(char, &'static str, Looks)], index: usize, character: char) -> Option<Self> {
-        let (_, name, looks) = *known.iter().find(|(known, ..)| *known == character)?;
+    fn new(known: &[(char, &'static str, MistakenFor)], index: usize, character: char) -> Option<Self> {
+        let (_, name, mistaken_for) = *known.iter().find(|(known, ..)| *known == character)?;
         Some(Self {
             index,
-            looks,
+            mistaken_for,
             character,
             name,
         })
@@ -115,12 +115,12 @@ impl Misleading {
 
     /// Advice for the user.
     pub const fn advice(&self) -> &'static str {
-        match self.looks {
-            Looks::Space => "type a plain space",
-            Looks::Nothing => "delete it, or type the word again",
-            Looks::Quote => "type a plain quote",
-            Looks::Hyphen => "type a plain hyphen",
-            Looks::Plain => "type a plain one",
+        match self.mistaken_for {
+            MistakenFor::Space => "type a plain space",
+            MistakenFor::Nothing => "delete it, or type the word again",
+            MistakenFor::Quote => "type a plain quote",
+            MistakenFor::Hyphen => "type a plain hyphen",
+            MistakenFor::Plain => "type a plain one",
         }
     }
 }
@@ -148,10 +148,10 @@ pub fn misleading_in_name(text: &str) -> Option<Misleading> {
             '\u{ff01}'..='\u{ff5e}' => "a wide character",
             _ => return None,
         };
-        let looks = Looks::Plain;
+        let mistaken_for = MistakenFor::Plain;
         Some(Misleading {
             index,
-            looks,
+            mistaken_for,
             character,
             name,
         })

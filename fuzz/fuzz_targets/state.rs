@@ -5,22 +5,22 @@ use std::time::Duration;
 
 use libfuzzer_sys::fuzz_target;
 use support::state_files;
-use zhit::os::Words;
+use zhit::os::MappedWords;
 use zhit::runtime::state::{BrokerFile, WorkerFile};
 use zhit_core::broker::{Config, EarlierState, Machine};
-use zhit_core::protocol::ids::{BroadcastId, Member};
+use zhit_core::protocol::ids::{BroadcastId, WorkerInstance};
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::ClosedReason;
 use zhit_core::protocol::{Attach, DirId, HitKey, Incarnation, Moment, Term, WorkerId};
 use zhit_core::state::Step;
 use zhit_fuzz::{join, seed, split};
 
-const MEMBER: Member = Member::new(WorkerId(1), Incarnation(7));
+const MEMBER: WorkerInstance = WorkerInstance::new(WorkerId(1), Incarnation(7));
 const NOW: Moment = Moment::from_micros(1_000_000_000);
 /// How many numbers of the broker's file the seed fills: the header, and some leases.
 const BROKER_NUMBERS: usize = 100;
 
-fn numbers(bytes: &[u8]) -> Words {
+fn numbers(bytes: &[u8]) -> MappedWords {
     let all = bytes.as_chunks().0.iter();
     all.copied().map(u64::from_ne_bytes).collect()
 }

@@ -2,19 +2,19 @@
 //! is asked. Pure.
 
 use zhit_core::broadcast::coordinator::Coordinator;
-use zhit_core::broadcast::member::Member;
+use zhit_core::broadcast::member::Recipient;
 use zhit_core::broadcast::target::Glob;
 use zhit_core::text::one_line;
 
-use crate::term::Folder;
+use crate::term::NameFolder;
 
 /// Returns the warnings once the list of workers is final. `hosts` are all the hosts in the cluster.
-pub(super) fn warnings(all: &Coordinator, hosts: &[String], folder: &Folder) -> Vec<String> {
+pub(super) fn warnings(all: &Coordinator, hosts: &[String], folder: &NameFolder) -> Vec<String> {
     let targets = &all.config().targets;
     let mut warnings = Vec::new();
-    let members: Vec<String> = all.members().iter().map(Member::name).collect();
+    let recipients: Vec<String> = all.recipients().iter().map(Recipient::name).collect();
     for glob in &targets.globs {
-        warnings.extend(other_widths("--to", glob, &members, folder));
+        warnings.extend(other_widths("--to", glob, &recipients, folder));
     }
     // Excluded hosts are never asked to list their workers.
     let excluded_hosts = hosts.iter().filter(|host| targets.excludes(host));
@@ -27,7 +27,7 @@ pub(super) fn warnings(all: &Coordinator, hosts: &[String], folder: &Folder) -> 
 }
 
 /// Warns if a zero-padded range matches names whose numbers have a different width.
-fn other_widths(flag: &str, glob: &Glob, names: &[String], folder: &Folder) -> Option<String> {
+fn other_widths(flag: &str, glob: &Glob, names: &[String], folder: &NameFolder) -> Option<String> {
     let unexpected = names.iter().filter(|name| glob.matches_other_width(name));
     let unexpected: Vec<String> = unexpected.cloned().collect();
     if unexpected.is_empty() {

@@ -3,26 +3,26 @@
 use std::collections::BTreeMap;
 
 use zhit_core::broadcast::coordinator::Coordinator;
-use zhit_core::broadcast::member::Member;
+use zhit_core::broadcast::member::Recipient;
 use zhit_core::broadcast::target::Glob;
 use zhit_core::protocol::limits::MEMBERS_LISTED_MAX;
 use zhit_core::text::one_line;
 
-use crate::term::Folder;
+use crate::term::NameFolder;
 
 /// The maximum number of names that a pattern's ranges are expanded to, so that each name can be checked separately. A
 /// larger pattern only needs to match one worker.
 const NAMES_CHECKED_MAX: usize = 1000;
 
 /// Returns the notes to print once the broadcast has finished.
-pub(super) fn notes(all: &Coordinator, folder: &Folder, is_quiet: bool) -> Vec<String> {
+pub(super) fn notes(all: &Coordinator, folder: &NameFolder, is_quiet: bool) -> Vec<String> {
     let mut notes = Vec::new();
     let targets = &all.config().targets;
     let of_pool = targets.pool.as_ref().map(|pool| format!(" of pool {pool}"));
     let of_pool = of_pool.unwrap_or_default();
     // If no worker matches at all, the error and the summary line already report that.
     let mut empty: Vec<String> = Vec::new();
-    if all.books().expected > 0 {
+    if all.counts().expected > 0 {
         empty.extend(all.empty_hosts().cloned());
     }
     let mut mentioned = empty.clone();
@@ -72,11 +72,11 @@ fn missing(all: &Coordinator, empty: &[String], late: &[String]) -> Vec<String> 
     let globs = &all.config().targets.globs;
     // While a host is pending, the list of workers is not final and has no entry for that host.
     let silent: Vec<&String> = all.silent_hosts().collect();
-    if globs.is_empty() || all.unlisted() > 0 || (all.members().is_empty() && !silent.is_empty()) {
+    if globs.is_empty() || all.unlisted() > 0 || (all.recipients().is_empty() && !silent.is_empty()) {
         return Vec::new();
     }
     let mut by_host: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for name in all.members().iter().map(Member::name).chain(late.iter().cloned()) {
+    for name in all.recipients().iter().map(Recipient::name).chain(late.iter().cloned()) {
         let host = name.split('/').next().unwrap_or_default();
         by_host.entry(host.to_owned()).or_default().push(name);
     }

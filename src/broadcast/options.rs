@@ -6,8 +6,8 @@ use zhit_core::broadcast::coordinator::Config;
 use zhit_core::protocol::Timing;
 use zhit_core::text::Choice;
 
-use crate::layout::Place;
-use crate::net::Others;
+use crate::layout::PlaceInCluster;
+use crate::net::OtherBrokers;
 use crate::term::Progress;
 
 /// Format of the output (`--format`).
@@ -35,7 +35,7 @@ impl Choice for ReportFormat {
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct BroadcastOptions {
     /// Host, cluster and layout of this command.
-    pub place: Place,
+    pub place: PlaceInCluster,
     /// Interval, liveness and patience.
     pub timing: Timing,
     /// Settings of the coordinator. The command fills in the id and the request.
@@ -43,7 +43,7 @@ pub struct BroadcastOptions {
     /// The request, or `None` to read it from stdin.
     pub request: Option<Vec<u8>>,
     /// Addresses of the brokers of other hosts, by host.
-    pub others: Others,
+    pub others: OtherBrokers,
     /// This host and all hosts of the layout, whether or not the broadcast selects them.
     pub known_hosts: Vec<String>,
     /// Whether this machine is outside the cluster.

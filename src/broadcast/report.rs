@@ -6,14 +6,14 @@ use std::fmt::Write as _;
 use serde_json::{Value, json};
 use zhit_core::Exit;
 use zhit_core::broadcast::coordinator::Coordinator;
-use zhit_core::broadcast::member::{Books, BroadcastVerdict, Member};
+use zhit_core::broadcast::member::{BroadcastVerdict, Recipient, VerdictCounts};
 use zhit_core::protocol::message::{Channel, FailedServer, WorkState};
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::text::human::count;
 use zhit_core::text::{Escaper, NEWLINE_HINT, one_line};
 
 use super::ReportFormat;
-use crate::term::{Folder, Output, Paint, Screen, json};
+use crate::term::{NameFolder, Output, Paint, Screen, json};
 
 /// Text that is ready to be printed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(super) struct Report<'a> {
     pub(super) is_dry_run: bool,
     pub(super) shows_names: bool,
     pub(super) is_quiet: bool,
-    pub(super) folder: &'a Folder,
+    pub(super) folder: &'a NameFolder,
     /// How stdout shows control characters and colours.
     pub(super) out: Screen,
     /// The same for stderr.
@@ -44,19 +44,19 @@ pub(super) struct Report<'a> {
 
 impl Report<'_> {
     /// Appends the output for a worker whose result is now known.
-    pub(super) fn settled(&self, now: Moment, member: &Member, text: &mut ReportText) {
+    pub(super) fn settled(&self, now: Moment, recipient: &Recipient, text: &mut ReportText) {
         match self.format {
-            ReportFormat::Jsonl => text.out.extend(json::line(&object(now, member)).into_bytes()),
+            ReportFormat::Jsonl => text.out.extend(json::line(&object(now, recipient)).into_bytes()),
             ReportFormat::Text if !self.folded && !self.is_dry_run => {
                 add_lines(
                     self.out,
-                    &self.prefix(member, Output::Stdout),
-                    &member.reply,
+                    &self.prefix(recipient, Output::Stdout),
+                    &recipient.reply,
                     &mut text.out,
                 );
-                text.err += &warning(&member.name(), &member.warning);
-                if let Some(failure) = self.failure(member) {
-                    let _ = writeln!(text.err, "{} {failure}", member.name());
+                text.err += &warning(&recipient.name(), &recipient.warning);
+                if let Some(failure) = self.failure(recipient) {
+                    let _ = writeln!(text.err, "{} {failure}", recipient.name());
                 }
             }
             ReportFormat::Json | ReportFormat::Text => {}
@@ -65,48 +65,52 @@ impl Report<'_> {
 
     /// Appends the output that is printed when the broadcast finishes.
     pub(super) fn closed(&self, now: Moment, all: &Coordinator, text: &mut ReportText) {
-        let members = all.members();
-        let books = all.books();
+        let recipients = all.recipients();
+        let counts = all.counts();
         let took = now.since(all.began_at());
-        let without_command = members.iter().filter(|member| member.lacks_command).count();
+        let without_command = recipients.iter().filter(|recipient| recipient.lacks_command).count();
         match self.format {
             ReportFormat::Json => {
                 let whole = json!({
                     "kind": "broadcast",
                     "id": all.config().id.to_string(),
                     "elapsed_ms": json::millis(took),
-                    "books": books,
+                    "books": counts,
                     "without_command": without_command,
-                    "members": members.iter().map(|member| object(now, member)).collect::<Vec<_>>(),
+                    "members": recipients.iter().map(|recipient| object(now, recipient)).collect::<Vec<_>>(),
                 });
                 text.out.extend(json::line(&whole).into_bytes());
             }
-            ReportFormat::Text if self.is_dry_run => self.list(members, text),
+            ReportFormat::Text if self.is_dry_run => self.list(recipients, text),
             ReportFormat::Text if self.folded => {
-                self.groups(members, &mut text.out);
-                text.err += &self.folded_failures(members.iter());
+                self.groups(recipients, &mut text.out);
+                text.err += &self.folded_failures(recipients.iter());
             }
             ReportFormat::Text | ReportFormat::Jsonl => {}
         }
         if self.folded || self.format != ReportFormat::Text {
-            text.err += &folded_warnings(members, self.folder);
+            text.err += &folded_warnings(recipients, self.folder);
         }
-        text.err += &self.newline_hint(members);
-        let waiting = members.iter().filter(|member| member.verdict.is_none());
-        let waiting: Vec<String> = waiting.map(Member::name).collect();
+        text.err += &self.newline_hint(recipients);
+        let waiting = recipients.iter().filter(|recipient| recipient.verdict.is_none());
+        let waiting: Vec<String> = waiting.map(Recipient::name).collect();
         if !waiting.is_empty() {
             let _ = writeln!(text.err, "outstanding: {}", self.folder.fold(&waiting));
         }
         if self.is_dry_run {
             if !self.is_quiet {
-                let found = count(books.skipped as u64, "matching worker");
+                let found = count(counts.skipped as u64, "matching worker");
                 let _ = writeln!(text.err, "dry run: found {found}, and ran nothing");
             }
             return;
         }
         let hundredths = took.as_millis() / 10;
         let (seconds, hundredths) = (hundredths / 100, hundredths % 100);
-        let asleep = members.iter().filter_map(|member| member.asleep).map(u64::from).sum();
+        let asleep = recipients
+            .iter()
+            .filter_map(|recipient| recipient.asleep)
+            .map(u64::from)
+            .sum();
         if asleep > 0 && !self.is_quiet {
             let _ = writeln!(text.err, "{} asleep, and not asked", count(asleep, "server"));
         }
@@ -122,30 +126,30 @@ impl Report<'_> {
                 "{workers} had no command, and did not run the request{advice}"
             );
         }
-        if !self.is_quiet || books.ok < books.expected || all.timed_out() {
-            let _ = writeln!(text.err, "{} in {seconds}.{hundredths:02}s", self.balance(books));
+        if !self.is_quiet || counts.ok < counts.expected || all.timed_out() {
+            let _ = writeln!(text.err, "{} in {seconds}.{hundredths:02}s", self.balance(counts));
         }
     }
 
     /// The text before each line that a worker wrote to this stream.
-    fn prefix(&self, member: &Member, output: Output) -> String {
+    fn prefix(&self, recipient: &Recipient, output: Output) -> String {
         if self.shows_names || output == Output::Stderr {
-            format!("{}: ", member.name())
+            format!("{}: ", recipient.name())
         } else {
             String::new()
         }
     }
 
     /// Formats streamed lines, and returns them with the stream to print them on.
-    pub(super) fn lines(&self, member: &Member, channel: Channel, lines: &[u8]) -> (Output, Vec<u8>) {
+    pub(super) fn lines(&self, recipient: &Recipient, channel: Channel, lines: &[u8]) -> (Output, Vec<u8>) {
         let (output, screen, stream) = match channel {
             Channel::Body => (Output::Stdout, self.out, "stdout"),
             Channel::Stderr | Channel::Note => (Output::Stderr, self.err, "stderr"),
         };
-        let name = member.name();
+        let name = recipient.name();
         let mut out = Vec::new();
         if self.format == ReportFormat::Text {
-            add_lines(screen, &self.prefix(member, output), lines, &mut out);
+            add_lines(screen, &self.prefix(recipient, output), lines, &mut out);
             return (output, out);
         }
         for text in String::from_utf8_lossy(lines).split_terminator('\n') {
@@ -156,11 +160,11 @@ impl Report<'_> {
     }
 
     /// The failure description that is printed after a worker's name, or `None` if the worker has not failed.
-    fn failure(&self, member: &Member) -> Option<String> {
-        if matches!(member.verdict, None | Some(BroadcastVerdict::Ok)) {
+    fn failure(&self, recipient: &Recipient) -> Option<String> {
+        if matches!(recipient.verdict, None | Some(BroadcastVerdict::Ok)) {
             return None;
         }
-        let (word, evidence) = describe(member.verdict.as_ref());
+        let (word, evidence) = describe(recipient.verdict.as_ref());
         let colon = if evidence.is_empty() { "" } else { ": " };
         let word = self.err.paint(Paint::Bad, word);
         Some(format!("{word}{colon}{}", one_line(&evidence)))
@@ -168,14 +172,14 @@ impl Report<'_> {
 
     /// Formats a single hint about all workers that may not have seen the request. Those that succeeded count only on a
     /// terminal.
-    fn newline_hint(&self, members: &[Member]) -> String {
-        let needs_hint = |member: &&Member| match member.verdict {
+    fn newline_hint(&self, recipients: &[Recipient]) -> String {
+        let needs_hint = |recipient: &&Recipient| match recipient.verdict {
             None => false,
             Some(BroadcastVerdict::Ok) => self.err.is_terminal(),
             Some(_) => self.format == ReportFormat::Text,
         };
-        let silent = members.iter().filter(|member| member.may_have_missed_request);
-        let names: Vec<String> = silent.filter(needs_hint).map(Member::name).collect();
+        let silent = recipients.iter().filter(|recipient| recipient.may_have_missed_request);
+        let names: Vec<String> = silent.filter(needs_hint).map(Recipient::name).collect();
         if names.is_empty() {
             return String::new();
         }
@@ -183,15 +187,17 @@ impl Report<'_> {
     }
 
     /// Formats one line per distinct failure, ordered by the first worker that had each failure.
-    fn folded_failures<'m>(&self, members: impl Iterator<Item = &'m Member>) -> String {
+    fn folded_failures<'m>(&self, recipients: impl Iterator<Item = &'m Recipient>) -> String {
         let mut order = Vec::new();
         let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for member in members {
-            let Some(failure) = self.failure(member) else { continue };
+        for recipient in recipients {
+            let Some(failure) = self.failure(recipient) else {
+                continue;
+            };
             if !groups.contains_key(&failure) {
                 order.push(failure.clone());
             }
-            groups.entry(failure).or_default().push(member.name());
+            groups.entry(failure).or_default().push(recipient.name());
         }
         let mut lines = String::new();
         for failure in order {
@@ -201,9 +207,9 @@ impl Report<'_> {
     }
 
     /// Lists the workers that a dry run has found, and the hosts that it could not reach.
-    fn list(&self, members: &[Member], text: &mut ReportText) {
-        let is_found = |member: &&Member| member.verdict == Some(BroadcastVerdict::Skipped);
-        let mut lines: Vec<String> = members.iter().filter(is_found).map(Member::name).collect();
+    fn list(&self, recipients: &[Recipient], text: &mut ReportText) {
+        let is_found = |recipient: &&Recipient| recipient.verdict == Some(BroadcastVerdict::Skipped);
+        let mut lines: Vec<String> = recipients.iter().filter(is_found).map(Recipient::name).collect();
         if self.folded && !lines.is_empty() {
             lines = vec![self.folder.fold(&lines)];
         }
@@ -211,20 +217,23 @@ impl Report<'_> {
             text.out.extend(line.into_bytes());
             text.out.push(b'\n');
         }
-        text.err += &self.folded_failures(members.iter().filter(|member| !is_found(member)));
+        text.err += &self.folded_failures(recipients.iter().filter(|recipient| !is_found(recipient)));
     }
 
     /// Prints each distinct reply once, below the names of its workers. Replies that differ in status are listed
     /// separately.
-    fn groups(&self, members: &[Member], out: &mut Vec<u8>) {
+    fn groups(&self, recipients: &[Recipient], out: &mut Vec<u8>) {
         let mut groups: BTreeMap<(String, &[u8]), Vec<String>> = BTreeMap::new();
-        for member in members {
-            let status = match &member.verdict {
+        for recipient in recipients {
+            let status = match &recipient.verdict {
                 Some(BroadcastVerdict::Ok) => String::new(),
                 Some(BroadcastVerdict::Failed(status, _)) => format!(" [{status}]"),
                 _ => continue,
             };
-            groups.entry((status, &member.reply)).or_default().push(member.name());
+            groups
+                .entry((status, &recipient.reply))
+                .or_default()
+                .push(recipient.name());
         }
         let mut all: Vec<_> = groups.into_iter().collect();
         // The most frequent reply comes first, and ties are broken by worker name.
@@ -238,18 +247,18 @@ impl Report<'_> {
     }
 
     /// The last line, such as `expected 40 = 37 ok + 1 failed + 1 hung + 1 dead`.
-    fn balance(&self, books: Books) -> String {
+    fn balance(&self, counts: VerdictCounts) -> String {
         let others = [
-            (books.failed, "failed"),
-            (books.hung, "hung"),
-            (books.held, "held"),
-            (books.dead, "dead"),
-            (books.left, "left"),
-            (books.skipped, "skipped"),
-            (books.unreachable, "unreachable"),
-            (books.outstanding, "outstanding"),
+            (counts.failed, "failed"),
+            (counts.hung, "hung"),
+            (counts.held, "held"),
+            (counts.dead, "dead"),
+            (counts.left, "left"),
+            (counts.skipped, "skipped"),
+            (counts.unreachable, "unreachable"),
+            (counts.outstanding, "outstanding"),
         ];
-        let mut line = format!("expected {} = {} ok", books.expected, books.ok);
+        let mut line = format!("expected {} = {} ok", counts.expected, counts.ok);
         for (count, word) in others.into_iter().filter(|(count, _)| *count > 0) {
             line += " + ";
             line += &self.err.paint(Paint::Bad, &format!("{count} {word}"));
@@ -278,10 +287,10 @@ fn warning(names: &str, text: &str) -> String {
 }
 
 /// Formats the warnings, listing each distinct one only once.
-fn folded_warnings(members: &[Member], folder: &Folder) -> String {
+fn folded_warnings(recipients: &[Recipient], folder: &NameFolder) -> String {
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for member in members.iter().filter(|member| !member.warning.is_empty()) {
-        groups.entry(&member.warning).or_default().push(member.name());
+    for recipient in recipients.iter().filter(|recipient| !recipient.warning.is_empty()) {
+        groups.entry(&recipient.warning).or_default().push(recipient.name());
     }
     groups
         .iter()
@@ -306,8 +315,8 @@ pub(super) fn describe(verdict: Option<&BroadcastVerdict>) -> (&'static str, Str
 }
 
 /// The status in the worker's answer, if it has answered.
-const fn status(member: &Member) -> Option<Status> {
-    match member.verdict {
+const fn status(recipient: &Recipient) -> Option<Status> {
+    match recipient.verdict {
         Some(BroadcastVerdict::Ok) => Some(Status::Ok),
         Some(BroadcastVerdict::Failed(status, _)) => Some(status),
         _ => None,
@@ -317,15 +326,15 @@ const fn status(member: &Member) -> Option<Status> {
 /// Returns the exit code for the worst result (rule B5). If `largest` is set and all failures came from handlers,
 /// returns the largest of their exit codes instead.
 pub(super) fn exit(all: &Coordinator, largest: bool) -> Exit {
-    let books = all.books();
+    let counts = all.counts();
     if all.timed_out() {
         Exit::Deadline
-    } else if books.unsuccessful() > books.failed || books.outstanding > 0 {
+    } else if counts.unsuccessful() > counts.failed || counts.outstanding > 0 {
         Exit::Incomplete
-    } else if books.failed == 0 {
+    } else if counts.failed == 0 {
         Exit::Success
     } else if largest {
-        let codes = all.members().iter().filter_map(status).map(code);
+        let codes = all.recipients().iter().filter_map(status).map(code);
         codes.max().map_or(Exit::HandlerFailed, Exit::Command)
     } else {
         Exit::HandlerFailed
@@ -347,11 +356,11 @@ fn code(status: Status) -> u8 {
 /// seconds since 1970.
 pub(super) fn joblog(now: Moment, began: u64, all: &Coordinator, request: &str) -> String {
     let mut text = "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n".to_owned();
-    for (number, member) in (1..).zip(all.members()) {
-        let start = member
+    for (number, recipient) in (1..).zip(all.recipients()) {
+        let start = recipient
             .first_asked_at
             .map_or(0.0, |at| at.since(all.began_at()).as_secs_f64());
-        let (value, signal) = match status(member) {
+        let (value, signal) = match status(recipient) {
             Some(Status::Signal(signal)) => (0, signal),
             Some(status) => (i16::from(code(status)), 0),
             None => (-1, 0),
@@ -359,11 +368,11 @@ pub(super) fn joblog(now: Moment, began: u64, all: &Coordinator, request: &str) 
         let _ = writeln!(
             text,
             "{number}\t{}\t{:.3}\t{:.3}\t{}\t{}\t{value}\t{signal}\t{}",
-            member.name(),
+            recipient.name(),
             began as f64 + start,
-            member.took(now).as_secs_f64(),
+            recipient.took(now).as_secs_f64(),
             all.config().body.len(),
-            member.reply_bytes(),
+            recipient.reply_bytes(),
             one_line(request)
         );
     }
@@ -371,27 +380,27 @@ pub(super) fn joblog(now: Moment, began: u64, all: &Coordinator, request: &str) 
 }
 
 /// The JSON object of a worker. Programs read it: add keys, but never change one.
-fn object(now: Moment, member: &Member) -> Value {
-    let (verdict, evidence) = describe(member.verdict.as_ref());
+fn object(now: Moment, recipient: &Recipient) -> Value {
+    let (verdict, evidence) = describe(recipient.verdict.as_ref());
     let mut object = json!({
         "kind": "member",
-        "member": member.name(),
-        "pool": member.pool,
+        "member": recipient.name(),
+        "pool": recipient.pool,
         // Distinguishes the worker from earlier ones of the same name.
-        "incarnation": format!("{:016x}", member.id.incarnation.0),
+        "incarnation": format!("{:016x}", recipient.id.incarnation.0),
         "verdict": verdict,
         "evidence": Some(evidence).filter(|evidence| !evidence.is_empty()),
         // `null` if the worker has not answered.
-        "status": status(member).map(|status| status.to_string()),
-        "elapsed_ms": json::millis(member.took(now)),
+        "status": status(recipient).map(|status| status.to_string()),
+        "elapsed_ms": json::millis(recipient.took(now)),
         // JSON needs text, so invalid UTF-8 is replaced.
-        "reply": String::from_utf8_lossy(&member.reply),
-        "bytes": member.reply_bytes(),
-        "warning": Some(&member.warning).filter(|warning| !warning.is_empty()),
-        "without_command": member.lacks_command,
-        "failed_servers": member.failed_servers.as_ref().map(|all| all.iter().map(server_object).collect::<Value>()),
+        "reply": String::from_utf8_lossy(&recipient.reply),
+        "bytes": recipient.reply_bytes(),
+        "warning": Some(&recipient.warning).filter(|warning| !warning.is_empty()),
+        "without_command": recipient.lacks_command,
+        "failed_servers": recipient.failed_servers.as_ref().map(|all| all.iter().map(server_object).collect::<Value>()),
     });
-    if let Some(asleep) = member.asleep {
+    if let Some(asleep) = recipient.asleep {
         object["asleep"] = asleep.into();
     }
     object

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use zhit_core::Exit;
 use zhit_core::broadcast::Mode;
 use zhit_core::broadcast::coordinator::{Action, Coordinator, Phase};
-use zhit_core::broadcast::member::Member;
+use zhit_core::broadcast::member::Recipient;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, CHUNK_BYTES_MAX, MESSAGES_PER_TURN_MAX};
 use zhit_core::protocol::message::{Ping, Progress};
@@ -26,8 +26,8 @@ use crate::net::{Context, Dealer, Interest, Poll, Sent};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock};
 use crate::runtime::{RuntimePath, advice_without_broker, broker_of, expects_broker};
-use crate::term::exit::{Ended, Failure};
-use crate::term::{Bar, Folder, Output, Screen, Stdin, error, fold, note, shell};
+use crate::term::exit::{ExitError, Failure};
+use crate::term::{Bar, NameFolder, Output, Screen, Stdin, error, fold, note, shell};
 
 /// The maximum number of outstanding workers that the progress bar names. More would not fit on its line.
 const NAMES_FOLDED_MAX: usize = 256;
@@ -46,14 +46,14 @@ pub fn run(mut options: BroadcastOptions, context: &Context, home: &RuntimePath,
     // Open the job log first. Otherwise the workers could run a request that the log cannot record.
     let joblog = options.joblog.as_ref().map(File::create).transpose();
     let joblog = joblog.map_err(log_failed)?;
-    let folder = Folder::new(&options.known_hosts);
-    let mut runner = Runner::new(options, &folder, context, home, stop)?;
+    let folder = NameFolder::new(&options.known_hosts);
+    let mut broadcast_loop = BroadcastLoop::new(options, &folder, context, home, stop)?;
     let began = clock::unix_seconds();
-    let ended = runner.run().and_then(|()| runner.close());
+    let ended = broadcast_loop.run().and_then(|()| broadcast_loop.close());
     // Write the job log even if the broadcast failed, so that it records the known results.
     if let Some(mut joblog) = joblog {
         let request = String::from_utf8_lossy(options.request.as_deref().unwrap_or(b"-"));
-        let log = report::joblog(clock::now(), began, &runner.coordinator, &request);
+        let log = report::joblog(clock::now(), began, &broadcast_loop.coordinator, &request);
         joblog.write_all(log.as_bytes()).map_err(log_failed)?;
     }
     ended
@@ -66,7 +66,7 @@ fn request(options: &BroadcastOptions, stop: &Stop, waker: &Waker) -> Result<Byt
     let mut block = vec![0; CHUNK_BYTES_MAX];
     while options.request.is_none() && bytes.len() <= BROADCAST_BYTES_MAX {
         if stop.stage() > 0 {
-            return Err(Ended::with(Exit::of_signal(stop.signal()), String::new()));
+            return Err(ExitError::with(Exit::of_signal(stop.signal()), String::new()));
         }
         let mut poll = Poll::new();
         let input = poll.fd(&stdin, Interest::READ);
@@ -101,7 +101,7 @@ fn explain_outside(options: &BroadcastOptions, host: &str) -> Option<String> {
             [] => why.to_owned(),
             others => format!(
                 "{why}; to ask only the cluster, use --to {}",
-                shell::quote(Folder::new(&options.known_hosts).fold(others))
+                shell::quote(NameFolder::new(&options.known_hosts).fold(others))
             ),
         }
     })
@@ -124,7 +124,7 @@ fn presence(brokers: &mut BrokerClient, home: &RuntimePath) -> Result<Presence, 
     })
 }
 
-struct Runner<'a> {
+struct BroadcastLoop<'a> {
     options: &'a BroadcastOptions,
     /// For each host, its index in `Config::hosts`.
     places: HashMap<&'a str, usize>,
@@ -147,10 +147,10 @@ struct Runner<'a> {
     actions: Vec<Action>,
 }
 
-impl<'a> Runner<'a> {
+impl<'a> BroadcastLoop<'a> {
     fn new(
         options: &'a BroadcastOptions,
-        folder: &'a Folder,
+        folder: &'a NameFolder,
         context: &Context,
         home: &'a RuntimePath,
         stop: &'a Stop,
@@ -215,7 +215,7 @@ impl<'a> Runner<'a> {
                 self.fail_if_no_broker()?;
             }
             self.coordinator.on_tick(clock::now(), &mut self.actions);
-            if !has_checked_patterns && self.coordinator.phase() != Phase::Rolling {
+            if !has_checked_patterns && self.coordinator.phase() != Phase::Listing {
                 // The first requests have not been sent yet, so the warnings appear before any worker is asked.
                 self.warn_of_patterns();
                 has_checked_patterns = true;
@@ -272,10 +272,10 @@ impl<'a> Runner<'a> {
             self.relay.on_message(now);
             let (coordinator, actions) = (&mut self.coordinator, &mut self.actions);
             match (self.places.get(host.as_str()), received) {
-                (Some(place), Ok(message)) => coordinator.on_message(now, *place, message, actions),
-                (Some(place), Err(why)) => {
+                (Some(index), Ok(message)) => coordinator.on_message(now, *index, message, actions),
+                (Some(index), Err(why)) => {
                     let why = explain_outside(self.options, &host).unwrap_or(why);
-                    coordinator.on_host_unreachable(now, *place, why, actions);
+                    coordinator.on_host_unreachable(now, *index, why, actions);
                 }
                 (None, _) => {}
             }
@@ -310,7 +310,7 @@ impl<'a> Runner<'a> {
         let patience = self.options.timing.patience;
         let refusals: Vec<&str> = self.brokers.refusals().iter().map(String::as_str).collect();
         if waited >= patience / 2 && !refusals.is_empty() {
-            return Err(Ended::with(Exit::Refused, refusals.join("; ")));
+            return Err(ExitError::with(Exit::Refused, refusals.join("; ")));
         }
         // If only the relay has answered, the coordinator reports the other hosts as unreachable.
         if waited < patience || self.relay.has_heard_any() {
@@ -331,7 +331,7 @@ impl<'a> Runner<'a> {
         for cause in self.brokers.explain_unreachable_hosts() {
             why.extend(["; ", &cause]);
         }
-        Err(Ended::with(Exit::NoBroker, why))
+        Err(ExitError::with(Exit::NoBroker, why))
     }
 
     fn perform(&mut self) -> Result<(), Failure> {
@@ -342,22 +342,24 @@ impl<'a> Runner<'a> {
         }
         for action in std::mem::take(&mut self.actions) {
             match action {
-                Action::Send(place, message) => {
-                    let host = &self.options.config.hosts[place];
+                Action::Send(index, message) => {
+                    let host = &self.options.config.hosts[index];
                     // If there is no connection, `wait` notices the next one, and the coordinator sends everything
                     // again.
                     if self.brokers.send_to_host(host, &message)? == Sent::Done {
                         self.steps.on_sent(host, &message);
                     }
                 }
-                Action::Lines(place, channel, lines) => {
-                    let (output, text) = self.report.lines(&self.coordinator.members()[place], channel, &lines);
+                Action::Lines(index, channel, lines) => {
+                    let (output, text) = self
+                        .report
+                        .lines(&self.coordinator.recipients()[index], channel, &lines);
                     self.queue(output, text);
                 }
-                Action::Settled(place) => {
-                    let member = &self.coordinator.members()[place];
-                    log_verdict(member);
-                    self.report.settled(clock::now(), member, &mut self.pending);
+                Action::Settled(index) => {
+                    let recipient = &self.coordinator.recipients()[index];
+                    log_verdict(recipient);
+                    self.report.settled(clock::now(), recipient, &mut self.pending);
                 }
             }
         }
@@ -400,17 +402,17 @@ impl<'a> Runner<'a> {
             self.bar
                 .wait_for(|| Some(awaited(&self.coordinator, self.report.folder)));
         }
-        let books = self.coordinator.books();
-        let members = self.coordinator.members().iter();
-        let waiting = members.filter(|member| member.verdict.is_none());
-        let first: Vec<String> = waiting.take(NAMES_FOLDED_MAX).map(Member::name).collect();
+        let counts = self.coordinator.counts();
+        let recipients = self.coordinator.recipients().iter();
+        let waiting = recipients.filter(|recipient| recipient.verdict.is_none());
+        let first: Vec<String> = waiting.take(NAMES_FOLDED_MAX).map(Recipient::name).collect();
         let mut names = fold(&first);
-        if first.len() < books.outstanding {
+        if first.len() < counts.outstanding {
             names.push('…');
         }
         self.bar.work(Some(&Progress {
-            done: books.settled() as u64,
-            total: books.expected as u64,
+            done: counts.settled() as u64,
+            total: counts.expected as u64,
             note: names,
         }));
         self.bar.tick(now);
@@ -472,9 +474,9 @@ impl<'a> Runner<'a> {
         let targets = &self.options.config.targets;
         let is_missing = |host: &&String| targets.may_match_host(host) && !self.places.contains_key(host.as_str());
         let missing: Vec<String> = hosts.iter().filter(is_missing).cloned().collect();
-        let place = &self.options.place;
+        let index = &self.options.place;
         (!missing.is_empty() && !self.coordinator.is_pool_private())
-            .then(|| place.explain_unknown_hosts(&fold(&missing), broker, self.home))
+            .then(|| index.explain_unknown_hosts(&fold(&missing), broker, self.home))
     }
 
     /// Returns the exit code. If no worker was asked, also prints the reason.
@@ -483,9 +485,9 @@ impl<'a> Runner<'a> {
         if self.stop.stage() > 0 {
             return Exit::of_signal(self.stop.signal());
         }
-        if all.books().expected == 0 && all.timed_out() {
+        if all.counts().expected == 0 && all.timed_out() {
             note(&"no worker was asked: the timeout expired before all hosts had listed their workers");
-        } else if let (0, Some(why)) = (all.books().expected, &self.options.unlisted_pool) {
+        } else if let (0, Some(why)) = (all.counts().expected, &self.options.unlisted_pool) {
             error(&format_args!("broadcast: {why}"));
             return Exit::Usage;
         } else if let (Some(found), Some(wanted)) = (all.too_few(), all.config().expect) {
@@ -495,7 +497,7 @@ impl<'a> Runner<'a> {
                 shell::zhit()
             ));
             return Exit::Incomplete;
-        } else if all.books().expected == 0 && !self.options.allow_none {
+        } else if all.counts().expected == 0 && !self.options.allow_none {
             let pool = self.options.config.targets.pool.as_ref();
             let pool = pool.map_or_else(String::new, |pool| {
                 format!(" in pool {pool}; to ask all pools, use --all")

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tracing::{Level, debug};
-use zhit_core::broadcast::member::Member;
+use zhit_core::broadcast::member::Recipient;
 use zhit_core::protocol::Message;
 
 use super::report::describe;
@@ -44,11 +44,11 @@ impl BroadcastSteps {
 }
 
 /// Logs a verdict without its evidence, which can quote the command's output.
-pub(super) fn log_verdict(member: &Member) {
+pub(super) fn log_verdict(recipient: &Recipient) {
     debug!(
         "verdict of {}: {}, {} received",
-        member.name(),
-        describe(member.verdict.as_ref()).0,
-        bytes(member.reply_bytes() as u64)
+        recipient.name(),
+        describe(recipient.verdict.as_ref()).0,
+        bytes(recipient.reply_bytes() as u64)
     );
 }

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use zhit_core::broadcast::coordinator::{Coordinator, Phase};
-use zhit_core::broadcast::member::Member;
+use zhit_core::broadcast::member::Recipient;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::ids::BroadcastId;
 
-use crate::term::{Folder, shell};
+use crate::term::{NameFolder, shell};
 
 /// How often to look for waiting workers. A shorter wait is not worth a note.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -22,15 +22,15 @@ pub(super) struct Blockers {
 
 impl Blockers {
     /// Appends a line for each blocking broadcast that has not been reported yet.
-    pub(super) fn report(&mut self, now: Moment, all: &Coordinator, folder: &Folder, text: &mut String) {
+    pub(super) fn report(&mut self, now: Moment, all: &Coordinator, folder: &NameFolder, text: &mut String) {
         if now < self.looked_at.max(all.began_at()) + LOOK_EVERY && all.phase() != Phase::Closed {
             return;
         }
         self.looked_at = now;
         let mut waiting: BTreeMap<BroadcastId, Vec<String>> = BTreeMap::new();
-        for member in all.members() {
-            if let Some(id) = member.behind.filter(|id| !self.named.contains(id)) {
-                waiting.entry(id).or_default().push(member.name());
+        for recipient in all.recipients() {
+            if let Some(id) = recipient.behind.filter(|id| !self.named.contains(id)) {
+                waiting.entry(id).or_default().push(recipient.name());
             }
         }
         for (id, names) in waiting {
@@ -47,12 +47,12 @@ impl Blockers {
 }
 
 /// Names the workers that were asked and have no verdict yet.
-pub(super) fn awaited(all: &Coordinator, folder: &Folder) -> String {
+pub(super) fn awaited(all: &Coordinator, folder: &NameFolder) -> String {
     let awaited = all
-        .members()
+        .recipients()
         .iter()
-        .filter(|member| member.first_asked_at.is_some() && member.verdict.is_none());
-    let names: Vec<String> = awaited.map(Member::name).collect();
+        .filter(|recipient| recipient.first_asked_at.is_some() && recipient.verdict.is_none());
+    let names: Vec<String> = awaited.map(Recipient::name).collect();
     if names.is_empty() {
         "waiting for the hosts to list their workers".to_owned()
     } else {
@@ -62,9 +62,9 @@ pub(super) fn awaited(all: &Coordinator, folder: &Folder) -> String {
 
 /// The lines for stderr about workers that were asked but never finished: after a timeout or a signal, or because they
 /// hang.
-pub(super) fn still_running(all: &Coordinator, folder: &Folder) -> Option<String> {
-    let running = all.members().iter().filter(|member| member.may_still_run());
-    let names: Vec<String> = running.map(Member::name).collect();
+pub(super) fn still_running(all: &Coordinator, folder: &NameFolder) -> Option<String> {
+    let running = all.recipients().iter().filter(|recipient| recipient.may_still_run());
+    let names: Vec<String> = running.map(Recipient::name).collect();
     let line = cancel_line(all.config().id);
     (!names.is_empty()).then(|| {
         format!(
@@ -75,9 +75,9 @@ pub(super) fn still_running(all: &Coordinator, folder: &Folder) -> Option<String
 }
 
 /// The line for stderr if commands finished, but their streamed output was not read in time.
-pub(super) fn unread_output(all: &Coordinator, folder: &Folder) -> Option<String> {
-    let cut_off = all.members().iter().filter(|member| member.has_unread_output);
-    let names: Vec<String> = cut_off.map(Member::name).collect();
+pub(super) fn unread_output(all: &Coordinator, folder: &NameFolder) -> Option<String> {
+    let cut_off = all.recipients().iter().filter(|recipient| recipient.has_unread_output);
+    let names: Vec<String> = cut_off.map(Recipient::name).collect();
     (!names.is_empty()).then(|| {
         format!(
             "the command ended on {}, but its output may be incomplete\n",

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tracing::{info, warn};
 use zhit_core::protocol::limits::TTL;
-use zhit_core::protocol::{Member, Moment};
+use zhit_core::protocol::{Moment, WorkerInstance};
 use zhit_core::state::WorkerState;
 use zhit_core::text::human::count;
 
@@ -22,16 +22,16 @@ use crate::runtime::{
 use crate::term::exit::Failure;
 
 /// A dead worker whose processes are gone. Nothing remains of it, except possibly its state file.
-pub(super) struct Cleared {
-    pub(super) member: Member,
+pub(super) struct ClearedWorker {
+    pub(super) member: WorkerInstance,
     /// The content of its state file; `None` if that is missing or damaged.
     pub(super) state: Option<WorkerState>,
     /// Set if the cleanup discovered the worker through its file, rather than being told by the broker's loop.
     pub(super) is_only_file: bool,
 }
 
-impl Cleared {
-    fn read(dir: &RuntimeDir, member: Member, is_only_file: bool) -> Self {
+impl ClearedWorker {
+    fn read(dir: &RuntimeDir, member: WorkerInstance, is_only_file: bool) -> Self {
         let state = WorkerFile::read(dir, member);
         Self {
             member,
@@ -43,8 +43,8 @@ impl Cleared {
 
 /// The cleanup thread. Dropping this waits until the thread has cleaned up after all dead workers.
 pub(super) struct Cleanup {
-    ended: Option<Sender<Member>>,
-    cleared: Receiver<Cleared>,
+    ended: Option<Sender<WorkerInstance>>,
+    cleared: Receiver<ClearedWorker>,
     waker: Waker,
     thread: Option<JoinHandle<()>>,
 }
@@ -69,13 +69,13 @@ impl Cleanup {
 
     /// Queues the cleanup of a dead worker. [`cleared`](Self::cleared) returns the worker once the cleanup has
     /// finished.
-    pub(super) fn clean_up_after(&self, dead: Member) {
+    pub(super) fn clean_up_after(&self, dead: WorkerInstance) {
         // The thread runs as long as `self.ended` exists, so this cannot fail.
         let _ = self.ended.as_ref().map(|ended| ended.send(dead));
     }
 
     /// Returns the workers that the thread has cleaned up after since the last call.
-    pub(super) fn cleared(&self) -> Vec<Cleared> {
+    pub(super) fn cleared(&self) -> Vec<ClearedWorker> {
         self.waker.drain();
         self.cleared.try_iter().collect()
     }
@@ -96,16 +96,22 @@ impl Drop for Cleanup {
     }
 }
 
-fn run(dir: &RuntimeDir, interval: Duration, ended: &Receiver<Member>, cleared: &Sender<Cleared>, waker: &Waker) {
+fn run(
+    dir: &RuntimeDir,
+    interval: Duration,
+    ended: &Receiver<WorkerInstance>,
+    cleared: &Sender<ClearedWorker>,
+    waker: &Waker,
+) {
     let mut old = OldFiles::default();
     let mut prune_at = clock::now() + interval;
     loop {
         let first = ended.recv_timeout(prune_at.since(clock::now()));
         let is_last = first == Err(RecvTimeoutError::Disconnected);
         // Workers often die together, so read the processes and the files once for all of them.
-        let dead: BTreeSet<Member> = first.into_iter().chain(ended.try_iter()).collect();
-        let dead = dead.into_iter().map(|member| Cleared::read(dir, member, false));
-        let mut dead: Vec<Cleared> = dead.collect();
+        let dead: BTreeSet<WorkerInstance> = first.into_iter().chain(ended.try_iter()).collect();
+        let dead = dead.into_iter().map(|member| ClearedWorker::read(dir, member, false));
+        let mut dead: Vec<ClearedWorker> = dead.collect();
         if is_last || clock::now() >= prune_at {
             prune_at = clock::now() + TTL;
             match old.prune(dir, clock::now()) {
@@ -126,7 +132,7 @@ fn run(dir: &RuntimeDir, interval: Duration, ended: &Receiver<Member>, cleared: 
 }
 
 /// Kills the remaining processes of dead workers' handlers (rule O9), and removes the workers' files.
-fn clear(dir: &RuntimeDir, dead: &[Cleared]) {
+fn clear(dir: &RuntimeDir, dead: &[ClearedWorker]) {
     if dead.is_empty() {
         return;
     }
@@ -135,7 +141,7 @@ fn clear(dir: &RuntimeDir, dead: &[Cleared]) {
         let killed = count(killed as u64, "process");
         info!("killed {killed} that dead workers had started");
     }
-    let members: Vec<Member> = dead.iter().map(|one| one.member).collect();
+    let members: Vec<WorkerInstance> = dead.iter().map(|one| one.member).collect();
     if let Err(error) = clean_up_after(dir, &members) {
         warn!(%error, "cannot remove the files of dead workers");
     }
@@ -144,11 +150,11 @@ fn clear(dir: &RuntimeDir, dead: &[Cleared]) {
 /// The state files of dead workers, and when this thread first saw each one. They are kept for twice the ttl after
 /// that, because they tell clients which requests ran (rule O4).
 #[derive(Default)]
-struct OldFiles(BTreeMap<Member, Moment>);
+struct OldFiles(BTreeMap<WorkerInstance, Moment>);
 
 impl OldFiles {
     /// Deletes old files. Returns dead workers that this thread has not seen before.
-    fn prune(&mut self, dir: &RuntimeDir, now: Moment) -> Result<Vec<Cleared>, RuntimeError> {
+    fn prune(&mut self, dir: &RuntimeDir, now: Moment) -> Result<Vec<ClearedWorker>, RuntimeError> {
         let files = Workers::with_file(dir)?;
         self.0.retain(|member, _| files.contains(member));
         let mut new = Vec::new();
@@ -157,7 +163,7 @@ impl OldFiles {
             if life_of_worker(dir, member) != Life::Ended {
                 continue;
             }
-            let one = Cleared::read(dir, member, true);
+            let one = ClearedWorker::read(dir, member, true);
             let slots = one.state.iter().flat_map(|state| &state.slots);
             let ttls = slots.filter_map(|slot| Some(slot.last.as_ref()?.ttl_ms));
             let longest = Duration::from_millis(ttls.max().unwrap_or(0).into()).max(TTL);
@@ -172,7 +178,7 @@ impl OldFiles {
         }
         // Workers without a state file: they died before they registered, or their files were removed.
         let without_file = dead_workers_without_file(dir)?.into_iter();
-        new.extend(without_file.map(|member| Cleared::read(dir, member, true)));
+        new.extend(without_file.map(|member| ClearedWorker::read(dir, member, true)));
         Ok(new)
     }
 }

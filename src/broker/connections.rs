@@ -14,7 +14,7 @@ use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::limits::{DIALLED_HOSTS_MAX, HOST_MESSAGES_PER_TURN_MAX, MESSAGES_PER_TURN_MAX};
 use zhit_core::unreachable::UnreachableCause;
 
-use super::sockets::{From, UNREAD_MESSAGES_MAX};
+use super::sockets::{MessageSource, UNREAD_MESSAGES_MAX};
 use crate::net::{Context, Dealer, Interest, Key, NetError, Poll, Ready, Received, Remote, Sent};
 
 /// The maximum number of pauses between two checks for news from other hosts. Four pauses make one interval.
@@ -198,7 +198,7 @@ impl Connections {
     }
 
     /// Appends messages found by the last poll. The next poll picks up any that remain.
-    pub(super) fn receive(&mut self, all: &mut Vec<(From, Encoded)>) -> Result<(), NetError> {
+    pub(super) fn receive(&mut self, all: &mut Vec<(MessageSource, Encoded)>) -> Result<(), NetError> {
         let ready = self.open.iter_mut().filter(|(_, connection)| connection.is_ready);
         let mut ready: Vec<(&String, &mut Connection)> = ready.collect();
         // Start after the host that was read last, so that all hosts get a fair share under load.
@@ -210,7 +210,7 @@ impl Connections {
             }
             for _ in 0..HOST_MESSAGES_PER_TURN_MAX {
                 match connection.dealer.recv()? {
-                    Some(Received::Encoded(frames)) => all.push((From::Host(host.clone()), frames)),
+                    Some(Received::Encoded(frames)) => all.push((MessageSource::Host(host.clone()), frames)),
                     Some(_) => {}
                     None => break,
                 }

@@ -56,7 +56,7 @@ impl DrainStore {
     /// If `drain` could not be stored, retries once per interval. Returns its new state after a successful retry.
     pub(super) fn retry(&mut self, drain: &Drain) -> Option<Drain> {
         let now = clock::now();
-        if drain.unstored.is_empty() || now < self.retry_at {
+        if drain.store_error.is_empty() || now < self.retry_at {
             return None;
         }
         self.retry_at = now + self.interval;
@@ -64,7 +64,7 @@ impl DrainStore {
         info!("the drain is stored now, so it will survive a broker restart");
         Some(Drain {
             by: drain.by.clone(),
-            unstored: String::new(),
+            store_error: String::new(),
         })
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use zhit_core::protocol::{Member, Moment, Peer};
+use zhit_core::protocol::{Moment, Peer, WorkerInstance};
 
 /// How long libzmq needs to drain a dead worker's connections.
 const READ_TIME: Duration = Duration::from_millis(10);
@@ -23,7 +23,7 @@ pub(super) struct FinalMessages {
 
 #[derive(Debug)]
 struct Ended {
-    worker: Member,
+    worker: WorkerInstance,
     peers: BTreeSet<Peer>,
     read_until: Moment,
     is_due: bool,
@@ -31,7 +31,7 @@ struct Ended {
 
 impl FinalMessages {
     /// Records that a worker's process exited. `peers` are its connections.
-    pub(super) fn on_ended(&mut self, now: Moment, worker: Member, peers: BTreeSet<Peer>) {
+    pub(super) fn on_ended(&mut self, now: Moment, worker: WorkerInstance, peers: BTreeSet<Peer>) {
         self.ended.push(Ended {
             worker,
             peers,
@@ -65,7 +65,7 @@ impl FinalMessages {
 
     /// Returns the workers whose last messages have been read. Call this after reading a turn's messages, with
     /// `is_drained` set if none were left unread.
-    pub(super) fn take_finished(&mut self, is_drained: bool) -> Vec<Member> {
+    pub(super) fn take_finished(&mut self, is_drained: bool) -> Vec<WorkerInstance> {
         if !is_drained && self.other_reads.values().all(|times| *times < OTHER_READS_MIN) {
             return Vec::new();
         }
@@ -85,7 +85,7 @@ mod tests {
 
     use super::*;
 
-    const WORKER: Member = Member::new(WorkerId(1), Incarnation(7));
+    const WORKER: WorkerInstance = WorkerInstance::new(WorkerId(1), Incarnation(7));
 
     fn peer(number: u8) -> Peer {
         Peer::from_routing_id(&[0, number]).unwrap()

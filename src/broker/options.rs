@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use zhit_core::protocol::Timing;
 
-use crate::layout::{Layout, Place};
+use crate::layout::{Layout, PlaceInCluster};
 use crate::leadership::Origin;
 
 /// The options of `zhit broker`.
@@ -13,7 +13,7 @@ pub struct BrokerOptions {
     /// Whether a worker or a user started this broker.
     pub origin: Origin,
     /// The host and its runtime directory.
-    pub place: Place,
+    pub place: PlaceInCluster,
     /// The heartbeat interval, and how much silence counts as a failure.
     pub timing: Timing,
     /// How long an exiting broker waits for running Hits to finish when there is no worker to start a replacement.

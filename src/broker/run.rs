@@ -16,7 +16,7 @@ use zhit_core::text::human::count;
 use super::discovery::Discovery;
 use super::drain_store::DrainStore;
 use super::notices::log_notice;
-use super::sockets::{From, Sockets};
+use super::sockets::{MessageSource, Sockets};
 use super::steps;
 use super::worker_monitor::WorkerMonitor;
 use crate::layout::Layout;
@@ -227,11 +227,15 @@ impl Loop {
                 Some(Incoming {
                     peer: Some(peer),
                     received: Received::Encoded(frames),
-                    is_member,
+                    is_group_user,
                     ..
                 }) => {
                     self.workers.on_message(peer);
-                    let from = if is_member { From::Member } else { From::Local };
+                    let from = if is_group_user {
+                        MessageSource::GroupUser
+                    } else {
+                        MessageSource::Local
+                    };
                     self.on_frames(from(peer), frames)?;
                 }
                 Some(Incoming { peer, received, .. }) => {
@@ -243,15 +247,15 @@ impl Loop {
         Ok(false)
     }
 
-    fn on_frames(&mut self, from: From, frames: Encoded) -> Result<(), Failure> {
+    fn on_frames(&mut self, from: MessageSource, frames: Encoded) -> Result<(), Failure> {
         let now = clock::now();
         let (client, key) = match from {
-            From::Member(peer) if !may_send(&frames) => {
+            MessageSource::GroupUser(peer) if !may_send(&frames) => {
                 return self.send(peer, Message::Disconnect(Disconnect::Forbidden));
             }
-            From::Local(peer) | From::Member(peer) => (Some(peer), None),
-            From::Public(peer, key) => (Some(peer), key),
-            From::Host(_) => (None, None),
+            MessageSource::Local(peer) | MessageSource::GroupUser(peer) => (Some(peer), None),
+            MessageSource::Public(peer, key) => (Some(peer), key),
+            MessageSource::Host(_) => (None, None),
         };
         if let Some(client) = client
             && let Ok(head) = Head::peek(&frames.header)
@@ -292,19 +296,20 @@ impl Loop {
             // The answer reports hung workers, so it needs up-to-date timestamps from their loops.
             self.check_workers(WORKERS_CHECK_PAUSE);
         }
-        if let (From::Host(host), Message::Greet(greeting)) = (&from, &message)
+        if let (MessageSource::Host(host), Message::Greet(greeting)) = (&from, &message)
             && *host != greeting.host
         {
             // A different host now has the address of the one we dialled. The name server may know the new address.
             self.sockets.others.reconnect(host);
         }
         match from {
-            From::Local(peer) => self.machine.on_message(now, peer, message, &mut self.actions),
-            From::Member(peer) => self.machine.on_member_message(now, peer, message, &mut self.actions),
-            From::Public(peer, key) => self
-                .machine
-                .on_public_message(now, peer, key, message, &mut self.actions),
-            From::Host(host) => self.machine.on_host_message(now, &host, message, &mut self.actions),
+            MessageSource::Local(peer) => self.machine.on_message(now, peer, message, &mut self.actions),
+            MessageSource::GroupUser(peer) => self.machine.on_group_message(now, peer, message, &mut self.actions),
+            MessageSource::Public(peer, key) => {
+                self.machine
+                    .on_public_message(now, peer, key, message, &mut self.actions)
+            }
+            MessageSource::Host(host) => self.machine.on_host_message(now, &host, message, &mut self.actions),
         }
         self.perform()
     }

@@ -6,7 +6,7 @@ use zhit_core::protocol::Term;
 
 use super::run::Loop;
 use super::{BrokerOptions, Origin};
-use crate::layout::{Place, Tracker};
+use crate::layout::{PlaceInCluster, Tracker};
 use crate::leadership::incident::Incident;
 use crate::leadership::takeover;
 use crate::net::{Context, KeyChecker};
@@ -109,7 +109,7 @@ fn report_incident(dir: &RuntimeDir, file: &BrokerFile, term: Term) {
 }
 
 /// Rereads the options, and fails if they are for a different host or cluster.
-fn read_for(here: &Place, read: fn() -> Result<BrokerOptions, String>) -> Result<BrokerOptions, String> {
+fn read_for(here: &PlaceInCluster, read: fn() -> Result<BrokerOptions, String>) -> Result<BrokerOptions, String> {
     let options = read()?;
     let there = &options.place;
     if (&there.dir, &there.cluster) != (&here.dir, &here.cluster) {
@@ -125,7 +125,7 @@ fn read_for(here: &Place, read: fn() -> Result<BrokerOptions, String>) -> Result
 struct RunningBroker<'a> {
     options: &'a BrokerOptions,
     /// This broker's host. It changes if the machine turns out to be a different host.
-    place: Place,
+    place: PlaceInCluster,
     dir: &'a RuntimeDir,
     read_options: fn() -> Result<BrokerOptions, String>,
     layout: Tracker,

@@ -33,21 +33,21 @@ const TRIES_BEFORE_WARNING: u32 = 5;
 pub(super) const UNREAD_MESSAGES_MAX: i32 = 1000;
 
 /// The sender of a message.
-pub(super) enum From {
+pub(super) enum MessageSource {
     /// A process of this host.
     Local(Peer),
     /// A process of this host whose user is only a member of the services' group.
-    Member(Peer),
+    GroupUser(Peer),
     /// A connection from another host, and its key if the cluster uses keys.
     Public(Peer, Option<PublicKey>),
     /// The broker of another host, on the connection that this broker made.
     Host(String),
 }
 
-impl fmt::Display for From {
+impl fmt::Display for MessageSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Local(peer) | Self::Member(peer) | Self::Public(peer, _) => write!(f, "{peer:?}"),
+            Self::Local(peer) | Self::GroupUser(peer) | Self::Public(peer, _) => write!(f, "{peer:?}"),
             Self::Host(host) => write!(f, "host {host}"),
         }
     }
@@ -268,7 +268,7 @@ impl Sockets {
     }
 
     /// Returns the messages from other hosts that the last poll found. The next poll picks up any that remain.
-    pub(super) fn receive_from_others(&mut self, now: Moment) -> Result<Vec<(From, Encoded)>, NetError> {
+    pub(super) fn receive_from_others(&mut self, now: Moment) -> Result<Vec<(MessageSource, Encoded)>, NetError> {
         let mut all = Vec::new();
         if let Some(public) = &mut self.public {
             public.update(now);
@@ -280,7 +280,7 @@ impl Sockets {
                     break;
                 };
                 if let (Some(peer), Received::Encoded(frames)) = (peer, received) {
-                    all.push((From::Public(peer.public(), key), frames));
+                    all.push((MessageSource::Public(peer.public(), key), frames));
                 }
             }
         }

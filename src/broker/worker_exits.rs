@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::event::{Timespec, epoll};
 use rustix::io::Errno;
-use zhit_core::protocol::Member;
+use zhit_core::protocol::WorkerInstance;
 
 use crate::os::{Life, WatchedProcess};
 use crate::runtime::state::WorkerFile;
@@ -24,11 +24,11 @@ const ENDS_PER_CALL_MAX: usize = 256;
 /// They share one epoll set, so the loop polls a single descriptor however many workers there are.
 pub(super) struct WorkerExits {
     epoll: OwnedFd,
-    watched: HashMap<Member, Watched>,
+    watched: HashMap<WorkerInstance, Watched>,
     /// Maps event numbers to workers.
-    members: HashMap<u64, Member>,
+    members: HashMap<u64, WorkerInstance>,
     /// Living workers whose processes cannot be watched.
-    unseen: HashSet<Member>,
+    unseen: HashSet<WorkerInstance>,
     last_number: u64,
 }
 
@@ -48,12 +48,12 @@ impl WorkerExits {
         })
     }
 
-    pub(super) fn has(&self, member: Member) -> bool {
+    pub(super) fn has(&self, member: WorkerInstance) -> bool {
         self.watched.contains_key(&member) || self.unseen.contains(&member)
     }
 
     /// Watches the worker process with this pid and start time. Returns `Unknown` if only its locks can be watched.
-    pub(super) fn add(&mut self, dir: &RuntimeDir, member: Member, pid: u32, start_ticks: u64) -> Life {
+    pub(super) fn add(&mut self, dir: &RuntimeDir, member: WorkerInstance, pid: u32, start_ticks: u64) -> Life {
         let is_elsewhere = || {
             let file = WorkerFile::open(dir, member).ok().flatten();
             file.is_some_and(|file| !file.is_in_this_container())
@@ -74,7 +74,7 @@ impl WorkerExits {
         }
     }
 
-    fn add_process(&mut self, member: Member, process: WatchedProcess) -> io::Result<()> {
+    fn add_process(&mut self, member: WorkerInstance, process: WatchedProcess) -> io::Result<()> {
         self.last_number += 1;
         let number = self.last_number;
         let data = epoll::EventData::new_u64(number);
@@ -85,14 +85,14 @@ impl WorkerExits {
     }
 
     /// Returns the workers that have exited, judging by their locks.
-    pub(super) fn check_locks(&self, dir: &RuntimeDir) -> Vec<Member> {
+    pub(super) fn check_locks(&self, dir: &RuntimeDir) -> Vec<WorkerInstance> {
         let unseen = self.unseen.iter().copied();
         unseen
             .filter(|member| life_of_worker(dir, *member) == Life::Ended)
             .collect()
     }
 
-    pub(super) fn remove(&mut self, member: Member) {
+    pub(super) fn remove(&mut self, member: WorkerInstance) {
         self.unseen.remove(&member);
         if let Some(Watched { process, number }) = self.watched.remove(&member) {
             self.members.remove(&number);
@@ -103,13 +103,13 @@ impl WorkerExits {
 
     /// Returns the workers that have exited, and stops watching them because their descriptors would stay readable.
     /// Each is reported once.
-    pub(super) fn ended(&mut self) -> Vec<Member> {
+    pub(super) fn ended(&mut self) -> Vec<WorkerInstance> {
         let mut events: Vec<epoll::Event> = Vec::with_capacity(ENDS_PER_CALL_MAX);
         let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
         // If a signal interrupts this call, the next poll reports the same exits.
         let _ = epoll::wait(&self.epoll, rustix::buffer::spare_capacity(&mut events), Some(&at_once));
         let numbers = events.iter().map(|event| event.data.u64());
-        let ended: Vec<Member> = numbers
+        let ended: Vec<WorkerInstance> = numbers
             .filter_map(|number| self.members.get(&number).copied())
             .collect();
         for member in &ended {
@@ -138,7 +138,7 @@ mod tests {
     use crate::runtime::Presence;
     use crate::runtime::tests::{opened, worker_info};
 
-    const WORKER: Member = Member::new(WorkerId(1), Incarnation(7));
+    const WORKER: WorkerInstance = WorkerInstance::new(WorkerId(1), Incarnation(7));
 
     /// A process that lives until its stdin is closed.
     fn process() -> (Child, u64) {
@@ -205,7 +205,7 @@ mod tests {
         let mut exits = WorkerExits::new().unwrap();
         let mut all: Vec<_> = (1..=3)
             .map(|number| {
-                let member = Member::new(WorkerId(number), Incarnation(7));
+                let member = WorkerInstance::new(WorkerId(number), Incarnation(7));
                 let (child, started) = process();
                 assert_eq!(exits.add(&dir, member, child.id(), started), Life::Runs);
                 (member, child)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tracing::{debug, info, warn};
 use zhit_core::broker::{Action, Machine, ThreadActivity};
-use zhit_core::protocol::{Member, Moment, Peer};
+use zhit_core::protocol::{Moment, Peer, WorkerInstance};
 
 use super::cleanup::Cleanup;
 use super::final_messages::FinalMessages;
@@ -29,7 +29,7 @@ pub(super) struct WorkerMonitor {
     final_messages: FinalMessages,
     cleanup: Cleanup,
     /// The state files of registered workers, which show when their loops last turned.
-    files: HashMap<Member, WorkerFile>,
+    files: HashMap<WorkerInstance, WorkerFile>,
     checked_at: Moment,
     dir: RuntimeDir,
 }
@@ -50,7 +50,7 @@ impl WorkerMonitor {
     }
 
     /// Reads the state files of the live workers, and of the dead ones in `served_by`.
-    pub(super) fn read_earlier(&self, served_by: &BTreeSet<Member>) -> Workers {
+    pub(super) fn read_earlier(&self, served_by: &BTreeSet<WorkerInstance>) -> Workers {
         let mut workers = Workers::read(&self.dir, served_by).unwrap_or_else(|error| {
             warn!(%error, "cannot read the state files of the workers; if a worker dies, its clients may not learn which requests ran");
             Workers::default()
@@ -66,7 +66,7 @@ impl WorkerMonitor {
         workers
     }
 
-    pub(super) fn watch(&mut self, worker: Member, pid: u32, start_ticks: u64, machine: &mut Machine) {
+    pub(super) fn watch(&mut self, worker: WorkerInstance, pid: u32, start_ticks: u64, machine: &mut Machine) {
         if self.exits.has(worker) {
             // The broker has been watching this process since startup, because a state file listed it.
             return;
@@ -92,7 +92,7 @@ impl WorkerMonitor {
         self.worker_ended(worker, machine);
     }
 
-    pub(super) fn unwatch(&mut self, worker: Member) {
+    pub(super) fn unwatch(&mut self, worker: WorkerInstance) {
         info!("worker {} is no longer registered", worker.worker);
         self.exits.remove(worker);
         self.files.remove(&worker);
@@ -171,7 +171,7 @@ impl WorkerMonitor {
 
     /// Handles a worker's exit. Its clients are told once the broker has read the worker's last messages and all its
     /// handlers' processes are gone (rule O9).
-    fn worker_ended(&mut self, worker: Member, machine: &mut Machine) {
+    fn worker_ended(&mut self, worker: WorkerInstance, machine: &mut Machine) {
         self.exits.remove(worker);
         let peers = machine.on_process_ended(worker);
         self.final_messages.on_ended(clock::now(), worker, peers);

@@ -18,7 +18,7 @@ use super::settings::default_pool;
 use super::texts;
 use super::values::{batch, choice, pool_or_socket};
 use crate::broadcast::{BroadcastOptions, ReportFormat};
-use crate::layout::{AtLeastOne, BROADCAST_VARIABLE, Kind as _, Layout, Place, Span, names};
+use crate::layout::{AtLeastOne, BROADCAST_VARIABLE, Kind as _, Layout, PlaceInCluster, Span, names};
 use crate::term::{Progress, shell};
 
 #[derive(Debug, Args)]
@@ -160,7 +160,7 @@ fn format(args: &BroadcastArgs) -> Result<ReportFormat, &'static str> {
 }
 
 pub(super) fn options(
-    place: Place,
+    place: PlaceInCluster,
     args: BroadcastArgs,
     stdin_is_terminal: bool,
     timing: Timing,

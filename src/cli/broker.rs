@@ -8,7 +8,7 @@ use zhit_core::protocol::Timing;
 use super::flags::TimingArgs;
 use super::texts;
 use crate::broker::{BrokerOptions, Origin, Takeover};
-use crate::layout::{Kind as _, Layout, Place, SpanOrZero};
+use crate::layout::{Kind as _, Layout, PlaceInCluster, SpanOrZero};
 
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
@@ -35,7 +35,7 @@ pub(super) struct BrokerArgs {
     pub(super) timing: TimingArgs,
 }
 
-pub(super) fn options(place: Place, args: &BrokerArgs, timing: Timing, layout: &Layout) -> BrokerOptions {
+pub(super) fn options(place: PlaceInCluster, args: &BrokerArgs, timing: Timing, layout: &Layout) -> BrokerOptions {
     let origin = match (args.elected, args.takeover, args.force) {
         (true, ..) => Origin::Elected,
         (_, false, _) => Origin::Dedicated(Takeover::Refuse),

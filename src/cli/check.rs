@@ -9,7 +9,7 @@ use zhit_core::text::human::count;
 use super::flags::JsonArgs;
 use super::roles::CheckOptions;
 use super::{settings, shell, texts, values};
-use crate::layout::{self, Layout, Place};
+use crate::layout::{self, Layout, PlaceInCluster};
 use crate::term::Format;
 
 #[derive(Debug, Args)]
@@ -32,7 +32,7 @@ pub(super) struct CheckArgs {
 
 /// `now` is the current layout, and `cluster` is the value of `--cluster`.
 pub(super) fn options(
-    place: Place,
+    place: PlaceInCluster,
     CheckArgs { file, format, json }: &CheckArgs,
     now: Layout,
     cluster: Option<String>,

@@ -18,11 +18,11 @@ use super::flags::{HasSettings, HitArgs, JsonArgs, SettingArgs, TimingArgs};
 use super::hosts::{known_target, other_hosts};
 use super::values::{self, choice, shell_text};
 use super::{Command, ping, resolve, texts};
-use crate::client::{ClientOptions, Expected, HitToClose, HitUse, Input, PoolSocket};
+use crate::client::{ClientOptions, ExpectedSettings, HitToClose, HitUse, Input, PoolSocket};
 use crate::inspect::{PingOptions, Target};
-use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, MemoryBytes, Name, Place, Role};
+use crate::layout::{AnyFraming, Builtin, Handler, Kind as _, Layout, MemoryBytes, Name, PlaceInCluster, Role};
 use crate::manage::Operation;
-use crate::net::{Others, Remote};
+use crate::net::{OtherBrokers, Remote};
 use crate::os::memory;
 use crate::serve;
 use crate::sockets::recording::{FILE_MIB_MAX, PIPE_MIB_MAX, RecordedHit};
@@ -176,7 +176,7 @@ impl ClientArgs {
 
     /// Whether the command closes a Hit by its ID, in which case the client does not open a Hit of its own.
     pub(super) const fn ends_a_hit(&self) -> bool {
-        matches!(self.hit_use.close, Some(HitToClose::Shown(..)))
+        matches!(self.hit_use.close, Some(HitToClose::Id(..)))
     }
 
     /// Rejects the `--handler` flags if they cannot work.
@@ -208,7 +208,7 @@ impl ClientArgs {
 }
 
 pub(super) fn options(
-    place: Place,
+    place: PlaceInCluster,
     mut args: Box<ClientArgs>,
     stdin_is_terminal: bool,
     timing: Timing,
@@ -225,7 +225,7 @@ pub(super) fn options(
         let text = "--replay needs --pool NAME: the requests run again, so choose a pool that is not in production";
         return Err(text.to_owned());
     }
-    if let Some(HitToClose::Shown(host, id)) = args.hit_use.close.take_if(|hit| matches!(hit, HitToClose::Shown(..))) {
+    if let Some(HitToClose::Id(host, id)) = args.hit_use.close.take_if(|hit| matches!(hit, HitToClose::Id(..))) {
         let target = host
             .map(Target::host)
             .map(|target| known_target(target, &place, layout));
@@ -242,7 +242,7 @@ pub(super) fn options(
     // A client falls back to other hosts while its own broker is silent, and the broker for --local takes a moment to
     // start.
     let others = if args.local {
-        Others::default()
+        OtherBrokers::default()
     } else {
         other_hosts(&place, layout)
     };
@@ -260,12 +260,12 @@ pub(super) fn options(
         hit.pool.clone_from(&socket.pool);
     }
     let expected = match hit_use {
-        HitUse::Use(_) | HitUse::Close(_) => Expected {
+        HitUse::Use(_) | HitUse::Close(_) => ExpectedSettings {
             pool: args.pool,
             socket: socket.take(),
             ttl: args.hits.ttl,
         },
-        _ => Expected::default(),
+        _ => ExpectedSettings::default(),
     };
     let input = if !matches!(hit_use, HitUse::Own | HitUse::Use(_)) {
         Input::Arguments(Vec::new())
@@ -282,7 +282,7 @@ pub(super) fn options(
         (None, None) => Handler::default(),
     };
     let mut settings = args.settings.values;
-    settings.upkeep.kill_memory = args.kill_memory;
+    settings.server.kill_memory = args.kill_memory;
     settings.worker.check_newline(&handler)?;
     handler.set_lifecycle(&settings)?;
     resolve::check_sandbox(&settings, &handler)?;
@@ -290,7 +290,7 @@ pub(super) fn options(
         timing,
         hit,
         socket,
-        passes_status: args.exit_status,
+        forwards_exit_status: args.exit_status,
         own_timeout: args.hits.timeout,
         fails_fast: args.fail_fast,
         input,
@@ -338,8 +338,8 @@ fn pool_socket(args: &ClientArgs, hit: &Config) -> Result<Option<PoolSocket>, St
 fn chosen_host(
     host: String,
     hit_use: &HitUse,
-    place: &Place,
-    others: &Others,
+    place: &PlaceInCluster,
+    others: &OtherBrokers,
     layout: &Layout,
 ) -> Result<String, String> {
     let host = known_target(Target::host(host), place, layout)?.host;
@@ -357,7 +357,7 @@ fn chosen_host(
 }
 
 /// Which Hit a client uses, and whether the Hit ends with the client.
-fn hit_use(args: &mut ClientArgs, place: &Place, others: &BTreeMap<String, Remote>) -> Result<HitUse, String> {
+fn hit_use(args: &mut ClientArgs, place: &PlaceInCluster, others: &BTreeMap<String, Remote>) -> Result<HitUse, String> {
     let variable = || std::env::var_os(HIT_VARIABLE).filter(|text| !text.is_empty() && !args.local);
     let mut hit_use = if args.hit_use.hold {
         HitUse::Hold(std::mem::take(&mut args.requests))

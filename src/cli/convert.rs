@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::FromArgMatches as _;
 
 use super::find::Location;
-use super::ignored::{self, Typed};
+use super::ignored::{self, ExplicitFlags};
 use super::mistakes::{empty_layout, long_dash, usage_error, with_short_values, with_tip, without_keys};
 use super::verbose::Verbosity;
 use super::{
@@ -86,7 +86,7 @@ fn parse_words(words: Vec<OsString>, context: ParseContext) -> Result<ParsedComm
     {
         crate::term::note(&warning);
     }
-    let typed = Typed::new(&zhit, &matches);
+    let explicit = ExplicitFlags::new(&zhit, &matches);
     let cli = Cli::from_arg_matches_mut(&mut matches)?;
     let lacks_program = match &cli.role {
         CommandArgs::Serve(args) => args.cmd.is_empty(),
@@ -105,8 +105,8 @@ fn parse_words(words: Vec<OsString>, context: ParseContext) -> Result<ParsedComm
     }
     let verbose = cli.verbose;
     let (mut command, layout) = convert(cli, context).map_err(|text| usage_error(&text))?;
-    let mut warnings = ignored::warnings(&typed, &command, &layout);
-    if typed.has("host")
+    let mut warnings = ignored::warnings(&explicit, &command, &layout);
+    if explicit.has("host")
         && let Some(hint) = host_flag::hint(&command, &layout)
     {
         match &mut command {

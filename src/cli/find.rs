@@ -7,7 +7,7 @@ use std::time::Duration;
 use zhit_core::text::choice::nearest;
 
 use super::PlaceArgs;
-use crate::layout::{self, Layout, Place, Search};
+use crate::layout::{self, Layout, PlaceInCluster, Search};
 use crate::net::Listing;
 use crate::net::keys::{KeyPair, file as keys};
 use crate::runtime;
@@ -30,7 +30,7 @@ const LISTED_SOON: Duration = Duration::from_millis(200);
 /// The host, cluster and layout of this process.
 #[derive(Debug)]
 pub(super) struct Location {
-    pub(super) place: Place,
+    pub(super) place: PlaceInCluster,
     /// Empty if there is no layout.
     pub(super) layout: Layout,
     /// Notes about the layout, to show to the user.
@@ -75,7 +75,7 @@ impl Location {
     /// The location for `zhit ping` and `zhit top`, which fall back to the pools in [`APART`] if there is nothing else
     /// to show.
     pub(super) fn to_show(args: &PlaceArgs) -> Result<Self, String> {
-        let has_broker = |place: &Place, find: fn(&str, &str) -> _| matches!(find(&place.cluster, &place.dir), Ok(path) if matches!(runtime::expects_broker(&path), Ok(true)));
+        let has_broker = |place: &PlaceInCluster, find: fn(&str, &str) -> _| matches!(find(&place.cluster, &place.dir), Ok(path) if matches!(runtime::expects_broker(&path), Ok(true)));
         let found = Self::find(args, false);
         let mut apart = Self::apart(args, false);
         if args.cluster.is_some() || !has_broker(&apart.place, runtime::RuntimePath::from_env) {
@@ -178,7 +178,7 @@ fn read(file: &Path, args: &PlaceArgs, notes: &mut Vec<String>) -> Result<Option
 }
 
 /// Adds the hosts that name servers list. If some remain unknown, returns the reason.
-fn add_listed(layout: &mut Layout, place: &Place, serves: bool) -> Option<String> {
+fn add_listed(layout: &mut Layout, place: &PlaceInCluster, serves: bool) -> Option<String> {
     if layout.listings.is_empty() {
         return None;
     }
@@ -212,9 +212,9 @@ fn add_listed(layout: &mut Layout, place: &Place, serves: bool) -> Option<String
 }
 
 /// Identifies this process's host in the cluster. The key is left unset.
-fn place_in(cluster: String, args: &PlaceArgs, layout: &Layout, serves: bool) -> Place {
+fn place_in(cluster: String, args: &PlaceArgs, layout: &Layout, serves: bool) -> PlaceInCluster {
     let Identity { host, dir } = layout::identify(&cluster, args.host.clone(), layout, serves);
-    let mut place = Place {
+    let mut place = PlaceInCluster {
         is_given: args.host.is_some(),
         possible_hosts: BTreeMap::new(),
         possible_records: Vec::new(),

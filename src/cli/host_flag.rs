@@ -4,7 +4,7 @@ use super::Command;
 use super::log::shows_warnings;
 use crate::client::HitUse;
 use crate::inspect::Task;
-use crate::layout::{self, Layout, Place};
+use crate::layout::{self, Layout, PlaceInCluster};
 use crate::runtime::{Identity, RuntimePath, expects_broker};
 
 /// The hint for a command on which the user typed `--host`, if it names another machine and there is no other target.
@@ -33,7 +33,7 @@ pub(super) fn hint(command: &Command, layout: &Layout) -> Option<String> {
     ))
 }
 
-fn is_other_machine(place: &Place, layout: &Layout) -> bool {
+fn is_other_machine(place: &PlaceInCluster, layout: &Layout) -> bool {
     layout.hosts.contains_key(&place.host)
         && !runs_here(place, &place.dir)
         && usual_identity(place, layout).host != place.host
@@ -41,7 +41,7 @@ fn is_other_machine(place: &Place, layout: &Layout) -> bool {
 }
 
 /// Whether this process has a key that belongs to no host but the chosen one. That identifies a machine behind a NAT.
-fn has_key_of_host(place: &Place, layout: &Layout) -> bool {
+fn has_key_of_host(place: &PlaceInCluster, layout: &Layout) -> bool {
     let Some((_, pair)) = &place.key else { return false };
     let owners = layout
         .hosts
@@ -52,17 +52,17 @@ fn has_key_of_host(place: &Place, layout: &Layout) -> bool {
 
 /// Whether `--host` refers to this machine. That is the case if the flag repeats the name that zhit would pick anyway,
 /// or if it is needed to find the local broker.
-pub(super) fn is_own_host(place: &Place, layout: &Layout) -> bool {
+pub(super) fn is_own_host(place: &PlaceInCluster, layout: &Layout) -> bool {
     let usual = usual_identity(place, layout);
     usual.host == place.host || (runs_here(place, &place.dir) && !runs_here(place, &usual.dir))
 }
 
 /// The host that this machine would be without the flag.
-fn usual_identity(place: &Place, layout: &Layout) -> Identity {
+fn usual_identity(place: &PlaceInCluster, layout: &Layout) -> Identity {
     let variable = std::env::var("ZHIT_HOST").ok().filter(|host| !host.is_empty());
     layout::identify(&place.cluster, variable, layout, false)
 }
 
-fn runs_here(place: &Place, dir: &str) -> bool {
+fn runs_here(place: &PlaceInCluster, dir: &str) -> bool {
     RuntimePath::for_client(&place.cluster, dir).is_ok_and(|home| expects_broker(&home).unwrap_or(true))
 }

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use crate::inspect::Target;
-use crate::layout::{Layout, Place, names};
-use crate::net::Others;
+use crate::layout::{Layout, PlaceInCluster, names};
+use crate::net::OtherBrokers;
 
 /// The error for an unknown host. If the name looks like a worker's, such as w1, the error shows the syntax for naming
 /// a worker.
@@ -24,7 +24,7 @@ pub(super) fn unknown_host(name: &str, here: &str, layout: &Layout) -> String {
 }
 
 /// Returns the target if its host is this one or is in the layout.
-pub(super) fn known_target(target: Target, place: &Place, layout: &Layout) -> Result<Target, String> {
+pub(super) fn known_target(target: Target, place: &PlaceInCluster, layout: &Layout) -> Result<Target, String> {
     if target.host != place.host && !layout.hosts.contains_key(&target.host) {
         return Err(unknown_host(&target.host, &place.host, layout));
     }
@@ -35,7 +35,7 @@ pub(super) fn known_target(target: Target, place: &Place, layout: &Layout) -> Re
 pub(super) fn local_socket<'a>(
     pool: Option<&str>,
     hosts: impl IntoIterator<Item = &'a String>,
-    place: &Place,
+    place: &PlaceInCluster,
 ) -> Result<Option<PathBuf>, String> {
     let Some(path) = pool.filter(|pool| pool.contains('/')) else {
         return Ok(None);
@@ -49,21 +49,21 @@ pub(super) fn local_socket<'a>(
 }
 
 /// Whether this machine is outside the cluster, and needs a key to use it.
-pub(super) fn is_guest(place: &Place, layout: &Layout) -> bool {
+pub(super) fn is_guest(place: &PlaceInCluster, layout: &Layout) -> bool {
     layout.is_closed() && !layout.hosts.contains_key(&place.host)
 }
 
 /// Whether this machine is outside the cluster, with or without keys. Without keys, a name server may still list it
 /// later.
-pub(super) fn is_outside(place: &Place, layout: &Layout) -> bool {
+pub(super) fn is_outside(place: &PlaceInCluster, layout: &Layout) -> bool {
     let is_fixed = layout.listings.is_empty() && !layout.remotes().is_empty();
     is_guest(place, layout) || (is_fixed && !layout.hosts.contains_key(&place.host))
 }
 
 /// The addresses of the other hosts' brokers. A client that lacks the key they require uses only its own host.
-pub(super) fn other_hosts(place: &Place, layout: &Layout) -> Others {
+pub(super) fn other_hosts(place: &PlaceInCluster, layout: &Layout) -> OtherBrokers {
     if place.lacks_key {
-        return Others::default();
+        return OtherBrokers::default();
     }
     layout.others(&place.host)
 }

@@ -23,20 +23,20 @@ use crate::broadcast::BroadcastOptions;
 use crate::client::call::Download;
 use crate::client::{ClientOptions, HitUse, Input};
 use crate::inspect::{PingOptions, Task};
-use crate::layout::{Handler, Layout, Place};
+use crate::layout::{Handler, Layout, PlaceInCluster};
 use crate::manage::Operation;
 use crate::term::Screen;
 use crate::worker::WorkerOptions;
 
 /// The flags on a command line, except those that merely repeat their default or their environment variable.
 #[derive(Debug, Default)]
-pub(super) struct Typed {
+pub(super) struct ExplicitFlags {
     command: String,
     /// The value of each flag, by its long name.
     flags: BTreeMap<String, OsString>,
 }
 
-impl Typed {
+impl ExplicitFlags {
     pub(super) fn has(&self, flag: &str) -> bool {
         self.flags.contains_key(flag)
     }
@@ -69,9 +69,9 @@ impl Typed {
 }
 
 /// The warnings about a command. Each begins with the command and the flag.
-pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec<String> {
+pub(super) fn warnings(explicit: &ExplicitFlags, command: &Command, layout: &Layout) -> Vec<String> {
     let mut rules = Rules {
-        typed,
+        explicit,
         layout,
         names_ignored: super::log::shows_warnings(),
         warnings: BTreeMap::new(),
@@ -110,7 +110,7 @@ pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec
                 &["cluster", "host", "layout"],
                 "here, because a key works for any host and cluster",
             );
-            if matches!(options, KeygenOptions::Make(file) if typed.flags.get("key").is_some_and(|key| file != Path::new(key)))
+            if matches!(options, KeygenOptions::Make(file) if explicit.flags.get("key").is_some_and(|key| file != Path::new(key)))
             {
                 rules.ignore(&["key"], "with --out, which names the new file");
             }
@@ -123,12 +123,12 @@ pub(super) fn warnings(typed: &Typed, command: &Command, layout: &Layout) -> Vec
         rules.ignore(&["verbose"], "here, because this command talks to no broker");
     }
     let all = rules.warnings.into_iter();
-    all.map(|(flag, text)| format!("{}: --{flag} {text}", typed.command))
+    all.map(|(flag, text)| format!("{}: --{flag} {text}", explicit.command))
         .collect()
 }
 
 struct Rules<'a> {
-    typed: &'a Typed,
+    explicit: &'a ExplicitFlags,
     layout: &'a Layout,
     /// Whether to warn about flags that have no effect. A flag with a surprising effect is always reported.
     names_ignored: bool,
@@ -138,7 +138,7 @@ struct Rules<'a> {
 
 impl Rules<'_> {
     fn warn(&mut self, flag: &'static str, text: impl FnOnce() -> String) {
-        if self.typed.flags.contains_key(flag) {
+        if self.explicit.flags.contains_key(flag) {
             self.warnings.entry(flag).or_insert_with(text);
         }
     }
@@ -153,8 +153,8 @@ impl Rules<'_> {
         }
     }
 
-    fn place(&mut self, place: &Place) {
-        if place.cluster == APART && place.layout.is_none() && self.typed.flags.contains_key("cluster") {
+    fn place(&mut self, place: &PlaceInCluster) {
+        if place.cluster == APART && place.layout.is_none() && self.explicit.flags.contains_key("cluster") {
             self.ignore(&["layout"], "on Python's pools, which have no layout");
         }
         match (&place.key, &place.layout) {
@@ -171,7 +171,7 @@ impl Rules<'_> {
                 self.ignore(&["record-raised"], "with --framing raw, which has no methods");
             }
             Handler::Server(_) => {}
-            _ if self.typed.command == "serve" => self.ignore(&["crashes", "record-raised"], "without a server"),
+            _ if self.explicit.command == "serve" => self.ignore(&["crashes", "record-raised"], "without a server"),
             _ => self.ignore(&["crashes", "record-raised"], "without a server; add --server"),
         }
     }
@@ -225,8 +225,8 @@ impl Rules<'_> {
             self.warn("stop-after", || text.to_owned());
         }
         let asks_others = config.hosts.iter().any(|host| *host != place.host);
-        let has_target = self.typed.flags.contains_key("to");
-        if self.typed.flags.contains_key("host") && asks_others && !has_target && !is_own_host(place, self.layout) {
+        let has_target = self.explicit.flags.contains_key("to");
+        if self.explicit.flags.contains_key("host") && asks_others && !has_target && !is_own_host(place, self.layout) {
             let host = &place.host;
             self.warn("host", || {
                 format!(

@@ -7,7 +7,7 @@ use zhit_core::protocol::{SocketFraming, Timing};
 
 use super::flags::{ListenerArgs, TimingArgs};
 use super::{texts, values};
-use crate::layout::{Kind as _, Layout, Name, Place, ServerAddress};
+use crate::layout::{Kind as _, Layout, Name, PlaceInCluster, ServerAddress};
 use crate::listener::ListenOptions;
 
 #[derive(Debug, Args)]
@@ -39,7 +39,7 @@ pub(super) struct ListenArgs {
 }
 
 pub(super) fn options(
-    place: Place,
+    place: PlaceInCluster,
     args: ListenArgs,
     timing: Timing,
     layout: &Layout,

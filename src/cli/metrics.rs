@@ -7,7 +7,7 @@ use zhit_core::protocol::Timing;
 
 use super::{Command, ping, texts, values};
 use crate::inspect::{PingOptions, Task};
-use crate::layout::{Kind as _, Layout, Place, Span};
+use crate::layout::{Kind as _, Layout, PlaceInCluster, Span};
 use crate::net::Address;
 
 #[derive(Debug, Args)]
@@ -21,7 +21,7 @@ pub(super) struct MetricsArgs {
     wait: Duration,
 }
 
-pub(super) fn options(place: Place, args: MetricsArgs, timing: Timing, layout: &Layout) -> Command {
+pub(super) fn options(place: PlaceInCluster, args: MetricsArgs, timing: Timing, layout: &Layout) -> Command {
     let options = PingOptions {
         wait: args.wait,
         ..ping::defaults(place, timing, layout)

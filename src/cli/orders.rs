@@ -10,7 +10,7 @@ use super::hosts::{known_target, local_socket};
 use super::values::{choice, pool_or_socket};
 use super::{Command, ping, texts};
 use crate::inspect::{PingOptions, Target};
-use crate::layout::{Kind as _, Layout, Name, Place, Span, SpanOrZero};
+use crate::layout::{Kind as _, Layout, Name, PlaceInCluster, Span, SpanOrZero};
 use crate::manage::{DrainOptions, Operation, ReloadOptions};
 use crate::term::Format;
 
@@ -79,7 +79,12 @@ pub(super) struct ResumeArgs {
     json: JsonArgs,
 }
 
-pub(super) fn reload(place: Place, args: ReloadArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
+pub(super) fn reload(
+    place: PlaceInCluster,
+    args: ReloadArgs,
+    timing: Timing,
+    layout: &Layout,
+) -> Result<Command, String> {
     let mut hosts: Vec<String> = Vec::new();
     for host in args.hosts {
         let host = known_target(Target::host(host), &place, layout)?.host;
@@ -109,7 +114,12 @@ pub(super) fn reload(place: Place, args: ReloadArgs, timing: Timing, layout: &La
     Ok(Command::Manage(Operation::Reload(reload), options))
 }
 
-pub(super) fn drain(place: Place, args: DrainArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
+pub(super) fn drain(
+    place: PlaceInCluster,
+    args: DrainArgs,
+    timing: Timing,
+    layout: &Layout,
+) -> Result<Command, String> {
     let drain = DrainOptions {
         is_forced: args.force,
         wait: args.wait,
@@ -119,14 +129,19 @@ pub(super) fn drain(place: Place, args: DrainArgs, timing: Timing, layout: &Layo
     Ok(Command::Manage(Operation::Drain(drain), options))
 }
 
-pub(super) fn resume(place: Place, args: ResumeArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
+pub(super) fn resume(
+    place: PlaceInCluster,
+    args: ResumeArgs,
+    timing: Timing,
+    layout: &Layout,
+) -> Result<Command, String> {
     let format = args.json.choose(Format::Json, args.format);
     let options = options(place, args.target, format, timing, layout)?;
     Ok(Command::Manage(Operation::Resume, options))
 }
 
 fn options(
-    place: Place,
+    place: PlaceInCluster,
     host: Option<String>,
     format: Format,
     timing: Timing,

@@ -14,7 +14,7 @@ use super::settings::default_pool;
 use super::values::{self, choice};
 use super::{Command, texts};
 use crate::inspect::{HopsOptions, PingFormat, PingOptions, Target, Task};
-use crate::layout::{AtLeastOne, Kind as _, Layout, Place, Span};
+use crate::layout::{AtLeastOne, Kind as _, Layout, PlaceInCluster, Span};
 use crate::term::Format;
 use crate::term::shell::zhit;
 
@@ -77,7 +77,12 @@ pub(super) struct PingArgs {
     json: JsonArgs,
 }
 
-pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
+pub(super) fn options(
+    place: PlaceInCluster,
+    args: PingArgs,
+    timing: Timing,
+    layout: &Layout,
+) -> Result<Command, String> {
     let is_single = args.count.is_none() && args.interval.is_none() && args.wait_ready.is_none();
     let is_whole_host = args.target.is_none() && args.pool.is_none();
     let (format, task) = match args.json.choose(PingFormat::Json, args.format) {
@@ -149,7 +154,7 @@ pub(super) fn options(place: Place, args: PingArgs, timing: Timing, layout: &Lay
 }
 
 /// The defaults of `zhit ping`.
-pub(super) fn defaults(place: Place, timing: Timing, layout: &Layout) -> PingOptions {
+pub(super) fn defaults(place: PlaceInCluster, timing: Timing, layout: &Layout) -> PingOptions {
     PingOptions {
         is_outside: is_outside(&place, layout),
         others: other_hosts(&place, layout),

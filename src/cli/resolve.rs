@@ -5,12 +5,17 @@ use std::path::{Path, PathBuf};
 
 use zhit_core::protocol::{Timing, limits};
 
-use crate::layout::{FixedSettings, Handler, Key, Layout, Place, Pool, Settings, Source, reuse_doubts};
+use crate::layout::{FixedSettings, Handler, Key, Layout, PlaceInCluster, Pool, Settings, Source, reuse_doubts};
 use crate::os::{descriptors_max, locate, memory};
 use crate::worker::{FixedOptions, ReloadableOptions, WorkerOptions, slots_max};
 
 /// The pool's keys that apply to a worker. `names_handler` is set if the command line replaces the pool's handler.
-pub(super) fn inherited_keys(pool: Option<&Pool>, handler: &Handler, names_handler: bool, place: &Place) -> Settings {
+pub(super) fn inherited_keys(
+    pool: Option<&Pool>,
+    handler: &Handler,
+    names_handler: bool,
+    place: &PlaceInCluster,
+) -> Settings {
     let Some(pool) = pool else {
         return Settings::default();
     };
@@ -20,7 +25,7 @@ pub(super) fn inherited_keys(pool: Option<&Pool>, handler: &Handler, names_handl
     }
     // A builtin may stand in for the pool's handler in a test.
     if matches!(handler, Handler::Builtin(_)) {
-        keys.upkeep.kill_memory = None;
+        keys.server.kill_memory = None;
     }
     // A different server than the one in the layout may not support broadcasts, and would treat them as ordinary
     // requests.
@@ -39,7 +44,7 @@ pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) 
     if !handler.is_started_server()
         && let Some(setting) = flags.given().find(|setting| setting.key == Key::Server)
     {
-        let instead = match flags.upkeep.processes {
+        let instead = match flags.server.processes {
             Some(count) if setting.name == "processes" => format!("; for a program, use --slots {count}"),
             _ => String::new(),
         };
@@ -53,9 +58,9 @@ pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) 
     if flags.worker.adds_newline {
         settings.worker.check_newline(handler)?;
     }
-    handler.set_upkeep(settings.upkeep)?;
+    handler.set_server_settings(settings.server)?;
     handler.set_lifecycle(&settings)?;
-    if settings.upkeep.kill_memory.is_some() && !memory::can_measure() {
+    if settings.server.kill_memory.is_some() && !memory::can_measure() {
         let text = "cannot limit the memory: /proc does not show processes' memory and children here, as in gVisor; \
                     remove --kill-memory (kill_memory in the layout)";
         return Err(text.to_owned());
@@ -83,13 +88,13 @@ fn merge(flags: &Settings, mut keys: Settings) -> Settings {
 /// The options of a worker in the pool `name`, with these [`settings`].
 pub(super) fn worker_options(
     mut settings: Settings,
-    place: Place,
+    place: PlaceInCluster,
     name: String,
     handler: Handler,
     timing: Timing,
     layout: &Layout,
 ) -> Result<WorkerOptions, String> {
-    let slots = handler.upkeep().slots(settings.worker.slots)?;
+    let slots = handler.server_settings().slots(settings.worker.slots)?;
     let used_slots = slots.min(slots_max(&handler, descriptors_max()));
     settings.records.check(Source::Flags)?;
     let pool = layout.pools.get(&name);
@@ -132,7 +137,7 @@ pub(super) fn worker_options(
             grace: settings.worker.grace.unwrap_or(limits::GRACE),
             timeout_max: pool.and_then(|pool| pool.timeout),
             timeout_default: None,
-            kill_memory: settings.upkeep.kill_memory,
+            kill_memory: settings.server.kill_memory,
             adds_newline: settings.worker.adds_newline,
             fails_on_stderr: settings.program.fails_on_stderr,
             doubts: doubts.into_iter().map(|(_, warning)| warning).collect(),

@@ -15,7 +15,7 @@ use crate::broker::{self, BrokerOptions, Origin};
 use crate::client::ClientOptions;
 use crate::inspect::HopsOptions;
 use crate::inspect::{self, PingOptions, Task};
-use crate::layout::{Layout, Place, Settings};
+use crate::layout::{Layout, PlaceInCluster, Settings};
 use crate::leadership::takeover;
 use crate::listener::ListenOptions;
 use crate::manage::{self, Operation};
@@ -27,7 +27,7 @@ use crate::os::signals::{Hangup, Stop, Unfinished, run_role};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{HostLog, RuntimeDir, RuntimeError};
 use crate::serve::{ServeOptions, pool_socket, wait_for_private_pool};
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 use crate::term::{self, Format, Output};
 use crate::worker::{self, WorkerOptions};
 use crate::{client, runtime};
@@ -45,7 +45,7 @@ pub enum KeygenOptions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckOptions {
     /// The host and cluster of this process.
-    pub place: Place,
+    pub place: PlaceInCluster,
     /// The current layout; empty if there is none.
     pub now: Layout,
     /// The name of the checked file, for messages.
@@ -82,7 +82,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         // This saves time in clients that run for about a millisecond. It must happen before the first thread starts.
         net::share_one_heap();
     }
-    let passes_status = matches!(&command, Command::Client(options, _) if options.passes_status);
+    let forwards_exit_status = matches!(&command, Command::Client(options, _) if options.forwards_exit_status);
     run_role(role, hangup, move |stop| {
         verbose::start(&command);
         let result = match command {
@@ -102,7 +102,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
         };
         let exit = result.unwrap_or_else(|failure| report(role, &failure));
         verbose::finish(exit, &stop);
-        if passes_status {
+        if forwards_exit_status {
             client::exit_status::of_client(exit)
         } else {
             exit
@@ -112,7 +112,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
 
 fn serve(options: ServeOptions, stop: &Arc<Stop>) -> Result<Exit, Failure> {
     net::return_free_memory();
-    term::log::mark_own_lines(options.worker.reloadable.handler.upkeep().has_plain_output);
+    term::log::mark_own_lines(options.worker.reloadable.handler.server_settings().has_plain_output);
     log_quietly();
     info!("{}", options.worker.fixed.place.describe_layout());
     let reread = || match parse_again()? {
@@ -143,7 +143,7 @@ fn broker(options: &BrokerOptions, stop: &Stop) -> Result<Exit, Failure> {
     Ok(exit_of(stop))
 }
 
-fn stop_broker(place: &Place, stop: &Stop) -> Result<Exit, Failure> {
+fn stop_broker(place: &PlaceInCluster, stop: &Stop) -> Result<Exit, Failure> {
     // Like `zhit broker`, this never falls back to the machine's system services.
     let home = runtime::RuntimePath::from_env(&place.cluster, &place.dir)?;
     if let Some(dir) = RuntimeDir::open_existing(&home)? {
@@ -162,7 +162,7 @@ fn stop_broker(place: &Place, stop: &Stop) -> Result<Exit, Failure> {
 fn worker(options: &WorkerOptions, stop: &Stop) -> Result<Exit, Failure> {
     let _watched = feed_watchdog()?;
     net::return_free_memory();
-    term::log::mark_own_lines(options.reloadable.handler.upkeep().has_plain_output);
+    term::log::mark_own_lines(options.reloadable.handler.server_settings().has_plain_output);
     log();
     info!("{}", options.fixed.place.describe_layout());
     let reread = || match parse_again()? {
@@ -324,17 +324,17 @@ fn exit_of(stop: &Stop) -> Exit {
 }
 
 /// The key for connections to other hosts.
-fn key_of(place: &Place) -> Option<KeyPair> {
+fn key_of(place: &PlaceInCluster) -> Option<KeyPair> {
     place.key.as_ref().map(|(_, pair)| pair.clone())
 }
 
 /// Opens the host's runtime directory, or creates it.
-fn open(place: &Place) -> Result<RuntimeDir, RuntimeError> {
+fn open(place: &PlaceInCluster) -> Result<RuntimeDir, RuntimeError> {
     RuntimeDir::open(&runtime::RuntimePath::from_env(&place.cluster, &place.dir)?)
 }
 
 /// The path of the host's runtime directory, for a command that only sends requests.
-fn runtime_path(place: &Place) -> Result<runtime::RuntimePath, RuntimeError> {
+fn runtime_path(place: &PlaceInCluster) -> Result<runtime::RuntimePath, RuntimeError> {
     runtime::RuntimePath::for_client(&place.cluster, &place.dir)
 }
 
@@ -346,7 +346,9 @@ fn report(role: &str, failure: &Failure) -> Exit {
         term::log::flush(term::log::FLUSH_MAX);
         term::error(&format_args!("{role}: {why}"));
     }
-    let exit = failure.downcast_ref::<Ended>().map_or(Exit::Usage, |ended| ended.exit);
+    let exit = failure
+        .downcast_ref::<ExitError>()
+        .map_or(Exit::Usage, |ended| ended.exit);
     if exit == Exit::Usage
         && let Some(remark) = kernel::too_old()
     {

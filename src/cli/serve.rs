@@ -10,7 +10,8 @@ use zhit_core::protocol::{SocketFraming, Timing};
 use super::flags::{HasSettings, ListenerArgs, SettingArgs, TimingArgs, of_started_server};
 use super::{resolve, texts, values, worker};
 use crate::layout::{
-    AnyFraming, Handler, Key, Kind as _, Layout, Listen, Name, Place, Role, ServerAddress, Setting, SpanOrZero, Upkeep,
+    AnyFraming, Handler, Key, Kind as _, Layout, Listen, Name, PlaceInCluster, Role, ServerAddress, ServerSettings,
+    Setting, SpanOrZero,
 };
 use crate::listener::ListenOptions;
 use crate::os::descriptors_max;
@@ -125,7 +126,7 @@ fn with_own_defaults(flag: Arg) -> Arg {
 
 /// `is_reload` is set if the process is already running, in which case a watched file may be missing for a moment.
 pub(super) fn options(
-    place: Place,
+    place: PlaceInCluster,
     args: ServeArgs,
     timing: Timing,
     layout: &Layout,
@@ -161,9 +162,9 @@ pub(super) fn options(
     let pool = listen.hit.pool.clone();
     let mut pool_keys = resolve::inherited_keys(layout.pools.get(&pool), &handler, names_handler, &place);
     if handler.is_started_server() {
-        pool_keys.upkeep.processes.get_or_insert(PROCESSES);
+        pool_keys.server.processes.get_or_insert(PROCESSES);
         // A keeper cannot pass --plain-output, because it must also work with releases that lack the flag.
-        pool_keys.upkeep.has_plain_output |= args.kept;
+        pool_keys.server.has_plain_output |= args.kept;
     }
     let settings = resolve::settings(&args.settings.values, pool_keys, &mut handler)?;
     let mut worker = resolve::worker_options(settings, place, pool, handler, timing, layout)?;
@@ -209,7 +210,7 @@ fn handler(args: &ServeArgs, layout: &Layout) -> Result<Handler, String> {
     let named = match (&args.connect, worker::program(args.cmd.clone())?) {
         (Some(address), _) => Handler::connected(address.clone()),
         (None, Some(program)) if is_program => program,
-        (None, Some(server)) => Handler::started(server, Upkeep::default()),
+        (None, Some(server)) => Handler::started(server, ServerSettings::default()),
         (None, None) => return handler_of_pool(args, layout),
     };
     named.framed(args.framing, marks, flags.warm, None)
@@ -245,7 +246,7 @@ fn check_flags_of_program(args: &ServeArgs) -> Result<(), String> {
             "cannot use {flag}: {cause}; remove it, and run zhit reload to replace programs that are kept or warm"
         ));
     }
-    if flags.upkeep.processes.is_some() {
+    if flags.server.processes.is_some() {
         return Err(format!(
             "cannot use --processes: {cause}; set the number of programs with --slots"
         ));

@@ -6,7 +6,7 @@ use zhit_core::protocol::Timing;
 use super::CommandArgs;
 use super::find::DEFAULT;
 use super::flags::TimingArgs;
-use crate::layout::{Layout, Misplaced, TimingDefaults};
+use crate::layout::{InvalidValue, Layout, TimingDefaults};
 
 /// Resolves a command's heartbeat timing, and fails if the command cannot work with it.
 pub(super) fn timing_of(command: &CommandArgs, layout: &Layout) -> Result<Timing, String> {
@@ -40,7 +40,7 @@ pub(super) fn configured_timing(layout: &Layout) -> Timing {
 }
 
 /// Checks that commands can start with this layout without any flags.
-pub(super) fn check_layout(layout: &Layout) -> Result<(), Misplaced> {
+pub(super) fn check_layout(layout: &Layout) -> Result<(), InvalidValue> {
     let key = if layout.timing.patience.is_some() {
         "patience"
     } else {

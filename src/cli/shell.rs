@@ -6,7 +6,7 @@ use std::process::Command;
 
 use zhit_core::text::quoted;
 
-use crate::layout::{Handler, Layout, Misplaced, Server, ServerSource};
+use crate::layout::{Handler, InvalidValue, Layout, Server, ServerSource};
 use crate::os::path_of;
 use crate::worker::handler::cannot_start;
 
@@ -14,7 +14,7 @@ use crate::worker::handler::cannot_start;
 ///
 /// # Errors
 /// If the shell rejects a command.
-pub(super) fn check(layout: &Layout, host: &str) -> Result<Vec<Misplaced>, Misplaced> {
+pub(super) fn check(layout: &Layout, host: &str) -> Result<Vec<InvalidValue>, InvalidValue> {
     let mut doubts = Vec::new();
     for (name, pool) in &layout.pools {
         if let Some(text) = &pool.settings.worker.on_broadcast {
@@ -43,7 +43,7 @@ pub(super) fn check(layout: &Layout, host: &str) -> Result<Vec<Misplaced>, Mispl
 }
 
 /// Attributes a problem to one of the pool's keys.
-fn at_key(pool: &str, key: &str, cause: &str) -> Misplaced {
+fn at_key(pool: &str, key: &str, cause: &str) -> InvalidValue {
     let keys = ["pools", pool, key].map(str::to_owned);
     (keys.to_vec(), format!("{}: {cause}", keys.join(".")))
 }

@@ -198,7 +198,7 @@ fn common_flags_work_before_and_after_the_command() {
     ] {
         assert_eq!(
             client(line).place,
-            Place {
+            PlaceInCluster {
                 host: "a".into(),
                 dir: "a".into(),
                 possible_hosts: BTreeMap::new(),
@@ -301,9 +301,13 @@ fn flags_of_servers_override_the_layout_and_need_a_server() {
     let Ok(Command::Worker(options)) = read(&line) else {
         panic!("{line}");
     };
-    let upkeep = options.reloadable.handler.upkeep();
+    let server_settings = options.reloadable.handler.server_settings();
     assert_eq!(
-        (options.fixed.slots, upkeep.max_hits, upkeep.max_memory),
+        (
+            options.fixed.slots,
+            server_settings.max_hits,
+            server_settings.max_memory
+        ),
         (2, Some(60), Some(1 << 30))
     );
     for flag in ["--max-hits 60", "--stop-first"] {

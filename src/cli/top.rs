@@ -8,7 +8,7 @@ use zhit_core::protocol::Timing;
 use super::hosts::{known_target, local_socket};
 use super::{Command, ping, texts, values};
 use crate::inspect::{PingOptions, Target, Task};
-use crate::layout::{AtLeastOne, Kind as _, Layout, Place, Span};
+use crate::layout::{AtLeastOne, Kind as _, Layout, PlaceInCluster, Span};
 
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("top"), after_long_help = texts::after_long_help("top"))]
@@ -32,7 +32,12 @@ pub(super) struct TopArgs {
     wait: Duration,
 }
 
-pub(super) fn options(place: Place, args: TopArgs, timing: Timing, layout: &Layout) -> Result<Command, String> {
+pub(super) fn options(
+    place: PlaceInCluster,
+    args: TopArgs,
+    timing: Timing,
+    layout: &Layout,
+) -> Result<Command, String> {
     let target = args.target.map(|target| known_target(target, &place, layout));
     let target = target.transpose()?;
     let socket = local_socket(args.pool.as_deref(), target.iter().map(|target| &target.host), &place)?;

@@ -10,7 +10,8 @@ use super::flags::{HasSettings, SettingArgs, TimingArgs, of_started_server};
 use super::values::choice;
 use super::{resolve, texts};
 use crate::layout::{
-    AnyFraming, Builtin, DEFAULT_POOL, Handler, Kind as _, Layout, Name, Place, Role, ServerAddress, Upkeep, names,
+    AnyFraming, Builtin, DEFAULT_POOL, Handler, Kind as _, Layout, Name, PlaceInCluster, Role, ServerAddress,
+    ServerSettings, names,
 };
 use crate::worker::WorkerOptions;
 
@@ -63,7 +64,7 @@ impl WorkerArgs {
 }
 
 pub(super) fn options(
-    place: Place,
+    place: PlaceInCluster,
     args: WorkerArgs,
     timing: Timing,
     layout: &Layout,
@@ -81,7 +82,7 @@ pub(super) fn options(
     let from_flags = match (args.builtin, args.connect, program(args.cmd)?) {
         (Some(builtin), ..) => Some(Handler::Builtin(builtin)),
         (_, Some(address), _) => Some(Handler::connected(address)),
-        (.., Some(program)) if args.server => Some(Handler::started(program, Upkeep::default())),
+        (.., Some(program)) if args.server => Some(Handler::started(program, ServerSettings::default())),
         (.., program) => program,
     };
     warn_if_unreachable(&place, layout);
@@ -125,7 +126,7 @@ pub(super) fn handler_of(pool: &str, layout: &Layout) -> Result<Handler, String>
 
 /// Warns that other hosts cannot reach this worker if the layout has no entry for this host. That is allowed, but the
 /// name may be misspelt.
-pub(super) fn warn_if_unreachable(place: &Place, layout: &Layout) {
+pub(super) fn warn_if_unreachable(place: &PlaceInCluster, layout: &Layout) {
     let entries = layout.entries();
     // Without keys, a name server may list this host later.
     let may_join = layout.insecure && !layout.listings.is_empty();

@@ -44,11 +44,11 @@ use super::output::Sink;
 use super::printer::Printer;
 use crate::os::Waker;
 use crate::os::signals::Stop;
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 use crate::term::{Format, Output, note, print};
 
 /// Connects a [`Conversation`] to the client's input and output.
-pub(super) struct Caller {
+pub(super) struct CallMode {
     converter: Converter,
     /// The part of a reply that is being converted, without its body.
     piece: Option<Piece>,
@@ -58,7 +58,7 @@ pub(super) struct Caller {
     refuses_empty: bool,
 }
 
-impl Caller {
+impl CallMode {
     /// Opens the file of `--into`, so that the method does not run if its result cannot be stored.
     pub(super) fn new(call: Call, format: Format, stop: &Stop) -> Result<Self, Failure> {
         let file = match &call.download {
@@ -129,7 +129,7 @@ impl Caller {
                 },
                 Event::Done(read) => {
                     let fix = "if this pool serves no methods, use a plain zhit client, without --call or --methods";
-                    read.map_err(|why| Ended::with(Exit::HandlerFailed, format!("{why}; {fix}")))?;
+                    read.map_err(|why| ExitError::with(Exit::HandlerFailed, format!("{why}; {fix}")))?;
                     if let Some(piece) = self.piece.take() {
                         printer.on_piece(now, piece, session, sink);
                     }
@@ -158,14 +158,14 @@ impl Caller {
             return Ok(Exit::Command(Exit::HandlerFailed.code()));
         }
         if !self.converter.conversation().is_over() {
-            return Err(Ended::with(Exit::Lost, "cannot finish the call: its Hit has ended"));
+            return Err(ExitError::with(Exit::Lost, "cannot finish the call: its Hit has ended"));
         }
         self.keep_download()?;
         Ok(Exit::Success)
     }
 
     fn keep_download(&mut self) -> Result<(), Failure> {
-        let refuse = |why: &str| Err(Ended::with(Exit::HandlerFailed, why));
+        let refuse = |why: &str| Err(ExitError::with(Exit::HandlerFailed, why));
         let arrival = self.converter.conversation().arrival();
         if arrival == Arrival::OtherValues {
             return refuse(

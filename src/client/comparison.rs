@@ -8,7 +8,7 @@ use zhit_core::protocol::message::{Message, Ping, Pong};
 use zhit_core::protocol::{Moment, Timing};
 use zhit_core::session::{Leave, Session};
 
-use super::Expected;
+use super::ExpectedSettings;
 use crate::net::broker_client::BrokerClient;
 use crate::net::{NetError, Sent};
 use crate::term::note;
@@ -24,7 +24,7 @@ pub(super) enum ComparisonResult {
 
 /// A comparison in progress. The client sends no requests until it finishes.
 pub(super) struct Comparison {
-    expected: Expected,
+    expected: ExpectedSettings,
     timing: Timing,
     /// When the client first and last asked the broker.
     asked_at: Option<(Moment, Moment)>,
@@ -33,8 +33,8 @@ pub(super) struct Comparison {
 
 impl Comparison {
     /// Returns `None` if there is nothing to compare.
-    pub(super) fn new(expected: Expected, timing: Timing) -> Option<Self> {
-        (expected != Expected::default()).then_some(Self {
+    pub(super) fn new(expected: ExpectedSettings, timing: Timing) -> Option<Self> {
+        (expected != ExpectedSettings::default()).then_some(Self {
             expected,
             timing,
             asked_at: None,

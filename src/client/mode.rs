@@ -8,7 +8,7 @@ use zhit_core::protocol::stream::Piece;
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::session::Session;
 
-use super::call::Caller;
+use super::call::CallMode;
 use super::input::Source;
 use super::output::Sink;
 use super::printer::Printer;
@@ -19,7 +19,7 @@ use crate::driver::Driver;
 use crate::net::broker_client::BrokerClient;
 use crate::os::command::Command;
 use crate::os::signals::Stop;
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 use crate::term::{self, Format, Output, Screen, print};
 
 pub(super) enum Mode {
@@ -28,7 +28,7 @@ pub(super) enum Mode {
     /// Sends recorded requests, and compares the replies with the recorded ones.
     Replay(Box<Replay>, Printer),
     /// Calls a method, or lists the methods.
-    Call(Box<Caller>, Printer),
+    Call(Box<CallMode>, Printer),
     /// Opens a Hit for other clients, and prints its name.
     Open,
     /// Keeps a Hit open while a command runs.
@@ -55,7 +55,7 @@ impl Mode {
             (_, Input::Arguments(_) | Input::Lines | Input::Stdin) => Self::Requests(printer()),
             (_, Input::Call(call)) => {
                 let printer = Printer::new(Format::Text, true, Screen::stderr().is_terminal());
-                Self::Call(Box::new(Caller::new(*call, format, stop)?), printer)
+                Self::Call(Box::new(CallMode::new(*call, format, stop)?), printer)
             }
         })
     }
@@ -67,8 +67,8 @@ impl Mode {
         {
             source.push(request, is_last);
         }
-        if let Self::Call(caller, _) = self {
-            caller.send(source, session);
+        if let Self::Call(call_mode, _) = self {
+            call_mode.send(source, session);
         }
         let from = session.seq();
         let written = source.pump(now, session);
@@ -98,9 +98,9 @@ impl Mode {
                     sink.write(Output::Stderr, format!("zhit: client: {text}\n").into());
                 }
             }
-            Self::Call(caller, printer) => {
-                caller.on_piece(now, piece, sink.waker())?;
-                caller.print(now, session, printer, sink)?;
+            Self::Call(call_mode, printer) => {
+                call_mode.on_piece(now, piece, sink.waker())?;
+                call_mode.print(now, session, printer, sink)?;
             }
             // These modes send no requests.
             Self::Open | Self::Hold(_) | Self::Refused(_) => {}
@@ -110,12 +110,12 @@ impl Mode {
 
     /// Whether the last part of a reply still has output to come, which [`resume`](Self::resume) prints.
     pub(super) fn is_busy(&self) -> bool {
-        matches!(self, Self::Call(caller, _) if caller.is_busy())
+        matches!(self, Self::Call(call_mode, _) if call_mode.is_busy())
     }
 
     pub(super) fn resume(&mut self, now: Moment, session: &Session, sink: &mut Sink) -> Result<(), Failure> {
         match self {
-            Self::Call(caller, printer) => caller.print(now, session, printer, sink),
+            Self::Call(call_mode, printer) => call_mode.print(now, session, printer, sink),
             _ => Ok(()),
         }
     }
@@ -141,7 +141,7 @@ impl Mode {
                     exit
                 }))
             }
-            Self::Call(caller, printer) => caller.finish(explain_end(driver, broker).unwrap_or(printer.exit)),
+            Self::Call(call_mode, printer) => call_mode.finish(explain_end(driver, broker).unwrap_or(printer.exit)),
             Self::Open => {
                 let exit = explain_end(driver, broker).unwrap_or(Exit::Success);
                 if exit == Exit::Success {
@@ -150,7 +150,7 @@ impl Mode {
                 Ok(exit)
             }
             Self::Hold(_) => Ok(explain_end(driver, broker).unwrap_or(Exit::Success)),
-            Self::Refused(why) => Err(Ended::with(Exit::Usage, why.clone())),
+            Self::Refused(why) => Err(ExitError::with(Exit::Usage, why.clone())),
         }
     }
 

@@ -10,8 +10,8 @@ use zhit_core::protocol::{HitId, Timing};
 use zhit_core::session::{Config, HitName};
 
 use super::call::Call;
-use crate::layout::{Handler, Place};
-use crate::net::Others;
+use crate::layout::{Handler, PlaceInCluster};
+use crate::net::OtherBrokers;
 use crate::sockets::recording::RecordedHit;
 use crate::term::{Format, Progress};
 
@@ -66,7 +66,7 @@ pub enum HitToClose {
     /// A name, as `zhit client --open` prints it.
     Named(HitName),
     /// The id that `zhit ping` shows, optionally with its host.
-    Shown(Option<String>, HitId),
+    Id(Option<String>, HitId),
 }
 
 impl FromStr for HitToClose {
@@ -79,7 +79,7 @@ impl FromStr for HitToClose {
         };
         let is_host_valid = host.as_deref().is_none_or(is_name);
         match HitId::parse(id) {
-            Some(id) if is_host_valid => Ok(Self::Shown(host, id)),
+            Some(id) if is_host_valid => Ok(Self::Id(host, id)),
             _ => text.parse().map(Self::Named).map_err(|_| {
                 "write the ID that zhit ping --hits shows, or the KEY that zhit client --open prints: HOST/ and 32 hexadecimal digits"
                     .to_owned()
@@ -106,7 +106,7 @@ pub enum HitUse {
 
 /// The flags that cannot change an existing Hit. The client checks them against the Hit's settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Expected {
+pub struct ExpectedSettings {
     /// The value of `--pool`.
     pub pool: Option<String>,
     /// The socket, if `--pool` names one. The Hit may belong to a `zhit serve` that has since been replaced.
@@ -119,7 +119,7 @@ pub struct Expected {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientOptions {
     /// Host, cluster and layout. Not used with `local`.
-    pub place: Place,
+    pub place: PlaceInCluster,
     /// Interval, liveness and patience.
     pub timing: Timing,
     /// Settings of the Hit.
@@ -127,7 +127,7 @@ pub struct ClientOptions {
     /// The socket whose private pool must be looked up before the Hit opens.
     pub socket: Option<PoolSocket>,
     /// Whether to exit with the program's code (`--exit-status`).
-    pub passes_status: bool,
+    pub forwards_exit_status: bool,
     /// Whether to send no request after one has failed.
     pub fails_fast: bool,
     /// The value of `--timeout`, as opposed to a default from the layout.
@@ -137,13 +137,13 @@ pub struct ClientOptions {
     /// Which Hit the client uses.
     pub hit_use: HitUse,
     /// Empty if the client opens its own Hit.
-    pub expected: Expected,
+    pub expected: ExpectedSettings,
     /// Runs a broker and a worker with this handler inside the client's process (`--local`).
     pub local: Option<Handler>,
     /// The handler is killed if it allocates more than this many bytes.
     pub kill_memory: Option<u64>,
     /// Addresses of the brokers of other hosts, by host.
-    pub others: Others,
+    pub others: OtherBrokers,
     /// Format of the output.
     pub format: Format,
     /// Whether to draw a progress bar.

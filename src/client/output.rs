@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::os::{PipeWidener, Waker, signals};
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 use crate::term::log::{self, AT_ONCE_BYTES_MAX, takes_at_once};
 use crate::term::{Bar, Output, steps};
 
@@ -40,7 +40,7 @@ pub(super) struct NamedFile {
 impl Target {
     fn write(self, bytes: &[u8]) -> Result<(), Failure> {
         match self {
-            Self::Standard(mut output) => output.write_all(bytes).map_err(|error| Ended::unwritten(&error)),
+            Self::Standard(mut output) => output.write_all(bytes).map_err(|error| ExitError::unwritten(&error)),
             Self::File(named) => (&named.file)
                 .write_all(bytes)
                 .map_err(|error| cannot_write(&named.path, &error)),
@@ -102,7 +102,7 @@ impl Sink {
     }
 
     fn hand_over(&mut self, job: Job) -> Result<(), Failure> {
-        let new_thread = || start(self.waker.clone(), self.widens_pipe).map_err(|error| Ended::unwritten(&error));
+        let new_thread = || start(self.waker.clone(), self.widens_pipe).map_err(|error| ExitError::unwritten(&error));
         let (jobs, _) = match &self.thread {
             Some(thread) => thread,
             None => self.thread.insert(new_thread()?),

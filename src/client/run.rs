@@ -54,7 +54,7 @@ struct Client {
 pub fn run(options: ClientOptions, dealer: Dealer, home: &runtime::RuntimePath, stop: &Stop) -> Result<Exit, Failure> {
     let waker = Waker::new()?;
     stop.register(&waker);
-    let passes_status = options.passes_status;
+    let forwards_exit_status = options.forwards_exit_status;
     let mut client = Client::new(options, dealer, home, &waker, stop)?;
     let exit = client.run(stop, &waker);
     if client.driver.session.outcome() == Some(&Outcome::Abandoned) {
@@ -63,7 +63,7 @@ pub fn run(options: ClientOptions, dealer: Dealer, home: &runtime::RuntimePath, 
     }
     let exit = exit?;
     Ok(match client.mode.first_failure() {
-        Some(status) if passes_status && !matches!(exit, Exit::Signal(_)) => exit_status::of_request(status),
+        Some(status) if forwards_exit_status && !matches!(exit, Exit::Signal(_)) => exit_status::of_request(status),
         _ => exit,
     })
 }

@@ -26,7 +26,7 @@ use crate::net::{self, Address, Context, Interest, NetError, Poll};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock, notify};
 use crate::runtime::RuntimePath;
-use crate::sockets::{Acceptor, Leaving, Listening, Stream, own_address};
+use crate::sockets::{Acceptor, LeavingConnection, Listening, Stream, own_address};
 use crate::term::exit::Failure;
 
 /// The maximum number of concurrent clients. A new one evicts the oldest, which may be silent or slow.
@@ -65,7 +65,7 @@ enum Phase {
     /// The request has not arrived completely.
     Asking(Stream, Vec<u8>),
     /// The client is reading its reply.
-    Leaving(Leaving),
+    Leaving(LeavingConnection),
 }
 
 /// Serves until a signal arrives.
@@ -142,7 +142,7 @@ impl HttpServer<'_> {
                 stream.close_output();
                 let now = clock::now();
                 self.drive(Client {
-                    phase: Phase::Leaving(Leaving::new(now, stream)),
+                    phase: Phase::Leaving(LeavingConnection::new(now, stream)),
                     until: now + REPLY_READ_WITHIN,
                 })
             }

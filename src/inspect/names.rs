@@ -13,7 +13,7 @@ use super::PingOptions;
 use super::query::cluster::busy_slots;
 use super::query::inquirer::Inquirer;
 use super::query::inquiry::{Inquiry, Question};
-use super::query::slots::{client, seen};
+use super::query::slots::{client, probed};
 use crate::runtime::running_clusters;
 use crate::term::exit::Failure;
 use crate::term::{Output, print};
@@ -75,7 +75,7 @@ pub(super) fn run(names: &Names, options: &PingOptions, inquirer: &mut Inquirer<
     if names.kind == NameKind::Hit {
         let mut slots = Inquiry::new(busy_slots(&hosts, None, None));
         inquirer.ask(&mut slots, ANSWERS_WITHIN, true)?;
-        let states = seen(&slots).filter_map(|slot| slot.answer);
+        let states = probed(&slots).filter_map(|slot| slot.answer);
         for (state, _) in states.filter(|(state, _)| !state.hit.is_none()) {
             show(state.hit.to_string(), &client(state))?;
         }

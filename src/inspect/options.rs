@@ -9,8 +9,8 @@ use zhit_core::protocol::{Timing, WorkerId};
 use zhit_core::text::Choice;
 
 use super::Names;
-use crate::layout::Place;
-use crate::net::{Address, Others};
+use crate::layout::PlaceInCluster;
+use crate::net::{Address, OtherBrokers};
 use crate::term::Format;
 
 /// The host, worker or slot to ping: `HOST`, `HOST/wN` or `HOST/wN/SLOT`.
@@ -127,13 +127,13 @@ impl Task {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PingOptions {
     /// Host, cluster and layout of this command.
-    pub place: Place,
+    pub place: PlaceInCluster,
     /// The cluster's heartbeat timing.
     pub timing: Timing,
     /// The host, worker or slot to ping. `None` shows this host in detail and the others in a table.
     pub target: Option<Target>,
     /// The brokers of the cluster's other hosts.
-    pub others: Others,
+    pub others: OtherBrokers,
     /// Number of pings; at least 1.
     pub count: u32,
     /// Time from the start of a ping to the start of the next one.
@@ -162,7 +162,7 @@ pub struct PingOptions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HopsOptions {
     /// Host, cluster and layout.
-    pub place: Place,
+    pub place: PlaceInCluster,
     /// The cluster's heartbeat timing.
     pub timing: Timing,
     /// Whether this machine is outside the cluster.

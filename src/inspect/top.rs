@@ -65,7 +65,7 @@ pub(super) fn run(options: &PingOptions, inquirer: Inquirer<'_>, stop: &Stop) ->
     thread::scope(|scope| {
         let of_poller = sender.clone();
         let poller = scope.spawn(move || {
-            let _over = Over(of_poller.clone());
+            let _over = PollerExitGuard(of_poller.clone());
             poller.run(|facts| {
                 let _ = of_poller.send(Event::Facts(Box::new(facts.clone())));
                 Ok(())
@@ -170,9 +170,9 @@ impl Drop for EndWatcher<'_> {
 }
 
 /// Tells the screen that the poller has stopped, even after a panic.
-struct Over(Sender<Event>);
+struct PollerExitGuard(Sender<Event>);
 
-impl Drop for Over {
+impl Drop for PollerExitGuard {
     fn drop(&mut self) {
         let _ = self.0.send(Event::Over);
     }

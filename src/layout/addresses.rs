@@ -95,9 +95,9 @@ fn port(port: u16) -> Result<u16, String> {
 
 /// The name of SRV records.
 #[derive(Debug)]
-pub(super) struct Records;
+pub(super) struct SrvName;
 
-impl Kind for Records {
+impl Kind for SrvName {
     type Value = String;
     const EXPECTED: &'static str = "the name of SRV records, such as _zhit._tcp.zhit";
     fn parse(text: &str) -> Result<String, String> {

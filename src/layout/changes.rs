@@ -157,7 +157,7 @@ fn pool_changes(name: &str, now: &Pool, next: &Pool) -> Vec<String> {
     // Adding `processes: 1` leaves the number of processes unchanged, but makes a single-slot process belong to its
     // Hit.
     let changes_ownership =
-        before.processes() == after.processes() && now.settings.upkeep.processes != next.settings.upkeep.processes;
+        before.processes() == after.processes() && now.settings.server.processes != next.settings.server.processes;
 
     let mut lines = Vec::new();
     if changes_ownership || reloaded_part(now) != reloaded_part(next) {
@@ -238,8 +238,8 @@ fn reloaded_part(pool: &Pool) -> Pool {
     pool.listen = None;
     pool.has_overruled_reuse = false;
     pool.settings.clear(|setting| setting.change == Change::Restart);
-    if let Some(upkeep) = pool.handler.upkeep_mut() {
-        *upkeep = pool.settings.upkeep;
+    if let Some(server_settings) = pool.handler.server_settings_mut() {
+        *server_settings = pool.settings.server;
     }
     pool
 }

@@ -17,14 +17,14 @@ const SAMPLE_KEYS: [&str; 3] = [
 ];
 
 /// The path of keys to an invalid value, and what is wrong with it.
-pub type Misplaced = (Vec<String>, String);
+pub type InvalidValue = (Vec<String>, String);
 
 fn path<const N: usize>(keys: [&str; N]) -> Vec<String> {
     keys.map(str::to_owned).to_vec()
 }
 
 /// Checks the whole layout.
-pub(super) fn check(layout: &Layout) -> Result<(), Misplaced> {
+pub(super) fn check(layout: &Layout) -> Result<(), InvalidValue> {
     check_pools(layout)?;
     check_keys(layout)?;
     if let (Some(interval), Some(patience)) = (layout.timing.interval, layout.timing.patience)
@@ -74,7 +74,7 @@ pub(super) fn check(layout: &Layout) -> Result<(), Misplaced> {
 }
 
 /// Clients and guests can only use pools that exist.
-fn check_pools(layout: &Layout) -> Result<(), Misplaced> {
+fn check_pools(layout: &Layout) -> Result<(), InvalidValue> {
     let pools = &layout.pools;
     let is_unknown = |pool: &String| !pools.is_empty() && !pools.contains_key(pool);
     let unknown = |pool: &String| format!("there is no pool {pool}; there are: {}", names(pools));
@@ -91,7 +91,7 @@ fn check_pools(layout: &Layout) -> Result<(), Misplaced> {
 }
 
 /// Each host and guest has its own name and key.
-fn check_keys(layout: &Layout) -> Result<(), Misplaced> {
+fn check_keys(layout: &Layout) -> Result<(), InvalidValue> {
     if let Some(name) = layout.access.keys().find(|name| layout.hosts.contains_key(*name)) {
         let cause = format!("{name} is also the name of a host: choose another name for this guest");
         return Err((path(["access", name]), cause));
@@ -125,7 +125,7 @@ fn keys(layout: &Layout) -> impl Iterator<Item = (&String, &PublicKey, Vec<Strin
 ///
 /// # Errors
 /// The value that the workers would reject.
-pub fn check_workers_start(layout: &Layout) -> Result<(), Misplaced> {
+pub fn check_workers_start(layout: &Layout) -> Result<(), InvalidValue> {
     for (name, pool) in &layout.pools {
         if let Err((index, cause)) = pool.settings.allowed.check_write() {
             let keys = path(["pools", name, "allow_write", &index.to_string()]);
@@ -136,7 +136,7 @@ pub fn check_workers_start(layout: &Layout) -> Result<(), Misplaced> {
 }
 
 /// Finds keys that were copied from an example.
-pub fn sample_keys(layout: &Layout) -> impl Iterator<Item = Misplaced> {
+pub fn sample_keys(layout: &Layout) -> impl Iterator<Item = InvalidValue> {
     let copied = keys(layout).filter(|(_, key, _)| SAMPLE_KEYS.contains(&key.to_string().as_str()));
     copied.map(|(name, _, path)| {
         let cause = format!(
@@ -148,7 +148,7 @@ pub fn sample_keys(layout: &Layout) -> impl Iterator<Item = Misplaced> {
 }
 
 /// Finds sockets whose mode is probably a mistake.
-pub fn odd_modes(layout: &Layout) -> impl Iterator<Item = Misplaced> {
+pub fn odd_modes(layout: &Layout) -> impl Iterator<Item = InvalidValue> {
     layout.pools.iter().filter_map(|(name, pool)| {
         let doubt = Mode::doubt(pool.listen.as_ref()?.mode?)?;
         Some((path(["pools", name, "listen", "mode"]), doubt))
@@ -156,7 +156,7 @@ pub fn odd_modes(layout: &Layout) -> impl Iterator<Item = Misplaced> {
 }
 
 /// Finds [doubtful settings](reuse_doubts) of reused programs.
-pub fn odd_programs(layout: &Layout) -> impl Iterator<Item = Misplaced> {
+pub fn odd_programs(layout: &Layout) -> impl Iterator<Item = InvalidValue> {
     layout.pools.iter().flat_map(|(name, pool)| {
         let doubts = reuse_doubts(&pool.handler, pool.has_overruled_reuse).into_iter();
         doubts.map(move |(key, warning)| (path(["pools", name, key]), format!("pools.{name}: {warning}")))

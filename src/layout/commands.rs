@@ -8,7 +8,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
 use zhit_core::text::{
-    Looks, Misleading, all_misleading, has_other_scripts, is_dash, misleading, misleading_dash, quoted, shortened,
+    Misleading, MistakenFor, all_misleading, has_other_scripts, is_dash, misleading, misleading_dash, quoted, shortened,
 };
 
 use super::kind::Kind;
@@ -139,10 +139,10 @@ fn option_name(word: &str) -> &str {
 fn is_meant(text: &str, found: Misleading) -> bool {
     let is_first = found.index == 0;
     let is_last = found.index + 1 == text.chars().count();
-    match found.looks {
-        Looks::Nothing | Looks::Plain => has_other_scripts(text),
+    match found.mistaken_for {
+        MistakenFor::Nothing | MistakenFor::Plain => has_other_scripts(text),
         // A sentence may begin or end with a quotation, but quotes around the whole text were meant for YAML.
-        Looks::Quote => {
+        MistakenFor::Quote => {
             let ends = [text.chars().next(), text.chars().next_back()];
             let is_around = ends
                 .into_iter()
@@ -150,7 +150,7 @@ fn is_meant(text: &str, found: Misleading) -> bool {
                 .all(|end| misleading(end.encode_utf8(&mut [0; 4])).is_some());
             !(is_first || is_last) || (text.contains(' ') && !is_around)
         }
-        Looks::Space | Looks::Hyphen => !(is_first || is_last),
+        MistakenFor::Space | MistakenFor::Hyphen => !(is_first || is_last),
     }
 }
 

@@ -22,7 +22,7 @@ use zhit_core::protocol::mesh::LayoutDigest;
 
 use super::{
     Allowed, Builtin, Ends, Framing, Guest, Handler, Host, Layout, Listen, Pool, RecordedHits, Recording,
-    ServerAddress, ServerSource, Upkeep,
+    ServerAddress, ServerSettings, ServerSource,
 };
 use crate::net::Address;
 
@@ -160,7 +160,7 @@ fn pool(pool: &Pool) -> String {
         settings.worker.grace,
         pool.tags,
         pool.timeout,
-        settings.upkeep.kill_memory,
+        settings.server.kill_memory,
         settings.worker.on_broadcast,
         settings.worker.broadcast_to_server,
         optional(settings.sandbox(), sandbox),
@@ -225,27 +225,34 @@ const fn socket_framing(framing: SocketFraming) -> &'static str {
 
 fn server_source(source: &ServerSource) -> String {
     match source {
-        ServerSource::Started { program, upkeep: value } => {
-            format!("Started {{ program: {}, upkeep: {} }}", handler(program), upkeep(value))
+        ServerSource::Started {
+            program,
+            server_settings: value,
+        } => {
+            format!(
+                "Started {{ program: {}, upkeep: {} }}",
+                handler(program),
+                server_settings(value)
+            )
         }
         ServerSource::Connected(address) => format!("Connected({})", server_address(address)),
     }
 }
 
-fn upkeep(upkeep: &Upkeep) -> String {
+fn server_settings(server_settings: &ServerSettings) -> String {
     format!(
         "Upkeep {{ processes: {:?}, min_processes: {:?}, shrink_after: {:?}, max_hits: {:?}, max_memory: {:?}, kill_memory: {:?}, \
          stops_first: {}, kill_after: {:?}, has_plain_output: {}, preloads: {} }}",
-        upkeep.processes,
-        upkeep.min_processes,
-        upkeep.shrink_after,
-        upkeep.max_hits,
-        upkeep.max_memory,
-        upkeep.kill_memory,
-        upkeep.stops_first,
-        upkeep.kill_after,
-        upkeep.has_plain_output,
-        upkeep.preloads
+        server_settings.processes,
+        server_settings.min_processes,
+        server_settings.shrink_after,
+        server_settings.max_hits,
+        server_settings.max_memory,
+        server_settings.kill_memory,
+        server_settings.stops_first,
+        server_settings.kill_after,
+        server_settings.has_plain_output,
+        server_settings.preloads
     )
 }
 

@@ -10,7 +10,7 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use zhit_core::key::PublicKey;
 
-use super::addresses::Records;
+use super::addresses::SrvName;
 use super::kind::{Kind, Parsed, value};
 use super::scalars::{Count, Name};
 use super::{Guest, HITS_MAX, HOSTS_MAX, Host};
@@ -140,7 +140,7 @@ read_keys!(GuestKeys of Guest: key, pools, hits, operator);
 #[serde(deny_unknown_fields)]
 struct HostKeys {
     address: Option<Parsed<Address>>,
-    srv: Option<Parsed<Records>>,
+    srv: Option<Parsed<SrvName>>,
     key: Option<Parsed<Vec<PublicKey>>>,
     direct_ports: Option<Parsed<std::ops::RangeInclusive<u16>>>,
     tags: Option<Vec<Parsed<Name>>>,

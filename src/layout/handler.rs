@@ -15,7 +15,7 @@ use super::kind::{Kind, Parsed, is_stored};
 use super::lifecycle::{Lifecycle, Reuse, refuse_limits};
 use super::marks::Marks;
 use super::scalars::OneOf;
-use super::settings::{Key, KeyReader, SettingKeys, Settings, Upkeep, key_names};
+use super::settings::{Key, KeyReader, ServerSettings, SettingKeys, Settings, key_names};
 use crate::net::Address;
 
 /// The maximum number of slots per worker. Each slot is a thread with its own sockets.
@@ -159,10 +159,10 @@ impl Server {
     }
 
     /// How the worker manages the server's processes, or the defaults if the worker only connects to it.
-    pub fn upkeep(&self) -> Upkeep {
+    pub fn server_settings(&self) -> ServerSettings {
         match self.source {
-            ServerSource::Started { upkeep, .. } => upkeep,
-            ServerSource::Connected(_) => Upkeep::default(),
+            ServerSource::Started { server_settings, .. } => server_settings,
+            ServerSource::Connected(_) => ServerSettings::default(),
         }
     }
 
@@ -181,7 +181,7 @@ pub enum ServerSource {
         /// [`Command`](Handler::Command) or [`Shell`](Handler::Shell).
         program: Box<Handler>,
         /// How many processes there are, and when they are replaced.
-        upkeep: Upkeep,
+        server_settings: ServerSettings,
     },
     /// It is already running at this address.
     Connected(ServerAddress),
@@ -236,16 +236,19 @@ pub enum Handler {
 
 impl Handler {
     /// A server that the worker starts with this program.
-    pub fn started(program: Self, upkeep: Upkeep) -> Self {
+    pub fn started(program: Self, server_settings: ServerSettings) -> Self {
         let program = Box::new(program);
-        Self::server(ServerSource::Started { program, upkeep })
+        Self::server(ServerSource::Started {
+            program,
+            server_settings,
+        })
     }
 
     /// How the worker manages its server, or the defaults if it starts none.
-    pub fn upkeep(&self) -> Upkeep {
+    pub fn server_settings(&self) -> ServerSettings {
         match self {
-            Self::Server(server) => server.upkeep(),
-            _ => Upkeep::default(),
+            Self::Server(server) => server.server_settings(),
+            _ => ServerSettings::default(),
         }
     }
 
@@ -254,7 +257,7 @@ impl Handler {
         matches!(self, Self::Server(server) if server.takes_broadcasts())
     }
 
-    /// Whether both start the same server, regardless of their upkeep settings.
+    /// Whether both start the same server, regardless of their [`ServerSettings`].
     pub fn is_same_server(&self, other: &Self) -> bool {
         let (Self::Server(one), Self::Server(other)) = (self, other) else {
             return false;
@@ -272,12 +275,12 @@ impl Handler {
     }
 
     /// How the worker manages its server, or `None` if it starts none.
-    pub fn upkeep_mut(&mut self) -> Option<&mut Upkeep> {
+    pub fn server_settings_mut(&mut self) -> Option<&mut ServerSettings> {
         match self {
             Self::Server(Server {
-                source: ServerSource::Started { upkeep, .. },
+                source: ServerSource::Started { server_settings, .. },
                 ..
-            }) => Some(upkeep),
+            }) => Some(server_settings),
             _ => None,
         }
     }
@@ -286,9 +289,9 @@ impl Handler {
     ///
     /// # Errors
     /// If the settings limit memory, but the worker starts no process for this handler.
-    pub fn set_upkeep(&mut self, new: Upkeep) -> Result<(), String> {
-        if let Some(upkeep) = self.upkeep_mut() {
-            *upkeep = new;
+    pub fn set_server_settings(&mut self, new: ServerSettings) -> Result<(), String> {
+        if let Some(server_settings) = self.server_settings_mut() {
+            *server_settings = new;
             return Ok(());
         }
         if new.kill_memory.is_none() {
@@ -481,11 +484,13 @@ impl Kind for Handler {
                 setting => settings.read(setting, &mut map)?,
             }
         }
-        let upkeep = settings.values.upkeep;
-        let has_upkeep = !settings.is_empty();
-        match (builtin, server, connect, has_upkeep) {
+        let server_settings = settings.values.server;
+        let has_server_settings = !settings.is_empty();
+        match (builtin, server, connect, has_server_settings) {
             (Some(builtin), None, None, false) => Ok(Self::Builtin(builtin)),
-            (None, Some(program @ (Self::Command(_) | Self::Shell(_))), None, _) => Ok(Self::started(program, upkeep)),
+            (None, Some(program @ (Self::Command(_) | Self::Shell(_))), None, _) => {
+                Ok(Self::started(program, server_settings))
+            }
             (None, None, Some(address), false) => Ok(Self::connected(address)),
             _ => Err(A::Error::custom(
                 "a handler needs exactly one of these keys: builtin, server, connect; all other keys work only with server",

@@ -92,9 +92,9 @@ impl Lifecycle {
         }
         let reuse = Reuse {
             reset: program.reset.clone(),
-            max_hits: settings.upkeep.max_hits,
-            max_memory: settings.upkeep.max_memory,
-            shrink_after: settings.upkeep.shrink_after.unwrap_or(SHRINK_AFTER),
+            max_hits: settings.server.max_hits,
+            max_memory: settings.server.max_memory,
+            shrink_after: settings.server.shrink_after.unwrap_or(SHRINK_AFTER),
         };
         Ok(Self {
             init: program.init.clone(),
@@ -108,9 +108,9 @@ impl Lifecycle {
 /// Rejects limits on a process's lifetime, for a handler that is neither a started server nor a reused program.
 pub(super) fn refuse_limits(settings: &Settings) -> Result<(), String> {
     let given = [
-        ("max_hits", settings.upkeep.max_hits.is_some()),
-        ("max_memory", settings.upkeep.max_memory.is_some()),
-        ("shrink_after", settings.upkeep.shrink_after.is_some()),
+        ("max_hits", settings.server.max_hits.is_some()),
+        ("max_memory", settings.server.max_memory.is_some()),
+        ("shrink_after", settings.server.shrink_after.is_some()),
     ];
     match first_given(&given) {
         None => Ok(()),

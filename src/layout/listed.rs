@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use zhit_core::key::PublicKey;
 
 use super::{Host, Layout};
-use crate::net::{Listed, Listing, Others};
+use crate::net::{Listed, Listing, OtherBrokers};
 
 impl Layout {
     /// The entries under `hosts` in the file.
@@ -55,7 +55,7 @@ impl Layout {
     }
 
     /// The other hosts whose brokers have an address.
-    pub fn others(&self, own_host: &str) -> Others {
+    pub fn others(&self, own_host: &str) -> OtherBrokers {
         let mut listed = self.remotes();
         listed.remove(own_host);
         let is_named = |name: &String| self.hosts.get(name).is_some_and(|host| host.srv.is_none());
@@ -65,7 +65,7 @@ impl Layout {
             let keys = host.keys.clone();
             Some(Listing { records, keys })
         });
-        Others::new(own_host, named, listed, listings.collect())
+        OtherBrokers::new(own_host, named, listed, listings.collect())
     }
 }
 

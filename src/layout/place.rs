@@ -33,7 +33,7 @@ const LOOKUPS_MAX: usize = 64;
 
 /// Which host of which cluster this process belongs to. Both are names (`protocol::ids::is_name`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct PlaceInCluster {
     /// The host; see [`identify`].
     pub host: String,
     /// The name of the host's runtime directory. It differs from `host` if the machine's identity changed while
@@ -57,7 +57,7 @@ pub struct Place {
     pub lacks_key: bool,
 }
 
-impl Place {
+impl PlaceInCluster {
     /// The base for the relative paths of the layout's sockets, logs and certificates. An empty path means the working
     /// directory.
     pub fn layout_directory(&self) -> &Path {
@@ -174,7 +174,7 @@ fn is_directory_unused(place: Option<&runtime::RuntimePath>, host: &str) -> bool
     matches!(runtime::expects_broker(&directory), Ok(false))
 }
 
-impl Place {
+impl PlaceInCluster {
     /// Adds the hosts of the layout that this machine may turn out to be. There are none if the host is certain.
     pub fn expect_address(&mut self, layout: &Layout) {
         if self.is_given || layout.hosts.contains_key(&self.host) {

@@ -78,15 +78,15 @@ impl PoolKeys {
         let has_overruled_reuse = self.settings.has("reuse") && !program.reuses && program.reset.is_some();
         let mut settings = self.settings.values;
         settings.apply(&Settings {
-            upkeep: handler.upkeep(),
+            server: handler.server_settings(),
             ..Settings::default()
         });
         let limits = self.limits.unwrap_or_default();
         let marks = settings.program.marks()?;
         let mut handler = handler.framed(self.framing, marks, settings.program.warm, optional(limits.frame_max))?;
-        handler.set_upkeep(settings.upkeep)?;
+        handler.set_server_settings(settings.server)?;
         handler.set_lifecycle(&settings)?;
-        handler.upkeep().slots(settings.worker.slots)?;
+        handler.server_settings().slots(settings.worker.slots)?;
         settings.records.check(Source::Layout)?;
         settings.worker.check_broadcasts(&handler, Source::Layout)?;
         settings.worker.check_newline(&handler)?;

@@ -6,7 +6,7 @@ use std::iter::Enumerate;
 use serde::Deserialize as _;
 use zhit_core::text::{TextPosition, shortened};
 
-use super::check::{Misplaced, check};
+use super::check::{InvalidValue, check};
 use super::error::Source;
 use super::extensions::Document;
 use super::{LAYOUT_BYTES_MAX, Layout, anchors, kind, position, weight};
@@ -54,7 +54,7 @@ pub fn parse_all(file: &str, text: &str) -> Result<Layouts, String> {
 pub fn parse_checked(
     file: &str,
     text: &str,
-    check_more: impl Fn(&Layout) -> Result<Vec<Misplaced>, Misplaced>,
+    check_more: impl Fn(&Layout) -> Result<Vec<InvalidValue>, InvalidValue>,
 ) -> Result<(Layouts, Vec<String>), String> {
     let source = Source {
         file,
@@ -92,7 +92,7 @@ pub fn parse_checked(
 
 fn parse_documents(
     source: Source<'_>,
-    check_more: impl Fn(&Layout) -> Result<Vec<Misplaced>, Misplaced>,
+    check_more: impl Fn(&Layout) -> Result<Vec<InvalidValue>, InvalidValue>,
 ) -> Result<(Layouts, Vec<String>), String> {
     let text = source.text;
     let mut layouts = Layouts::new();
@@ -142,7 +142,7 @@ impl<'a> SecondPass<'a> {
     }
 
     /// Returns a message for each problem in the document with this number.
-    fn describe(&mut self, number: usize, problems: &[Misplaced]) -> Vec<String> {
+    fn describe(&mut self, number: usize, problems: &[InvalidValue]) -> Vec<String> {
         let paths: Vec<_> = problems.iter().map(|(keys, _)| keys.as_slice()).collect();
         let positions = match self.documents.find(|(index, _)| *index == number) {
             Some((_, document)) => position::of_values(document, &paths),

@@ -30,7 +30,7 @@ pub(super) use keys::{KeyReader, SettingKeys, key_names};
 pub use program::ProgramSettings;
 pub use records::{RecordSettings, RecordedHits, Recording};
 pub use sandbox::Allowed;
-pub use server::Upkeep;
+pub use server::ServerSettings;
 pub use worker::WorkerSettings;
 
 /// All declarations, in the order of `--help`.
@@ -52,7 +52,7 @@ pub struct Settings {
     /// For the worker itself.
     pub worker: WorkerSettings,
     /// The number and lifetime of processes.
-    pub upkeep: Upkeep,
+    pub server: ServerSettings,
     /// The files that a worker writes.
     pub records: RecordSettings,
     /// Whether programs run in a sandbox.

@@ -68,7 +68,7 @@ fn the_examples_are_read() {
     let Handler::Server(pages) = &desk.pools["pages"].handler else {
         panic!("a server");
     };
-    assert_eq!(pages.upkeep().max_hits, Some(10_000));
+    assert_eq!(pages.server_settings().max_hits, Some(10_000));
     let Handler::Server(sql) = &desk.pools["sql"].handler else {
         panic!("a server");
     };
@@ -319,7 +319,7 @@ fn a_server_can_be_stopped_before_the_next_one_starts() {
         let text = format!("cluster: desk\npools:\n  a:\n    handler: {{server: [./server]{key}}}\n");
         parse("layout.yaml", &text, None).unwrap().pools["a"]
             .handler
-            .upkeep()
+            .server_settings()
             .stops_first
     };
     assert!(stops_first(", stop_first: true") && !stops_first(""));
@@ -364,7 +364,7 @@ fn a_newer_setting_changes_the_digest_with_its_value_and_its_pool() {
     let plain = parse("l", "cluster: a\npools: {b: {handler: [bc]}, c: {handler: [bc]}}", None).unwrap();
     let digest = |pool: &str, max_memory: u64| {
         let mut layout = plain.clone();
-        layout.pools.get_mut(pool).unwrap().settings.upkeep.max_memory = Some(max_memory);
+        layout.pools.get_mut(pool).unwrap().settings.server.max_memory = Some(max_memory);
         layout.digest()
     };
     let gib = 1 << 30;
@@ -384,7 +384,7 @@ fn each_setting_has_a_field_of_its_own() {
         assert_eq!(given, [setting.name]);
         // A handler keeps nothing else of its keys.
         if matches!(setting.key, Key::Server | Key::PoolOrServer) {
-            assert_ne!(settings.upkeep, Upkeep::default(), "{}", setting.name);
+            assert_ne!(settings.server, ServerSettings::default(), "{}", setting.name);
         }
     }
 }

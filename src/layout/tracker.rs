@@ -10,7 +10,7 @@ use tracing::{info, warn};
 use zhit_core::protocol::message::{LayoutState, Manage, Outcome};
 use zhit_core::text::one_line;
 
-use super::{Layout, Place, parse_stored, read_file};
+use super::{Layout, PlaceInCluster, parse_stored, read_file};
 use crate::os::signals;
 
 /// How many times per interval the thread checks the file.
@@ -48,7 +48,7 @@ type Stamp = (u64, u64, i64, i64);
 
 impl Tracker {
     /// Starts watching the layout that this process has just read.
-    pub fn new(place: &Place, interval: Duration) -> Self {
+    pub fn new(place: &PlaceInCluster, interval: Duration) -> Self {
         let watch = |file: &Path| Watch::start(file, &place.cluster, interval / LOOKS_PER_INTERVAL);
         Self {
             state: LayoutState::default(),

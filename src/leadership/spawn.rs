@@ -8,7 +8,7 @@ use rustix::io::Errno;
 use zhit_core::protocol::Timing;
 
 use crate::layout;
-use crate::layout::Place;
+use crate::layout::PlaceInCluster;
 use crate::os::family::KEEP;
 use crate::os::{WatchedProcess, signals, spawn};
 use crate::runtime::{HostLog, RuntimeDir};
@@ -19,7 +19,7 @@ use crate::term::shell;
 ///
 /// # Errors
 /// A message with the cause and the fix.
-pub(super) fn start_broker(dir: &RuntimeDir, place: &Place, timing: Timing) -> Result<WatchedProcess, String> {
+pub(super) fn start_broker(dir: &RuntimeDir, place: &PlaceInCluster, timing: Timing) -> Result<WatchedProcess, String> {
     let failed = |error: io::Error| {
         let limit = match error.raw_os_error().map(Errno::from_raw_os_error) {
             Some(Errno::MFILE | Errno::NFILE) => "open files (ulimit -n)",

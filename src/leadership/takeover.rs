@@ -14,7 +14,7 @@ use crate::os::signals::Stop;
 use crate::os::{Waker, WatchedProcess, clock};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{HostLock, Role, RoleLock, RuntimeDir, RuntimeError};
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 
 /// How long the current broker may take to exit after a signal. It does not wait for Hits, so milliseconds suffice.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -163,7 +163,7 @@ pub fn stop_broker(dir: &RuntimeDir, stop: &Stop) -> Result<(), Failure> {
             let why = format!(
                 "the broker has not exited yet ({who}): it is hung or waiting for Hits to finish; to kill it, run kill -KILL {pid}"
             );
-            return Err(Ended::with(Exit::Incomplete, why));
+            return Err(ExitError::with(Exit::Incomplete, why));
         }
     }
     Ok(())

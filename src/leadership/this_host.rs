@@ -9,13 +9,13 @@ use rustix::process::Signal;
 use tracing::{debug, error, info, warn};
 use zhit_core::leadership::detector;
 use zhit_core::leadership::detector::Voter;
-use zhit_core::protocol::{Member, Moment, Term, Timing, WorkerId};
+use zhit_core::protocol::{Moment, Term, Timing, WorkerId, WorkerInstance};
 use zhit_core::text::human::span;
 
 use super::incident::Incident;
 use super::spawn::start_broker;
 use super::watcher::{BrokerHang, Host, Watcher};
-use crate::layout::Place;
+use crate::layout::PlaceInCluster;
 use crate::os::fault::Point;
 use crate::os::{WatchedProcess, clock, fault};
 use crate::runtime::state::{BrokerFile, WorkerFile};
@@ -29,7 +29,7 @@ const KILLED_WITHIN: Duration = Duration::from_millis(100);
 pub struct ThisHost {
     dir: RuntimeDir,
     lock: HostLock,
-    place: Place,
+    place: PlaceInCluster,
     timing: Timing,
     me: Arc<Presence>,
     /// The broker's process, or why this worker can neither watch nor kill it. `None` if there is no broker.
@@ -46,7 +46,7 @@ impl BrokerWatcher {
     /// [`into_started`](Self::into_started).
     pub fn new(
         dir: &RuntimeDir,
-        place: Place,
+        place: PlaceInCluster,
         timing: Timing,
         me: Arc<Presence>,
         started: Vec<WatchedProcess>,
@@ -309,7 +309,7 @@ pub fn voters(dir: &RuntimeDir, lock: HostLock) -> Result<Vec<Voter>, RuntimeErr
 
 /// Opens the state file of the worker with this number. A dead worker with the same number may have left its file
 /// behind, but the living worker's file has the more recent turn.
-fn latest_file(dir: &RuntimeDir, members: &[Member], id: WorkerId) -> Option<WorkerFile> {
+fn latest_file(dir: &RuntimeDir, members: &[WorkerInstance], id: WorkerId) -> Option<WorkerFile> {
     members
         .iter()
         .filter(|member| member.worker == id)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use zhit_core::backlog::{Backlog, Standing, Turn};
+use zhit_core::backlog::{Backlog, SearchProgress, Turn};
 use zhit_core::protocol::limits::{BUSY_LISTED_MAX, POOLS_COUNTED_MAX, POOLS_LISTED_MAX, WAITING_LISTED_MAX};
 use zhit_core::protocol::message::{BacklogReport, PoolQueue, PoolTotals, Usage, Waiting};
 use zhit_core::protocol::time::milliseconds;
@@ -33,10 +33,10 @@ impl Backlogs {
         self.pools.get(pool).unwrap_or(&EMPTY)
     }
 
-    pub(super) fn set(&mut self, pool: String, ticket: Ticket, standing: Standing) {
+    pub(super) fn set(&mut self, pool: String, ticket: Ticket, progress: SearchProgress) {
         let backlog = self.pools.entry(pool).or_default();
         let before = backlog.callers().len();
-        backlog.set(ticket, standing);
+        backlog.set(ticket, progress);
         self.is_changed |= backlog.callers().len() != before;
     }
 

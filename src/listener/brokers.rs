@@ -13,7 +13,7 @@ use zhit_core::session::{Hosts, Outbox, Session};
 use super::options::ListenOptions;
 use crate::driver::{Brokers, Driver};
 use crate::net::broker_client::BrokerClient;
-use crate::net::{Context, Dealer, NetError, Others, Sent};
+use crate::net::{Context, Dealer, NetError, OtherBrokers, Sent};
 use crate::os::random_key;
 use crate::runtime::{RuntimeDir, expects_broker, other_brokers};
 
@@ -21,7 +21,7 @@ pub(super) struct SharedBrokers<'a> {
     options: &'a ListenOptions,
     dir: &'a RuntimeDir,
     context: &'a Context,
-    others: Others,
+    others: OtherBrokers,
     /// Whether `others` is newer than the options.
     is_reloaded: bool,
     pub(super) clients: Vec<BrokerClient>,
@@ -91,7 +91,7 @@ impl<'a> SharedBrokers<'a> {
     }
 
     /// Adopts the hosts of a new layout. If a host's address or key changed, its Hits continue over a new connection.
-    pub(super) fn set_others(&mut self, others: Others) {
+    pub(super) fn set_others(&mut self, others: OtherBrokers) {
         self.clients.retain(|broker| {
             let both = broker
                 .other_host()

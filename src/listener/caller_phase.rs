@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rustix::net::{SendFlags, send};
 use tracing::{debug, warn};
-use zhit_core::backlog::{Standing, Turn};
+use zhit_core::backlog::{SearchProgress, Turn};
 use zhit_core::frame::Over;
 use zhit_core::passed_connection::{Action, Event};
 use zhit_core::protocol::message::Opened;
@@ -22,17 +22,17 @@ use zhit_core::{Exit, frame};
 use super::backlogs::WaitingCaller;
 use super::counts::{Hit, log_failure};
 use super::greeting::{Greeted, Greeting, has_left};
-use super::guest::Counted;
+use super::guest::HitCountGuard;
 use super::newcomer::{Admission, EXITING, Newcomer};
 use super::options::ListenOptions;
-use super::passed::{self, Passed};
-use super::proxied::Proxied;
+use super::passed::{self, PassedHit};
+use super::proxied::ProxiedHit;
 use super::shared::Shared;
 use super::table::{Descriptor, Watched, events};
 use crate::driver::{Driver, WAIT_MIN};
 use crate::net::Interest;
 use crate::os::random_key;
-use crate::sockets::{Leaving, ending, handover};
+use crate::sockets::{LeavingConnection, ending, handover};
 
 pub(super) enum CallerPhase {
     /// The client has no Hit yet.
@@ -40,11 +40,11 @@ pub(super) enum CallerPhase {
     /// The Hit is waiting for a slot. Nothing is read meanwhile, because the connection may be passed to the slot.
     Waiting(Box<Waiting>),
     /// The connection was passed to the slot.
-    Passed(Box<Passed>),
+    Passed(Box<PassedHit>),
     /// The listener proxies its requests and replies.
-    Proxied(Box<Proxied>),
+    Proxied(Box<ProxiedHit>),
     /// The Hit is over, but the client may still be reading its last reply.
-    Leaving(Leaving),
+    Leaving(LeavingConnection),
     /// The listener is done with the client. The connection stays open until it has been removed from epoll.
     Closed(Option<Box<dyn AsFd>>),
 }
@@ -54,7 +54,7 @@ pub(super) struct Waiting {
     /// Bytes that a previous slot read before its server exited.
     read: Bytes,
     driver: Driver,
-    guest: Counted,
+    guest: HitCountGuard,
     since: Moment,
     /// The caller stays in the [backlog](zhit_core::backlog), without contacting a broker, until its turn comes or
     /// until this time.
@@ -110,7 +110,7 @@ impl CallerPhase {
     }
 
     /// Lets a client read its last reply.
-    fn finish(now: Moment, mut leaving: Leaving) -> Self {
+    fn finish(now: Moment, mut leaving: LeavingConnection) -> Self {
         if leaving.turn(now) {
             Self::close(leaving)
         } else {
@@ -120,7 +120,10 @@ impl CallerPhase {
 
     /// Tells a client why it cannot have a slot.
     fn refuse(now: Moment, connection: OwnedFd, over: Option<&Over>, shared: &Shared<'_>) -> Self {
-        Self::finish(now, Leaving::refused(now, connection, shared.options.framing, over))
+        Self::finish(
+            now,
+            LeavingConnection::refused(now, connection, shared.options.framing, over),
+        )
     }
 
     /// Passes a new client to a slot that has made an offer, or makes the client wait. `wanted` is the Hit that the
@@ -148,7 +151,7 @@ impl CallerPhase {
                     if let Some((opened, worker)) =
                         shared.pass_by_offer(now, connection.as_fd(), &config, Duration::ZERO)
                     {
-                        return Self::Passed(Passed::new(
+                        return Self::Passed(PassedHit::new(
                             now,
                             Duration::ZERO,
                             &opened,
@@ -175,7 +178,7 @@ impl CallerPhase {
         now: Moment,
         connection: OwnedFd,
         read: Bytes,
-        guest: Counted,
+        guest: HitCountGuard,
         config: Config,
         start: Start,
         shared: &mut Shared<'_>,
@@ -235,7 +238,7 @@ impl CallerPhase {
             debug!(hit = %caller.driver.session.key().id(), "the caller takes a slot's offer, and continues as Hit {}", opened.hit.id());
             shared.backlogs.add_wait(&config.pool, waited);
             let config = caller.driver.session.config;
-            return Self::Passed(Passed::new(
+            return Self::Passed(PassedHit::new(
                 now,
                 waited,
                 &opened,
@@ -252,15 +255,15 @@ impl CallerPhase {
 
     /// Returns the options, start time and standing of a caller that is waiting for a slot. Continuing a lasting Hit
     /// requires no slot.
-    pub(super) fn standing(&self) -> Option<(&Config, Moment, Standing)> {
+    pub(super) fn progress(&self) -> Option<(&Config, Moment, SearchProgress)> {
         let Self::Waiting(caller) = self else { return None };
         let session = &caller.driver.session;
         let was_queued = session.was_queued();
-        let standing = match caller.in_backlog_until {
-            Some(_) => Standing::InBacklog,
-            None => Standing::Asking { was_queued },
+        let progress = match caller.in_backlog_until {
+            Some(_) => SearchProgress::InBacklog,
+            None => SearchProgress::Asking { was_queued },
         };
-        session.is_opener().then_some((&session.config, caller.since, standing))
+        session.is_opener().then_some((&session.config, caller.since, progress))
     }
 
     /// Returns the pool, label and start time of a caller that is waiting for a new Hit.
@@ -268,7 +271,7 @@ impl CallerPhase {
         if let Self::New(caller) = self {
             return caller.waits_for(options);
         }
-        let (config, since, _) = self.standing()?;
+        let (config, since, _) = self.progress()?;
         Some(WaitingCaller {
             pool: &config.pool,
             label: &config.label,
@@ -349,7 +352,7 @@ impl CallerPhase {
             }
             Self::Waiting(waiting) => Self::close(waiting.give_up(shared)),
             Self::Proxied(mut proxied) => {
-                let Proxied { caller, driver, .. } = &mut *proxied;
+                let ProxiedHit { caller, driver, .. } = &mut *proxied;
                 // The key is all that we send before the first request, so the client must have missed it.
                 if has_unread && driver.session.ledger().maybe == 0 {
                     driver.session.on_key_missed();
@@ -380,7 +383,7 @@ impl CallerPhase {
                 Self::refuse(now, waiting.give_up(shared), Some(&exiting), shared)
             }
             Self::Proxied(mut proxied) => {
-                let Proxied { caller, driver, .. } = &mut *proxied;
+                let ProxiedHit { caller, driver, .. } = &mut *proxied;
                 let why = caller.cut(&mut driver.session, &mut driver.outbox, "the listener has exited");
                 shared.brokers.abandon(driver);
                 log_loss(now, &driver.session, &why);
@@ -427,7 +430,7 @@ impl Watched for CallerPhase {
             }
             Self::Waiting(waiting) => [watch(waiting.connection.as_fd(), Interest::NONE), None],
             Self::Proxied(proxied) => {
-                let Proxied { caller, driver, .. } = &**proxied;
+                let ProxiedHit { caller, driver, .. } = &**proxied;
                 let slot = driver.slot_signal().and_then(|signal| watch(signal, Interest::READ));
                 [watch(caller.as_fd(), caller.interest(&driver.session)), slot]
             }
@@ -488,7 +491,7 @@ impl Waiting {
             let worker = shared.workers.watch(opened.slot.worker);
             if self.pass(inbox, opened, shared.options) {
                 let config = session.config.clone();
-                let passed = Passed::new(
+                let passed = PassedHit::new(
                     now,
                     now.since(self.since),
                     opened,
@@ -506,7 +509,7 @@ impl Waiting {
         }
         debug!(hit = %self.driver.session.key().id(), "relaying the caller's requests");
         self.driver.session.raise_reply_credit(now);
-        let proxied = Proxied::new(now, self.connection, self.read, self.driver, self.guest, shared.options);
+        let proxied = ProxiedHit::new(now, self.connection, self.read, self.driver, self.guest, shared.options);
         CallerPhase::Proxied(proxied).turn(now, shared)
     }
 

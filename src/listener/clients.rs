@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rustix::event::epoll::EventFlags;
-use zhit_core::backlog::Standing;
+use zhit_core::backlog::SearchProgress;
 use zhit_core::passed_connection::Event;
 use zhit_core::protocol::message::ClosedReason;
 use zhit_core::protocol::{HitKey, Message, Moment};
@@ -16,7 +16,7 @@ use super::caller_phase::{CallerPhase, ReturnedConnection};
 use super::counts::Hit;
 use super::guest::Guest;
 use super::newcomer::Newcomer;
-use super::passed::Passed;
+use super::passed::PassedHit;
 use super::shared::Shared;
 use super::table::{Id, Table};
 use crate::os::clock;
@@ -55,7 +55,7 @@ impl<'a> Clients<'a> {
     }
 
     /// The clients whose connections were passed to their slots.
-    pub(super) fn passed(&self) -> impl Iterator<Item = (Id, &Passed)> {
+    pub(super) fn passed(&self) -> impl Iterator<Item = (Id, &PassedHit)> {
         self.table.iter().filter_map(|(id, caller)| match caller {
             CallerPhase::Passed(passed) => Some((id, &**passed)),
             _ => None,
@@ -80,7 +80,7 @@ impl<'a> Clients<'a> {
     /// Applies `step` to a client and stores the resulting phase.
     fn change(&mut self, id: Id, step: impl FnOnce(CallerPhase, Moment, &mut Shared<'a>) -> CallerPhase) {
         if let Some(caller) = self.table.take(id) {
-            let waited = caller.standing().map(|(config, since, _)| PoolWait {
+            let waited = caller.progress().map(|(config, since, _)| PoolWait {
                 pool: config.pool.clone(),
                 since,
             });
@@ -95,10 +95,10 @@ impl<'a> Clients<'a> {
     /// previous Hit, and `waited` says which pool it was waiting for, and since when.
     fn store(&mut self, id: Id, before: Option<Hit>, waited: Option<PoolWait>, next: CallerPhase) {
         let backlogs = &mut self.shared.backlogs;
-        if let Some((config, since, standing)) = next.standing() {
-            backlogs.set(config.pool.clone(), (since, id), standing);
+        if let Some((config, since, progress)) = next.progress() {
+            backlogs.set(config.pool.clone(), (since, id), progress);
         } else if let Some(PoolWait { pool, since }) = waited {
-            backlogs.set(pool, (since, id), Standing::Gone);
+            backlogs.set(pool, (since, id), SearchProgress::Gone);
         }
         if before != next.hit() {
             self.shared.hits.change(id, before, next.hit());
@@ -321,7 +321,7 @@ impl<'a> Clients<'a> {
         } else {
             Vec::new()
         };
-        let event = |(id, one): (Id, &Passed)| (id, one.machine.event_of_tick(now, &records, was_stopped));
+        let event = |(id, one): (Id, &PassedHit)| (id, one.machine.event_of_tick(now, &records, was_stopped));
         for (id, event) in self.passed().map(event).collect::<Vec<_>>() {
             self.on_passed_event(Some(id), event);
         }

@@ -45,7 +45,7 @@ const ANSWERS_WAITING_MAX: usize = 4;
 /// Which sources were ready after the last wait.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
-struct Found {
+struct ReadySources {
     /// Events of connections.
     events: bool,
     /// A worker or one of its servers exited.
@@ -70,7 +70,7 @@ pub(super) struct Listener<'a> {
     answers: Option<ListenerInbox>,
     /// Set once the failure to recreate these sockets has been logged.
     has_logged_deletion: bool,
-    found: Found,
+    found: ReadySources,
     /// When the next tick is due.
     tick_at: Moment,
     /// The previous process of this listener, while it still has Hits.
@@ -106,7 +106,7 @@ impl<'a> Listener<'a> {
             clients: Clients::new(shared)?,
             answers,
             has_logged_deletion: false,
-            found: Found::default(),
+            found: ReadySources::default(),
             tick_at: Moment::ZERO,
             predecessor,
             reloads: None,

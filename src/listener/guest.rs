@@ -9,7 +9,7 @@ use zhit_core::protocol::limits::ORIGIN_BYTES_MAX;
 
 /// An entry under `access` in the layout, and the number of Hits that its clients have here.
 #[derive(Debug)]
-pub(super) struct Known {
+pub(super) struct KnownGuest {
     principal: Principal,
     hits: AtomicU32,
 }
@@ -20,14 +20,14 @@ pub(super) struct Guest {
     /// Its name and address, such as `web1 at 10.0.0.5`. Empty for clients of a Unix socket.
     pub(super) origin: String,
     /// `None` if the client has the same permissions as the listener itself.
-    known: Option<Arc<Known>>,
+    known: Option<Arc<KnownGuest>>,
 }
 
 /// A guard that counts one Hit against a guest's limit until it is dropped.
 #[derive(Debug)]
-pub(super) struct Counted(Guest);
+pub(super) struct HitCountGuard(Guest);
 
-impl Known {
+impl KnownGuest {
     pub(super) const fn new(principal: Principal) -> Self {
         Self {
             principal,
@@ -48,7 +48,7 @@ impl Known {
 impl Guest {
     /// A TCP client. `name` comes from its certificate and may be empty. It is truncated so that the origin fits into
     /// messages.
-    pub(super) fn new(name: &str, address: IpAddr, known: Option<Arc<Known>>) -> Self {
+    pub(super) fn new(name: &str, address: IpAddr, known: Option<Arc<KnownGuest>>) -> Self {
         let at = format!(" at {address}");
         let room = ORIGIN_BYTES_MAX - at.len();
         let origin = match name.len() {
@@ -93,15 +93,15 @@ impl Guest {
     }
 
     /// Counts a new Hit.
-    pub(super) fn count(self) -> Counted {
+    pub(super) fn count(self) -> HitCountGuard {
         if let Some(known) = &self.known {
             known.hits.fetch_add(1, Ordering::Relaxed);
         }
-        Counted(self)
+        HitCountGuard(self)
     }
 }
 
-impl Counted {
+impl HitCountGuard {
     /// Whether this Hit counts against the same layout entry as `guest`.
     pub(super) fn is_of(&self, guest: &Guest) -> bool {
         let mut both = self.0.known.iter().zip(&guest.known);
@@ -117,7 +117,7 @@ impl Counted {
     }
 }
 
-impl Drop for Counted {
+impl Drop for HitCountGuard {
     fn drop(&mut self) {
         if let Some(known) = &self.0.known {
             known.hits.fetch_sub(1, Ordering::Relaxed);
@@ -139,7 +139,7 @@ mod tests {
             pools: vec!["lib".to_owned(), "pdf".to_owned()],
             hits_max,
         };
-        Guest::new("web1", [10, 0, 0, 5].into(), Some(Arc::new(Known::new(principal))))
+        Guest::new("web1", [10, 0, 0, 5].into(), Some(Arc::new(KnownGuest::new(principal))))
     }
 
     #[test]

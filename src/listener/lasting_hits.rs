@@ -8,11 +8,11 @@ use zhit_core::protocol::{HitKey, Moment};
 use zhit_core::session::Session;
 
 use super::brokers::SharedBrokers;
-use super::guest::{Counted, Guest};
+use super::guest::{Guest, HitCountGuard};
 
 #[derive(Debug)]
 struct LastingHit {
-    guest: Counted,
+    guest: HitCountGuard,
     /// The host of its slot, or `None` for this host.
     host: Option<String>,
     ttl: Duration,
@@ -27,7 +27,7 @@ pub(super) struct LastingHits(HashMap<HitKey, LastingHit>);
 
 impl LastingHits {
     /// Counts a session that has received its slot.
-    pub(super) fn add(&mut self, now: Moment, session: &Session, guest: Counted) {
+    pub(super) fn add(&mut self, now: Moment, session: &Session, guest: HitCountGuard) {
         let lasting = LastingHit {
             guest,
             host: session.host().map(str::to_owned),

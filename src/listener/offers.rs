@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use zhit_core::protocol::limits::OFFER_MAX;
 use zhit_core::protocol::message::Opened;
 use zhit_core::protocol::route::handover_path;
-use zhit_core::protocol::{Member, Moment, SlotId, WorkerId};
+use zhit_core::protocol::{Moment, SlotId, WorkerId, WorkerInstance};
 use zhit_core::session::Config;
 
 use super::workers::WatchedWorkers;
@@ -36,7 +36,7 @@ struct Route {
     path: PathBuf,
     sender: SlotSender,
     /// The slot's worker, if this process can detect its death.
-    worker: Option<Member>,
+    worker: Option<WorkerInstance>,
 }
 
 impl Offers {
@@ -109,7 +109,7 @@ impl Offers {
         connection: BorrowedFd<'_>,
         handover: &Handover,
         workers: &mut WatchedWorkers<'_>,
-    ) -> io::Result<Option<Member>> {
+    ) -> io::Result<Option<WorkerInstance>> {
         let path = opened.endpoints.iter().find_map(|one| handover_path(one));
         let path = path.ok_or(io::ErrorKind::NotFound)?;
         // A sender can only reach the process that it originally connected to.

@@ -8,8 +8,8 @@ use zhit_core::permissions::Principal;
 use zhit_core::protocol::{SocketFraming, Timing};
 use zhit_core::session::Config;
 
-use crate::layout::{Place, ServerAddress};
-use crate::net::Others;
+use crate::layout::{PlaceInCluster, ServerAddress};
+use crate::net::OtherBrokers;
 
 /// The files that a listener needs for TLS, in PEM form.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct TlsFiles {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenOptions {
     /// Host, cluster and layout.
-    pub place: Place,
+    pub place: PlaceInCluster,
     /// Interval, liveness and patience.
     pub timing: Timing,
     /// Settings of the Hits. Clients of the socket can change some of them.
@@ -59,5 +59,5 @@ pub struct ListenOptions {
     /// queue in the socket.
     pub clients_max: usize,
     /// Addresses of the brokers of other hosts, by host.
-    pub others: Others,
+    pub others: OtherBrokers,
 }

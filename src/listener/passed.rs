@@ -7,20 +7,20 @@ use rustix::net::{Shutdown, shutdown};
 use tracing::debug;
 use zhit_core::Exit;
 use zhit_core::frame::Over;
-use zhit_core::passed_connection::{Action, Event, Look, PassedConnection};
+use zhit_core::passed_connection::{Action, ConnectionView, Event, PassedConnection};
 use zhit_core::protocol::message::Opened;
 use zhit_core::protocol::time::milliseconds;
-use zhit_core::protocol::{Member, Moment, SocketFraming, TraceId};
+use zhit_core::protocol::{Moment, SocketFraming, TraceId, WorkerInstance};
 use zhit_core::session::Config;
 
 use super::counts::log_failure;
 use super::greeting::has_left;
-use super::guest::Counted;
+use super::guest::HitCountGuard;
 use super::options::ListenOptions;
 use crate::sockets::handover::{self, Handover};
-use crate::sockets::{Leaving, discard_input};
+use crate::sockets::{LeavingConnection, discard_input};
 
-pub(super) struct Passed {
+pub(super) struct PassedHit {
     pub(super) machine: PassedConnection,
     /// The listener's copy of the connection, for as long as it [must be kept](PassedConnection::keeps_copy).
     pub(super) connection: Option<OwnedFd>,
@@ -28,7 +28,7 @@ pub(super) struct Passed {
     pub(super) config: Config,
     /// How long the client waited for this slot.
     pub(super) waited: Duration,
-    pub(super) guest: Counted,
+    pub(super) guest: HitCountGuard,
     framing: SocketFraming,
 }
 
@@ -48,17 +48,17 @@ pub(super) fn handover(opened: &Opened, config: &Config, waited: Duration, optio
     }
 }
 
-impl Passed {
+impl PassedHit {
     /// Tracks a connection that was just passed to the slot that sent `opened`. `worker` is the slot's worker, if this
     /// process can detect its death.
     pub(super) fn new(
         now: Moment,
         waited: Duration,
         opened: &Opened,
-        worker: Option<Member>,
+        worker: Option<WorkerInstance>,
         connection: OwnedFd,
         config: Config,
-        guest: Counted,
+        guest: HitCountGuard,
         options: &ListenOptions,
     ) -> Box<Self> {
         debug!(hit = %opened.hit.id(), "passed the caller's connection to slot {}/{}", opened.host, opened.slot);
@@ -73,17 +73,17 @@ impl Passed {
     }
 
     pub(super) fn on_event(&mut self, now: Moment, event: Event<'_>) -> Option<Action> {
-        let look = || look(self.connection.as_ref(), self.framing);
-        self.machine.on_event(now, event, look)
+        let view = || view(self.connection.as_ref(), self.framing);
+        self.machine.on_event(now, event, view)
     }
 
     /// Whether the client would need this process to find it another slot if its worker died.
     pub(super) fn can_move(&self) -> bool {
-        self.machine.can_move(|| look(self.connection.as_ref(), self.framing))
+        self.machine.can_move(|| view(self.connection.as_ref(), self.framing))
     }
 
     /// Ends a Hit whose worker is not running. Returns the connection if the client can still be told why.
-    pub(super) fn time_out(self, now: Moment, has_started: bool, host: &str) -> Option<Leaving> {
+    pub(super) fn time_out(self, now: Moment, has_started: bool, host: &str) -> Option<LeavingConnection> {
         let worker = self.machine.slot().worker;
         let why = format!(
             "worker {host}/{worker} does not run, so its requests cannot finish: resume it with kill -CONT, or restart it"
@@ -102,12 +102,12 @@ impl Passed {
             maybe: 1,
             ..Over::new(Exit::Deadline, &why)
         };
-        Some(Leaving::refused(now, connection, self.framing, Some(&over)))
+        Some(LeavingConnection::refused(now, connection, self.framing, Some(&over)))
     }
 }
 
-fn look(connection: Option<&OwnedFd>, framing: SocketFraming) -> Look {
-    Look {
+fn view(connection: Option<&OwnedFd>, framing: SocketFraming) -> ConnectionView {
+    ConnectionView {
         has_begun: connection.is_none_or(handover::has_begun),
         has_left: connection.is_some_and(|connection| has_left(connection, framing)),
     }

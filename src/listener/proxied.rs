@@ -8,28 +8,28 @@ use zhit_core::protocol::limits::FIRST_REQUEST_SILENCE_MAX;
 use zhit_core::protocol::time::earliest;
 
 use super::brokers::SharedBrokers;
-use super::guest::Counted;
+use super::guest::HitCountGuard;
 use super::options::ListenOptions;
 use crate::driver::Driver;
 use crate::sockets::Caller;
 
 /// A Hit whose slot is on another host, or cannot take the connection.
-pub(super) struct Proxied {
+pub(super) struct ProxiedHit {
     pub(super) caller: Caller,
     pub(super) driver: Driver,
-    _guest: Counted,
+    _guest: HitCountGuard,
     /// Whether the direct connection has input waiting for the next turn.
     has_input: bool,
 }
 
-impl Proxied {
+impl ProxiedHit {
     /// Starts proxying for a client. `read` holds any bytes that were read from the connection after the options.
     pub(super) fn new(
         now: Moment,
         connection: OwnedFd,
         read: Bytes,
         driver: Driver,
-        guest: Counted,
+        guest: HitCountGuard,
         options: &ListenOptions,
     ) -> Box<Self> {
         let mut caller = Caller::new(now, connection, options.framing, options.idle).after_loan(read, true);

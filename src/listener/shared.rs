@@ -4,7 +4,7 @@ use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
 use zhit_core::protocol::message::{Opened, ProcessIdentity};
-use zhit_core::protocol::{Member, Moment};
+use zhit_core::protocol::{Moment, WorkerInstance};
 use zhit_core::session::Config;
 
 use super::backlogs::Backlogs;
@@ -67,7 +67,7 @@ impl<'a> Shared<'a> {
         connection: BorrowedFd<'_>,
         config: &Config,
         waited: Duration,
-    ) -> Option<(Opened, Option<Member>)> {
+    ) -> Option<(Opened, Option<WorkerInstance>)> {
         loop {
             let opened = self.offers.take(now, config, |worker| self.hits.load_of(worker))?;
             let handover = passed::handover(&opened, config, waited, self.options);

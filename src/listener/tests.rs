@@ -18,8 +18,8 @@ use super::guest::Guest;
 use super::newcomer::{Admission, Newcomer};
 use super::shared::Shared;
 use super::*;
-use crate::layout::{Place, ServerAddress};
-use crate::net::{Interest, Others, Poll, Received, Router, Sent};
+use crate::layout::{PlaceInCluster, ServerAddress};
+use crate::net::{Interest, OtherBrokers, Poll, Received, Router, Sent};
 use crate::os::spawn::InheritedSocket;
 use crate::runtime;
 
@@ -34,7 +34,7 @@ fn options(path: PathBuf) -> ListenOptions {
     ListenOptions {
         clients_max: usize::MAX,
         grace: GRACE,
-        place: Place {
+        place: PlaceInCluster {
             host: "alpha".to_owned(),
             dir: "alpha".to_owned(),
             possible_hosts: std::collections::BTreeMap::new(),
@@ -66,7 +66,7 @@ fn options(path: PathBuf) -> ListenOptions {
         pool: None,
         idle: None,
         limit: None,
-        others: Others::default(),
+        others: OtherBrokers::default(),
     }
 }
 

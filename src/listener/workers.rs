@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
 use zhit_core::passed_connection::SlotRecord;
-use zhit_core::protocol::{Member, WorkerId};
+use zhit_core::protocol::{WorkerId, WorkerInstance};
 
 use super::table::cannot_watch;
 use crate::os::{Life, WatchedProcess};
@@ -17,7 +17,7 @@ use crate::runtime::{HostLock, Role, RuntimeDir, Workers, life_of_worker};
 /// A process that can read the connections passed to a worker: the worker itself or, after it exits, one of its
 /// servers.
 struct Watched {
-    worker: Member,
+    worker: WorkerInstance,
     /// The worker's state file, which stays readable after its removal.
     file: WorkerFile,
     process: WatchedProcess,
@@ -46,13 +46,13 @@ impl<'a> WatchedWorkers<'a> {
     }
 
     /// Whether this process will notice when the worker exits.
-    pub(super) fn has(&self, worker: Member) -> bool {
+    pub(super) fn has(&self, worker: WorkerInstance) -> bool {
         self.watched.iter().any(|one| one.worker == worker)
     }
 
     /// Starts watching the worker that currently has this id, and returns it. Returns `None` if its death cannot be
     /// detected, as with workers in other containers.
-    pub(super) fn watch(&mut self, id: WorkerId) -> Option<Member> {
+    pub(super) fn watch(&mut self, id: WorkerId) -> Option<WorkerInstance> {
         // A dead worker's id can be reused before we notice its death. Compare the processes too, or we would also move
         // the new worker's clients.
         let lock = HostLock::find(self.dir).ok()??;
@@ -65,7 +65,7 @@ impl<'a> WatchedWorkers<'a> {
             return None;
         }
         // Earlier workers with the same id may have left their state files behind.
-        let is_it = |member: &Member| member.worker == id && life_of_worker(self.dir, *member) == Life::Runs;
+        let is_it = |member: &WorkerInstance| member.worker == id && life_of_worker(self.dir, *member) == Life::Runs;
         let worker = Workers::with_file(self.dir).ok()?.into_iter().find(is_it)?;
         let file = WorkerFile::open(self.dir, worker).ok()??;
         if !file.is_in_this_container() || !file.marks_connections() {
@@ -86,7 +86,7 @@ impl<'a> WatchedWorkers<'a> {
 
     /// Returns the workers that have exited since the last call, and whether their servers are known to be dead too. A
     /// worker is reported only once none of its servers can be found.
-    pub(super) fn take_ended(&mut self) -> Vec<(Member, bool)> {
+    pub(super) fn take_ended(&mut self) -> Vec<(WorkerInstance, bool)> {
         let dead: Vec<_> = self.watched.extract_if(.., |one| one.process.has_ended()).collect();
         let mut ended = Vec::new();
         for Watched { worker, file, .. } in dead {
@@ -102,7 +102,7 @@ impl<'a> WatchedWorkers<'a> {
     ///
     /// # Errors
     /// Fails if it cannot tell whether there is one.
-    fn server_of(&self, worker: Member, file: &WorkerFile) -> io::Result<Option<WatchedProcess>> {
+    fn server_of(&self, worker: WorkerInstance, file: &WorkerFile) -> io::Result<Option<WatchedProcess>> {
         let state = file.state(worker).ok_or(io::ErrorKind::InvalidData)?;
         let serving = state.slots.iter().filter_map(|slot| slot.group);
         for (pid, started) in serving.chain(state.groups) {

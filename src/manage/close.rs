@@ -11,7 +11,7 @@ use crate::inspect::PingOptions;
 use crate::inspect::query::inquirer::Inquirer;
 use crate::inspect::query::inquiry::{Answer, Inquiry, Question};
 use crate::os::clock;
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 use crate::term::shell;
 
 /// Pause between two checks of whether the Hit has ended.
@@ -29,7 +29,7 @@ pub(super) fn run(options: &PingOptions, id: HitId, inquirer: &mut Inquirer<'_>)
         None => return not_found(options, id, &hosts, inquirer),
         Some((host, EndResult::Ambiguous)) => {
             let why = format!("several Hits on {host} have the id {id}, and none was closed; close each by its KEY");
-            return Err(Ended::with(Exit::Usage, why));
+            return Err(ExitError::with(Exit::Usage, why));
         }
         Some((host, _)) => host,
     };
@@ -58,7 +58,7 @@ pub(super) fn run(options: &PingOptions, id: HitId, inquirer: &mut Inquirer<'_>)
                 },
                 |reason| format!("{host} was told to end the Hit, but it is unknown whether its program still runs: {reason}"),
             );
-            return Err(Ended::with(Exit::Incomplete, why));
+            return Err(ExitError::with(Exit::Incomplete, why));
         }
     }
 }
@@ -72,18 +72,18 @@ fn not_found(options: &PingOptions, id: HitId, hosts: &Inquiry, inquirer: &mut I
     match silent.last() {
         None => {
             let why = "there is no such Hit here: it has ended, or your key has not opened it";
-            Err(Ended::with(Exit::Lost, why))
+            Err(ExitError::with(Exit::Lost, why))
         }
         Some((host, Answer::Unsupported, _)) => {
             let why = format!(
                 "cannot close {id}: {host} has an older release of zhit, which closes Hits only by their KEY; restart its broker with this \
                  release"
             );
-            Err(Ended::with(Exit::Usage, why))
+            Err(ExitError::with(Exit::Usage, why))
         }
         Some((host, _, reason)) if hosts.pongs().next().is_some() => {
             let why = format!("cannot close {id}, which may be on {host}: {reason}");
-            Err(Ended::with(Exit::Incomplete, why))
+            Err(ExitError::with(Exit::Incomplete, why))
         }
         Some((_, Answer::Unreachable(reason), _)) => inquirer.fail(options, Some(reason), false),
         Some(_) => inquirer.fail(options, None, false),

@@ -10,7 +10,7 @@ use zhit_core::text::human::{count, span};
 use zhit_core::text::one_line;
 
 use super::DrainOptions;
-use super::orders::{Host, OrderError, error_text};
+use super::orders::{HostConnection, OrderError, error_text};
 use crate::inspect::PingOptions;
 use crate::inspect::query::cluster::{busy_slots, pool_of};
 use crate::inspect::query::hosts::unstored_drain;
@@ -18,7 +18,7 @@ use crate::inspect::query::inquirer::Inquirer;
 use crate::inspect::query::inquiry::{Answer, Inquiry, Question};
 use crate::inspect::query::ready::{has_healthy_slot, has_slot, workers_of};
 use crate::os::clock;
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 use crate::term::{Bar, Format, Output, Progress, json, note, print, shell};
 
 /// The progress line names this many Hits, and only counts the rest.
@@ -54,7 +54,7 @@ fn finish(options: &PingOptions, mut object: Value, result: Result<(), Failure>)
 
 /// What the broker last reported; `None` if unknown.
 #[derive(Default)]
-struct Known {
+struct LastReport {
     is_drained: Option<bool>,
     /// Whether the drain will survive a broker restart.
     is_stored: Option<bool>,
@@ -62,29 +62,30 @@ struct Known {
 
 /// Drains the host, and waits for its last Hit.
 pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, inquirer: &mut Inquirer<'_>) -> Result<Exit, Failure> {
-    let mut known = Known::default();
-    let result = drain_and_wait(options, drain, inquirer, &mut known);
+    let mut last_report = LastReport::default();
+    let result = drain_and_wait(options, drain, inquirer, &mut last_report);
     let object = json!({
-        "kind": "drain", "host": target(options), "drained": known.is_drained, "stored": known.is_stored, "finished": result.is_ok(),
+        "kind": "drain", "host": target(options), "drained": last_report.is_drained,
+        "stored": last_report.is_stored, "finished": result.is_ok(),
     });
     finish(options, object, result)
 }
 
-/// Updates `known` whenever the broker reports its state.
+/// Updates `last_report` whenever the broker reports its state.
 fn drain_and_wait(
     options: &PingOptions,
     drain: &DrainOptions,
     inquirer: &mut Inquirer<'_>,
-    known: &mut Known,
+    last_report: &mut LastReport,
 ) -> Result<(), Failure> {
     let name = target(options);
     let zhit = shell::zhit();
-    let mut host = Host::connect(name, "drain", options, inquirer)?;
+    let mut host = HostConnection::connect(name, "drain", options, inquirer)?;
     if host.state()?.drain.is_none() {
-        known.is_drained = Some(false);
-        begin(&mut host, drain.is_forced, known)?;
+        last_report.is_drained = Some(false);
+        begin(&mut host, drain.is_forced, last_report)?;
     }
-    known.is_drained = Some(true);
+    last_report.is_drained = Some(true);
     say(
         options,
         &format!("{name} gets no new Hits until you run {zhit} resume {name}"),
@@ -96,18 +97,18 @@ fn drain_and_wait(
     let until = drain.wait.map(|wait| began_at + wait.max(options.timing.interval));
     loop {
         let state = host.state()?;
-        let was_unstored = known.is_stored == Some(false);
+        let was_unstored = last_report.is_stored == Some(false);
         if let Some(warning) = unstored_drain(&state)
             && !was_unstored
         {
             note(&format_args!("drain: {warning}"));
         }
-        known.is_stored = state.drain.as_ref().map(|drain| drain.unstored.is_empty());
+        last_report.is_stored = state.drain.as_ref().map(|drain| drain.store_error.is_empty());
         if state.is_quiet {
             break;
         }
         if state.drain.is_none() {
-            known.is_drained = Some(false);
+            last_report.is_drained = Some(false);
             let why = if was_unstored {
                 "it was resumed, or a new broker did not know of the drain"
             } else {
@@ -121,7 +122,7 @@ fn drain_and_wait(
                 "{name} stays drained, but after {waited} it is still waiting for {}; to see more, run {zhit} ping {name} --hits",
                 running(&mut host)?
             );
-            return Err(Ended::with(Exit::Incomplete, why));
+            return Err(ExitError::with(Exit::Incomplete, why));
         }
         if look_at <= clock::now() {
             let hits = running(&mut host)?;
@@ -136,36 +137,40 @@ fn drain_and_wait(
 }
 
 /// Drains the host, unless a pool would have no slots left.
-fn begin(host: &mut Host<'_, '_>, is_forced: bool, known: &mut Known) -> Result<(), Failure> {
+fn begin(host: &mut HostConnection<'_, '_>, is_forced: bool, last_report: &mut LastReport) -> Result<(), Failure> {
     if is_forced {
-        return give_order(host, OperatorOrder::Drain, known);
+        return give_order(host, OperatorOrder::Drain, last_report);
     }
     let pong = host.ping()?;
     let public = pong.workers.iter().filter(|worker| !worker.is_private);
     let pools: BTreeSet<&str> = public.map(|worker| worker.pool.as_str()).collect();
     let pools: Vec<&str> = pools.into_iter().filter(|pool| has_slot(&pong, Some(pool))).collect();
     require_other_slots(host, &pools)?;
-    give_order(host, OperatorOrder::Drain, known)?;
+    give_order(host, OperatorOrder::Drain, last_report)?;
     // Another operator may have drained the last other host at the same time.
     let second_check = require_other_slots(host, &pools);
     if second_check.is_err() {
-        give_order(host, OperatorOrder::Resume, known)?;
+        give_order(host, OperatorOrder::Resume, last_report)?;
     }
     second_check
 }
 
 /// Orders the drain or takes it back, and records what is known afterwards.
-fn give_order(host: &mut Host<'_, '_>, order: OperatorOrder, known: &mut Known) -> Result<(), Failure> {
+fn give_order(
+    host: &mut HostConnection<'_, '_>,
+    order: OperatorOrder,
+    last_report: &mut LastReport,
+) -> Result<(), Failure> {
     let is_drain = order == OperatorOrder::Drain;
     let manage = host.order(order)?;
     match host.try_to_send(&manage) {
         Ok(_) => {
-            known.is_drained = Some(is_drain);
+            last_report.is_drained = Some(is_drain);
             Ok(())
         }
         Err(OrderError::Refused(failure)) => Err(failure),
         Err(OrderError::Unconfirmed(failure)) => {
-            known.is_drained = None;
+            last_report.is_drained = None;
             let doubt = if is_drain {
                 "the order was sent, and may still take effect"
             } else {
@@ -179,18 +184,18 @@ fn give_order(host: &mut Host<'_, '_>, order: OperatorOrder, known: &mut Known) 
 
 /// Appends `advice` to a failure, and keeps its exit code. After a signal, which has no text, prints it instead.
 fn with_advice(failure: Failure, advice: &str) -> Failure {
-    match failure.downcast_ref::<Ended>() {
+    match failure.downcast_ref::<ExitError>() {
         Some(ended) if ended.why.is_empty() => {
             note(&format_args!("drain: {advice}"));
             failure
         }
-        Some(ended) => Ended::with(ended.exit, format!("{failure}; {advice}")),
+        Some(ended) => ExitError::with(ended.exit, format!("{failure}; {advice}")),
         None => format!("{failure}; {advice}").into(),
     }
 }
 
 /// Asks the other hosts, and fails unless they can serve each of these pools.
-fn require_other_slots(host: &mut Host<'_, '_>, pools: &[&str]) -> Result<(), Failure> {
+fn require_other_slots(host: &mut HostConnection<'_, '_>, pools: &[&str]) -> Result<(), Failure> {
     let others = host.others();
     let answers = host.try_to_ask(Inquiry::of_hosts(&others, &[]))?;
     let is_last = |pool: &&str| !answers.pongs().any(|pong| has_healthy_slot(pong, pool));
@@ -255,7 +260,7 @@ pub(super) fn resume(options: &PingOptions, inquirer: &mut Inquirer<'_>) -> Resu
 /// Returns whether the host was drained.
 fn end_drain(options: &PingOptions, inquirer: &mut Inquirer<'_>) -> Result<bool, Failure> {
     let name = target(options);
-    let mut host = Host::connect(name, "resume", options, inquirer)?;
+    let mut host = HostConnection::connect(name, "resume", options, inquirer)?;
     let was_drained = host.state()?.drain.is_some();
     let order = host.order(OperatorOrder::Resume)?;
     host.send(&order)?;
@@ -269,7 +274,7 @@ fn end_drain(options: &PingOptions, inquirer: &mut Inquirer<'_>) -> Result<bool,
 }
 
 /// Names the Hits that are still running, such as `2 Hits: 1933f5b764407117 (web, 12s, /orders), …`.
-fn running(host: &mut Host<'_, '_>) -> Result<String, Failure> {
+fn running(host: &mut HostConnection<'_, '_>) -> Result<String, Failure> {
     let usage = host.try_to_ask(Inquiry::of_hosts(&[host.name.to_owned()], &[Question::Usage]))?;
     let workers = || usage.pongs().flat_map(|pong| &pong.workers);
     let is_drained = |pool: &str| workers().any(|worker| worker.pool == pool && worker.is_drained);

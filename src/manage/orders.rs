@@ -13,7 +13,7 @@ use crate::inspect::query::inquirer::{Inquirer, Obstacle};
 use crate::inspect::query::inquiry::{Answer, Inquiry};
 use crate::net::dial;
 use crate::os::clock;
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 use crate::term::shell;
 
 /// Pause between two checks of an order's progress.
@@ -45,7 +45,7 @@ pub(super) enum OrderError {
 }
 
 /// The connection to the broker of a host.
-pub(super) struct Host<'a, 'b> {
+pub(super) struct HostConnection<'a, 'b> {
     pub(super) name: &'a str,
     options: &'a PingOptions,
     inquirer: &'a mut Inquirer<'b>,
@@ -53,7 +53,7 @@ pub(super) struct Host<'a, 'b> {
     verb: &'static str,
 }
 
-impl<'a, 'b> Host<'a, 'b> {
+impl<'a, 'b> HostConnection<'a, 'b> {
     /// Connects to this host, or returns why this user cannot manage it.
     pub(super) fn connect(
         name: &'a str,
@@ -62,7 +62,7 @@ impl<'a, 'b> Host<'a, 'b> {
         inquirer: &'a mut Inquirer<'b>,
     ) -> Result<Self, Failure> {
         let is_here = name == options.place.host;
-        let obstacle = if is_here && inquirer.home().socket_for_member().is_some() {
+        let obstacle = if is_here && inquirer.home().socket_for_group_user().is_some() {
             let why = "its services belong to another user; run this command as that user, or with sudo";
             Some((Exit::Usage, why.to_owned()))
         } else if is_here && inquirer.is_outside_without_broker() {
@@ -103,14 +103,14 @@ impl<'a, 'b> Host<'a, 'b> {
     }
 
     pub(super) fn error(&self, exit: Exit, why: &str) -> Failure {
-        Ended::with(exit, format!("cannot {} {}: {why}", self.verb, self.name))
+        ExitError::with(exit, format!("cannot {} {}: {why}", self.verb, self.name))
     }
 
     /// Sends these questions once, without requiring an answer to each.
     pub(super) fn try_to_ask(&mut self, mut inquiry: Inquiry) -> Result<Inquiry, Failure> {
         let obstacle = self.inquirer.ask(&mut inquiry, self.options.wait, true)?;
         match (self.inquirer.signal(), obstacle) {
-            (Some(number), _) => Err(Ended::with(Exit::of_signal(number), "")),
+            (Some(number), _) => Err(ExitError::with(Exit::of_signal(number), "")),
             (None, Some(Obstacle::Refusal(why))) => Err(self.error(Exit::Refused, &why)),
             (None, Some(Obstacle::NoBroker)) => Err(self.inquirer.no_broker("no broker is running there", false)),
             (None, None) => Ok(inquiry),
@@ -188,7 +188,7 @@ impl<'a, 'b> Host<'a, 'b> {
             Ok(_) => self.silence().map_err(OrderError::Unconfirmed)?,
             Err(failure) => failure,
         };
-        match failure.downcast_ref::<Ended>() {
+        match failure.downcast_ref::<ExitError>() {
             Some(ended) if ended.exit == Exit::Refused => Err(OrderError::Refused(failure)),
             _ => Err(OrderError::Unconfirmed(failure)),
         }
@@ -197,7 +197,7 @@ impl<'a, 'b> Host<'a, 'b> {
     /// Waits before the next question.
     pub(super) fn pause(&mut self) -> Result<(), Failure> {
         match self.inquirer.pause_until(clock::now() + CHECK_PAUSE)? {
-            Some(number) => Err(Ended::with(Exit::of_signal(number), "")),
+            Some(number) => Err(ExitError::with(Exit::of_signal(number), "")),
             None => Ok(()),
         }
     }

@@ -10,13 +10,13 @@ use zhit_core::text::human::span;
 use self::report::{Report, Skip, note_private_pools};
 use self::trials::StartedTrials;
 use super::ReloadOptions;
-use super::orders::Host;
+use super::orders::HostConnection;
 use crate::inspect::PingOptions;
 use crate::inspect::query::inquirer::Inquirer;
 use crate::inspect::query::inquiry::{Answer, Question};
 use crate::inspect::query::troubles::{listener_notes, listeners};
 use crate::os::clock;
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 use crate::term::{Bar, Progress, fold, note, shell};
 
 /// Reloads the hosts, and returns the exit code.
@@ -44,7 +44,7 @@ fn roll_out(
     let mut has_process = false;
     let mut is_private = false;
     for name in &hosts {
-        let mut host = Host::connect(name, "reload", options, inquirer)?;
+        let mut host = HostConnection::connect(name, "reload", options, inquirer)?;
         let pong = ping_host(&mut host, reload)?;
         let processes = reload_host(&mut host, &pong, reload)?;
         report.add(name, &processes)?;
@@ -76,10 +76,10 @@ fn roll_out(
             "send SIGHUP to the old processes there".to_owned()
         };
         let why = format!("the reload is incomplete on {}; {advice}", fold(&too_old));
-        return Err(Ended::with(Exit::Incomplete, why));
+        return Err(ExitError::with(Exit::Incomplete, why));
     }
     match &options.pool {
-        Some(pool) if !has_process && is_private => Err(Ended::with(
+        Some(pool) if !has_process && is_private => Err(ExitError::with(
             Exit::NoSlot,
             format!("nothing was reloaded: pool {pool} is running, but it is private"),
         )),
@@ -88,7 +88,7 @@ fn roll_out(
                 "no worker or listener of pool {pool} runs on {}; check --pool",
                 fold(&hosts)
             );
-            Err(Ended::with(Exit::NoSlot, why))
+            Err(ExitError::with(Exit::NoSlot, why))
         }
         _ => Ok(()),
     }
@@ -102,7 +102,10 @@ fn all_hosts(
     report: &mut Report,
 ) -> Result<Vec<String>, Failure> {
     if let Some(why) = options.place.no_key() {
-        return Err(Ended::with(Exit::Refused, format!("cannot reload all hosts: {why}")));
+        return Err(ExitError::with(
+            Exit::Refused,
+            format!("cannot reload all hosts: {why}"),
+        ));
     }
     let answers = inquirer.ask_cluster(options, &[], String::new(), options.wait)?;
     let is_absent = |host: &String| *host == options.place.host && inquirer.is_outside_without_broker();
@@ -121,20 +124,25 @@ fn all_hosts(
     Ok(hosts)
 }
 
-fn ping_host(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Pong, Failure> {
-    host.ping().map_err(|failure| match failure.downcast_ref::<Ended>() {
-        Some(Ended {
-            exit: exit @ (Exit::Incomplete | Exit::NoBroker),
-            why,
-        }) if reload.hosts.is_none() => {
-            Ended::with(*exit, format!("{why}; to skip this host, add --except {}", host.name))
-        }
-        _ => failure,
-    })
+fn ping_host(host: &mut HostConnection<'_, '_>, reload: &ReloadOptions) -> Result<Pong, Failure> {
+    host.ping()
+        .map_err(|failure| match failure.downcast_ref::<ExitError>() {
+            Some(ExitError {
+                exit: exit @ (Exit::Incomplete | Exit::NoBroker),
+                why,
+            }) if reload.hosts.is_none() => {
+                ExitError::with(*exit, format!("{why}; to skip this host, add --except {}", host.name))
+            }
+            _ => failure,
+        })
 }
 
 /// Reloads a host, and returns its processes.
-fn reload_host(host: &mut Host<'_, '_>, pong: &Pong, reload: &ReloadOptions) -> Result<Vec<Reloaded>, Failure> {
+fn reload_host(
+    host: &mut HostConnection<'_, '_>,
+    pong: &Pong,
+    reload: &ReloadOptions,
+) -> Result<Vec<Reloaded>, Failure> {
     if pong
         .state
         .as_ref()
@@ -152,7 +160,7 @@ fn reload_host(host: &mut Host<'_, '_>, pong: &Pong, reload: &ReloadOptions) -> 
 
 /// Names the sockets that have stayed in an earlier release. This asks again, because the reload made the listeners
 /// check.
-fn note_sockets(host: &mut Host<'_, '_>, before: &Pong, pool: Option<&str>) {
+fn note_sockets(host: &mut HostConnection<'_, '_>, before: &Pong, pool: Option<&str>) {
     if listeners(before).next().is_some()
         && let Ok(pong) = host.ping()
     {
@@ -186,12 +194,12 @@ fn require_success(name: &str, processes: &[Reloaded], reload: &ReloadOptions) -
     } else {
         return Ok(());
     };
-    Err(Ended::with(Exit::Incomplete, why))
+    Err(ExitError::with(Exit::Incomplete, why))
 }
 
 /// Repeats the order until every process has reported an outcome and every new server accepts Hits, or until `--wait`
 /// expires.
-fn wait_for_outcomes(host: &mut Host<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Reloaded>, Failure> {
+fn wait_for_outcomes(host: &mut HostConnection<'_, '_>, reload: &ReloadOptions) -> Result<Vec<Reloaded>, Failure> {
     let order = Manage {
         is_layout_only: reload.is_layout_only,
         ..host.order(OperatorOrder::Reload)?

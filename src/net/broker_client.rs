@@ -18,7 +18,7 @@ use crate::net::link::Link;
 use crate::net::refusals::Refusals;
 use crate::net::search::Search;
 use crate::net::{
-    Dealer, Interest, Key, NetError, Others, Poll, Ready, Remote, Sent, Unresolved, dial, endpoint_address,
+    Dealer, Interest, Key, NetError, OtherBrokers, Poll, Ready, Remote, Sent, Unresolved, dial, endpoint_address,
     endpoint_path, loss,
 };
 use crate::os::clock;
@@ -49,7 +49,7 @@ pub struct BrokerClient {
     own_host: String,
     /// The runtime directory of this host. It may not exist yet.
     runtime_dir: RuntimePath,
-    others: Others,
+    others: OtherBrokers,
     /// A connection to another host counts as broken after this much silence.
     silence_max: Duration,
     /// The remote host that this client is connected to, or `None` for the local broker.
@@ -81,7 +81,7 @@ impl BrokerClient {
         dealer: Dealer,
         runtime_dir: &RuntimePath,
         own_host: &str,
-        others: &Others,
+        others: &OtherBrokers,
         silence_max: Duration,
     ) -> Result<Self, NetError> {
         let mut client = Self {
@@ -229,7 +229,8 @@ impl BrokerClient {
         let Some(remote) = self.others.get(host) else {
             return false;
         };
-        remote.address.nearest().is_none() && !matches!(remote.address.unresolved(), Some(Unresolved::Failed(_)))
+        remote.address.preferred_address().is_none()
+            && !matches!(remote.address.unresolved(), Some(Unresolved::Failed(_)))
     }
 
     fn note_cause(&mut self) {
@@ -274,7 +275,7 @@ impl BrokerClient {
             return Ok(());
         }
         match &self.other_host {
-            None => match self.runtime_dir.socket_for_member() {
+            None => match self.runtime_dir.socket_for_group_user() {
                 Some(socket) => self.connect_to_socket(&socket)?,
                 // A client does not create the runtime directory.
                 None if RuntimeDir::open_existing(&self.runtime_dir)?.is_none() => return Ok(()),
@@ -554,7 +555,7 @@ impl BrokerClient {
         let mut dealer = Dealer::new(self.link.dealer.context())?;
         match &self.other_host {
             // Only the services' user can access the slots' sockets.
-            None if self.runtime_dir.socket_for_member().is_some() => return Ok(None),
+            None if self.runtime_dir.socket_for_group_user().is_some() => return Ok(None),
             None => {
                 let members = self.runtime_dir.path().join("members");
                 let Some(path) = endpoint_path(endpoint).filter(|path| path.parent() == Some(&members)) else {

@@ -17,7 +17,7 @@ const ANY_PORT: u16 = 9;
 
 /// Where to listen.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Places {
+pub struct ListenAddresses {
     /// The addresses. An unspecified address means all of them.
     pub addresses: Vec<SocketAddr>,
     /// Why other machines cannot connect to these addresses, and how to fix that.
@@ -71,7 +71,7 @@ impl Remote {
     ///
     /// # Errors
     /// Why the addresses cannot be determined, and what to do.
-    pub fn places(&self) -> Result<Places, String> {
+    pub fn places(&self) -> Result<ListenAddresses, String> {
         // If the check fails, assume that the address is local; trying to listen on it will settle the question.
         self.places_among(self.address.addresses(), |ip| is_own(ip).unwrap_or(true))
     }
@@ -80,9 +80,9 @@ impl Remote {
         &self,
         found: Result<Vec<SocketAddr>, Unresolved>,
         is_own: impl Fn(IpAddr) -> bool,
-    ) -> Result<Places, String> {
+    ) -> Result<ListenAddresses, String> {
         let address = &self.address;
-        let at = |addresses| Places {
+        let at = |addresses| ListenAddresses {
             addresses,
             trouble: None,
         };
@@ -111,7 +111,7 @@ impl Remote {
                 "cannot listen for {host}: its address {texts} does not belong to this machine; put this machine's \
                  IP address in the layout, or give each host a key (zhit keygen)"
             )),
-            Address::Name { host, .. } => Ok(Places {
+            Address::Name { host, .. } => Ok(ListenAddresses {
                 trouble: Some(format!(
                     "other machines cannot connect: on this machine, {host} resolves to {texts} (see /etc/hosts); put this \
                      host's IP address in the layout, or give each host a key (zhit keygen)"

@@ -63,7 +63,7 @@ impl From<Unresolved> for UnreachableCause {
 }
 
 /// What is known about a name.
-struct Known<T> {
+struct LookupState<T> {
     /// The last successful result. It is kept when a later lookup fails, because the name server may be down
     /// temporarily.
     found: Option<T>,
@@ -76,7 +76,7 @@ struct Known<T> {
 
 /// Lookups of one kind, each in its own thread.
 pub(super) struct Lookups<T: 'static> {
-    all: Mutex<BTreeMap<String, Known<T>>>,
+    all: Mutex<BTreeMap<String, LookupState<T>>>,
     /// Notified after each lookup.
     ended: Condvar,
     /// Queries the name server, which can be slow.
@@ -92,7 +92,7 @@ impl<T: Clone + Send> Lookups<T> {
         }
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<String, Known<T>>> {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<String, LookupState<T>>> {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -100,7 +100,7 @@ impl<T: Clone + Send> Lookups<T> {
     pub(super) fn get(&'static self, name: &str) -> Result<T, Unresolved> {
         let now = clock::now();
         let mut all = self.all();
-        let known = all.entry(name.to_owned()).or_insert_with(Known::new);
+        let known = all.entry(name.to_owned()).or_insert_with(LookupState::new);
         let pause = if known.found.is_some() {
             REFRESH_AFTER
         } else {
@@ -121,10 +121,11 @@ impl<T: Clone + Send> Lookups<T> {
         if known.is_ok() {
             return known;
         }
-        let is_running = |all: &mut BTreeMap<String, Known<T>>| all.get(name).is_some_and(|known| known.is_running);
+        let is_running =
+            |all: &mut BTreeMap<String, LookupState<T>>| all.get(name).is_some_and(|known| known.is_running);
         let waited = self.ended.wait_timeout_while(self.all(), timeout, is_running);
         let (all, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        all.get(name).map_or(known, Known::result)
+        all.get(name).map_or(known, LookupState::result)
     }
 
     /// Whether any lookup of this name has succeeded. This starts no lookup.
@@ -139,7 +140,7 @@ impl<T: Clone + Send> Lookups<T> {
 
     /// Stores a result that another kind of lookup has found along the way.
     fn add(&self, name: &str, found: T) {
-        self.all().entry(name.to_owned()).or_insert_with(Known::new).found = Some(found);
+        self.all().entry(name.to_owned()).or_insert_with(LookupState::new).found = Some(found);
     }
 
     fn look_up(&self, name: &str) {
@@ -158,7 +159,7 @@ impl<T: Clone + Send> Lookups<T> {
     }
 }
 
-impl<T: Clone> Known<T> {
+impl<T: Clone> LookupState<T> {
     const fn new() -> Self {
         Self {
             found: None,

@@ -64,7 +64,7 @@ impl Listing {
 
 fn known_by_broker(home: &RuntimePath) -> Option<BTreeMap<String, Listed>> {
     // Without a broker, nobody updates the file.
-    let (path, is_current) = if let Some(socket) = home.socket_for_member() {
+    let (path, is_current) = if let Some(socket) = home.socket_for_group_user() {
         (socket.with_extension(FILE), broker_of(home).ok()?.is_some())
     } else {
         let dir = RuntimeDir::open_existing(home).ok()??;
@@ -124,7 +124,7 @@ fn replace(path: &Path, bytes: &[u8], group: Option<u32>) -> io::Result<()> {
 
 /// The brokers of the other hosts, by host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Others {
+pub struct OtherBrokers {
     all: BTreeMap<String, Remote>,
     own_host: String,
     /// The hosts that the layout names explicitly.
@@ -133,7 +133,7 @@ pub struct Others {
     look_at: Moment,
 }
 
-impl Others {
+impl OtherBrokers {
     /// `fixed` contains the hosts that the layout names explicitly, and `listed` those already found through
     /// `listings`.
     pub fn new(
@@ -189,7 +189,7 @@ impl Others {
     }
 }
 
-impl Deref for Others {
+impl Deref for OtherBrokers {
     type Target = BTreeMap<String, Remote>;
     fn deref(&self) -> &Self::Target {
         &self.all

@@ -55,14 +55,15 @@ impl Address {
 
     /// The address to connect to: if a name has several, the first one that answers. Never waits, and returns `None`
     /// until the address is known.
-    pub(super) fn nearest(&self) -> Option<SocketAddr> {
+    pub(super) fn preferred_address(&self) -> Option<SocketAddr> {
         match self {
             Self::Ip(address) => Some(*address),
             Self::Name { .. } => NEAREST.get(&self.to_string()).ok(),
         }
     }
 
-    /// Why [`nearest`](Self::nearest) has found no address for the name so far. This starts no lookup.
+    /// Why [`preferred_address`](Self::preferred_address) has found no address for the name so far. This starts no
+    /// lookup.
     pub(super) fn unresolved(&self) -> Option<Unresolved> {
         let name = self.to_string();
         if matches!(self, Self::Ip(_)) || ADDRESSES.has_found(&name) {

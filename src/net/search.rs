@@ -6,7 +6,7 @@ use zhit_core::protocol::Moment;
 use zhit_core::relay::RelayChoice;
 use zhit_core::unreachable::UnreachableCause;
 
-use super::Others;
+use super::OtherBrokers;
 use super::connection_attempts::ConnectionAttempts;
 use crate::os::clock;
 
@@ -58,7 +58,7 @@ impl Search {
 
     /// Advances the connection attempts, and returns whether to skip the dialled host. Call this while that host has
     /// not answered.
-    pub(super) fn should_skip(&mut self, host: &str, is_accepted: bool, others: &Others) -> bool {
+    pub(super) fn should_skip(&mut self, host: &str, is_accepted: bool, others: &OtherBrokers) -> bool {
         if !self.is_active {
             return false;
         }

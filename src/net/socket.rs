@@ -114,7 +114,7 @@ pub struct Incoming {
     /// The sender's key, or `None` if the socket does not require one.
     pub key: Option<PublicKey>,
     /// Whether the sender is a different local user, who is allowed to connect through group membership.
-    pub is_member: bool,
+    pub is_group_user: bool,
     /// The message.
     pub received: Received,
 }
@@ -238,7 +238,7 @@ impl Dealer {
         let Some(target) = &mut self.target else { return Ok(()) };
         let now = clock::now();
         let is_due = !target.makes_progress(now) && now.since(target.used_at) >= RETRY_AFTER;
-        let address = target.remote.address.nearest();
+        let address = target.remote.address.preferred_address();
         let Some(address) = address.filter(|address| is_due || target.address != Some(*address)) else {
             return Ok(());
         };
@@ -594,7 +594,7 @@ impl Router {
                 return Ok(Some(Incoming {
                     peer,
                     key,
-                    is_member: self.serves_group && !is_own_user(&mut id),
+                    is_group_user: self.serves_group && !is_own_user(&mut id),
                     received,
                 }));
             }

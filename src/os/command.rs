@@ -12,7 +12,7 @@ use zhit_core::Exit;
 
 use crate::os::signals::Stop;
 use crate::os::{exec, signals, spawn, watch_child};
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 
 /// Exit codes for a missing command, and for a command that cannot be started. Shells and env(1) use the same.
 const NOT_FOUND: u8 = 127;
@@ -36,14 +36,14 @@ impl Command {
     /// signals such as Ctrl-C are left to the command.
     ///
     /// # Errors
-    /// An [`Ended`] with the exit code that a shell uses in this case.
+    /// An [`ExitError`] with the exit code that a shell uses in this case.
     pub(crate) fn start(words: &[OsString], variables: &[(&str, String)], stop: &Stop) -> Result<Self, Failure> {
         stop.share_terminal(true);
         Self::spawn(words, variables).map_err(|error| {
             let program = words.first().map(|word| word.to_string_lossy()).unwrap_or_default();
             let is_missing = error.kind() == io::ErrorKind::NotFound;
             let exit = Exit::Command(if is_missing { NOT_FOUND } else { NOT_STARTED });
-            Ended::with(exit, format!("cannot start {program}: {error}"))
+            ExitError::with(exit, format!("cannot start {program}: {error}"))
         })
     }
 

@@ -254,12 +254,12 @@ fn is_of_copy(pid: u32) -> bool {
 }
 
 /// The variables of a process that matter here.
-struct Marks {
+struct FamilyVariables {
     owner: String,
     keep: bool,
 }
 
-impl Marks {
+impl FamilyVariables {
     /// Returns `None` if the process has exited, or if its environment is unreadable because it belongs to another user
     /// or protects its memory (`PR_SET_DUMPABLE`). Programs that overwrite their environment have no marks.
     fn of(pid: u32) -> Option<Self> {
@@ -321,14 +321,14 @@ pub fn member_of(group: u32) -> Option<u32> {
 
 /// Whether this process is allowed to keep running after its handler exits.
 pub fn outlives_handler(pid: u32) -> bool {
-    Marks::of_started(pid).is_some_and(|marks| marks.keep)
+    FamilyVariables::of_started(pid).is_some_and(|variables| variables.keep)
 }
 
 /// Whether a process was started by one of a worker's handlers and does not outlive it. The worker is identified by its
 /// pid and start time.
 pub fn belongs_to_worker(pid: u32, worker_pid: u32, worker_started: u64) -> bool {
     let owner = format!("{worker_pid}-{worker_started}-");
-    Marks::of(pid).is_some_and(|marks| marks.owner.starts_with(&owner) && !marks.keep)
+    FamilyVariables::of(pid).is_some_and(|variables| variables.owner.starts_with(&owner) && !variables.keep)
 }
 
 /// The leaders of all handlers and servers of this process that have not been reaped.
@@ -432,10 +432,10 @@ impl Family {
     pub fn orphans(&self, leader: u32) -> impl Iterator<Item = u32> {
         let all = adopted().into_iter().flatten().chain(adopted_by_others().into_keys());
         all.filter(move |pid| {
-            let marks = Marks::of(*pid);
-            let is_marked = marks.as_ref().is_some_and(|marks| marks.owner == self.mark);
+            let variables = FamilyVariables::of(*pid);
+            let is_marked = variables.as_ref().is_some_and(|variables| variables.owner == self.mark);
             let is_its = (is_marked && !is_of_copy(*pid)) || group_of(*pid) == Some(leader);
-            is_its && marks.is_none_or(|marks| !marks.keep)
+            is_its && variables.is_none_or(|variables| !variables.keep)
         })
     }
 
@@ -506,15 +506,15 @@ impl Family {
         for pid in &orphans {
             let id = (*pid, start_ticks(*pid).unwrap_or(0));
             let is_in_group = || leader.is_some() && group_of(*pid) == leader;
-            let is_ours = || match Marks::of_started(*pid) {
-                Some(marks) if marks.keep => false,
-                Some(marks) if !marks.owner.is_empty() && Some(&marks.owner) != self.inherited.as_ref() => {
-                    (marks.owner == self.mark && !is_of_copy(*pid)) || is_in_group()
+            let is_ours = || match FamilyVariables::of_started(*pid) {
+                Some(variables) if variables.keep => false,
+                Some(variables) if !variables.owner.is_empty() && Some(&variables.owner) != self.inherited.as_ref() => {
+                    (variables.owner == self.mark && !is_of_copy(*pid)) || is_in_group()
                 }
                 // A process with a hidden environment might be meant to outlive the handler. However, programs that
                 // switch users, such as `sudo`, do not pass on the variable that requests this.
-                marks => {
-                    let is_known = || marks.is_some() || is_protected(*pid);
+                variables => {
+                    let is_known = || variables.is_some() || is_protected(*pid);
                     let is_only_ours = |leader| is_known() && is_only_of(leader, *pid, &orphans);
                     is_in_group() || holds_one_of(*pid, pipes) || leader.is_some_and(is_only_ours)
                 }
@@ -531,7 +531,7 @@ impl Family {
         // Check the marks again: a shell forks first and sets the command's variables only afterwards, so a process may
         // have been marked since it was found.
         self.found
-            .retain(|(pid, _), _| Marks::of_started(*pid).is_none_or(|marks| !marks.keep));
+            .retain(|(pid, _), _| FamilyVariables::of_started(*pid).is_none_or(|variables| !variables.keep));
         let found: Vec<_> = self.found.keys().copied().collect();
         let signalled = found
             .into_iter()

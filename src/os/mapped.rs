@@ -18,7 +18,7 @@ const WORDS_MAX: usize = 1 << 23;
 /// 64-bit numbers in native order, either a whole file or a part of it. Clones share the same numbers. Other processes
 /// see the stores in their order (sequentially consistent), and a file keeps its numbers when the process ends.
 #[derive(Clone, Debug)]
-pub struct Words {
+pub struct MappedWords {
     source: Arc<Source>,
     first: usize,
     count: usize,
@@ -39,7 +39,7 @@ impl Source {
     }
 }
 
-impl Words {
+impl MappedWords {
     fn new(source: Source) -> Self {
         Self {
             first: 0,
@@ -144,7 +144,7 @@ fn disable_copy_on_write(file: &File) {
 }
 
 /// Creates numbers in the memory of this process.
-impl FromIterator<u64> for Words {
+impl FromIterator<u64> for MappedWords {
     fn from_iter<I: IntoIterator<Item = u64>>(numbers: I) -> Self {
         Self::new(Source::Own(numbers.into_iter().map(AtomicU64::new).collect()))
     }
@@ -166,7 +166,7 @@ impl Map {
     fn new(file: &File, count: usize) -> rustix::io::Result<Self> {
         let access = ProtFlags::READ | ProtFlags::WRITE;
         // SAFETY: with a null address, the kernel chooses free addresses, so no memory of this process changes. The
-        // length is not zero, because `Words::map` requires at least one number.
+        // length is not zero, because `MappedWords::map` requires at least one number.
         let start = unsafe { mmap(ptr::null_mut(), count * WORD_BYTES, access, MapFlags::SHARED, file, 0) }?;
         let start = NonNull::new(start.cast()).ok_or(Errno::NOMEM)?;
         Ok(Self { start, count })
@@ -211,14 +211,14 @@ mod tests {
     #[test]
     fn readers_see_the_stores_of_living_and_dead_writers() {
         let file = tempfile::tempfile().unwrap();
-        assert!(Words::map(&file).is_err(), "the file is empty");
-        let words = Words::reserve(&file, 3).unwrap();
-        let view = Words::map(&file).unwrap();
+        assert!(MappedWords::map(&file).is_err(), "the file is empty");
+        let words = MappedWords::reserve(&file, 3).unwrap();
+        let view = MappedWords::map(&file).unwrap();
         words.store(2, 7);
         assert_eq!((words.count(), view.load(2), view.load(3)), (3, 7, 0));
         let part = view.part(1, 1);
         assert_eq!((part.load(0), part.load(1)), (0, 0), "the part ends here");
         drop(words);
-        assert_eq!(Words::map(&file).unwrap().load(2), 7);
+        assert_eq!(MappedWords::map(&file).unwrap().load(2), 7);
     }
 }

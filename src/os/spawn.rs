@@ -24,7 +24,7 @@ use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stdin};
 
 use super::confinement::Confinement;
 use super::exec::{Image, add_listen_pid};
-use super::{Words, signals, vfork};
+use super::{MappedWords, signals, vfork};
 use crate::os::Stat;
 use crate::os::descriptors::{limit_for_slots, original_limit};
 
@@ -60,7 +60,7 @@ pub fn own_program() -> PathBuf {
 
 /// The descriptors and settings of a new handler or server.
 #[derive(Debug)]
-pub struct Outfit {
+pub struct SpawnOptions {
     /// Its descriptors 0 to 3. It inherits no others, except the descriptors that [`LENDING_VARIABLE`],
     /// [`KEEPER_VARIABLE`] and [`TEMPLATE_VARIABLE`] name.
     pub files: [OwnedFd; 4],
@@ -69,7 +69,7 @@ pub struct Outfit {
     pub directory_fd: Option<RawFd>,
     /// Two words into which the child writes its group and start time before exec, so that its processes can be found
     /// even if this process dies immediately (rule L21).
-    pub group_record: Option<Words>,
+    pub group_record: Option<MappedWords>,
     /// Whether debuggers started by this process may inspect the child, which Ubuntu forbids by default
     /// (`ptrace_scope`). The permission extends to every other process that this one starts.
     pub allows_debuggers: bool,
@@ -80,8 +80,8 @@ pub struct Outfit {
     pub resets_sigint: bool,
 }
 
-impl Outfit {
-    /// An outfit with these descriptors and no other settings.
+impl SpawnOptions {
+    /// Options with these descriptors and no other settings.
     pub const fn of(files: [OwnedFd; 4]) -> Self {
         Self {
             files,
@@ -107,7 +107,11 @@ fn numeric_variable(command: &Command, wanted: &str) -> Option<i32> {
 ///
 /// # Errors
 /// Why the program did not start; `ESRCH` if the parent process exited in the meantime.
-pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Confinement>) -> io::Result<Pid> {
+pub fn start_leader(
+    command: &Command,
+    spawn_options: &SpawnOptions,
+    confinement: Option<&Confinement>,
+) -> io::Result<Pid> {
     reserve_control_number();
     let parent = getpid();
     let file_limit = original_limit();
@@ -120,25 +124,25 @@ pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Con
     };
     let image = Image::new(command, command.get_envs().any(|(name, _)| name == "LISTEN_FDS"))?;
     let prepare = || {
-        let [input, output, errors, control] = &outfit.files;
+        let [input, output, errors, control] = &spawn_options.files;
         dup2_stdin(input)?;
         dup2_stdout(output)?;
         dup2_stderr(errors)?;
         if let Some(dir) = &dir {
             chdir(dir.as_c_str())?;
         }
-        if let Some(number) = outfit.directory_fd {
+        if let Some(number) = spawn_options.directory_fd {
             open_working_directory(number)?;
         }
         setpgid(None, None)?;
-        if outfit.allows_debuggers {
+        if spawn_options.allows_debuggers {
             // The call fails on kernels that do not restrict ptrace in this way, which is harmless.
             let _ = set_ptracer(PTracer::ProcessID(parent));
         }
-        if let Some(limit) = outfit.core_files {
+        if let Some(limit) = spawn_options.core_files {
             let _ = setrlimit(Resource::Core, limit);
         }
-        if outfit.resets_sigint {
+        if spawn_options.resets_sigint {
             // SAFETY: signal(2) takes numbers, and the child has its own table of handlers.
             unsafe { libc::signal(libc::SIGINT, libc::SIG_DFL) };
         }
@@ -147,11 +151,11 @@ pub fn start_leader(command: &Command, outfit: &Outfit, confinement: Option<&Con
         restore_file_limit(file_limit);
         keep_no_files_from(FIRST_OTHER_FD);
         give_control(control.as_raw_fd())?;
-        for fd in inherited.into_iter().flatten().chain(outfit.directory_fd) {
+        for fd in inherited.into_iter().flatten().chain(spawn_options.directory_fd) {
             // SAFETY: fcntl(2) takes numbers and touches no memory.
             unsafe { libc::fcntl(fd, libc::F_SETFD, 0) };
         }
-        if let Some(group_record) = &outfit.group_record {
+        if let Some(group_record) = &spawn_options.group_record {
             write_group(group_record);
         }
         match confinement {
@@ -232,7 +236,7 @@ pub fn succeed_this_process(command: &mut Command, listener: OwnedFd) -> io::Res
 }
 
 /// Runs in the child: stores its process group and start time. This uses atomic stores and allocates nothing.
-fn write_group(group_record: &Words) {
+fn write_group(group_record: &MappedWords) {
     let Some(stat) = Stat::own() else { return };
     group_record.store(1, stat.start_ticks);
     // The process leads its group, so the group id is its pid. Do not read it from /proc, which may belong to another
@@ -269,7 +273,7 @@ fn open_working_directory(number: RawFd) -> io::Result<()> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let directory = rustix::fs::open(c".", flags, Mode::empty())?;
     // SAFETY: dup2(2) takes numbers and touches no memory. Nothing else in the child uses `number`; see
-    // `Outfit::directory_fd`.
+    // `SpawnOptions::directory_fd`.
     if unsafe { libc::dup2(directory.as_raw_fd(), number) } < 0 {
         return Err(io::Error::last_os_error());
     }

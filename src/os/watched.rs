@@ -47,7 +47,7 @@ pub struct WatchedFiles {
     streams: Vec<FileId>,
     stamps: BTreeMap<PathBuf, Stamp>,
     /// Whether the last scan reached the limit.
-    is_crowded: bool,
+    is_at_limit: bool,
 }
 
 impl WatchedFiles {
@@ -64,10 +64,10 @@ impl WatchedFiles {
             outputs,
             streams: streams.map(|found| id_of(&found)).collect(),
             stamps: BTreeMap::new(),
-            is_crowded: false,
+            is_at_limit: false,
         };
-        let (stamps, crowded) = files.look();
-        if let Some(dir) = crowded {
+        let (stamps, limit_reached_in) = files.scan();
+        if let Some(dir) = limit_reached_in {
             return Err(too_many(dir));
         }
         files.stamps = stamps;
@@ -76,14 +76,14 @@ impl WatchedFiles {
 
     /// Scans all files; returns `None` if nothing has changed since the last scan.
     pub fn take_change(&mut self) -> Option<Change> {
-        let (now, crowded) = self.look();
-        if let Some(dir) = crowded
-            && !self.is_crowded
+        let (current, limit_reached_in) = self.scan();
+        if let Some(dir) = limit_reached_in
+            && !self.is_at_limit
         {
             warn!("{}; until then, some edits are missed", too_many(dir));
         }
-        self.is_crowded = crowded.is_some();
-        let before = std::mem::replace(&mut self.stamps, now);
+        self.is_at_limit = limit_reached_in.is_some();
+        let before = std::mem::replace(&mut self.stamps, current);
         let changed = self
             .stamps
             .iter()
@@ -96,13 +96,13 @@ impl WatchedFiles {
     }
 
     /// Returns the current stamps, and the named directory in which the limit was reached, if any.
-    fn look(&self) -> (BTreeMap<PathBuf, Stamp>, Option<&Path>) {
+    fn scan(&self) -> (BTreeMap<PathBuf, Stamp>, Option<&Path>) {
         let outputs = self.outputs.iter().flat_map(fs::metadata).map(|found| id_of(&found));
         // Visited directories are added to this set too, because symlinks can form a cycle.
         let mut skipped: BTreeSet<FileId> = outputs.chain(self.streams.iter().copied()).collect();
         let mut stamps = BTreeMap::new();
         let mut room = WATCHED_FILES_MAX;
-        let mut crowded = None;
+        let mut limit_reached_in = None;
         for named in &self.paths {
             let mut open = vec![named.clone()];
             while let Some(path) = open.pop() {
@@ -120,13 +120,13 @@ impl WatchedFiles {
                     let before = open.len();
                     open.extend(entries.by_ref().take(room).map(|entry| entry.path()));
                     room -= open.len() - before;
-                    if crowded.is_none() && entries.next().is_some() {
-                        crowded = Some(named.as_path());
+                    if limit_reached_in.is_none() && entries.next().is_some() {
+                        limit_reached_in = Some(named.as_path());
                     }
                 }
             }
         }
-        (stamps, crowded)
+        (stamps, limit_reached_in)
     }
 }
 

@@ -13,12 +13,12 @@ pub struct WatchedThread {
 }
 
 /// Reports that the thread has finished when this value is dropped, even during a panic.
-struct End {
+struct FinishGuard {
     has_ended: Arc<AtomicBool>,
     watcher: Waker,
 }
 
-impl Drop for End {
+impl Drop for FinishGuard {
     fn drop(&mut self) {
         self.has_ended.store(true, Ordering::Release);
         self.watcher.wake();
@@ -32,7 +32,7 @@ impl WatchedThread {
     /// If the system cannot start another thread.
     pub fn start(name: &str, watcher: Waker, work: impl FnOnce() + Send + 'static) -> io::Result<Self> {
         let has_ended = Arc::new(AtomicBool::new(false));
-        let end = End {
+        let end = FinishGuard {
             has_ended: Arc::clone(&has_ended),
             watcher,
         };

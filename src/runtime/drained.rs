@@ -37,7 +37,7 @@ pub fn read_drain(dir: &RuntimeDir) -> Result<Option<Drain>, RuntimeError> {
 fn stored_drain(by: &str) -> Drain {
     Drain {
         by: by.to_owned(),
-        unstored: String::new(),
+        store_error: String::new(),
     }
 }
 

@@ -224,7 +224,7 @@ pub(super) fn range(kind: i32, first: u32, last: u32) -> libc::flock {
 /// Whether this host has a broker, or a process that may start one. If not, there is no point in waiting for its
 /// broker.
 pub fn expects_broker(place: &RuntimePath) -> Result<bool, RuntimeError> {
-    if place.socket_for_member().is_some() {
+    if place.socket_for_group_user().is_some() {
         // This process cannot see the locks, so assume that there may be a broker.
         return Ok(true);
     }
@@ -255,7 +255,7 @@ fn is_served(socket: &Path) -> bool {
 /// The pid of this host's broker, or `None` if there is none. The pid is 0 if the broker runs in another container or
 /// is hidden from this process.
 pub fn broker_of(place: &RuntimePath) -> Result<Option<u32>, RuntimeError> {
-    if let Some(socket) = place.socket_for_member() {
+    if let Some(socket) = place.socket_for_group_user() {
         return Ok(is_served(&socket).then_some(0));
     }
     let dir = RuntimeDir::open_existing(place)?;

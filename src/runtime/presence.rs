@@ -6,7 +6,7 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use zhit_core::protocol::{Incarnation, Member, WorkerId};
+use zhit_core::protocol::{Incarnation, WorkerId, WorkerInstance};
 use zhit_core::state::WorkerState;
 
 use super::RuntimeError;
@@ -23,7 +23,7 @@ const TRIES: u32 = 5;
 /// The entry of this process as a worker. Dropping it removes the entry.
 #[derive(Debug)]
 pub struct Presence {
-    member: Member,
+    member: WorkerInstance,
     lock: HostLock,
     file: WorkerFile,
     /// Its lock shows that this worker is alive, even if the state file is missing.
@@ -44,7 +44,7 @@ impl Presence {
             };
             let random = getrandom::u64().map_err(RuntimeError::io("get random bytes for", dir.path()))?;
             // Zero means "no incarnation" elsewhere.
-            let member = Member::new(id, Incarnation(random.max(1)));
+            let member = WorkerInstance::new(id, Incarnation(random.max(1)));
             let path = dir.path().join("scratch").join(worker_name(member));
             // A broker may mistake the new directory for a dead worker's and remove it. If so, try again.
             let make = |_| LockedDir::make(path.clone(), |dir| dir.lock().is_ok()).transpose();
@@ -62,7 +62,7 @@ impl Presence {
     }
 
     /// Identifies this worker among all workers that have ever run on this host.
-    pub const fn member(&self) -> Member {
+    pub const fn member(&self) -> WorkerInstance {
         self.member
     }
 
@@ -115,7 +115,7 @@ impl Workers {
     ///
     /// # Errors
     /// [`RuntimeError::Io`] if the directory cannot be read.
-    pub fn read(dir: &RuntimeDir, others: &BTreeSet<Member>) -> Result<Self, RuntimeError> {
+    pub fn read(dir: &RuntimeDir, others: &BTreeSet<WorkerInstance>) -> Result<Self, RuntimeError> {
         for _ in 1..TRIES {
             let workers = Self::read_once(dir, others)?;
             if workers.complete {
@@ -127,7 +127,7 @@ impl Workers {
         Self::read_once(dir, others)
     }
 
-    fn read_once(dir: &RuntimeDir, others: &BTreeSet<Member>) -> Result<Self, RuntimeError> {
+    fn read_once(dir: &RuntimeDir, others: &BTreeSet<WorkerInstance>) -> Result<Self, RuntimeError> {
         let living = match HostLock::find(dir)? {
             Some(lock) => lock.workers()?,
             None => Vec::new(),
@@ -148,7 +148,7 @@ impl Workers {
     }
 
     /// All workers that have a state file, dead ones included.
-    pub fn with_file(dir: &RuntimeDir) -> Result<Vec<Member>, RuntimeError> {
+    pub fn with_file(dir: &RuntimeDir) -> Result<Vec<WorkerInstance>, RuntimeError> {
         let names = names(dir, "members")?;
         Ok(names.iter().filter_map(|name| worker_of(name)).collect())
     }
@@ -159,7 +159,7 @@ impl Workers {
 /// A free byte in the lock file does not prove that the worker has exited: another program may have removed the file,
 /// leaving the lock on the removed one. The lock on the worker's own directory therefore takes precedence. If that
 /// directory was removed too, this checks the process itself.
-pub fn life_of_worker(dir: &RuntimeDir, member: Member) -> Life {
+pub fn life_of_worker(dir: &RuntimeDir, member: WorkerInstance) -> Life {
     let error = match File::open(scratch_of(dir, member)) {
         Ok(scratch) => {
             return match scratch.try_lock_shared() {
@@ -183,16 +183,16 @@ pub fn life_of_worker(dir: &RuntimeDir, member: Member) -> Life {
     }
 }
 
-fn scratch_of(dir: &RuntimeDir, member: Member) -> PathBuf {
+fn scratch_of(dir: &RuntimeDir, member: WorkerInstance) -> PathBuf {
     dir.open_path().join("scratch").join(worker_name(member))
 }
 
 /// Dead workers that have a directory in `scratch/`, but whose state file was removed.
-pub fn dead_workers_without_file(dir: &RuntimeDir) -> Result<Vec<Member>, RuntimeError> {
+pub fn dead_workers_without_file(dir: &RuntimeDir) -> Result<Vec<WorkerInstance>, RuntimeError> {
     let files = Workers::with_file(dir)?;
     let rooms = names(dir, "scratch")?;
     let owners = rooms.iter().filter_map(|name| worker_of(name));
-    let is_dead = |owner: &Member| !files.contains(owner) && life_of_worker(dir, *owner) == Life::Ended;
+    let is_dead = |owner: &WorkerInstance| !files.contains(owner) && life_of_worker(dir, *owner) == Life::Ended;
     Ok(owners.filter(is_dead).collect())
 }
 
@@ -200,7 +200,7 @@ pub fn dead_workers_without_file(dir: &RuntimeDir) -> Result<Vec<Member>, Runtim
 ///
 /// # Errors
 /// As unlink(2).
-pub fn remove_state_file(dir: &RuntimeDir, member: Member) -> io::Result<()> {
+pub fn remove_state_file(dir: &RuntimeDir, member: WorkerInstance) -> io::Result<()> {
     fs::remove_file(dir.open_path().join("members").join(worker_name(member)))
 }
 
@@ -209,7 +209,7 @@ pub fn remove_state_file(dir: &RuntimeDir, member: Member) -> io::Result<()> {
 ///
 /// # Errors
 /// [`RuntimeError::Io`] if a directory cannot be read.
-pub fn clean_up_after(dir: &RuntimeDir, dead: &[Member]) -> Result<(), RuntimeError> {
+pub fn clean_up_after(dir: &RuntimeDir, dead: &[WorkerInstance]) -> Result<(), RuntimeError> {
     // If there is no lock file, the owners of the sockets are unknown. The next worker with the same number replaces
     // them.
     let lock = HostLock::find(dir)?;
@@ -235,7 +235,7 @@ pub fn clean_up_after(dir: &RuntimeDir, dead: &[Member]) -> Result<(), RuntimeEr
 }
 
 /// Whether the entry with this name belongs to one of the `dead` workers, and that worker has really exited.
-fn has_dead_owner(dir: &RuntimeDir, name: &str, dead: &[Member]) -> bool {
+fn has_dead_owner(dir: &RuntimeDir, name: &str, dead: &[WorkerInstance]) -> bool {
     let Some(owner) = worker_of(name) else { return false };
     dead.contains(&owner) && life_of_worker(dir, owner) == Life::Ended
 }

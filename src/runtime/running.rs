@@ -40,14 +40,14 @@ const SHOWN_MAX: usize = 3;
 
 /// A host whose broker or workers are running.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Running {
+struct RunningHost {
     /// In the form of `$ZHIT_RUNTIME_DIR`.
     base: PathBuf,
     cluster: String,
     host: String,
 }
 
-impl Running {
+impl RunningHost {
     /// The host to which a socket belongs: `BASE/CLUSTER/HOST/broker.sock` or `BASE/CLUSTER/HOST/members/…`.
     fn of_socket(path: &Path) -> Option<Self> {
         let parent = path.parent()?;
@@ -85,11 +85,11 @@ impl Running {
 
     /// Finds a path through which this process can use the directory. Services with `PrivateTmp=yes` and containers see
     /// different files at the same path. Returns `None` if the directory is visible but no broker or worker uses it.
-    fn with_path_here(self, socket: &Path) -> Option<(Self, Sight)> {
+    fn with_path_here(self, socket: &Path) -> Option<(Self, DirAccess)> {
         let runs_in = |base: &Path| expects_broker(&RuntimePath::new(Some(base), &self.cluster, &self.host)?);
         // The check returns an error if the directory belongs to another user.
         if !matches!(runs_in(&self.base), Ok(false)) {
-            return Some((self, Sight::Plain));
+            return Some((self, DirAccess::Plain));
         }
         if socket.exists() {
             return None;
@@ -100,8 +100,8 @@ impl Running {
             .into_iter()
             .find(|base| matches!(runs_in(base), Ok(true)));
         Some(match found {
-            Some(base) => (Self { base, ..self }, Sight::ThroughProcess),
-            None => (self, Sight::Hidden),
+            Some(base) => (Self { base, ..self }, DirAccess::ThroughProcess),
+            None => (self, DirAccess::Hidden),
         })
     }
 
@@ -110,13 +110,13 @@ impl Running {
         if let Some(advice) = how_to_join(&self.base) {
             return advice;
         }
-        let mut is_member = false;
+        let mut is_group_user = false;
         let mut layout = None;
         if let Ok(there) = RuntimePath::new(Some(&self.base), &self.cluster, &self.host) {
-            is_member = there.socket_for_member().is_some();
+            is_group_user = there.socket_for_group_user().is_some();
             layout = layout_of_broker(&there);
         }
-        let owner = if is_member { None } else { owner(&self.base) };
+        let owner = if is_group_user { None } else { owner(&self.base) };
         let command = self.command(place, layout.as_deref(), owner, geteuid().as_raw());
         format!("{command} …")
     }
@@ -150,7 +150,7 @@ impl Running {
 
 /// How this process can reach a host's runtime directory, if at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sight {
+enum DirAccess {
     /// The directory is reachable at its usual path.
     Plain,
     /// The directory is reachable through `/proc/PID/root` of one of the host's processes.
@@ -197,17 +197,17 @@ fn owner(base: &Path) -> Option<DirectoryOwner> {
 pub fn other_brokers(place: &RuntimePath) -> Option<String> {
     let mut usable = Vec::new();
     let mut hidden = Vec::new();
-    for (running, socket) in Running::all().ok()? {
-        let Some((other, sight)) = running.with_path_here(&socket) else {
+    for (running, socket) in RunningHost::all().ok()? {
+        let Some((other, dir_access)) = running.with_path_here(&socket) else {
             continue;
         };
         if other.base == place.base() && other.cluster == place.cluster() && other.host == place.host() {
             continue;
         }
-        if sight == Sight::Hidden {
+        if dir_access == DirAccess::Hidden {
             hidden.push(other);
         } else {
-            usable.push((other, sight));
+            usable.push((other, dir_access));
         }
     }
     // List the requested cluster first.
@@ -226,7 +226,9 @@ pub fn other_brokers(place: &RuntimePath) -> Option<String> {
         "zhit runs here with other settings; to use them: {}",
         commands.join(", or: ")
     );
-    let is_private = usable.iter().any(|(_, sight)| *sight == Sight::ThroughProcess);
+    let is_private = usable
+        .iter()
+        .any(|(_, dir_access)| *dir_access == DirAccess::ThroughProcess);
     Some(if is_private {
         format!("{text}; this service has a private /tmp (PrivateTmp=yes), so the path changes: {advice}")
     } else {
@@ -236,7 +238,7 @@ pub fn other_brokers(place: &RuntimePath) -> Option<String> {
 
 /// The clusters that have a broker or a worker in the same base directory as `place`.
 pub fn running_clusters(place: &RuntimePath) -> Vec<String> {
-    let all = Running::all().unwrap_or_default().into_keys();
+    let all = RunningHost::all().unwrap_or_default().into_keys();
     let here = all.filter(|running| running.base == place.base());
     here.map(|running| running.cluster).collect()
 }
@@ -244,9 +246,10 @@ pub fn running_clusters(place: &RuntimePath) -> Vec<String> {
 /// Returns a warning if processes with a different runtime directory also serve this host. Use this only for hosts that
 /// have an address.
 pub fn rivals(place: &RuntimePath) -> Option<String> {
-    let mut all = Running::all().ok()?.into_keys();
-    let is_rival =
-        |other: &Running| other.host == place.host() && other.cluster == place.cluster() && other.base != place.base();
+    let mut all = RunningHost::all().ok()?.into_keys();
+    let is_rival = |other: &RunningHost| {
+        other.host == place.host() && other.cluster == place.cluster() && other.base != place.base()
+    };
     let rival = all.find(is_rival)?;
     let user = owner(&rival.base).map_or_else(String::new, |owner| format!(" of user {}", owner.name));
     Some(format!(
@@ -276,8 +279,8 @@ ffff9a12: 00000002 00000000 00010000 0001 01 27006 /run/other.sock
 ffff9a13: 00000002 00000000 00000000 0002 01 27007
 ";
 
-    fn running(base: &str, cluster: &str, host: &str) -> Running {
-        Running {
+    fn running(base: &str, cluster: &str, host: &str) -> RunningHost {
+        RunningHost {
             base: base.into(),
             cluster: cluster.to_owned(),
             host: host.to_owned(),
@@ -290,7 +293,7 @@ ffff9a13: 00000002 00000000 00000000 0002 01 27007
             running("/run/zhit", "shop", "alpha"),
             running("/tmp/my dir", "default", "beta"),
         ];
-        assert!(Running::all_in(LIST).into_keys().eq(expected));
+        assert!(RunningHost::all_in(LIST).into_keys().eq(expected));
     }
 
     #[test]

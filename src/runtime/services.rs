@@ -135,17 +135,17 @@ impl RuntimePath {
 
     /// The broker's group socket, if the directory belongs to the services and this process is only a member of their
     /// group.
-    pub fn socket_for_member(&self) -> Option<PathBuf> {
-        let is_member = found(self.base()).is_some_and(|found| !is_ours(&found)) && may_enter(self.base());
+    pub fn socket_for_group_user(&self) -> Option<PathBuf> {
+        let is_group_user = found(self.base()).is_some_and(|found| !is_ours(&found)) && may_enter(self.base());
         let (path, _) = self.group_socket()?;
-        is_member.then_some(path)
+        is_group_user.then_some(path)
     }
 }
 
 impl RuntimeDir {
     /// Opens the directory, if it exists and this process may read it.
     pub fn open_readable(place: &RuntimePath) -> Result<Option<Self>, RuntimeError> {
-        match place.socket_for_member() {
+        match place.socket_for_group_user() {
             Some(_) => Ok(None),
             None => Self::open_existing(place),
         }

@@ -19,7 +19,7 @@ use zhit_core::protocol::Moment;
 
 use super::files::{self, PlacedFile};
 use super::{RuntimeDir, RuntimeError};
-use crate::os::{Stat, Words};
+use crate::os::{MappedWords, Stat};
 
 /// The first words of every file.
 mod head {
@@ -52,7 +52,7 @@ struct Shape {
 /// A state file, or a copy in memory.
 #[derive(Clone, Debug)]
 struct StateFile {
-    words: Words,
+    words: MappedWords,
     shape: Shape,
     /// `None`: the file is in memory only.
     place: Option<PlacedFile>,
@@ -60,7 +60,7 @@ struct StateFile {
 
 impl StateFile {
     /// Initialises a new file by writing the sizes of its parts.
-    fn begin(words: Words, shape: Shape) -> Self {
+    fn begin(words: MappedWords, shape: Shape) -> Self {
         words.store(head::HEADER, shape.header as u64);
         words.store(head::RECORD, shape.record as u64);
         words.store(head::RECORDS, shape.records as u64);
@@ -80,7 +80,7 @@ impl StateFile {
         let path = dir.path().join(name);
         let boot = dir.boot()?;
         let made = files::create(dir, name, |file| {
-            let words = Words::reserve(file, shape.header + shape.record * shape.records)?;
+            let words = MappedWords::reserve(file, shape.header + shape.record * shape.records)?;
             let place = Some(PlacedFile::new(path.clone(), &file.metadata()?));
             let state = Self {
                 place,
@@ -111,7 +111,7 @@ impl StateFile {
             .map_err(RuntimeError::io("read the metadata of", &path))?;
         let boot = dir.boot()?;
         // An empty file cannot be mapped. It counts as missing.
-        let state = Words::map(&file).ok().and_then(|words| Self::parse(magic, words));
+        let state = MappedWords::map(&file).ok().and_then(|words| Self::parse(magic, words));
         let state =
             state.filter(|state| state.words.load(head::BOOT) == boot || dir.is_in_memory() || is_current(state));
         let place = Some(PlacedFile::new(path, &found));
@@ -119,7 +119,7 @@ impl StateFile {
     }
 
     /// Interprets these words as a file; `None` if it is of another kind, or shorter than its header says.
-    fn parse(magic: u64, words: Words) -> Option<Self> {
+    fn parse(magic: u64, words: MappedWords) -> Option<Self> {
         let size = |word| usize::try_from(words.load(word)).ok();
         let shape = Shape {
             magic: words.load(head::MAGIC),
@@ -134,17 +134,17 @@ impl StateFile {
         (shape.magic == magic && is_whole).then_some(Self { words, shape, place })
     }
 
-    fn header(&self) -> Words {
+    fn header(&self) -> MappedWords {
         self.words.part(0, self.shape.header)
     }
 
     /// A record, counted from 0.
-    fn record(&self, number: usize) -> Words {
+    fn record(&self, number: usize) -> MappedWords {
         let first = self.shape.header + number * self.shape.record;
         self.words.part(first, self.shape.record)
     }
 
-    fn records(&self) -> impl Iterator<Item = Words> {
+    fn records(&self) -> impl Iterator<Item = MappedWords> {
         (0..self.shape.records).map(|number| self.record(number))
     }
 
@@ -169,7 +169,7 @@ impl StateFile {
 }
 
 /// Values that need more than one word.
-impl Words {
+impl MappedWords {
     /// Reads a key or digest that occupies two words.
     fn bytes(&self, word: usize) -> [u8; 16] {
         (u128::from(self.load(word)) << 64 | u128::from(self.load(word + 1))).to_be_bytes()

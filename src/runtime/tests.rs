@@ -7,7 +7,7 @@ use std::path::Path;
 use std::{fs, process};
 
 use tempfile::TempDir;
-use zhit_core::protocol::{Incarnation, Member, SlotId, WorkerId};
+use zhit_core::protocol::{Incarnation, SlotId, WorkerId, WorkerInstance};
 
 use super::state::{BrokerFile, WorkerInfo};
 use super::*;
@@ -303,7 +303,7 @@ fn only_files_of_dead_workers_are_removed() {
     let (_base, dir) = opened();
     let path = |name: &str| dir.path().join(name);
     let living = Presence::enter(&dir, &worker_info()).unwrap();
-    let dead = Member::new(WorkerId(2), Incarnation(255));
+    let dead = WorkerInstance::new(WorkerId(2), Incarnation(255));
     for file in [
         "members/w2.1",
         "members/w2.1.01ab",
@@ -333,7 +333,7 @@ fn only_files_of_dead_workers_are_removed() {
     assert!(living.scratch().exists());
     assert_eq!(
         dead_workers_without_file(&dir).unwrap(),
-        [Member::new(WorkerId(2), Incarnation(254))]
+        [WorkerInstance::new(WorkerId(2), Incarnation(254))]
     );
 }
 

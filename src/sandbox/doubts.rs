@@ -6,7 +6,7 @@ use std::io::Read as _;
 use std::path::{Component, Path, PathBuf};
 
 use super::{Sandbox, paths};
-use crate::layout::{Handler, Place};
+use crate::layout::{Handler, PlaceInCluster};
 use crate::os::{config_places, path_of};
 use crate::term::shell;
 
@@ -20,7 +20,13 @@ const SEARCHED_IN_HOME: [&str; 4] = [".fonts", ".local/share/fonts", ".config", 
 type Named<'a> = (&'a PathBuf, PathBuf);
 
 /// Returns all warnings. `runtime` is the runtime directory, and `base` contains the private directories.
-pub(super) fn of(sandbox: &Sandbox, handler: &Handler, place: &Place, runtime: &Path, base: &Path) -> Vec<String> {
+pub(super) fn of(
+    sandbox: &Sandbox,
+    handler: &Handler,
+    place: &PlaceInCluster,
+    runtime: &Path,
+    base: &Path,
+) -> Vec<String> {
     let allowed = &sandbox.allowed;
     let writable = named(&allowed.write);
     let in_home = sandbox.paths_in_home();

@@ -19,7 +19,7 @@ const SYSTEM: &str = "
 
 /// Resolver configuration and CA certificates. systemd-resolved replaces the target of /etc/resolv.conf, and a rule for
 /// a file does not cover its replacement, so the whole directory is listed.
-const OF_NETWORK: &str = "
+const NETWORK_PATHS: &str = "
     /etc/resolv.conf /etc/hosts /etc/host.conf /etc/gai.conf /etc/services /etc/protocols /run/systemd/resolve
     /etc/ssl/certs /etc/ca-certificates /etc/pki/tls/certs /etc/pki/ca-trust";
 
@@ -28,7 +28,7 @@ const LINKS_MAX: usize = 40;
 
 /// The paths of this system that a sandbox may read.
 pub(super) fn of_system(has_network: bool) -> Vec<PathBuf> {
-    let network = if has_network { OF_NETWORK } else { "" };
+    let network = if has_network { NETWORK_PATHS } else { "" };
     let patterns = SYSTEM.split_whitespace().chain(network.split_whitespace());
     patterns.flat_map(expand).filter(|path| path.exists()).collect()
 }

@@ -17,7 +17,7 @@ use crate::layout::ServerAddress;
 use crate::os::clock;
 use crate::os::signals::Stop;
 use crate::runtime::{RuntimeDir, RuntimePath};
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 
 /// Who listens on a socket.
 enum Listener {
@@ -82,12 +82,12 @@ pub fn wait_for_private_pool(
                 "cannot use --pool {}: no private pool serves this socket; {fix}",
                 path.display()
             );
-            return Err(Ended::with(missing, why));
+            return Err(ExitError::with(missing, why));
         }
         clock::pause();
         waited = Duration::from_millis(clock::now().since(started_at).as_millis() as u64);
     }
-    Err(Ended::with(Exit::of_signal(stop.signal()), ""))
+    Err(ExitError::with(Exit::of_signal(stop.signal()), ""))
 }
 
 /// The pool of the `zhit serve --pool` that listens on this socket.

@@ -9,7 +9,7 @@ use zhit_core::state::WorkerState;
 
 use super::ServeOptions;
 use crate::layout::ServerAddress;
-use crate::net::Others;
+use crate::net::OtherBrokers;
 use crate::os::Life;
 use crate::runtime::state::WorkerFile;
 use crate::runtime::{RuntimeDir, Workers, life_of_worker};
@@ -56,7 +56,7 @@ pub fn private_pool(address: &ServerAddress) -> String {
 /// Returns `pool`, with a number appended if a worker on this host already uses that name. That worker may be an
 /// earlier `zhit serve` that is finishing its Hits, one whose socket was deleted, or one with the same path in another
 /// container.
-pub(super) fn unused(pool: &str, dir: &RuntimeDir) -> String {
+pub(super) fn unused_name(pool: &str, dir: &RuntimeDir) -> String {
     let used: BTreeSet<String> = living_workers(dir).map(|(_, state)| state.pool).collect();
     let mut name = pool.to_owned();
     let mut number = 1;
@@ -85,7 +85,7 @@ pub(super) fn confine(options: &mut ServeOptions, pool: &str) {
     worker.guests = BTreeSet::new();
     pool.clone_into(&mut listen.hit.pool);
     listen.pool = Some(pool.to_owned());
-    listen.others = Others::default();
+    listen.others = OtherBrokers::default();
     listen.hit.hosts.others.clear();
     listen.hit.hosts.may_join = false;
 }

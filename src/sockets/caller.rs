@@ -18,7 +18,7 @@ use zhit_core::session::{Leave, Outbox, Outcome, Session, describe};
 use zhit_core::text::SANDBOX_HINT;
 use zhit_core::{Exit, frame};
 
-use super::leaving::Leaving;
+use super::leaving::LeavingConnection;
 use super::stream::Stream;
 use crate::net::Interest;
 use crate::runtime::START_WORKER;
@@ -620,8 +620,8 @@ impl Caller {
     }
 
     /// Returns the connection, whose client may still read its last reply.
-    pub fn leave(self, now: Moment) -> Leaving {
-        Leaving::new(now, self.stream)
+    pub fn leave(self, now: Moment) -> LeavingConnection {
+        LeavingConnection::new(now, self.stream)
     }
 
     /// The events to poll the connection for.

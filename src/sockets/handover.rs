@@ -193,11 +193,11 @@ pub fn has_begun(connection: impl AsFd) -> bool {
 /// # Errors
 /// Fails on a system error, for example if the listener has exited, or if `read` exceeds [`HANDED_BACK_BYTES_MAX`]. The
 /// listener then did not receive the connection.
-pub fn hand_back(members: &Path, pid: u32, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> io::Result<()> {
+pub fn hand_back(members_dir: &Path, pid: u32, connection: BorrowedFd<'_>, hit: HitKey, read: &[u8]) -> io::Result<()> {
     if read.len() > HANDED_BACK_BYTES_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    let path = members.join(format!("{ANSWERS}{pid}{HANDED_BACK}"));
+    let path = members_dir.join(format!("{ANSWERS}{pid}{HANDED_BACK}"));
     let socket = UnixDatagram::unbound()?;
     socket.connect(path)?;
     // If a server dies, many slots send at once, and the listener's socket takes only ten messages
@@ -380,24 +380,24 @@ impl ListenerInbox {
     ///
     /// # Errors
     /// Fails on a system error, or if a listener in another container has the same process id.
-    pub fn new(members: &Path) -> io::Result<Self> {
-        for entry in fs::read_dir(members)?.flatten() {
+    pub fn new(members_dir: &Path) -> io::Result<Self> {
+        for entry in fs::read_dir(members_dir)?.flatten() {
             let name = entry.file_name();
-            let is_one = name.to_str().is_some_and(|name| name.starts_with(ANSWERS));
+            let is_listener_socket = name.to_str().is_some_and(|name| name.starts_with(ANSWERS));
             let connected = || UnixDatagram::unbound().and_then(|socket| socket.connect(entry.path()));
-            if is_one && connected().is_err() {
+            if is_listener_socket && connected().is_err() {
                 let _ = fs::remove_file(entry.path());
             }
         }
         let name = format!("{ANSWERS}{}", std::process::id());
-        if members.join(&name).symlink_metadata().is_ok() {
+        if members_dir.join(&name).symlink_metadata().is_ok() {
             return Err(io::Error::other(
                 "a listener in another container has the same process id",
             ));
         }
         Ok(Self {
-            inbox: Inbox::new(members.join(&name))?,
-            handed_back: Inbox::new(members.join(name + HANDED_BACK))?,
+            inbox: Inbox::new(members_dir.join(&name))?,
+            handed_back: Inbox::new(members_dir.join(name + HANDED_BACK))?,
         })
     }
 
@@ -457,7 +457,7 @@ pub struct ListenerSender {
 impl ListenerSender {
     /// Sends a message to the listener with this pid, if it is listening and has room. Returns false if its socket is
     /// full, in which case a retry may succeed.
-    pub fn tell(&mut self, members: &Path, pid: u32, header: &[u8]) -> bool {
+    pub fn send(&mut self, members_dir: &Path, pid: u32, header: &[u8]) -> bool {
         if self.socket.is_none() {
             self.socket = UnixDatagram::unbound().ok();
         }
@@ -471,7 +471,7 @@ impl ListenerSender {
                 Err(_) => {}
             }
         }
-        if socket.connect(members.join(format!("{ANSWERS}{pid}"))).is_err() {
+        if socket.connect(members_dir.join(format!("{ANSWERS}{pid}"))).is_err() {
             self.pid = None;
             return true;
         }

@@ -26,13 +26,13 @@ const READS_MAX: usize = 4;
 /// A connection whose client may still be reading its last reply. Anything that the client sends is read and discarded,
 /// because closing a connection with unread input would make the client lose the reply.
 #[derive(Debug)]
-pub struct Leaving {
+pub struct LeavingConnection {
     stream: Stream,
     /// When the client last read something.
     moved_at: Moment,
 }
 
-impl Leaving {
+impl LeavingConnection {
     /// Closes the connection of a client that has no slot. `over` is the reason to send, or `None` if the Hit finished
     /// normally.
     pub fn refused(now: Moment, connection: OwnedFd, framing: SocketFraming, over: Option<&Over>) -> Self {
@@ -114,7 +114,7 @@ impl Leaving {
     }
 }
 
-impl Drop for Leaving {
+impl Drop for LeavingConnection {
     /// Shuts the connection down even if another process, such as the server that served it, still has a copy.
     fn drop(&mut self) {
         // This fails if the client has disconnected.
@@ -122,7 +122,7 @@ impl Drop for Leaving {
     }
 }
 
-impl AsFd for Leaving {
+impl AsFd for LeavingConnection {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.stream.as_fd()
     }
@@ -139,7 +139,12 @@ mod tests {
     fn a_client_notices_the_end_although_a_server_keeps_the_connection() {
         let (ours, mut client) = UnixStream::pair().expect("a pair");
         let copy = ours.try_clone().expect("a copy");
-        drop(Leaving::refused(Moment::ZERO, ours.into(), SocketFraming::Zhit, None));
+        drop(LeavingConnection::refused(
+            Moment::ZERO,
+            ours.into(),
+            SocketFraming::Zhit,
+            None,
+        ));
         let error = client.write(b"request").expect_err("nobody reads");
         assert_eq!(error.kind(), ErrorKind::BrokenPipe);
         drop(copy);
@@ -153,7 +158,7 @@ mod tests {
         stream.write(vec![7; 1_000_000].into());
         stream.close_output();
         let mut now = Moment::ZERO;
-        let mut leaving = Leaving::new(now, stream);
+        let mut leaving = LeavingConnection::new(now, stream);
         let (mut read, mut bytes) = (0, vec![0; 100_000]);
         while read < 1_000_000 {
             now += Duration::from_secs(3600);

@@ -8,20 +8,20 @@ use zhit_core::Exit;
 /// SIGPIPE's number.
 const SIGPIPE: u8 = 13;
 
-/// An error that a command prints. Its exit code is 2, unless it is an [`Ended`].
+/// An error that a command prints. Its exit code is 2, unless it is an [`ExitError`].
 pub type Failure = Box<dyn Error + Send + Sync>;
 
 /// An error with an exit code other than 2.
 #[derive(Debug, thiserror::Error)]
 #[error("{why}")]
-pub struct Ended {
+pub struct ExitError {
     /// The exit code.
     pub exit: Exit,
     /// The text to print. Empty: print nothing.
     pub why: String,
 }
 
-impl Ended {
+impl ExitError {
     /// Creates the error.
     pub fn with(exit: Exit, why: impl Into<String>) -> Failure {
         let why = why.into();
@@ -41,5 +41,5 @@ impl Ended {
 /// Writes a text to `out`, which is stdout, or a buffer in tests.
 pub fn print(out: &mut impl Write, text: impl AsRef<[u8]>) -> Result<(), Failure> {
     let written = out.write_all(text.as_ref()).and_then(|()| out.flush());
-    written.map_err(|error| Ended::unwritten(&error))
+    written.map_err(|error| ExitError::unwritten(&error))
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Combines only names that differ in a final number without leading zeros, and sorts the result:
-/// `n1/w[1-8],n2/w[1-8]`. Scripts may read these lists in the output of `zhit ping` and `zhit reload`. Use a [`Folder`]
-/// if people may pass the result to `--to`.
+/// `n1/w[1-8],n2/w[1-8]`. Scripts may read these lists in the output of `zhit ping` and `zhit reload`. Use a
+/// [`NameFolder`] if people may pass the result to `--to`.
 pub fn fold(names: &[String]) -> String {
     let mut patterns = Vec::new();
     let mut groups: BTreeMap<&str, Vec<Number<'_>>> = BTreeMap::new();
@@ -30,13 +30,13 @@ pub fn fold(names: &[String]) -> String {
 
 /// Folds the names of one cluster, so that each list selects exactly its workers.
 #[derive(Clone, Debug, Default)]
-pub struct Folder {
+pub struct NameFolder {
     /// Hosts that a range cannot select on their own, because ranges ignore leading zeros. For example, a range that
     /// matches `web1` also matches `web01`.
     lookalikes: BTreeSet<String>,
 }
 
-impl Folder {
+impl NameFolder {
     /// A folder for a cluster with these hosts.
     pub fn new(hosts: &[String]) -> Self {
         let hosts = hosts.iter().map(String::as_str).collect();
@@ -199,7 +199,7 @@ mod tests {
             ("web1.dc2 web2.dc2 db1.dc1 db1.dc2", "db1.dc[1-2],web[1-2].dc2"),
             ("a/w[1-2000] a/w[1-3000]", "a/w[1-2000],a/w[1-3000]"),
         ] {
-            assert_eq!(Folder::default().fold(&names(list)), expected);
+            assert_eq!(NameFolder::default().fold(&names(list)), expected);
         }
     }
 
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_host_is_listed_singly_if_a_range_would_select_another() {
-        let folder = Folder::new(&names("web1 web01 web02 web03"));
+        let folder = NameFolder::new(&names("web1 web01 web02 web03"));
         assert_eq!(
             folder.fold(&names("web01/w1 web02/w1 web03/w1")),
             "web01/w1,web[02-03]/w1"
@@ -258,7 +258,7 @@ mod tests {
             if listed.is_empty() {
                 continue;
             }
-            let folded = Folder::new(&hosts).fold(&listed);
+            let folded = NameFolder::new(&hosts).fold(&listed);
             let globs = Glob::parse_list(&folded).unwrap();
             workers.retain(|worker| globs.iter().any(|glob| glob.matches(worker)));
             assert_eq!(workers, meant, "seed {seed}: {folded}");

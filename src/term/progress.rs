@@ -112,7 +112,7 @@ impl Extent {
 }
 
 /// Where the bar appears.
-enum Place {
+enum BarLocation {
     Nowhere,
     Screen(ProgressBar),
     /// Each update is a new line that begins with this label.
@@ -123,7 +123,7 @@ enum Place {
 
 /// A progress bar. It disappears when it is dropped.
 pub struct Bar {
-    place: Place,
+    location: BarLocation,
     progress: Progress,
     extent: Extent,
     /// When the wait for a slot ended.
@@ -155,26 +155,38 @@ impl Bar {
     pub fn beside_input(progress: Progress, label: &str, now: Moment, is_typed: bool) -> Self {
         let is_free = || progress == Progress::Always || !(is_typed || feeds_pipeline());
         let on_screen = Screen::stderr().is_terminal() && !is_dumb(std::env::var("TERM").ok().as_deref());
-        let place = match progress {
+        let location = match progress {
             Progress::Auto | Progress::Always if on_screen && is_free() => {
-                Place::Screen(new_bar(label, ProgressDrawTarget::stderr()))
+                BarLocation::Screen(new_bar(label, ProgressDrawTarget::stderr()))
             }
-            Progress::Always => Place::Lines(label.to_owned()),
-            Progress::Auto => Place::Note(label.to_owned()),
-            Progress::Never => Place::Nowhere,
+            Progress::Always => BarLocation::Lines(label.to_owned()),
+            Progress::Auto => BarLocation::Note(label.to_owned()),
+            Progress::Never => BarLocation::Nowhere,
         };
-        Self::at(place, progress, now, Screen::stdout().is_terminal(), is_in_foreground)
+        Self::at(
+            location,
+            progress,
+            now,
+            Screen::stdout().is_terminal(),
+            is_in_foreground,
+        )
     }
 
-    fn at(place: Place, progress: Progress, now: Moment, shares_stdout: bool, is_in_foreground: fn() -> bool) -> Self {
-        let on_screen = matches!(place, Place::Screen(_));
-        let appears_after = match place {
-            Place::Screen(_) if progress == Progress::Always => Duration::ZERO,
-            Place::Note(_) => WAIT_NOTED_AFTER,
+    fn at(
+        location: BarLocation,
+        progress: Progress,
+        now: Moment,
+        shares_stdout: bool,
+        is_in_foreground: fn() -> bool,
+    ) -> Self {
+        let on_screen = matches!(location, BarLocation::Screen(_));
+        let appears_after = match location {
+            BarLocation::Screen(_) if progress == Progress::Always => Duration::ZERO,
+            BarLocation::Note(_) => WAIT_NOTED_AFTER,
             _ => APPEARS_AFTER,
         };
         Self {
-            place,
+            location,
             progress,
             extent: Extent::default(),
             began_at: now,
@@ -230,7 +242,7 @@ impl Bar {
 
     /// Whether there is no bar, but only a single line after a long wait.
     pub const fn is_note(&self) -> bool {
-        matches!(self.place, Place::Note(_))
+        matches!(self.location, BarLocation::Note(_))
     }
 
     /// When to call [`tick`](Self::tick) next; `None` if the bar never appears.
@@ -248,8 +260,8 @@ impl Bar {
             return;
         }
         let (template, text) = self.text(now);
-        match &self.place {
-            Place::Screen(bar) => {
+        match &self.location {
+            BarLocation::Screen(bar) => {
                 self.next_draw_at = now + DRAW_EVERY;
                 // Queued lines would be written into the bar.
                 if (self.is_in_foreground)() && !log::is_behind() {
@@ -266,19 +278,19 @@ impl Bar {
                     bar.set_message(text);
                 }
             }
-            Place::Lines(label) => {
+            BarLocation::Lines(label) => {
                 self.next_draw_at = now + LINE_EVERY;
                 // If this fails, the transfer continues.
                 let _ = writeln!(Output::Stderr, "{label}  {text}");
             }
-            Place::Note(label) => {
+            BarLocation::Note(label) => {
                 if let Some(reason) = &self.wait_reason {
                     let waiting = format!("{label}: still {reason} after {}", human::span(WAIT_NOTED_AFTER));
                     note(&self.with_obstacle(&waiting));
                 }
-                self.place = Place::Nowhere;
+                self.location = BarLocation::Nowhere;
             }
-            Place::Nowhere => {}
+            BarLocation::Nowhere => {}
         }
     }
 
@@ -297,10 +309,10 @@ impl Bar {
                 let work = work.as_ref().map(|work| format!("  {} done  {}", work.done, work.note));
                 let work = work.unwrap_or_default();
                 let extent = self.extent.text(now.since(self.began_at));
-                match (self.extent.share(), self.extent.answered, &self.place) {
+                match (self.extent.share(), self.extent.answered, &self.location) {
                     // The sizes would not fit into 80 columns.
-                    (Some(_), Some(_), Place::Screen(_)) => (COUNTING, format!("{}{work}", extent.trim_end())),
-                    (Some(_), None, Place::Screen(_)) => {
+                    (Some(_), Some(_), BarLocation::Screen(_)) => (COUNTING, format!("{}{work}", extent.trim_end())),
+                    (Some(_), None, BarLocation::Screen(_)) => {
                         let upload = format!("{extent}sent {sent}  {}/s", bytes(self.rate(now)));
                         let download = format!("  received {received}");
                         // A number that is cut off would be misleading.
@@ -316,10 +328,10 @@ impl Bar {
     }
 
     fn with_obstacle(&self, waiting: &str) -> String {
-        match (&self.obstacle, &self.place) {
+        match (&self.obstacle, &self.location) {
             (None, _) => waiting.to_owned(),
             // The bar is cut off at the edge of the screen.
-            (Some(obstacle), Place::Screen(_)) => format!("{obstacle}; {waiting}"),
+            (Some(obstacle), BarLocation::Screen(_)) => format!("{obstacle}; {waiting}"),
             (Some(obstacle), _) => format!("{waiting}; {obstacle}"),
         }
     }
@@ -336,7 +348,7 @@ impl Bar {
         if let Some(last) = bytes.last()
             && (output == Output::Stderr || self.shares_stdout)
         {
-            if let Place::Screen(bar) = &self.place {
+            if let BarLocation::Screen(bar) = &self.location {
                 hide(bar);
             }
             self.is_line_open = *last != b'\n';
@@ -346,11 +358,11 @@ impl Bar {
 
     /// Removes the bar.
     pub fn finish(&mut self) {
-        self.place = Place::Nowhere;
+        self.location = BarLocation::Nowhere;
     }
 
     fn is_shown(&self) -> bool {
-        !matches!(self.place, Place::Nowhere)
+        !matches!(self.location, BarLocation::Nowhere)
     }
 }
 

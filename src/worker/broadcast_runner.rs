@@ -17,7 +17,7 @@ use zhit_core::text::human::span;
 use super::handler::{self, RequestContext, RunningHandler, TurnResult};
 use super::scratch::Scratch;
 use super::server::ServerBroadcast;
-use super::shared::Worker;
+use super::shared::WorkerShared;
 use super::stall::Stall;
 use super::stats;
 use crate::layout::{Handler, OnBroadcast};
@@ -35,7 +35,7 @@ const SIGKILL: u8 = 9;
 /// Answers broadcasts by running the `--on-broadcast` program or asking the worker's servers. If neither is configured,
 /// the builtin `stats` answers.
 pub(super) struct BroadcastRunner {
-    worker: Arc<Worker>,
+    worker: Arc<WorkerShared>,
     started_at: Moment,
     running: Option<Running>,
     /// Output to stream. The caller takes it after each turn, before it passes on the answer.
@@ -77,7 +77,7 @@ struct Running {
 }
 
 impl BroadcastRunner {
-    pub(super) fn new(worker: Arc<Worker>) -> Self {
+    pub(super) fn new(worker: Arc<WorkerShared>) -> Self {
         Self {
             worker,
             started_at: clock::now(),
@@ -292,7 +292,7 @@ impl Running {
     }
 
     /// The request may contain secrets, and so may the command's output. Neither is logged.
-    fn log_end(&self, now: Moment, status: Status, worker: &Worker) {
+    fn log_end(&self, now: Moment, status: Status, worker: &WorkerShared) {
         let id = self.id.short();
         let took = span(now.since(self.began_at));
         let result = if status.is_ok() { "succeeded" } else { "failed" };

@@ -20,7 +20,7 @@ use zhit_core::text::human::count;
 use super::broadcast_runner::{BroadcastRunner, OutputLimit};
 use super::reload::Reloads;
 use super::server::Supervisor;
-use super::shared::{ShutdownOrder, Worker};
+use super::shared::{ShutdownOrder, WorkerShared};
 use crate::layout::OnBroadcast;
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::link::Link;
@@ -103,7 +103,7 @@ struct Report {
 
 /// The state of the control thread.
 pub(super) struct Control {
-    pub(super) worker: Arc<Worker>,
+    pub(super) worker: Arc<WorkerShared>,
     /// Wakes this thread.
     waker: Waker,
     /// For each slot, a waker and its thread.
@@ -133,7 +133,7 @@ pub(super) struct Control {
 
 impl Control {
     /// Creates the control state for a worker whose slots have not started yet.
-    pub(super) fn new(worker: Arc<Worker>, waker: Waker, watch: Option<BrokerWatcher>) -> Result<Self, NetError> {
+    pub(super) fn new(worker: Arc<WorkerShared>, waker: Waker, watch: Option<BrokerWatcher>) -> Result<Self, NetError> {
         // The builtin `stats` runs no program, so it answers a broadcast immediately.
         let is_prompt = worker.fixed.settings.on_broadcast() == OnBroadcast::Stats;
         let Timing { interval, liveness, .. } = worker.fixed.timing;
@@ -310,7 +310,10 @@ impl Control {
     fn on_registered(&mut self, now: Moment, registered: &Registered) {
         let term = registered.term;
         if let Some(log) = &self.worker.journals.access_log {
-            registered.gone.iter().for_each(|client| log.add_waiting(now, client));
+            registered
+                .gave_up
+                .iter()
+                .for_each(|client| log.add_waiting(now, client));
         }
         if self.worker.host_drain.set_drained(registered.is_drained) {
             self.slots.iter().for_each(|(waker, _)| waker.wake());
@@ -410,7 +413,7 @@ impl Control {
             can_cancel: true,
             processes,
             work: Some(Box::new(self.worker.total_work())),
-            logs: self.worker.journals.access_log.is_some(),
+            has_access_log: self.worker.journals.access_log.is_some(),
             draining: self.worker.has_order(ShutdownOrder::Drain),
             term: self.heartbeats.term().unwrap_or(Term(0)),
             ..self.worker.registration_of(0)

@@ -36,12 +36,12 @@ pub(crate) use self::head::{cause_of_kill, describe_end, signal_name};
 use self::head::{describe, is_crash, why_no_stacks};
 pub(crate) use self::stacks::ServerSandbox;
 use self::stacks::Subject;
-use crate::os::spawn::Outfit;
+use crate::os::spawn::SpawnOptions;
 use crate::os::{Archive, ArchiveLimits, Waker, clock, signals};
 use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
 use crate::sockets::keep_tail;
 use crate::term::shell;
-use crate::worker::handler::{Excess, Exit};
+use crate::worker::handler::{Exit, MemoryExcess};
 use crate::worker::journal::recorder::Recorder;
 use crate::worker::python_pool;
 use crate::worker::server::ProcessInfo;
@@ -93,9 +93,9 @@ impl Program {
     }
 
     /// Allows zhit to read the server's stacks.
-    pub(crate) fn allow_reports(&self, outfit: &mut Outfit) {
-        outfit.allows_debuggers = true;
-        outfit.core_files = core_file::limit(&self.dir);
+    pub(crate) fn allow_reports(&self, spawn_options: &mut SpawnOptions) {
+        spawn_options.allows_debuggers = true;
+        spawn_options.core_files = core_file::limit(&self.dir);
     }
 
     /// A copy inherits its template's core file limit, but a user's file may since have appeared at the path of the
@@ -136,7 +136,7 @@ pub(crate) enum Ending {
     Aborted,
     Killed,
     /// SIGKILL was sent, because the process exceeded `--kill-memory`.
-    TooLarge(Excess),
+    TooLarge(MemoryExcess),
 }
 
 impl Ending {

@@ -24,12 +24,12 @@ mod start;
 #[cfg(test)]
 mod tests;
 
-pub use self::coprocess::{Circumstances, Coprocess, Reason};
+pub use self::coprocess::{Coprocess, Reason, SlotFacts};
 pub use self::exit_wait::exit_wait_warning;
-pub use self::guard::{Excess, Guard, memory_kills};
-pub use self::leader::{Exit, Leader};
+pub use self::guard::{MemoryExcess, MemoryGuard, memory_kills};
+pub use self::leader::{Exit, GroupLeader};
 pub use self::notes::{cannot_start, cause_of_sigsys, name_of, start_error};
-pub use self::pipes::Outlet;
+pub use self::pipes::OutputPipe;
 pub use self::process::{HandlerProcess, cannot_start_handler, cannot_start_server, command_of};
 pub use self::remark::Remark;
 pub(super) use self::running::TURN_BYTES_MAX;

@@ -9,7 +9,7 @@ use zhit_core::key::PublicKey;
 use zhit_core::protocol::Timing;
 use zhit_core::text::human::{count, size};
 
-use crate::layout::{DEFAULT_POOL, FixedSettings, Handler, Place, WorkerStart};
+use crate::layout::{DEFAULT_POOL, FixedSettings, Handler, PlaceInCluster, WorkerStart};
 use crate::net::Remote;
 use crate::os::{descriptors_max, memory};
 
@@ -25,7 +25,7 @@ fn files_of_slot(handler: &Handler) -> usize {
         // Only the connection to the broker. If no more files are available, clients reach the slot through the broker.
         Handler::Builtin(_) => 3,
         // Plus the socket, pipe and accept test of a process and of its successor.
-        Handler::Server(server) if server.upkeep().processes.is_some() => 20,
+        Handler::Server(server) if server.server_settings().processes.is_some() => 20,
         // Plus sockets for clients and the server.
         Handler::Server(_) => 12,
         // Plus pipes, both ends of which are open while the process starts.
@@ -62,7 +62,7 @@ pub struct WorkerOptions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FixedOptions {
     /// Its host and cluster.
-    pub place: Place,
+    pub place: PlaceInCluster,
     /// Interval, liveness and patience.
     pub timing: Timing,
     /// Name of its pool.
@@ -96,7 +96,7 @@ pub struct ReloadableOptions {
     /// The deadline of a request whose client sets none: the `--timeout` of a `zhit serve` with a private pool.
     pub timeout_default: Option<Duration>,
     /// A server or handler that allocates more than this many bytes is killed. A server's
-    /// [`Upkeep`](crate::layout::Upkeep) contains the same value.
+    /// [`ServerSettings`](crate::layout::ServerSettings) contains the same value.
     pub kill_memory: Option<u64>,
     /// Whether a newline is added to a request that lacks one (`--add-newline`).
     pub adds_newline: bool,
@@ -182,7 +182,7 @@ impl ReloadableOptions {
         let max_memory = self
             .handler
             .reuse()
-            .map_or(self.handler.upkeep().max_memory, |reuse| reuse.max_memory);
+            .map_or(self.handler.server_settings().max_memory, |reuse| reuse.max_memory);
         if let Some(max) = max_memory.filter(|max| *max >= limit).map(size) {
             warn!(
                 "{name} is not above --max-memory ({max}), so a server that leaks may be killed before it is replaced; raise it"

@@ -9,7 +9,7 @@ use zhit_core::protocol::message::{LayoutState, Outcome};
 
 use super::generation::Generation;
 use super::handler::{cannot_start_handler, cannot_start_server};
-use super::shared::Worker;
+use super::shared::WorkerShared;
 use super::start_test::SharedStartTest;
 use super::{FixedOptions, ProgramDir, WorkerOptions, pool_mates};
 use crate::layout::{Handler, OnBroadcast, Tracker, read_file};
@@ -23,7 +23,7 @@ struct Update {
 
 /// The reloads of a worker.
 pub(super) struct Reloads {
-    worker: Arc<Worker>,
+    worker: Arc<WorkerShared>,
     pub(super) layout: Tracker,
     /// New options whose program cannot start, and the reason. The worker applies them once the program is available.
     waiting: Option<(Update, String)>,
@@ -36,7 +36,7 @@ pub(super) struct Reloads {
 }
 
 impl Reloads {
-    pub(super) fn new(worker: Arc<Worker>) -> Self {
+    pub(super) fn new(worker: Arc<WorkerShared>) -> Self {
         Self {
             layout: Tracker::new(&worker.fixed.place, worker.fixed.timing.interval),
             waiting: None,
@@ -193,7 +193,7 @@ impl Reloads {
             .set_program(&pool_mates::program_name(&options.handler));
         options.warn_of_memory_limit();
         options.log_doubts(&before.doubts);
-        crate::term::log::mark_own_lines(options.handler.upkeep().has_plain_output);
+        crate::term::log::mark_own_lines(options.handler.server_settings().has_plain_output);
         let is_same = before.options == options;
         // A shortage that has ended since the last resource check must not prevent the test.
         worker.check_resources();

@@ -18,10 +18,10 @@ use super::health::SharedHealth;
 use super::journal::Journals;
 use super::program_dir::ProgramDir;
 use super::server::Servers;
-use super::shared::{HostDrain, ShutdownOrder, Worker};
+use super::shared::{HostDrain, ShutdownOrder, WorkerShared};
 use super::slot::SlotThread;
 use super::{pool_mates, python_pool};
-use crate::layout::Place;
+use crate::layout::PlaceInCluster;
 use crate::leadership::this_host::BrokerWatcher;
 use crate::net::{Context, Interest, KeyChecker, Poll};
 use crate::os::signals::Stop;
@@ -56,7 +56,7 @@ const REPORT_HEADS_WAIT_MAX: Duration = Duration::from_secs(3);
 pub fn serve(
     options: &WorkerOptions,
     foreground: Option<&Arc<Foreground>>,
-    open: impl Fn(&Place) -> Result<RuntimeDir, RuntimeError>,
+    open: impl Fn(&PlaceInCluster) -> Result<RuntimeDir, RuntimeError>,
     reload: impl Fn() -> Result<WorkerOptions, String>,
     context: &Context,
     stop: &Stop,
@@ -232,7 +232,7 @@ impl Entry {
             reports,
         )?;
         servers.set(&reloadable.handler, reloadable.grace);
-        let worker = Arc::new(Worker {
+        let worker = Arc::new(WorkerShared {
             fixed: fixed.clone(),
             reloadable: RwLock::new(Arc::new(Generation::first(reloadable, &handover.program_dir))),
             foreground: foreground.cloned(),

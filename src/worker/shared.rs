@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use zhit_core::health::{Event, Health, Report, Surroundings};
+use zhit_core::health::{Event, HandlerFacts, Health, Report};
 use zhit_core::protocol::message::{Reentry, Register, ServerState, Work};
-use zhit_core::protocol::{Member, Moment, SlotId};
+use zhit_core::protocol::{Moment, SlotId, WorkerInstance};
 
 use super::generation::Generation;
 use super::handler::{HandlerProcess, RequestContext, cannot_start_handler, memory_kills};
@@ -33,7 +33,7 @@ pub(super) enum ShutdownOrder {
     Kill,
 }
 
-pub(super) struct Worker {
+pub(super) struct WorkerShared {
     pub(super) fixed: FixedOptions,
     /// The options after the last SIGHUP; new Hits use them.
     pub(super) reloadable: RwLock<Arc<Generation>>,
@@ -93,10 +93,10 @@ impl HostDrain {
     }
 }
 
-impl Worker {
+impl WorkerShared {
     /// The constant fields of REGISTER for a slot; number 0 is the control thread.
     pub(super) fn registration_of(&self, number: u32) -> Register {
-        let Member { worker, incarnation } = self.presence.member();
+        let WorkerInstance { worker, incarnation } = self.presence.member();
         let pid = std::process::id();
         Register {
             slot: SlotId { worker, number },
@@ -192,12 +192,12 @@ impl Worker {
 
     /// Whether this worker can serve. `held_back` is the reason why it keeps its old handler, if it does.
     pub(super) fn report(&self, held_back: Option<String>) -> Report {
-        let surroundings = Surroundings {
+        let handler_facts = HandlerFacts {
             servers: self.servers.condition(),
             start_test: self.reloadable().start_test.as_ref().map(|test| test.lock().clone()),
             held_back,
         };
-        self.health.read(|health| health.report(clock::now(), &surroundings))
+        self.health.read(|health| health.report(clock::now(), &handler_facts))
     }
 
     /// Whether the control thread has given this order, or a later one.

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::shared::Worker;
+use super::shared::WorkerShared;
 use crate::runtime::state::WorkerTotals;
 
 /// One line of JSON. New versions may add keys, but never change one.
-pub(super) fn stats(worker: &Worker, uptime: Duration) -> String {
+pub(super) fn stats(worker: &WorkerShared, uptime: Duration) -> String {
     let WorkerTotals { slots, busy, .. } = worker.presence.file().tally();
     let work = worker.total_work();
     let stats = json!({

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
 use zhit::runtime::state::WorkerFile;
 use zhit_core::broker::{Action, Config, EarlierState, Machine, ThreadActivity};
-use zhit_core::protocol::ids::Member;
+use zhit_core::protocol::ids::WorkerInstance;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, WINDOW_BYTES};
 use zhit_core::protocol::message::{AckPoint, Channel, Close, CloseReason, Open, Packet, Register, Segment};
 use zhit_core::protocol::mutation::{Rule, switch_off};
@@ -39,7 +39,7 @@ struct Broker {
     machine: Machine,
     todo: VecDeque<Action>,
     /// Workers whose processes the broker watches.
-    watched: Vec<Member>,
+    watched: Vec<WorkerInstance>,
 }
 
 /// A worker's state file in memory.
@@ -177,9 +177,9 @@ impl Worker {
         }
     }
 
-    fn member(&self) -> Member {
+    fn member(&self) -> WorkerInstance {
         let id = self.slot.id().worker;
-        Member::new(id, Incarnation(u64::from(id.0)))
+        WorkerInstance::new(id, Incarnation(u64::from(id.0)))
     }
 
     fn state(&self) -> WorkerState {
@@ -196,7 +196,7 @@ impl Worker {
 
     /// Returns the REGISTER that the worker's control thread sends.
     fn register(&self, term: Term) -> Message {
-        let Member { worker, incarnation } = self.member();
+        let WorkerInstance { worker, incarnation } = self.member();
         Message::Register(Register {
             slot: SlotId { worker, number: 0 },
             incarnation,

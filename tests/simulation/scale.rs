@@ -31,7 +31,7 @@ const WORKERS: u32 = 100;
 fn every_message_of_a_broadcast_is_accounted_for() {
     let (hosts, workers) = (100, 10);
     let Outcome {
-        books,
+        counts,
         closed_after,
         hops,
         sum,
@@ -44,8 +44,8 @@ fn every_message_of_a_broadcast_is_accounted_for() {
     } = World::new(hosts, workers).run();
     let (all, others) = (hosts as u64 * u64::from(workers), hosts as u64 - 1);
     let per_host = u64::from(workers);
-    assert!(books.is_balanced(), "{books:?}");
-    assert_eq!((books.expected as u64, books.ok as u64, unthanked), (all, all, 0));
+    assert!(counts.is_balanced(), "{counts:?}");
+    assert_eq!((counts.expected as u64, counts.ok as u64, unthanked), (all, all, 0));
     // The issuer sends ROLL, ASK and thanks to each host. It receives one ROSTER per host and two ANSWERs per worker.
     assert_eq!((issuer.sent, issuer.received), (3 * 100, 100 + 2 * all));
     // The issuer's broker forwards all these messages, and sends a separate copy to each of its own workers.
@@ -97,14 +97,14 @@ fn every_worker_answers_and_scale_json_has_the_current_rows() {
         (&[2, 10][..], 3)
     };
     // Measure the issuer's memory first, before freed memory that it could reuse hides its growth.
-    let books: Vec<_> = sizes
+    let issuer_costs: Vec<_> = sizes
         .iter()
         .map(|hosts| (*hosts, issuer_cost::measure(*hosts, workers)))
         .collect();
     let mut points = Vec::new();
-    for (hosts, books) in books {
-        let point = Point::measure(hosts, workers, books);
-        let (all, settled) = (hosts * workers as usize, &point.outcome.books);
+    for (hosts, cost) in issuer_costs {
+        let point = Point::measure(hosts, workers, cost);
+        let (all, settled) = (hosts * workers as usize, &point.outcome.counts);
         assert!(
             point.outcome.is_cut_off || settled.ok == all,
             "{hosts} hosts: {settled:?}"

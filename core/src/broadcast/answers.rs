@@ -9,7 +9,7 @@ use std::time::Duration;
 use entry::{Entry, State};
 
 use super::stream::Limits;
-use crate::protocol::ids::{BroadcastId, Member, Peer, ReturnPath, Side};
+use crate::protocol::ids::{BroadcastId, Peer, ReturnPath, Side, WorkerInstance};
 use crate::protocol::limits::{ANSWER_KEPT_FOR, BROADCASTS_PENDING_MAX, BROADCASTS_REMEMBERED_MAX};
 use crate::protocol::message::{Answer, Ask, Cancel, Channel, Message, Standing, WorkState};
 use crate::protocol::mutation::{Rule, is_off};
@@ -59,7 +59,7 @@ pub enum Action {
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Broadcasts {
-    me: Member,
+    me: WorkerInstance,
     interval: Duration,
     /// Set if this worker answers in the same turn in which a request arrives, so that it never needs to report
     /// progress first.
@@ -76,7 +76,7 @@ pub struct Broadcasts {
 impl Broadcasts {
     /// Creates the state machine for this worker. Unless `is_prompt` is set, it reports unfinished broadcasts every
     /// interval.
-    pub const fn new(me: Member, interval: Duration, is_prompt: bool) -> Self {
+    pub const fn new(me: WorkerInstance, interval: Duration, is_prompt: bool) -> Self {
         Self {
             me,
             interval,

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use roster::Host;
 
 use super::answers::EXPIRED;
-use super::member::{Books, BroadcastVerdict, Member};
+use super::member::{BroadcastVerdict, Recipient, VerdictCounts};
 use super::{Batch, Mode, Targets};
 use crate::protocol::ids::{self, BroadcastId};
 use crate::protocol::limits::MEMBERS_LISTED_MAX;
@@ -65,7 +65,7 @@ pub struct Config {
 pub enum Phase {
     /// Not all hosts have listed their workers yet.
     #[default]
-    Rolling,
+    Listing,
     /// The list of workers is fixed, and they are being asked.
     Asking,
     /// All results are known, or the broadcast was ended early.
@@ -78,7 +78,7 @@ pub enum Phase {
 pub enum Action {
     /// Send this to the broker of this host.
     Send(usize, Message),
-    /// The worker at this index in [`Coordinator::members`] now has a result.
+    /// The worker at this index in [`Coordinator::recipients`] now has a result.
     Settled(usize),
     /// Output from this worker. Only its very last line can lack a newline.
     Lines(usize, Channel, Vec<u8>),
@@ -102,16 +102,16 @@ pub struct Coordinator {
     /// Whether any broker has answered.
     has_answer: bool,
     /// The list of workers.
-    members: Vec<Member>,
-    /// Index of each worker in `members`, by host and worker.
-    places: BTreeMap<(usize, ids::Member), usize>,
+    recipients: Vec<Recipient>,
+    /// Index of each worker in `recipients`, by host and worker.
+    indices: BTreeMap<(usize, ids::WorkerInstance), usize>,
     /// Workers whose answers still need to be confirmed, by host.
-    unconfirmed: BTreeMap<usize, Vec<ids::Member>>,
+    unconfirmed: BTreeMap<usize, Vec<ids::WorkerInstance>>,
     /// Workers that joined too late to be asked.
-    late: BTreeSet<(usize, ids::Member)>,
+    late: BTreeSet<(usize, ids::WorkerInstance)>,
     /// Names of the listed workers that a pattern of `--except` matches.
     excepted: BTreeSet<String>,
-    books: Books,
+    counts: VerdictCounts,
     /// Index of the next worker to ask.
     next: usize,
     /// How many workers have been asked but have no result yet.
@@ -157,13 +157,13 @@ impl Coordinator {
     }
 
     /// The list of workers.
-    pub fn members(&self) -> &[Member] {
-        &self.members
+    pub fn recipients(&self) -> &[Recipient] {
+        &self.recipients
     }
 
     /// The number of workers by result.
-    pub const fn books(&self) -> Books {
-        self.books
+    pub const fn counts(&self) -> VerdictCounts {
+        self.counts
     }
 
     /// Whether the broadcast ended because it timed out.
@@ -182,7 +182,7 @@ impl Coordinator {
     }
 
     /// Workers that joined too late to be asked, with their hosts.
-    pub fn late(&self) -> impl Iterator<Item = (&str, ids::Member)> {
+    pub fn late(&self) -> impl Iterator<Item = (&str, ids::WorkerInstance)> {
         let late = self.late.iter();
         late.map(|(host, member)| (self.config.hosts[*host].as_str(), *member))
     }
@@ -220,10 +220,10 @@ impl Coordinator {
             Message::Roster(roster) => self.on_roster(now, host, roster, out),
             Message::Answer(answer) => self.on_answer(now, host, answer, out),
             Message::Condition(m) => {
-                if let Some(place) = self.outstanding(host, m.member)
-                    && let Some(verdict) = self.judge(now, place, &m)
+                if let Some(index) = self.outstanding(host, m.member)
+                    && let Some(verdict) = self.judge(now, index, &m)
                 {
-                    self.settle(now, place, verdict, out);
+                    self.settle(now, index, verdict, out);
                 }
             }
             _ => {}
@@ -232,7 +232,7 @@ impl Coordinator {
     }
 
     fn on_answer(&mut self, now: Moment, host: usize, answer: Answer, out: &mut Vec<Action>) {
-        let place = self.outstanding(host, answer.member);
+        let index = self.outstanding(host, answer.member);
         // An issuer that cancels its own broadcast keeps waiting for the command's normal answer, unless the command
         // cannot be stopped.
         if answer.is_about_cancel && self.config.mode != Mode::Cancel && answer.status.is_none_or(Status::is_ok) {
@@ -242,27 +242,27 @@ impl Coordinator {
             // Confirm repeated answers too, so that the worker stops resending them.
             self.unconfirmed.entry(host).or_default().push(answer.member);
         }
-        let Some(place) = place else { return };
+        let Some(index) = index else { return };
         match answer.status {
-            Some(status) => self.on_final_answer(now, place, status, answer, out),
-            None => self.on_interim_answer(now, place, &answer, out),
+            Some(status) => self.on_final_answer(now, index, status, answer, out),
+            None => self.on_interim_answer(now, index, &answer, out),
         }
     }
 
     /// Handles an answer from a worker that has no result to report yet.
-    fn on_interim_answer(&mut self, now: Moment, place: usize, answer: &Answer, out: &mut Vec<Action>) {
-        let member = &mut self.members[place];
-        member.on_running(now, answer.state);
+    fn on_interim_answer(&mut self, now: Moment, index: usize, answer: &Answer, out: &mut Vec<Action>) {
+        let recipient = &mut self.recipients[index];
+        recipient.on_running(now, answer.state);
         if let Some(standing) = answer.standing {
-            member.behind = standing.behind;
-            member.has_unread_output |= standing.has_ended;
+            recipient.behind = standing.behind;
+            recipient.has_unread_output |= standing.has_ended;
         } else {
-            member.behind = None;
+            recipient.behind = None;
         }
-        self.receive_output(now, place, answer, out);
+        self.receive_output(now, index, answer, out);
     }
 
-    fn on_final_answer(&mut self, now: Moment, place: usize, status: Status, answer: Answer, out: &mut Vec<Action>) {
+    fn on_final_answer(&mut self, now: Moment, index: usize, status: Status, answer: Answer, out: &mut Vec<Action>) {
         let has_expired = answer.note == EXPIRED;
         if has_expired && self.time_left(now) == Some(Duration::ZERO) {
             // The exit code must not depend on whether the worker or the issuer notices the timeout first.
@@ -272,42 +272,42 @@ impl Coordinator {
             // The cancellation may not have reached the next batch yet, and 0.8.0 workers never receive it.
             self.skip_unasked(now, out);
         }
-        let member = &mut self.members[place];
+        let recipient = &mut self.recipients[index];
         if !has_expired {
-            member.behind = None;
+            recipient.behind = None;
         }
-        member.has_unread_output = false;
-        member.lacks_command = answer.lacks_command();
-        member.reply = answer.body;
-        member.failed_servers = answer.failed_servers;
-        member.may_have_missed_request = answer.may_have_missed_request;
-        member.asleep = answer.asleep;
+        recipient.has_unread_output = false;
+        recipient.lacks_command = answer.lacks_command();
+        recipient.reply = answer.body;
+        recipient.failed_servers = answer.failed_servers;
+        recipient.may_have_missed_request = answer.may_have_missed_request;
+        recipient.asleep = answer.asleep;
         let verdict = match (status, answer.state) {
-            (Status::Ok, _) if self.config.is_strict && member.lacks_command => {
+            (Status::Ok, _) if self.config.is_strict && recipient.lacks_command => {
                 BroadcastVerdict::Failed(Status::Refused, answer.note)
             }
             (Status::Ok, _) => {
-                member.warning = answer.note;
+                recipient.warning = answer.note;
                 BroadcastVerdict::Ok
             }
             (_, WorkState::Stalled) => BroadcastVerdict::Hung(answer.note),
             (_, WorkState::Held) => BroadcastVerdict::Held(answer.note),
             _ => BroadcastVerdict::Failed(status, answer.note),
         };
-        self.settle(now, place, verdict, out);
+        self.settle(now, index, verdict, out);
     }
 
     /// Index of this worker, if it has no result yet.
-    fn outstanding(&self, host: usize, worker: ids::Member) -> Option<usize> {
-        let place = *self.places.get(&(host, worker))?;
-        let verdict = &self.members[place].verdict;
+    fn outstanding(&self, host: usize, worker: ids::WorkerInstance) -> Option<usize> {
+        let index = *self.indices.get(&(host, worker))?;
+        let verdict = &self.recipients[index].verdict;
         let was_lost = matches!(verdict, Some(BroadcastVerdict::Unreachable(_)));
         let again = is_off(Rule::B4) || (was_lost && is_off(Rule::CountedTwice));
-        (verdict.is_none() || again).then_some(place)
+        (verdict.is_none() || again).then_some(index)
     }
 
     /// Derives the result of a worker that has not answered from its broker's report. Returns `None` to keep waiting.
-    fn judge(&mut self, now: Moment, place: usize, known: &Condition) -> Option<BroadcastVerdict> {
+    fn judge(&mut self, now: Moment, index: usize, known: &Condition) -> Option<BroadcastVerdict> {
         let [silent, stopped] = [known.silent_ms, known.loop_stopped_ms].map(|ms| Duration::from_millis(ms.into()));
         let ran = match known.ran {
             Ran::Unknown => "",
@@ -323,30 +323,30 @@ impl Coordinator {
                 "it is no longer registered with its host's broker".to_owned(),
             )),
             None => {
-                let member = &mut self.members[place];
+                let recipient = &mut self.recipients[index];
                 // The message may be stale if the broker's connection or this process was interrupted.
-                let is_old = now.since(self.hosts[member.host_index].resumed_at) < CHECK_EVERY;
+                let is_old = now.since(self.hosts[recipient.host_index].resumed_at) < CHECK_EVERY;
                 if is_old || now.since(self.woke_at) < CHECK_EVERY {
                     return None;
                 }
-                member.judge(now, silent, stopped, &self.config)
+                recipient.judge(now, silent, stopped, &self.config)
             }
         }
     }
 
-    fn settle(&mut self, now: Moment, place: usize, verdict: BroadcastVerdict, out: &mut Vec<Action>) {
-        self.finish_output(place, out);
-        self.books.settle(&verdict);
-        let member = &mut self.members[place];
-        self.under_way = self.under_way.saturating_sub(member.first_asked_at.is_some().into());
-        member.settled_at = Some(now);
-        member.verdict = Some(verdict);
-        out.push(Action::Settled(place));
+    fn settle(&mut self, now: Moment, index: usize, verdict: BroadcastVerdict, out: &mut Vec<Action>) {
+        self.finish_output(index, out);
+        self.counts.settle(&verdict);
+        let recipient = &mut self.recipients[index];
+        self.under_way = self.under_way.saturating_sub(recipient.first_asked_at.is_some().into());
+        recipient.settled_at = Some(now);
+        recipient.verdict = Some(verdict);
+        out.push(Action::Settled(index));
         self.close_if_settled();
     }
 
     const fn close_if_settled(&mut self) {
-        if self.books.outstanding == 0 {
+        if self.counts.outstanding == 0 {
             self.phase = Phase::Closed;
         }
     }
@@ -357,7 +357,7 @@ impl Coordinator {
         if now.since(self.tick_at) > self.config.interval + CHECK_EVERY && !is_off(Rule::A3) {
             self.woke_at = now;
             self.hosts.iter_mut().for_each(|host| host.last_message_at = now);
-            self.members.iter_mut().for_each(Member::restart_clocks);
+            self.recipients.iter_mut().for_each(Recipient::restart_clocks);
         }
         self.tick_at = now;
     }
@@ -387,7 +387,7 @@ impl Coordinator {
                 self.timed_out = true;
                 self.phase = Phase::Closed;
             }
-            Phase::Rolling => {
+            Phase::Listing => {
                 if now >= self.roll_at {
                     self.roll_at = now + CHECK_EVERY;
                     self.roll(out);
@@ -418,7 +418,7 @@ impl Coordinator {
     /// When to call [`on_tick`](Self::on_tick) next, at the latest.
     pub fn next_deadline(&self) -> Moment {
         let due = match self.phase {
-            Phase::Rolling => self.roll_at,
+            Phase::Listing => self.roll_at,
             Phase::Asking => self.check_at.min(self.roll_at),
             Phase::Closed => self.check_at,
         };
@@ -437,40 +437,40 @@ impl Coordinator {
             self.end();
         } else if !std::mem::replace(&mut self.is_cancelling, true) {
             self.skip_unasked(now, out);
-            let places: Vec<usize> = (0..self.members.len()).collect();
-            self.cancel_on(now, &places, out);
+            let indices: Vec<usize> = (0..self.recipients.len()).collect();
+            self.cancel_on(now, &indices, out);
         }
     }
 
     /// Tells these workers to cancel, unless their command is known to have ended. A worker that was reported as hung
     /// or unreachable may still start it (rule B7).
-    fn cancel_on(&mut self, now: Moment, places: &[usize], out: &mut Vec<Action>) {
+    fn cancel_on(&mut self, now: Moment, indices: &[usize], out: &mut Vec<Action>) {
         let mut able = Vec::new();
         let mut old = Vec::new();
-        for &place in places {
-            let member = &self.members[place];
-            let is_open = member.verdict.is_none();
-            let may_run = member.may_still_run() && !is_off(Rule::UncancelledHung);
-            if member.can_cancel && (is_open || may_run) {
-                able.push(place);
+        for &index in indices {
+            let recipient = &self.recipients[index];
+            let is_open = recipient.verdict.is_none();
+            let may_run = recipient.may_still_run() && !is_off(Rule::UncancelledHung);
+            if recipient.can_cancel && (is_open || may_run) {
+                able.push(index);
             } else if is_open {
-                old.push(place);
+                old.push(index);
             }
         }
         for (host, members) in self.by_host(&able) {
             out.push(self.cancellation(host, members));
         }
-        for place in old {
+        for index in old {
             self.settle(
                 now,
-                place,
+                index,
                 BroadcastVerdict::Failed(Status::Refused, TOO_OLD.to_owned()),
                 out,
             );
         }
     }
 
-    fn cancellation(&self, host: usize, members: Vec<ids::Member>) -> Action {
+    fn cancellation(&self, host: usize, members: Vec<ids::WorkerInstance>) -> Action {
         let cancel = Cancel {
             id: self.config.id,
             members,

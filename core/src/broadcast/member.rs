@@ -39,13 +39,13 @@ pub enum BroadcastVerdict {
 /// A worker on the list, or a whole host if its workers are unknown.
 #[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
-pub struct Member {
+pub struct Recipient {
     /// The worker's host.
     pub host: String,
     /// Index of that host in [`Config::hosts`].
     pub host_index: usize,
     /// The worker process.
-    pub id: ids::Member,
+    pub id: ids::WorkerInstance,
     /// The worker's pool.
     pub pool: String,
     /// When it was first asked, if it has been.
@@ -84,7 +84,7 @@ pub struct Member {
     missed_confirmations: u32,
 }
 
-impl Member {
+impl Recipient {
     /// A worker that has not been asked.
     pub fn new(host: &str, host_index: usize, listed: ListedWorker) -> Self {
         Self {
@@ -189,7 +189,7 @@ impl Member {
 
     /// The name, such as `alpha/w3`, or only the host if its workers are unknown.
     pub fn name(&self) -> String {
-        if self.id == ids::Member::default() {
+        if self.id == ids::WorkerInstance::default() {
             return self.host.clone();
         }
         format!("{}/{}", self.host, self.id.worker)
@@ -206,7 +206,7 @@ impl Member {
 /// Counts the workers by result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[allow(missing_docs, reason = "each field counts the verdict of its name")]
-pub struct Books {
+pub struct VerdictCounts {
     pub expected: usize,
     pub ok: usize,
     pub failed: usize,
@@ -219,7 +219,7 @@ pub struct Books {
     pub outstanding: usize,
 }
 
-impl Books {
+impl VerdictCounts {
     /// Counts the result of one more worker.
     pub const fn settle(&mut self, verdict: &BroadcastVerdict) {
         *match verdict {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::coordinator::Config;
-use crate::protocol::ids::{BroadcastId, Member};
+use crate::protocol::ids::{BroadcastId, WorkerInstance};
 use crate::protocol::message::{Answer, Condition, Fate, ListedWorker, Ran, Roster, WorkState};
 use crate::protocol::{Incarnation, Message, Moment, Status, WorkerId};
 
@@ -15,8 +15,8 @@ pub fn at(millis: u64) -> Moment {
     Moment::from_micros(1_000_000_000 + millis * 1000)
 }
 
-pub fn member(number: u32) -> Member {
-    Member::new(WorkerId(number), Incarnation(number.into()))
+pub fn member(number: u32) -> WorkerInstance {
+    WorkerInstance::new(WorkerId(number), Incarnation(number.into()))
 }
 
 pub fn config(hosts: &[&str]) -> Config {

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use super::Shared;
 use crate::protocol::Moment;
-use crate::protocol::ids::{BroadcastId, Member, Peer};
+use crate::protocol::ids::{BroadcastId, Peer, WorkerInstance};
 use crate::protocol::limits::{ANSWER_KEPT_FOR, BROADCASTS_LISTED_MAX};
 use crate::protocol::message::{Answer, Unfinished};
 use crate::protocol::time::milliseconds;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Broadcasts(BTreeMap<(Member, BroadcastId), Seen>);
+pub(super) struct Broadcasts(BTreeMap<(WorkerInstance, BroadcastId), SeenBroadcast>);
 
 #[derive(Clone, Debug)]
-struct Seen {
+struct SeenBroadcast {
     received_at: Moment,
     reported_at: Moment,
     /// `None` if the worker runs release 0.8.0 or older.
@@ -35,7 +35,7 @@ impl Broadcasts {
         let standing = answer.standing.unwrap_or_default();
         if answer.status.is_none() && !standing.has_ended && self.0.len() < BROADCASTS_LISTED_MAX {
             let received_at = now.before(Duration::from_millis(standing.age_ms.into()));
-            let seen = Seen {
+            let seen = SeenBroadcast {
                 received_at: earlier.map_or(received_at, |seen| seen.received_at),
                 reported_at: now,
                 waits: answer.standing.map(|standing| standing.behind.is_some()),
@@ -44,12 +44,12 @@ impl Broadcasts {
         }
     }
 
-    fn of(&self, member: Member) -> impl Iterator<Item = (&(Member, BroadcastId), &Seen)> {
+    fn of(&self, member: WorkerInstance) -> impl Iterator<Item = (&(WorkerInstance, BroadcastId), &SeenBroadcast)> {
         self.0
             .range((member, BroadcastId::default())..=(member, BroadcastId([u8::MAX; 16])))
     }
 
-    pub(super) fn forget(&mut self, member: Member) {
+    pub(super) fn forget(&mut self, member: WorkerInstance) {
         self.0.retain(|(one, _), _| *one != member);
     }
 

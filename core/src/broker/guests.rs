@@ -137,7 +137,7 @@ impl Guests {
 }
 
 /// Checks a message from another local user in the services' group. Returns false if it was refused.
-pub(super) fn authorise_member(shared: &mut Shared, leasing: &Leasing, from: Peer, message: &mut Message) -> bool {
+pub(super) fn authorise_group_user(shared: &mut Shared, leasing: &Leasing, from: Peer, message: &mut Message) -> bool {
     match message {
         Message::Manage(_) => {
             shared.send(from, Message::Disconnect(Disconnect::Forbidden));

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::ended_hits::End;
-use super::owners::Owners;
+use super::owners::HitsPerOwner;
 use super::queue::PendingOpen;
 use super::registry::SlotKey;
 use crate::protocol::head::{Command, Head};
@@ -362,7 +362,7 @@ pub(super) struct Leases {
     /// Sorted, so that the broker's actions are deterministic.
     all: BTreeMap<HitKey, Lease>,
     by_slot: BTreeSet<(SlotKey, HitKey)>,
-    owners: Owners,
+    owners: HitsPerOwner,
 }
 
 impl Leases {

@@ -37,7 +37,7 @@ use super::wants::Wants;
 use crate::protocol::message::{
     ClosedReason, EndHit, EndResult, Ending, Message, Open, Records, RefusalReason, Waiting,
 };
-use crate::protocol::{Attach, HitKey, Member, Moment, Peer, SlotId};
+use crate::protocol::{Attach, HitKey, Moment, Peer, SlotId, WorkerInstance};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leasing {
@@ -168,7 +168,7 @@ impl Leasing {
         if !self.recovery.is_starting(now) {
             // Workers without a state file have had time to register, so any that are still missing are dead.
             let registry = &shared.registry;
-            let is_missing = |worker: &Member| registry.worker(*worker).is_none() && !members.expects(*worker);
+            let is_missing = |worker: &WorkerInstance| registry.worker(*worker).is_none() && !members.expects(*worker);
             let unconfirmed = self.recovery.slots().map(|(worker, _)| worker);
             for worker in unconfirmed.filter(is_missing).collect::<BTreeSet<_>>() {
                 self.end_unconfirmed(shared, worker);
@@ -233,7 +233,7 @@ impl Leasing {
     /// unless that is 0.
     fn release(&mut self, shared: &mut Shared, slot: SlotKey, listener: u64) {
         if let Some(pool) = shared.registry.release(slot) {
-            self.on_room(shared, &pool, listener);
+            self.on_capacity(shared, &pool, listener);
         }
     }
 
@@ -261,8 +261,8 @@ impl Leasing {
     }
 
     /// Takes the clients that have given up waiting for this pool. Each is returned only once.
-    pub(super) fn take_gone(&mut self, now: Moment, pool: &str) -> Vec<Waiting> {
-        self.queue.take_gone(now, pool)
+    pub(super) fn take_gave_up(&mut self, now: Moment, pool: &str) -> Vec<Waiting> {
+        self.queue.take_gave_up(now, pool)
     }
 
     /// Removes a Hit from the queue. If the Hit already has a slot, returns that slot, which the caller must then tell

@@ -13,7 +13,7 @@ use crate::protocol::{Moment, Peer};
 
 /// Whether a listener's loop is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Pulse {
+enum LoopState {
     Regular,
     /// Its heartbeat is overdue, and it has been sent a PING.
     Doubted,
@@ -25,7 +25,7 @@ enum Pulse {
 pub(super) struct Listener {
     pub(super) heartbeat: Listens,
     heard_at: Moment,
-    pulse: Pulse,
+    loop_state: LoopState,
 }
 
 impl Listener {
@@ -36,7 +36,7 @@ impl Listener {
     /// The state of its socket, if it is meant to accept callers.
     fn socket(&self) -> Option<SocketState> {
         let mut socket = self.heartbeat.socket.clone()?;
-        if self.pulse == Pulse::Stopped {
+        if self.loop_state == LoopState::Stopped {
             let pid = self.heartbeat.pid;
             socket.trouble = format!("it has stopped responding; continue it (kill -CONT {pid}), or restart it");
             socket.is_unreachable = true;
@@ -60,7 +60,7 @@ impl Listeners {
             let listener = Listener {
                 heartbeat,
                 heard_at: shared.now,
-                pulse: Pulse::Regular,
+                loop_state: LoopState::Regular,
             };
             self.0.insert(from, listener);
         }
@@ -86,14 +86,14 @@ impl Listeners {
             let Some(socket) = &listener.heartbeat.socket else {
                 continue;
             };
-            match listener.pulse {
-                Pulse::Regular => listener.pulse = Pulse::Doubted,
-                Pulse::Doubted if listener.is_silent(shared) => {
-                    listener.pulse = Pulse::Stopped;
+            match listener.loop_state {
+                LoopState::Regular => listener.loop_state = LoopState::Doubted,
+                LoopState::Doubted if listener.is_silent(shared) => {
+                    listener.loop_state = LoopState::Stopped;
                     let notice = Notice::ListenerStopped(listener.heartbeat.pid);
                     shared.actions.push(Action::Log(socket.address.clone(), notice));
                 }
-                Pulse::Doubted | Pulse::Stopped => {}
+                LoopState::Doubted | LoopState::Stopped => {}
             }
             shared.send(*peer, Message::Ping(Ping { nonce: 0 }));
         }

@@ -10,7 +10,7 @@ use super::leasing::Leasing;
 use super::registry::SlotKey;
 use super::{Action, Shared};
 use crate::protocol::Moment;
-use crate::protocol::ids::{BroadcastId, Member, Peer, Term};
+use crate::protocol::ids::{BroadcastId, Peer, Term, WorkerInstance};
 use crate::protocol::limits::{BROADCASTS_IN_STATE_FILE, FATES_MAX, MEMBERS_LISTED_MAX, REGISTERED_MAX};
 use crate::protocol::message::{
     Check, Condition, Disconnect, Fate, ListedWorker, Message, PongWorker, Ran, Reentry, Register, Registered, Roll,
@@ -22,12 +22,12 @@ use crate::state::{RanBroadcast, WorkerState};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Members {
-    ended: BTreeMap<Member, EndedWorker>,
-    ended_order: VecDeque<Member>,
+    ended: BTreeMap<WorkerInstance, EndedWorker>,
+    ended_order: VecDeque<WorkerInstance>,
     /// Workers that were alive when this broker started and have not registered yet, as described by their state files.
-    expected: BTreeMap<Member, PongWorker>,
+    expected: BTreeMap<WorkerInstance, PongWorker>,
     /// Workers whose processes have exited, but whose state files have not been read yet. They do not count as hung.
-    ending: BTreeSet<Member>,
+    ending: BTreeSet<WorkerInstance>,
     /// When workers became able to reach this broker: at its start, or after its loop last stalled (rule A3).
     listening_since: Moment,
     /// The highest term that any slot has reported.
@@ -37,9 +37,9 @@ pub(super) struct Members {
     /// Slots that were refused because the limit was reached.
     refused: BTreeSet<SlotKey>,
     /// Workers that are too old to cancel a broadcast.
-    cannot_cancel: BTreeSet<Member>,
+    cannot_cancel: BTreeSet<WorkerInstance>,
     /// Workers whose processes have registered anew.
-    reentries: BTreeMap<Member, Reentry>,
+    reentries: BTreeMap<WorkerInstance, Reentry>,
     pub(super) broadcasts: Broadcasts,
 }
 
@@ -107,7 +107,7 @@ impl Members {
     }
 
     /// Whether this worker is probably alive but has not registered yet.
-    pub(super) fn expects(&self, member: Member) -> bool {
+    pub(super) fn expects(&self, member: WorkerInstance) -> bool {
         self.expected.contains_key(&member)
     }
 
@@ -217,7 +217,7 @@ impl Members {
         self.add_to_registry(shared, from, register);
         if !was_responsive && shared.is_responsive(id) {
             // The worker is running again, or its server is accepting connections again.
-            leasing.on_room(shared, &register.pool, 0);
+            leasing.on_capacity(shared, &register.pool, 0);
         } else {
             leasing.serve_queue(shared, &register.pool);
         }
@@ -255,7 +255,7 @@ impl Members {
     }
 
     /// Handles the exit of a worker's process. Its slots receive no new Hits. Returns its connections.
-    pub(super) fn on_process_ended(&mut self, shared: &mut Shared, id: Member) -> BTreeSet<Peer> {
+    pub(super) fn on_process_ended(&mut self, shared: &mut Shared, id: WorkerInstance) -> BTreeSet<Peer> {
         self.ending.insert(id);
         shared.registry.drain(id)
     }
@@ -265,7 +265,7 @@ impl Members {
         &mut self,
         shared: &mut Shared,
         leasing: &mut Leasing,
-        id: Member,
+        id: WorkerInstance,
         state: Option<&WorkerState>,
     ) {
         self.ending.remove(&id);
@@ -278,7 +278,7 @@ impl Members {
         &mut self,
         shared: &mut Shared,
         leasing: &mut Leasing,
-        id: Member,
+        id: WorkerInstance,
         has_left: bool,
         state: Option<&WorkerState>,
     ) {
@@ -353,7 +353,7 @@ impl Members {
         let is_wanted = |pool: &String| roll.pool.as_ref().is_none_or(|wanted| wanted == pool);
         let all = registered.chain(expected);
         let all = all.filter(|(_, pool, _)| is_wanted(pool) && !shared.registry.hides(pool, from));
-        let listed = |(member, pool, draining): (Member, &String, bool)| ListedWorker {
+        let listed = |(member, pool, draining): (WorkerInstance, &String, bool)| ListedWorker {
             member,
             pool: pool.clone(),
             draining,
@@ -384,7 +384,7 @@ impl Members {
     }
 
     /// A worker's condition, or `None` if it is not known yet, in which case the issuer repeats CHECK.
-    fn condition(&self, shared: &Shared, member: Member, id: BroadcastId) -> Option<Condition> {
+    fn condition(&self, shared: &Shared, member: WorkerInstance, id: BroadcastId) -> Option<Condition> {
         let now = shared.now;
         let silence = now.since(self.listening_since);
         let (silent, stopped, fate, ran) = if self.ending.contains(&member) {
@@ -424,14 +424,14 @@ const fn slot_key(register: &Register) -> SlotKey {
 
 /// Builds the answer to an accepted REGISTER.
 fn answer_to(shared: &Shared, leasing: &mut Leasing, register: &Register) -> Registered {
-    let gone = if register.logs {
-        leasing.take_gone(shared.now, &register.pool)
+    let gave_up = if register.has_access_log {
+        leasing.take_gave_up(shared.now, &register.pool)
     } else {
         Vec::new()
     };
     Registered {
         heard: register.term,
-        gone,
+        gave_up,
         ..shared.registered(register.is_private)
     }
 }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use backoff::Backoff;
-use callers::Callers;
+use callers::InboundPeers;
 
 use super::clusters::Clusters;
 use super::{Action, Config, Shared};
@@ -108,7 +108,7 @@ struct Link {
     /// Set if a different host answers at this host's address: its name, and when it last answered.
     answers_as: Option<(String, Moment)>,
     /// The host's incoming connection to this broker.
-    caller: Option<Peer>,
+    inbound: Option<Peer>,
     /// Whether the host has been told that this broker cannot connect to it.
     has_told: bool,
     /// When the host started reporting that it cannot connect to this one.
@@ -130,7 +130,7 @@ pub(super) struct Mesh {
     links: BTreeMap<String, Link>,
     backoff: Backoff,
     clusters: Clusters,
-    callers: Callers,
+    inbound_peers: InboundPeers,
     news_at: Option<Moment>,
     /// The last NEWS of this broker, and when it was sent.
     last_news: Option<(Moment, News)>,
@@ -387,12 +387,12 @@ impl Mesh {
             return shared.send(from, Message::Disconnect(Disconnect::Unexpected));
         };
         let until = shared.now + self.news_period(&shared.config) * (NEWS_PER_GREETING * 2);
-        let caller = self.callers.record_message(shared.now, from);
-        let is_new = caller.news_until.replace(until).is_none();
+        let inbound = self.inbound_peers.record_message(shared.now, from);
+        let is_new = inbound.news_until.replace(until).is_none();
         self.backoff.unpark(shared, &greeting.host, &mut self.links);
         if let Some(link) = self.links.get_mut(&greeting.host) {
             link.has_told = link.is_unreachable(shared.now, &shared.config);
-            link.caller = Some(from);
+            link.inbound = Some(from);
             own_greeting.cannot_connect = link.has_told;
         }
         shared.send(from, Message::Greet(own_greeting));
@@ -455,7 +455,7 @@ impl Mesh {
 
     /// Subscribes a listener on another machine to this host's pools.
     pub(super) fn on_watch(&mut self, shared: &mut Shared, from: Peer) {
-        self.callers.record_message(shared.now, from).watches = true;
+        self.inbound_peers.record_message(shared.now, from).watches = true;
         shared.send(from, Message::News(news_for_listeners(shared)));
     }
 
@@ -464,7 +464,7 @@ impl Mesh {
     pub(super) fn announce(&mut self, shared: &mut Shared) {
         self.news_at = self.news_at.map(|_| shared.now);
         let mut news = None;
-        for listener in self.callers.watchers() {
+        for listener in self.inbound_peers.watchers() {
             let news = news.get_or_insert_with(|| news_for_listeners(shared)).clone();
             shared.send(listener, Message::News(news));
         }
@@ -472,8 +472,8 @@ impl Mesh {
 
     /// Returns the address of a process that sent a message through another broker, or `None` if the return path is
     /// invalid.
-    pub(super) fn sender_behind(&mut self, now: Moment, caller: Peer, path: &ReturnPath) -> Option<Peer> {
-        Peer::behind(self.callers.record_message(now, caller).number, path)
+    pub(super) fn sender_behind(&mut self, now: Moment, inbound: Peer, path: &ReturnPath) -> Option<Peer> {
+        Peer::behind(self.inbound_peers.record_message(now, inbound).number, path)
     }
 
     /// Returns the connection to use and the message to send, wrapped in RELAY if the recipient is behind another
@@ -490,7 +490,7 @@ impl Mesh {
             cluster: String::new(),
             within: Some(message.encode()),
         };
-        Some((self.callers.peer(number)?, Message::Relay(relayed)))
+        Some((self.inbound_peers.peer(number)?, Message::Relay(relayed)))
     }
 
     /// Forwards a message to another host's broker. If the host is unreachable, replies with the reason.
@@ -608,7 +608,7 @@ impl Mesh {
                 shared.log(host, Some(Notice::Expired(silent)));
             }
             let cannot_connect = link.is_unreachable(shared.now, &shared.config);
-            if let Some(caller) = link.caller
+            if let Some(inbound) = link.inbound
                 && cannot_connect != link.has_told
             {
                 link.has_told = cannot_connect;
@@ -616,7 +616,7 @@ impl Mesh {
                     cannot_connect,
                     ..own_greeting.clone()
                 };
-                shared.send(caller, Message::Greet(greeting));
+                shared.send(inbound, Message::Greet(greeting));
             }
         }
         self.backoff.rotate(shared, &mut self.links);
@@ -648,8 +648,9 @@ impl Mesh {
         let period = self.news_period(&shared.config);
         self.news_at = Some(now + period);
         self.last_news = Some((now, news.clone()));
-        self.callers.forget_silent(now.before(period * (NEWS_PER_GREETING * 2)));
-        for reader in self.callers.readers(now) {
+        self.inbound_peers
+            .forget_silent(now.before(period * (NEWS_PER_GREETING * 2)));
+        for reader in self.inbound_peers.readers(now) {
             shared.send(reader, Message::News(news.clone()));
         }
     }

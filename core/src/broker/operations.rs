@@ -5,7 +5,7 @@
 
 use super::listeners::Listeners;
 use super::members::Members;
-use super::registry::Worker;
+use super::registry::RegisteredWorker;
 use super::{Action, Shared};
 use crate::protocol::Peer;
 use crate::protocol::limits::{RELOADED_LISTED_MAX, REMARKS_MAX};
@@ -19,7 +19,7 @@ pub(super) struct Operations {
 }
 
 /// A process that reads the layout.
-struct Reader<'a> {
+struct LayoutReader<'a> {
     name: String,
     /// Empty for the broker.
     pool: &'a str,
@@ -31,7 +31,7 @@ struct Reader<'a> {
     is_silent: bool,
 }
 
-impl Reader<'_> {
+impl LayoutReader<'_> {
     const fn is_too_old(&self) -> bool {
         self.layout.is_none() && self.peer.is_some()
     }
@@ -81,8 +81,8 @@ fn outcome_of(layout: &LayoutState, manage: &Manage) -> (Outcome, String) {
 
 impl Operations {
     /// The broker, the workers that are not draining, and the listeners. Private pools are excluded.
-    fn readers<'a>(&'a self, shared: &'a Shared) -> impl Iterator<Item = Reader<'a>> {
-        let broker = Reader {
+    fn readers<'a>(&'a self, shared: &'a Shared) -> impl Iterator<Item = LayoutReader<'a>> {
+        let broker = LayoutReader {
             name: "broker".to_owned(),
             pool: "",
             peer: None,
@@ -93,14 +93,14 @@ impl Operations {
             .registry
             .public_workers()
             .filter(|(_, worker)| !worker.is_draining);
-        let workers = staying.map(|(id, worker)| Reader {
+        let workers = staying.map(|(id, worker)| LayoutReader {
             name: id.worker.to_string(),
             pool: &worker.pool,
             peer: worker.control(),
             layout: worker.layout.as_deref(),
             is_silent: false,
         });
-        let listeners = self.listeners.public().map(|(peer, listener)| Reader {
+        let listeners = self.listeners.public().map(|(peer, listener)| LayoutReader {
             name: format!("listener {}", listener.heartbeat.pid),
             pool: &listener.heartbeat.pool,
             peer: Some(peer),
@@ -163,7 +163,7 @@ impl Operations {
 
     /// The name of a worker that is too old to understand orders.
     fn too_old_worker(&self, shared: &Shared) -> Option<String> {
-        Some(self.readers(shared).find(Reader::is_too_old)?.name)
+        Some(self.readers(shared).find(LayoutReader::is_too_old)?.name)
     }
 
     /// Forwards the order to the processes that have not received it, and replies with every process's progress.
@@ -223,7 +223,7 @@ pub(super) fn tell_workers(shared: &mut Shared, manage: &Manage) {
     let workers = shared.registry.public_workers().map(|(_, worker)| worker);
     let peers = workers
         .filter(|worker| worker.layout.is_some())
-        .filter_map(Worker::control);
+        .filter_map(RegisteredWorker::control);
     let actions = peers.map(|peer| Action::Send(peer, Message::Manage(manage.clone())));
     shared.actions.extend(actions);
 }

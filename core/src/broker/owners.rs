@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 /// Number of Hits for each guest. Hits without an owner are not counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Owners(BTreeMap<String, usize>);
+pub(super) struct HitsPerOwner(BTreeMap<String, usize>);
 
-impl Owners {
+impl HitsPerOwner {
     pub(super) fn add(&mut self, owner: &str) {
         if owner.is_empty() {
             return;

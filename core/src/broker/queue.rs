@@ -9,9 +9,9 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::owners::Owners;
+use super::owners::HitsPerOwner;
 use crate::protocol::ids::Side;
-use crate::protocol::limits::{GONE_MAX, WAITING_LISTED_MAX};
+use crate::protocol::limits::{GAVE_UP_MAX, WAITING_LISTED_MAX};
 use crate::protocol::message::{Open, Packet, PoolQueue, Waiting};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
@@ -143,7 +143,7 @@ struct Line {
 
 impl Line {
     /// The line's position among all lines, or `None` if it is empty.
-    fn place(&self, origin: &str) -> Option<Place> {
+    fn sort_key(&self, origin: &str) -> Option<LineSortKey> {
         let (ticket, _) = self.waiting.front()?;
         let round = if is_off(Rule::NoTurns) { 0 } else { self.round };
         Some((round, *ticket, origin.to_owned()))
@@ -161,13 +161,13 @@ impl Line {
 }
 
 /// The order of the lines: the round, the ticket of the first client, and the origin of the line.
-type Place = (i64, Ticket, String);
+type LineSortKey = (i64, Ticket, String);
 
 /// The lines of a pool.
 #[derive(Clone, Debug, Default)]
 struct Lines {
     all: BTreeMap<String, Line>,
-    order: BTreeSet<Place>,
+    order: BTreeSet<LineSortKey>,
     /// The number of waiting callers per listener. All other clients are counted under 0.
     listeners: BTreeMap<u64, usize>,
 }
@@ -182,12 +182,12 @@ impl Lines {
             round,
             ..Line::default()
         });
-        if let Some(before) = line.place(origin) {
+        if let Some(before) = line.sort_key(origin) {
             self.order.remove(&before);
         }
         let result = change(&mut line);
-        if let Some(place) = line.place(origin) {
-            self.order.insert(place);
+        if let Some(sort_key) = line.sort_key(origin) {
+            self.order.insert(sort_key);
             self.all.insert(origin.to_owned(), line);
         }
         result
@@ -201,9 +201,9 @@ pub(super) struct Queue {
     /// Sorted, so that the broker's actions are deterministic.
     pools: BTreeMap<String, Lines>,
     next_number: i64,
-    owners: Owners,
+    owners: HitsPerOwner,
     /// Clients that gave up waiting, and when. They are kept until a worker of their pool logs them.
-    gone: VecDeque<(Moment, Waiting)>,
+    gave_up: VecDeque<(Moment, Waiting)>,
 }
 
 impl Queue {
@@ -326,17 +326,17 @@ impl Queue {
     /// Removes a client that has stopped waiting.
     pub(super) fn give_up(&mut self, now: Moment, key: HitKey) -> Option<PendingOpen> {
         let pending = self.remove(key)?;
-        if self.gone.len() >= GONE_MAX {
-            self.gone.pop_front();
+        if self.gave_up.len() >= GAVE_UP_MAX {
+            self.gave_up.pop_front();
         }
-        self.gone.push_back((now, pending.describe(now)));
+        self.gave_up.push_back((now, pending.describe(now)));
         Some(pending)
     }
 
     /// Takes the clients that have given up waiting for this pool. Each is returned only once.
-    pub(super) fn take_gone(&mut self, now: Moment, pool: &str) -> Vec<Waiting> {
+    pub(super) fn take_gave_up(&mut self, now: Moment, pool: &str) -> Vec<Waiting> {
         let mut taken = Vec::new();
-        self.gone.retain(|(at, client)| {
+        self.gave_up.retain(|(at, client)| {
             let is_wanted = client.pool == pool && taken.len() < WAITING_LISTED_MAX;
             taken.extend(is_wanted.then(|| Waiting {
                 ago_ms: milliseconds(now.since(*at)),
@@ -445,7 +445,7 @@ impl Queue {
 
     /// Removes all OPENs, in the order of their keys.
     pub(super) fn drain(&mut self) -> Vec<PendingOpen> {
-        self.owners = Owners::default();
+        self.owners = HitsPerOwner::default();
         self.pools = BTreeMap::new();
         std::mem::take(&mut self.opens).into_values().collect()
     }

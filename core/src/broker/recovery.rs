@@ -10,7 +10,7 @@ use super::registry::SlotKey;
 use crate::protocol::limits::{TTL, WAITING_PER_BROKER_MAX, records_kept_for};
 use crate::protocol::message::LastHit;
 use crate::protocol::mutation::{Rule, is_off};
-use crate::protocol::{Attach, HitId, HitKey, Member, Moment, SlotId};
+use crate::protocol::{Attach, HitId, HitKey, Moment, SlotId, WorkerInstance};
 use crate::state::{LeaseRecord, WorkerState};
 
 /// The content of the state files when a new broker starts.
@@ -93,7 +93,7 @@ impl Recovery {
                 last_of_slot.insert(slot, lease.key);
             }
         }
-        let with_file: BTreeSet<Member> = earlier.workers.iter().map(|worker| worker.member).collect();
+        let with_file: BTreeSet<WorkerInstance> = earlier.workers.iter().map(|worker| worker.member).collect();
         for lease in last_of_hit.values() {
             // A revoked lease has no slot. The Hit then counts as new.
             if let Some(slot) = lease.slot

@@ -15,7 +15,7 @@ use crate::protocol::ids::Side;
 use crate::protocol::message::{LayoutState, PongWorker, Processes, Readiness, Register, ServerState, Work};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
-use crate::protocol::{HitKey, Incarnation, Member, Moment, Peer, SlotId};
+use crate::protocol::{HitKey, Incarnation, Moment, Peer, SlotId, WorkerInstance};
 
 #[cfg(test)]
 thread_local! {
@@ -24,10 +24,10 @@ thread_local! {
 }
 
 /// A slot of a worker, numbered from 1. Number 0 is the worker's control thread.
-pub(super) type SlotKey = (Member, u32);
+pub(super) type SlotKey = (WorkerInstance, u32);
 
 /// All slots of a worker.
-pub(super) const fn slots_of(worker: Member) -> RangeInclusive<SlotKey> {
+pub(super) const fn slots_of(worker: WorkerInstance) -> RangeInclusive<SlotKey> {
     (worker, 0)..=(worker, u32::MAX)
 }
 
@@ -83,29 +83,29 @@ impl ThreadActivity {
 /// A pool on this host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Pool {
-    /// The number of workers that are [not about to exit](Worker::stays).
+    /// The number of workers that are [not about to exit](RegisteredWorker::stays).
     staying: u32,
-    /// Number of workers that [can serve](Worker::is_able).
+    /// Number of workers that [can serve](RegisteredWorker::is_able).
     able: u32,
     /// The number of workers that are not about to exit but cannot start their program.
     without_program: u32,
-    /// Number of workers that can serve, but [step back](Worker::is_failing).
+    /// Number of workers that can serve, but [step back](RegisteredWorker::is_failing).
     failing: u32,
     slots: u32,
     /// Number of slots that serve a Hit.
     busy: u32,
     /// The workers with idle slots, least busy first. Silent workers are left out until their next sign of life.
-    idle: BTreeSet<(Load, Member)>,
+    idle: BTreeSet<(Load, WorkerInstance)>,
     /// The workers whose server has failed, or whose program cannot start.
-    failed: BTreeSet<Member>,
+    failed: BTreeSet<WorkerInstance>,
     /// The workers whose servers may sleep.
-    on_demand: BTreeSet<Member>,
+    on_demand: BTreeSet<WorkerInstance>,
 }
 
 /// A registered worker.
 #[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
-pub(super) struct Worker {
+pub(super) struct RegisteredWorker {
     pub(super) pool: String,
     pub(super) last_message_at: Moment,
     pub(super) is_draining: bool,
@@ -147,7 +147,7 @@ struct Thread {
     peer: Peer,
     hit: Option<HitKey>,
     is_draining: bool,
-    /// Whether the slot is in [`Worker::idle`].
+    /// Whether the slot is in [`RegisteredWorker::idle`].
     is_in_idle_list: bool,
     readiness: Readiness,
 }
@@ -155,12 +155,12 @@ struct Thread {
 /// The registered workers. Two live workers can have the same number if their files were deleted.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Registry {
-    workers: BTreeMap<Member, Worker>,
+    workers: BTreeMap<WorkerInstance, RegisteredWorker>,
     /// The slot of each connection. Sorted, because `tests/simulation/all_orders.rs` compares machines as text.
     peers: BTreeMap<Peer, SlotKey>,
     pools: BTreeMap<String, Pool>,
     /// The workers that serve only this host, with their pools.
-    private: BTreeMap<Member, String>,
+    private: BTreeMap<WorkerInstance, String>,
     /// Counts the changes of [`pools`](Self::pools).
     changes: u64,
     /// The pools for which the [outline](Pool::outline) has changed.
@@ -179,7 +179,7 @@ impl Pool {
     }
 }
 
-impl Worker {
+impl RegisteredWorker {
     /// The connection of its control thread.
     pub(super) fn control(&self) -> Option<Peer> {
         self.threads.get(&0).map(|control| control.peer)
@@ -381,7 +381,7 @@ impl Registry {
     }
 
     /// Records that one of this worker's slots cannot start its program. The next heartbeat will carry the reason.
-    pub(super) fn set_without_program(&mut self, id: Member) {
+    pub(super) fn set_without_program(&mut self, id: WorkerInstance) {
         self.changes += 1;
         self.change(id, |worker| worker.server.0 = ServerState::NoProgram);
     }
@@ -393,7 +393,7 @@ impl Registry {
     }
 
     /// The workers of the pools that other hosts may use.
-    pub(super) fn public_workers(&self) -> impl Iterator<Item = (Member, &Worker)> {
+    pub(super) fn public_workers(&self) -> impl Iterator<Item = (WorkerInstance, &RegisteredWorker)> {
         self.workers().filter(|(id, _)| !self.private.contains_key(id))
     }
 
@@ -408,11 +408,11 @@ impl Registry {
         self.peers.len()
     }
 
-    pub(super) fn worker(&self, id: Member) -> Option<&Worker> {
+    pub(super) fn worker(&self, id: WorkerInstance) -> Option<&RegisteredWorker> {
         self.workers.get(&id)
     }
 
-    pub(super) fn workers(&self) -> impl Iterator<Item = (Member, &Worker)> {
+    pub(super) fn workers(&self) -> impl Iterator<Item = (WorkerInstance, &RegisteredWorker)> {
         self.workers.iter().map(|(id, worker)| (*id, worker))
     }
 
@@ -450,19 +450,19 @@ impl Registry {
 
     /// The connections of all slots and control threads.
     pub(super) fn peers(&self) -> impl Iterator<Item = Peer> {
-        self.workers.values().flat_map(Worker::peers)
+        self.workers.values().flat_map(RegisteredWorker::peers)
     }
 
     /// The connections of all slots with this name. There are several if two workers have the same number.
     pub(super) fn peers_named(&self, id: SlotId) -> impl Iterator<Item = Peer> {
-        let [first, last] = [0, u64::MAX].map(|incarnation| Member::new(id.worker, Incarnation(incarnation)));
+        let [first, last] = [0, u64::MAX].map(|incarnation| WorkerInstance::new(id.worker, Incarnation(incarnation)));
         let slots = self.workers.range(first..=last).flat_map(|(_, worker)| worker.slots());
         let named = slots.filter(move |(number, _)| *number == id.number);
         named.map(|(_, slot)| slot.peer)
     }
 
     /// Changes a worker, and updates its pool. Only this function may change the slots of a worker.
-    fn change<T>(&mut self, id: Member, change: impl FnOnce(&mut Worker) -> T) -> Option<T> {
+    fn change<T>(&mut self, id: WorkerInstance, change: impl FnOnce(&mut RegisteredWorker) -> T) -> Option<T> {
         #[cfg(test)]
         CHANGES.set(CHANGES.get() + 1);
         let worker = self.workers.get_mut(&id)?;
@@ -520,7 +520,7 @@ impl Registry {
 
     /// Records when each of a worker's event loops last ran, and whether the corresponding handler is hung. The control
     /// thread comes first, followed by the slots.
-    pub(super) fn set_loops(&mut self, id: Member, loops: Vec<ThreadActivity>) {
+    pub(super) fn set_loops(&mut self, id: WorkerInstance, loops: Vec<ThreadActivity>) {
         self.change(id, |worker| worker.loops = loops);
     }
 
@@ -531,12 +531,12 @@ impl Registry {
         if is_new && register.is_private {
             self.private.insert(id, register.pool.clone());
         }
-        self.workers.entry(id).or_insert_with(|| Worker {
+        self.workers.entry(id).or_insert_with(|| RegisteredWorker {
             pool: register.pool.clone(),
             pid: register.pid,
             watched_since: now,
             server: (register.server, String::new()),
-            ..Worker::default()
+            ..RegisteredWorker::default()
         });
         let before = self.change(id, |worker| {
             worker.last_message_at = now;
@@ -573,7 +573,7 @@ impl Registry {
     }
 
     /// Stops giving the worker new Hits. Returns its connections.
-    pub(super) fn drain(&mut self, id: Member) -> BTreeSet<Peer> {
+    pub(super) fn drain(&mut self, id: WorkerInstance) -> BTreeSet<Peer> {
         self.changes += 1;
         let peers = self.change(id, |worker| {
             worker.is_draining = true;
@@ -583,7 +583,7 @@ impl Registry {
     }
 
     /// Removes a worker. Returns whether it was registered.
-    pub(super) fn remove_worker(&mut self, id: Member) -> bool {
+    pub(super) fn remove_worker(&mut self, id: WorkerInstance) -> bool {
         let removed = self.change(id, |worker| {
             worker.idle.clear();
             worker.busy = 0;
@@ -664,8 +664,9 @@ impl Registry {
         silence_max: Duration,
     ) -> Option<SlotKey> {
         loop {
-            let fits =
-                |id: &Member| among == Among::All || self.worker(*id).is_some_and(|worker| worker.is_among(now, among));
+            let fits = |id: &WorkerInstance| {
+                among == Among::All || self.worker(*id).is_some_and(|worker| worker.is_among(now, among))
+            };
             let (load, id) = *self.pools.get(pool)?.idle.iter().find(|(_, id)| fits(id))?;
             if load.0 && !self.lacks_program(pool) {
                 return None;
@@ -742,7 +743,7 @@ impl Registry {
         patience: Duration,
         max: usize,
     ) -> Vec<PongWorker> {
-        let describe = |(id, worker): (&Member, &Worker)| PongWorker {
+        let describe = |(id, worker): (&WorkerInstance, &RegisteredWorker)| PongWorker {
             worker: id.worker,
             pid: worker.pid,
             pool: worker.pool.clone(),
@@ -765,7 +766,7 @@ impl Registry {
     }
 
     /// The workers that have a Hit in a hung slot.
-    pub(super) fn hung_workers(&self, now: Moment, patience: Duration) -> Vec<Member> {
+    pub(super) fn hung_workers(&self, now: Moment, patience: Duration) -> Vec<WorkerInstance> {
         let hung = self
             .workers()
             .filter(|(_, worker)| worker.count_hung(now, patience) > 0);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::backlogs::Backlogs;
 use super::mesh::Notice;
 use super::other_hosts::OtherHosts;
-use super::registry::{Among, Registry, Reserve, SlotKey, SlotOccupancy, Worker};
+use super::registry::{Among, RegisteredWorker, Registry, Reserve, SlotKey, SlotOccupancy};
 use super::totals::Totals;
 use crate::protocol::ids::ReturnPath;
 use crate::protocol::message::{
@@ -15,7 +15,7 @@ use crate::protocol::message::{
 };
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
-use crate::protocol::{Attach, Attempt, DirId, HitKey, Member, Moment, Peer, SlotId, Term};
+use crate::protocol::{Attach, Attempt, DirId, HitKey, Moment, Peer, SlotId, Term, WorkerInstance};
 use crate::state::LeaseRecord;
 
 /// Keeps the broker's random choice independent of the choices that a client derives from the same key.
@@ -61,9 +61,9 @@ pub enum Action {
     /// Log this event concerning another host or a listener.
     Log(String, Notice),
     /// Watch the process with this pid and start time. When it exits, the worker has died.
-    Watch(Member, (u32, u64)),
+    Watch(WorkerInstance, (u32, u64)),
     /// Stop watching the worker's process.
-    Unwatch(Member),
+    Unwatch(WorkerInstance),
     /// Write this lease into the state file, before the next actions (rule L16).
     Record(LeaseRecord),
     /// Store or clear the drain for the next broker, then call
@@ -225,7 +225,7 @@ impl Shared {
     }
 
     /// Whether this worker would start a Hit immediately, given an idle slot.
-    pub(super) fn is_responsive(&self, worker: Member) -> bool {
+    pub(super) fn is_responsive(&self, worker: WorkerInstance) -> bool {
         let worker = self.registry.worker(worker);
         worker.is_some_and(|worker| worker.is_responsive(self.now, 0, self.config.silence_max()))
     }
@@ -250,7 +250,7 @@ impl Shared {
             host: self.config.host.clone(),
             interval_ms: milliseconds(self.config.interval),
             liveness: self.config.liveness,
-            gone: Vec::new(),
+            gave_up: Vec::new(),
             is_drained: self.drain.is_some() && !is_private,
             wakes: None,
         }
@@ -317,13 +317,13 @@ impl Shared {
     fn forward_to_workers(
         &mut self,
         from: Peer,
-        members: &[Member],
-        copy: impl Fn(ReturnPath, Vec<Member>) -> Message,
+        members: &[WorkerInstance],
+        copy: impl Fn(ReturnPath, Vec<WorkerInstance>) -> Message,
     ) {
         for member in members.iter().collect::<BTreeSet<_>>() {
             let worker = self.registry.worker(*member);
             let worker = worker.filter(|worker| !self.registry.hides(&worker.pool, from));
-            if let Some(control) = worker.and_then(Worker::control) {
+            if let Some(control) = worker.and_then(RegisteredWorker::control) {
                 self.send(control, copy(from.to_path(), vec![*member]));
             }
         }

@@ -15,7 +15,7 @@ use crate::protocol::mutation::{Rule, is_off};
 
 /// The most that a host's healthy workers can promise a client that finds none of their slots idle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Healthy {
+enum HealthyCapacity {
     #[default]
     Absent,
     Busy,
@@ -36,7 +36,7 @@ enum Healthy {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Hold {
     interval: Duration,
-    here: Healthy,
+    here: HealthyCapacity,
     is_healthy_elsewhere: bool,
     /// Whether a client's interval ends early if it has no more time to [spare](Open::spare_ms). Not beside a refused
     /// release, which is known to be at fault, whereas crashes may be due to bad input.
@@ -57,17 +57,17 @@ impl Hold {
     pub(super) fn applies_to(self, open: &Open, waited: Duration, is_urgent: bool) -> bool {
         // Needed by: clients up to 0.11.0, which do not tell their wait. A new hold could outlast it.
         let is_heeded = self.heeds_waits && open.spare_ms.is_some();
-        let may_end_early = self.here != Healthy::Asleep && !self.is_beside_broken;
+        let may_end_early = self.here != HealthyCapacity::Asleep && !self.is_beside_broken;
         let settles = is_heeded && is_urgent && may_end_early && !is_off(Rule::HoldOutlastsWait);
         !open.is_pinned && !settles && self.lasts(open.moves, is_heeded, waited)
     }
 
     fn lasts(self, moves: bool, is_heeded: bool, waited: Duration) -> bool {
         let has_hope_here = match self.here {
-            Healthy::Absent => false,
-            Healthy::Busy => is_heeded && !is_off(Rule::FeedsFailing),
-            Healthy::Starting => true,
-            Healthy::Asleep => return true,
+            HealthyCapacity::Absent => false,
+            HealthyCapacity::Busy => is_heeded && !is_off(Rule::FeedsFailing),
+            HealthyCapacity::Starting => true,
+            HealthyCapacity::Asleep => return true,
         };
         let has_hope = has_hope_here || (moves && self.is_healthy_elsewhere);
         has_hope && (waited < self.interval || is_off(Rule::EndlessHold))
@@ -80,16 +80,16 @@ impl Shared {
             return Hold::default();
         }
         let here = if self.has_healthy_sleeper(pool) {
-            Healthy::Asleep
+            HealthyCapacity::Asleep
         } else if self.registry.has_healthy_starter(pool) {
-            Healthy::Starting
+            HealthyCapacity::Starting
         } else if self.registry.is_failing(pool) {
-            Healthy::Absent
+            HealthyCapacity::Absent
         } else {
-            Healthy::Busy
+            HealthyCapacity::Busy
         };
         // A new broker only assumes a healthy worker elsewhere. That must not hide the real error from a short wait.
-        let knows_healthy = here != Healthy::Absent || self.other_hosts.have_healthy(pool);
+        let knows_healthy = here != HealthyCapacity::Absent || self.other_hosts.have_healthy(pool);
         Hold {
             interval: self.config.interval,
             here,

@@ -58,7 +58,7 @@ fn reveals(is_private: bool, from: Peer, message: Message) -> bool {
 #[test]
 fn only_its_own_host_reaches_a_private_pool() {
     let id = BroadcastId([1; 16]);
-    let members = vec![Member::new(WorkerId(1), Incarnation(1))];
+    let members = vec![WorkerInstance::new(WorkerId(1), Incarnation(1))];
     let messages = [
         Message::Open(Open {
             hit: HitKey::from_bytes([1; 16]),

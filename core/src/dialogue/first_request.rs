@@ -65,7 +65,7 @@ pub enum FirstRequest {
 
 /// What to do with a Hit whose server exited before receiving anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Search {
+pub enum RetryDecision {
     /// Try to connect to another server, and call [`FirstRequest::on_found`] if that works.
     Connect,
     /// Ask again later.
@@ -105,7 +105,7 @@ impl FirstRequest {
 
     /// Decides the next step after the server exited without receiving anything. `is_last` returns true if no other
     /// server will work.
-    pub fn search(&mut self, now: Moment, is_last: impl FnOnce() -> bool) -> Search {
+    pub fn search(&mut self, now: Moment, is_last: impl FnOnce() -> bool) -> RetryDecision {
         if let Self::Buffered(sent) = self {
             let sent = std::mem::take(sent);
             let retry = Retry::within(now, SEARCH_MAX);
@@ -116,17 +116,17 @@ impl FirstRequest {
             };
         }
         let Self::Seeking { retry, is_stranded, .. } = self else {
-            return Search::GiveUp;
+            return RetryDecision::GiveUp;
         };
         if now < retry.at {
-            return Search::Wait;
+            return RetryDecision::Wait;
         }
         let is_over = retry.attempt(now);
         // Always make one attempt first, because a stranded caller may still return to its listener.
         if std::mem::replace(is_stranded, true) && (is_over || is_last()) {
-            Search::GiveUp
+            RetryDecision::GiveUp
         } else {
-            Search::Connect
+            RetryDecision::Connect
         }
     }
 
@@ -172,7 +172,12 @@ mod tests {
     fn a_stranded_hit_tries_with_pauses_until_its_time_is_over() {
         let (mut first, start) = (buffered(b"E\0\0\0\x01x"), Moment::ZERO);
         let times = [start, start, start + RETRY_PAUSE, start + SEARCH_MAX];
-        let expected = [Search::Connect, Search::Wait, Search::Connect, Search::GiveUp];
+        let expected = [
+            RetryDecision::Connect,
+            RetryDecision::Wait,
+            RetryDecision::Connect,
+            RetryDecision::GiveUp,
+        ];
         assert_eq!(times.map(|now| first.search(now, || false)), expected);
     }
 
@@ -187,6 +192,6 @@ mod tests {
     fn a_server_has_read_a_part_of_more_bytes_than_a_socket_takes() {
         let mut first = buffered(&vec![0; UNREAD_BYTES_MAX + 1]);
         first.on_sent(&Bytes::new());
-        assert_eq!(first.search(Moment::ZERO, || false), Search::GiveUp);
+        assert_eq!(first.search(Moment::ZERO, || false), RetryDecision::GiveUp);
     }
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use humantime::format_duration;
 
-use super::{Dialogue, Late, Line, News, Phase, REST_WITHIN, during};
+use super::{Dialogue, DialogueEvent, LateReplies, Line, Phase, REST_WITHIN, during};
 use crate::frame::{self, Frame};
 use crate::protocol::message::Progress;
 use crate::protocol::time::earliest;
 use crate::protocol::{Moment, SocketFraming, Status};
-use crate::slot::{End, Next, Reply};
+use crate::slot::{End, NextHandler, Reply};
 
 /// The request that the server is handling.
 #[derive(Debug, Default)]
@@ -85,7 +85,7 @@ impl Dialogue {
             }
             Some(End {
                 reply: Some(reply),
-                next: Next::Same,
+                next: NextHandler::Same,
             }) => {
                 if !request.is_complete {
                     // The server replied early, so the rest of the request is not sent. This frame ends it.
@@ -122,11 +122,11 @@ impl Dialogue {
             &line.method(),
             line.describe("was killed, because the client has stopped the request"),
         );
-        line.notify(News::MustDie);
+        line.notify(DialogueEvent::MustDie);
         self.phase = Phase::Finished;
         self.late = None;
         self.give_up_at = None;
-        replied((Status::Cancelled, note), Next::Done)
+        replied((Status::Cancelled, note), NextHandler::Done)
     }
 
     /// Fails the request at its deadline and tells the client immediately. Any later reply from the server is dropped.
@@ -141,16 +141,16 @@ impl Dialogue {
         }
         let note = format!("the deadline of {} passed", format_duration(timeout));
         let note = during(&line.method(), note);
-        line.notify(News::Late(now, self.grace));
+        line.notify(DialogueEvent::Late(now, self.grace));
         // The server cannot reply to a partly written request.
         request.is_complete &= line.unwritten() == 0;
         self.cancel(now, request, line);
         let next = if request.is_complete {
             let since = now.before(timeout);
-            self.late.get_or_insert(Late { replies: 0, since }).replies += 1;
-            Next::Same
+            self.late.get_or_insert(LateReplies { replies: 0, since }).replies += 1;
+            NextHandler::Same
         } else {
-            Next::Nothing(format!("{note} before the request was complete"))
+            NextHandler::Nothing(format!("{note} before the request was complete"))
         };
         Some(replied((Status::Deadline, note), next))
     }
@@ -174,15 +174,15 @@ impl Dialogue {
                         output(bytes);
                     }
                     if last {
-                        line.notify(News::Succeeded);
-                        return Some(replied((Status::Ok, String::new()), Next::Same));
+                        line.notify(DialogueEvent::Succeeded);
+                        return Some(replied((Status::Ok, String::new()), NextHandler::Same));
                     }
                 }
                 Ok(Some(Frame::Failed { code, text })) => {
                     if request.cancel == Cancel::No {
-                        line.notify(News::Failed);
+                        line.notify(DialogueEvent::Failed);
                     }
-                    return Some(replied(Status::of_failure(code, &text), Next::Same));
+                    return Some(replied(Status::of_failure(code, &text), NextHandler::Same));
                 }
                 Ok(Some(Frame::Progress(progress))) => request.progress = Some(progress),
                 Ok(Some(Frame::Over(over))) => {
@@ -201,25 +201,25 @@ impl Dialogue {
             if request.cancel != Cancel::Sent && line.find_other_server(now, request.is_complete) {
                 return None;
             }
-            let next = Next::NotBegun(line.describe("ended before it received the request"));
+            let next = NextHandler::NotBegun(line.describe("ended before it received the request"));
             return Some(End { reply: None, next });
         }
         if self.framing == SocketFraming::Raw && (request.has_reply_begun || !line.is_broken()) {
-            return Some(replied((Status::Ok, String::new()), Next::Done));
+            return Some(replied((Status::Ok, String::new()), NextHandler::Done));
         }
         let is_cut = request.cancel == Cancel::Sent && !request.is_complete;
         if (is_cut || self.has_caller_left) && !line.has_process_ended() {
             // The server is not at fault: it had to end the Hit.
             return Some(lost("a client disconnected in the middle of a request".to_owned()));
         }
-        line.notify(News::LostRequest);
+        line.notify(DialogueEvent::LostRequest);
         let how = line.error().map_or_else(String::new, |error| format!(" ({error})"));
         let why = line.describe_loss(now, &format!(" before it had replied{how}"))?;
         if self.framing == SocketFraming::Zhit && request.awaits_rest(now) {
             return None;
         }
         if !line.has_replied() {
-            line.notify(News::LostLine);
+            line.notify(DialogueEvent::LostLine);
         }
         Some(lost(why))
     }
@@ -230,14 +230,14 @@ impl Dialogue {
             if self.late.is_none() {
                 self.give_up_at = None;
             }
-            return Some(replied(reply, Next::Same));
+            return Some(replied(reply, NextHandler::Same));
         }
         self.give_up_at.get_or_insert(now + self.grace);
         let Some(why) = self.give_up_if_due(now, line) else {
             self.phase = Phase::ReadingRest(reply);
             return None;
         };
-        Some(replied(reply, Next::Nothing(why)))
+        Some(replied(reply, NextHandler::Nothing(why)))
     }
 
     /// Tells the server once that the request is cancelled.
@@ -268,7 +268,7 @@ impl Dialogue {
 }
 
 /// Builds the result for a request that ends with this reply.
-fn replied(reply: Reply, next: Next) -> End {
+fn replied(reply: Reply, next: NextHandler) -> End {
     End {
         reply: Some(reply),
         next,
@@ -279,6 +279,6 @@ fn replied(reply: Reply, next: Next) -> End {
 fn lost(why: String) -> End {
     End {
         reply: None,
-        next: Next::Nothing(why),
+        next: NextHandler::Nothing(why),
     }
 }

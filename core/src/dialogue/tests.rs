@@ -27,7 +27,7 @@ struct Script {
     held_at: Option<Moment>,
     written: Vec<u8>,
     is_output_closed: bool,
-    news: Vec<News>,
+    events: Vec<DialogueEvent>,
     hangs: u32,
 }
 
@@ -61,7 +61,7 @@ impl Line for Script {
         None
     }
     fn has_replied(&self) -> bool {
-        self.news.contains(&News::Succeeded)
+        self.events.contains(&DialogueEvent::Succeeded)
     }
     fn has_run_nothing(&self) -> bool {
         self.has_run_nothing
@@ -87,8 +87,8 @@ impl Line for Script {
     fn is_being_read(&self) -> bool {
         false
     }
-    fn notify(&mut self, news: News) {
-        self.news.push(news);
+    fn notify(&mut self, event: DialogueEvent) {
+        self.events.push(event);
     }
     fn notify_hung(&mut self, _: Moment, _: Duration) -> Option<PathBuf> {
         self.hangs += 1;
@@ -129,8 +129,8 @@ impl Bench {
     }
 
     fn begin(&mut self, second: u64, label: &str, timeout: Option<Duration>) {
-        let asker = Asker::Hit(SlotId::default(), label);
-        self.dialogue.begin(at(second), asker, timeout, &mut self.line);
+        let source = RequestSource::Hit(SlotId::default(), label);
+        self.dialogue.begin(at(second), source, timeout, &mut self.line);
     }
 
     fn feed(&mut self, end: bool) {
@@ -150,7 +150,7 @@ impl Bench {
     }
 
     /// The status of the request, and what follows it.
-    fn turn(&mut self, second: u64) -> Option<(Option<Status>, Next)> {
+    fn turn(&mut self, second: u64) -> Option<(Option<Status>, NextHandler)> {
         let end = self
             .dialogue
             .turn(at(second), 100, &mut self.line, |bytes| self.output.extend(bytes))?;
@@ -158,12 +158,12 @@ impl Bench {
     }
 }
 
-const OK: Option<(Option<Status>, Next)> = Some((Some(Status::Ok), Next::Same));
-const LATE: Option<(Option<Status>, Next)> = Some((Some(Status::Deadline), Next::Same));
+const OK: Option<(Option<Status>, NextHandler)> = Some((Some(Status::Ok), NextHandler::Same));
+const LATE: Option<(Option<Status>, NextHandler)> = Some((Some(Status::Deadline), NextHandler::Same));
 const HUNG: &str = "has not ended this Hit for 4s: it counts as hung";
 
-fn nothing(why: &str) -> Next {
-    Next::Nothing(why.to_owned())
+fn nothing(why: &str) -> NextHandler {
+    NextHandler::Nothing(why.to_owned())
 }
 
 #[test]
@@ -176,7 +176,10 @@ fn a_late_reply_is_dropped_and_the_next_one_counts() {
     bench.reply(b"new");
     assert_eq!(bench.turn(2), OK);
     assert_eq!((&bench.output[..], bench.dialogue.next_deadline()), (&b"new"[..], None));
-    assert_eq!(bench.line.news, [News::Late(at(1), GRACE), News::Succeeded]);
+    assert_eq!(
+        bench.line.events,
+        [DialogueEvent::Late(at(1), GRACE), DialogueEvent::Succeeded]
+    );
 }
 
 #[test]
@@ -273,15 +276,15 @@ fn a_stopped_request_loses_its_process_unless_it_ends_first() {
         bench
     };
     let mut bench = stopped();
-    assert_eq!(bench.turn(100), Some((Some(Status::Cancelled), Next::Done)));
-    assert_eq!(bench.line.news, [News::MustDie]);
+    assert_eq!(bench.turn(100), Some((Some(Status::Cancelled), NextHandler::Done)));
+    assert_eq!(bench.line.events, [DialogueEvent::MustDie]);
     assert_eq!(bench.dialogue.busy_until(at(100), &bench.line), None);
     assert_eq!(bench.dialogue.next_deadline(), None);
 
     let mut bench = stopped();
     bench.reply(b"done");
     assert_eq!([bench.turn(100), bench.turn(200)], [OK, None]);
-    assert_eq!(bench.line.news, [News::Succeeded]);
+    assert_eq!(bench.line.events, [DialogueEvent::Succeeded]);
 }
 
 #[test]
@@ -316,8 +319,8 @@ fn a_request_that_never_ran_moves_unless_it_is_cancelled() {
     };
     assert_eq!(bench.turn(0), None);
     bench.dialogue.cancel_now(at(0), &mut bench.line);
-    assert!(matches!(bench.turn(0), Some((None, Next::NotBegun(_)))));
-    assert_eq!(bench.line.news, []);
+    assert!(matches!(bench.turn(0), Some((None, NextHandler::NotBegun(_)))));
+    assert_eq!(bench.line.events, []);
 }
 
 #[test]
@@ -325,11 +328,14 @@ fn a_closed_line_is_a_loss_only_with_frames() {
     let mut framed = Bench::asked(true);
     framed.line.is_closed = true;
     assert_eq!(framed.turn(0), Some((None, nothing("has ended before it had replied"))));
-    assert_eq!(framed.line.news, [News::LostRequest, News::LostLine]);
+    assert_eq!(
+        framed.line.events,
+        [DialogueEvent::LostRequest, DialogueEvent::LostLine]
+    );
     let mut raw = Bench::new(SocketFraming::Raw, 0);
     raw.ask(0, true);
     raw.line.is_closed = true;
-    assert_eq!(raw.turn(0), Some((Some(Status::Ok), Next::Done)));
+    assert_eq!(raw.turn(0), Some((Some(Status::Ok), NextHandler::Done)));
     assert!(raw.line.written == b"x" && raw.line.is_output_closed);
 }
 
@@ -340,12 +346,12 @@ fn after_a_crash_the_recording_gets_the_rest_of_the_request() {
     bench.feed(false);
     bench.line.is_closed = true;
     assert_eq!([bench.turn(0), bench.turn(9)], [None, None]);
-    assert!(matches!(bench.turn(10), Some((None, Next::Nothing(_)))));
+    assert!(matches!(bench.turn(10), Some((None, NextHandler::Nothing(_)))));
 }
 
 #[test]
 fn a_retired_server_must_close_the_line() {
-    for (is_closed, next) in [(true, Next::Done), (false, nothing(HUNG))] {
+    for (is_closed, next) in [(true, NextHandler::Done), (false, nothing(HUNG))] {
         let mut bench = Bench::asked(true);
         bench.reply(b"");
         assert_eq!(bench.turn(0), OK);
@@ -408,6 +414,6 @@ fn a_caller_that_has_left_its_loan_is_no_fault_of_the_server() {
     bench.begin(0, "", None);
     assert!(bench.dialogue.requests_sent() == 3 && !bench.dialogue.is_mid_request());
     bench.line.is_closed = true;
-    assert!(matches!(bench.turn(0), Some((None, Next::Nothing(_)))));
-    assert_eq!(bench.line.news, []);
+    assert!(matches!(bench.turn(0), Some((None, NextHandler::Nothing(_)))));
+    assert_eq!(bench.line.events, []);
 }

@@ -16,8 +16,8 @@
 
 use std::time::Duration;
 
-use super::trial::Old;
-use super::{Action, Fleet, Position, ServerId, Standing, Trial};
+use super::trial::OldVersion;
+use super::{Action, Fleet, Position, ServerId, Trial, VersionStatus};
 use crate::protocol::Moment;
 use crate::protocol::message::Demand;
 
@@ -42,7 +42,7 @@ pub struct Shrinking {
 
 /// The state of a fleet that can shrink.
 #[derive(Debug, Default)]
-pub(super) struct Orders {
+pub(super) struct DemandState {
     /// Number of wakes that brokers have ordered.
     wakes: u32,
     /// Set if the broker runs an older release that never asks workers to wake servers.
@@ -58,7 +58,7 @@ impl Fleet {
     pub(super) fn minimum(&self) -> usize {
         let all = self.positions.len();
         match self.latest.policy.shrinking {
-            Some(shrinking) if !self.orders.is_broker_old => all.min(shrinking.minimum as usize),
+            Some(shrinking) if !self.demand_state.is_broker_old => all.min(shrinking.minimum as usize),
             _ => all,
         }
     }
@@ -80,7 +80,7 @@ impl Fleet {
         let missing = (self.minimum().max(1)).saturating_sub(self.count(|position| !position.is_asleep));
         let sleepers = self.positions.iter_mut().filter(|position| position.is_asleep);
         sleepers.take(missing).for_each(|position| position.begin_waking(now));
-        self.orders.look_at = shrinks.then_some(now);
+        self.demand_state.look_at = shrinks.then_some(now);
     }
 
     /// Called just before a server is marked as working. If it is the first server of a new version and the pool is
@@ -92,7 +92,7 @@ impl Fleet {
 
     /// Whether a sleeping position may start a server now.
     fn may_wake(&self) -> bool {
-        let has_old_version = self.trial.is_some_and(|trial| trial.old == Old::Servers);
+        let has_old_version = self.trial.is_some_and(|trial| trial.old == OldVersion::Servers);
         !self.renewed.is_empty() && !has_old_version && !self.positions.iter().any(Position::is_failing)
     }
 
@@ -109,7 +109,7 @@ impl Fleet {
         };
         position.begin_waking(now);
         position.renew(now, version, out);
-        self.orders.look_at = Some(now);
+        self.demand_state.look_at = Some(now);
         true
     }
 
@@ -117,9 +117,9 @@ impl Fleet {
     /// broker never orders any, so all positions must stay awake. A repeated order changes nothing. If an order cannot
     /// be followed, the broker finds out from the next [`demand`](Self::demand).
     pub fn on_wakes(&mut self, now: Moment, wakes: Option<u32>, out: &mut Vec<Action>) {
-        self.orders.is_broker_old = wakes.is_none();
-        let new = wakes.map_or(0, |wakes| wakes.saturating_sub(self.orders.wakes));
-        self.orders.wakes += new;
+        self.demand_state.is_broker_old = wakes.is_none();
+        let new = wakes.map_or(0, |wakes| wakes.saturating_sub(self.demand_state.wakes));
+        self.demand_state.wakes += new;
         for _ in 0..new {
             if !self.wake(now, out) {
                 break;
@@ -144,23 +144,23 @@ impl Fleet {
         let after = match self.latest.policy.shrinking {
             Some(shrinking) if !self.renewed.is_empty() => shrinking.after,
             _ => {
-                self.orders.look_at = None;
+                self.demand_state.look_at = None;
                 return;
             }
         };
         self.wake_minimum(now, out);
         let keeps_old_servers = match self.trial {
             Some(trial) if trial.needs_old_servers() => true,
-            Some(trial) => trial.old == Old::Servers && self.standing() == Standing::CannotStart,
+            Some(trial) => trial.old == OldVersion::Servers && self.version_status() == VersionStatus::CannotStart,
             None => false,
         };
         if !keeps_old_servers {
             self.shrink(now, out);
         }
-        if let Some(look_at) = self.orders.look_at
+        if let Some(look_at) = self.demand_state.look_at
             && look_at <= now
         {
-            self.orders.look_at = self.next_idle_check(now, after.max(LOOK_PAUSE_MIN));
+            self.demand_state.look_at = self.next_idle_check(now, after.max(LOOK_PAUSE_MIN));
         }
     }
 
@@ -209,7 +209,7 @@ impl Fleet {
 
     /// Whether a server has ever worked.
     pub const fn has_worked(&self) -> bool {
-        self.orders.has_worked
+        self.demand_state.has_worked
     }
 
     /// The counts that the broker uses to decide on wakes, or `None` if the fleet never shrinks.
@@ -230,7 +230,7 @@ impl Fleet {
             minimum,
             share: self.latest.policy.slots,
             places: self.positions.iter().map(Position::hits_without_waking).sum::<u32>() + of_canary,
-            wakes: self.orders.wakes,
+            wakes: self.demand_state.wakes,
         })
     }
 }

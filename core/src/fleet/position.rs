@@ -40,7 +40,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(super) use self::version::Obstacle;
-use super::trial::{Old, Trial};
+use super::trial::{OldVersion, Trial};
 use super::{Action, Event, Policy, ServerId, Summary};
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
@@ -395,7 +395,7 @@ impl Position {
     /// The state that a server enters once it accepts connections.
     fn after_start(&self, now: Moment, id: ServerId) -> State {
         let is_doubted = self.doubted.is_some_and(|first| id >= first);
-        let has_fallback = self.trial_of(id).is_some_and(|trial| trial.old == Old::Template);
+        let has_fallback = self.trial_of(id).is_some_and(|trial| trial.old == OldVersion::Template);
         match self.trial_of(id) {
             None if !is_doubted => State::Serving { since: now },
             _ if self.current().is_some() || (has_fallback && !self.is_waking) => State::Resting {

@@ -25,7 +25,7 @@ const COUNTED_MAX: u32 = 10;
 
 /// What is left of the old version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Old {
+pub(super) enum OldVersion {
     /// Its template, which can make more servers.
     Template,
     /// Only the servers that are already running.
@@ -49,18 +49,18 @@ pub(super) struct Trial {
     pub(super) follows_failed_start: bool,
     /// Whether the previous version received all Hits, and failed or lost every one.
     pub(super) follows_failure: bool,
-    pub(super) old: Old,
+    pub(super) old: OldVersion,
 }
 
 impl Trial {
     /// Creates the next version's trial. `last` is the trial that it interrupts.
-    pub(super) fn after(last: Option<Self>, old: Old) -> Self {
+    pub(super) fn after(last: Option<Self>, old: OldVersion) -> Self {
         Self {
             old,
             follows_refusal: last.is_some_and(Self::has_refusal),
-            follows_failed_start: last.is_some_and(|last| last.follows_failed_start && last.old != Old::Gone),
+            follows_failed_start: last.is_some_and(|last| last.follows_failed_start && last.old != OldVersion::Gone),
             follows_failure: last
-                .is_some_and(|last| last.follows_failure || (last.old == Old::Gone && !last.is_spotless())),
+                .is_some_and(|last| last.follows_failure || (last.old == OldVersion::Gone && !last.is_spotless())),
             ..Self::default()
         }
     }
@@ -90,19 +90,21 @@ impl Trial {
 
     /// Whether the old version is still serving because a newer one was refused.
     fn has_refusal(self) -> bool {
-        self.old != Old::Gone && (self.follows_refusal || self.is_refused())
+        self.old != OldVersion::Gone && (self.follows_refusal || self.is_refused())
     }
 
     /// Whether the old servers must be kept: they cannot be restarted, and the new version has failed or an earlier one
     /// was refused.
     pub(super) fn needs_old_servers(self) -> bool {
-        self.old == Old::Servers && (self.follows_refusal || !self.is_spotless())
+        self.old == OldVersion::Servers && (self.follows_refusal || !self.is_spotless())
     }
 
     /// Whether the old servers may exceed `--max-hits`. A limit of 1 always applies, because it promises a fresh
     /// process for each Hit.
     pub(super) fn suspends_max_hits(self, policy: Policy) -> bool {
-        self.old == Old::Servers && (self.has_refusal() || self.follows_failed_start) && policy.max_hits > Some(1)
+        self.old == OldVersion::Servers
+            && (self.has_refusal() || self.follows_failed_start)
+            && policy.max_hits > Some(1)
     }
 
     pub(super) const fn on_hit(&mut self, next_hit_at: Moment) {
@@ -148,7 +150,7 @@ impl Trial {
     /// Describes how many Hits the new version has lost or failed, or returns `None` if there were none.
     pub(super) fn harm(self) -> Option<String> {
         let hits = |hits: u32| match hits {
-            COUNTED_MAX.. if self.old == Old::Gone => format!("at least {COUNTED_MAX} Hits"),
+            COUNTED_MAX.. if self.old == OldVersion::Gone => format!("at least {COUNTED_MAX} Hits"),
             _ => count(hits.into(), "Hit"),
         };
         match (self.lost, self.failed) {

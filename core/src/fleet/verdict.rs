@@ -3,7 +3,7 @@
 use humantime::format_duration;
 
 use super::position::Obstacle;
-use super::trial::{Old, Trial};
+use super::trial::{OldVersion, Trial};
 use super::{Fleet, Position, ServerId, TemplateId};
 use crate::protocol::message::{Outcome, ProcessState};
 
@@ -13,7 +13,7 @@ const NONE_SERVES: &str = "no old server takes new Hits";
 
 /// The status of the latest version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum VersionStatus {
     /// Its servers are starting.
     Starting,
     /// It fails to start. The fleet retries, unless it [has given up](Fleet::has_given_up).
@@ -30,29 +30,29 @@ pub enum Standing {
 
 impl Fleet {
     /// The verdict on the latest version.
-    pub fn standing(&self) -> Standing {
+    pub fn version_status(&self) -> VersionStatus {
         let any = |fits: fn(&Position) -> bool| self.renewed_positions().any(fits);
         match self.trial {
-            _ if self.has_given_up() => Standing::CannotStart,
-            Some(trial) if trial.is_refused() => Standing::Refused,
-            Some(trial) if trial.old == Old::Gone && trial.has_lost() => Standing::Losing,
-            Some(_) if self.is_renewed() || any(Position::is_on_trial) => Standing::OnTrial,
-            None if self.is_renewed() => Standing::Accepted,
-            _ if any(|position| position.obstacle.is_some()) => Standing::CannotStart,
+            _ if self.has_given_up() => VersionStatus::CannotStart,
+            Some(trial) if trial.is_refused() => VersionStatus::Refused,
+            Some(trial) if trial.old == OldVersion::Gone && trial.has_lost() => VersionStatus::Losing,
+            Some(_) if self.is_renewed() || any(Position::is_on_trial) => VersionStatus::OnTrial,
+            None if self.is_renewed() => VersionStatus::Accepted,
+            _ if any(|position| position.obstacle.is_some()) => VersionStatus::CannotStart,
             // The new version's server is asleep, or is restarting after a Hit.
-            Some(trial) if trial.old != Old::Gone && self.latest.has_worked => Standing::OnTrial,
-            _ => Standing::Starting,
+            Some(trial) if trial.old != OldVersion::Gone && self.latest.has_worked => VersionStatus::OnTrial,
+            _ => VersionStatus::Starting,
         }
     }
 
     /// The verdict as `zhit reload` sees it. That command waits while the outcome is pending, and fails if it remains
     /// pending.
     pub fn renewal(&self) -> Outcome {
-        match self.standing() {
-            Standing::Starting | Standing::Losing => Outcome::Pending,
-            Standing::CannotStart | Standing::Refused => Outcome::Refused,
-            Standing::OnTrial => Outcome::OnTrial,
-            Standing::Accepted => Outcome::Done,
+        match self.version_status() {
+            VersionStatus::Starting | VersionStatus::Losing => Outcome::Pending,
+            VersionStatus::CannotStart | VersionStatus::Refused => Outcome::Refused,
+            VersionStatus::OnTrial => Outcome::OnTrial,
+            VersionStatus::Accepted => Outcome::Done,
         }
     }
 
@@ -72,11 +72,11 @@ impl Fleet {
     /// Records the conclusions that must persist after the condition that led to them has passed.
     pub(super) fn judge(&mut self) {
         let Some(mut trial) = self.trial else { return };
-        if trial.old == Old::Servers && self.old_positions().next().is_none() {
-            trial.old = Old::Gone;
+        if trial.old == OldVersion::Servers && self.old_positions().next().is_none() {
+            trial.old = OldVersion::Gone;
         }
-        trial.follows_failed_start |= self.standing() == Standing::CannotStart;
-        self.is_failing |= trial.old == Old::Gone && trial.is_refused();
+        trial.follows_failed_start |= self.version_status() == VersionStatus::CannotStart;
+        self.is_failing |= trial.old == OldVersion::Gone && trial.is_refused();
         self.trial = Some(trial);
     }
 
@@ -87,9 +87,9 @@ impl Fleet {
             let text = "neither the previous version nor the new one has served a Hit yet";
             return trial.follows_failure.then(|| text.to_owned());
         };
-        let next = match self.standing() {
-            _ if trial.old == Old::Gone => format!("and {}", self.end_of_old_version()),
-            Standing::Refused => "so it is refused until the next reload".to_owned(),
+        let next = match self.version_status() {
+            _ if trial.old == OldVersion::Gone => format!("and {}", self.end_of_old_version()),
+            VersionStatus::Refused => "so it is refused until the next reload".to_owned(),
             _ => format!("so it gets one Hit every {}", format_duration(self.latest.policy.grace)),
         };
         let old = self
@@ -103,10 +103,10 @@ impl Fleet {
     pub fn with_consequences(&self, id: ServerId, problem: &str) -> String {
         let position = self.position(id);
         let is_new = self.renewed_as(id).is_some();
-        let is_refusal = is_new && self.latest.number > 1 && self.standing() == Standing::CannotStart;
+        let is_refusal = is_new && self.latest.number > 1 && self.version_status() == VersionStatus::CannotStart;
         let trial = if is_new { self.trial } else { None };
         let old = match trial {
-            Some(trial) if trial.old == Old::Gone => is_refusal.then(|| self.end_of_old_version().to_owned()),
+            Some(trial) if trial.old == OldVersion::Gone => is_refusal.then(|| self.end_of_old_version().to_owned()),
             Some(_) => self.fate_of_old_version(),
             None => position.current().map(|_| self.fate_of_server(position)),
         };
@@ -124,7 +124,7 @@ impl Fleet {
         let position = self.position(id);
         let is_vacated = self.canary.owns(id) && self.fallback.is_none();
         if is_vacated {
-            return self.renewed_as(id).is_some() && self.standing() == Standing::CannotStart;
+            return self.renewed_as(id).is_some() && self.version_status() == VersionStatus::CannotStart;
         }
         !position.is_settled() && !position.is_asleep()
     }

@@ -10,7 +10,7 @@
 //! reload, the other positions then follow one by one. If the fallback loses its template, the trial continues as in
 //! the second row.
 
-use super::trial::{Old, Trial};
+use super::trial::{OldVersion, Trial};
 use super::{Action, Fleet, Policy, Position, ServerId};
 use crate::protocol::Moment;
 
@@ -26,7 +26,7 @@ pub(super) struct Version {
 
 /// What happens if the latest version does not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Attempts {
+pub(super) enum StartAttempts {
     /// The fleet keeps retrying.
     Unlimited,
     /// The fleet gives up.
@@ -45,9 +45,9 @@ impl Fleet {
             None
         };
         self.complete_fallback(now, out);
-        let old = self.fallback.map_or(Old::Servers, |_| Old::Template);
+        let old = self.fallback.map_or(OldVersion::Servers, |_| OldVersion::Template);
         self.trial = has_predecessor.then(|| Trial::after(self.trial, old));
-        self.begin_version(now, policy, Attempts::Unlimited, out);
+        self.begin_version(now, policy, StartAttempts::Unlimited, out);
         self.renewed = vec![None; self.positions.len()];
         if let Some(fallback) = self.fallback {
             self.positions
@@ -57,7 +57,7 @@ impl Fleet {
             self.canary.is_waking = false;
             self.candidate = Some(self.canary.renew(now, self.latest, out));
             self.wake_minimum(now, out);
-            self.orders.look_at = Some(now);
+            self.demand_state.look_at = Some(now);
         } else {
             self.wake_for_version(now);
         }
@@ -70,13 +70,13 @@ impl Fleet {
         self.fallback = None;
         self.trial = None;
         self.is_failing = false;
-        self.begin_version(now, policy, Attempts::One, out);
+        self.begin_version(now, policy, StartAttempts::One, out);
         self.wake_for_version(now);
         let restart = |position: &mut Position| Some(position.restart(now, self.latest, start_at, out));
         self.renewed = self.positions.iter_mut().map(restart).collect();
     }
 
-    fn begin_version(&mut self, now: Moment, policy: Policy, attempts: Attempts, out: &mut Vec<Action>) {
+    fn begin_version(&mut self, now: Moment, policy: Policy, attempts: StartAttempts, out: &mut Vec<Action>) {
         self.latest = Version {
             number: self.latest.number + 1,
             policy,
@@ -93,7 +93,7 @@ impl Fleet {
     fn next_fallback(&self, policy: Policy) -> Option<Version> {
         let is_sound = self
             .trial
-            .is_none_or(|trial| trial.old == Old::Gone && trial.is_spotless());
+            .is_none_or(|trial| trial.old == OldVersion::Gone && trial.is_spotless());
         let is_in_use = self.latest.has_worked && !self.renewed.is_empty();
         let mut version = self.fallback.or((is_sound && is_in_use).then_some(self.latest))?;
         // One sleep policy applies to the whole fleet.
@@ -130,7 +130,7 @@ impl Fleet {
     pub(super) fn end_fallback(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.fallback = None;
         if let Some(trial) = &mut self.trial {
-            trial.old = Old::Servers;
+            trial.old = OldVersion::Servers;
         }
         self.canary.leave(now, out);
         self.wake_for_version(now);
@@ -180,7 +180,7 @@ impl Fleet {
     pub fn keep_trying(&mut self) -> bool {
         let is_serving = self.current().is_some() || (self.latest.policy.shrinking.is_some() && self.is_renewed());
         if is_serving {
-            self.attempts = Attempts::Unlimited;
+            self.attempts = StartAttempts::Unlimited;
         }
         is_serving
     }
@@ -188,13 +188,13 @@ impl Fleet {
     /// Whether the fleet gives up if this server fails now.
     pub fn is_only_attempt(&self, id: ServerId) -> bool {
         let is_unproven = |first| !self.position(id).has_served_since(first);
-        self.attempts == Attempts::One && self.renewed_as(id).is_some_and(is_unproven)
+        self.attempts == StartAttempts::One && self.renewed_as(id).is_some_and(is_unproven)
     }
 
     /// Whether a server of the last [`restart`](Self::restart) failed without ever working. If so, none starts until
     /// the next restart.
     pub fn has_given_up(&self) -> bool {
-        self.attempts == Attempts::GivenUp
+        self.attempts == StartAttempts::GivenUp
     }
 
     /// Whether all servers of the latest version have worked.
@@ -213,7 +213,7 @@ impl Fleet {
             self.renew_positions(now, out);
         }
         self.judge();
-        let trial = self.trial.filter(|trial| trial.old != Old::Gone);
+        let trial = self.trial.filter(|trial| trial.old != OldVersion::Gone);
         self.canary.follow_trial(now, self.candidate.zip(trial), out);
         for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
             position.follow_trial(now, first.zip(trial), out);

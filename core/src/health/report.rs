@@ -20,7 +20,7 @@ pub struct ServerCondition {
 
 /// The facts that belong to the current handler, and so are replaced by a reload.
 #[derive(Clone, Debug, Default)]
-pub struct Surroundings {
+pub struct HandlerFacts {
     /// The servers.
     pub servers: ServerCondition,
     /// The test of the reloaded program, if it has one.

@@ -170,7 +170,7 @@ fn each_change_is_announced_once() {
 #[test]
 fn a_failed_start_is_retried_after_a_while_but_reported_until_it_is_outdated() {
     let health = after_events([failed_start(), Event::FileChecked(None)]);
-    let reports = [NOW, NOW + TRY_AGAIN_AFTER].map(|now| health.report(now, &Surroundings::default()));
+    let reports = [NOW, NOW + TRY_AGAIN_AFTER].map(|now| health.report(now, &HandlerFacts::default()));
     assert_eq!(reports[0].server, ServerState::NoProgram);
     assert_eq!(reports[1].server, ServerState::Working);
     assert!(reports[1].trouble.starts_with("no loader"));
@@ -179,7 +179,7 @@ fn a_failed_start_is_retried_after_a_while_but_reported_until_it_is_outdated() {
         vec![missing_file(), Event::FileChecked(None)],
     ] {
         let health = after_events([failed_start()].into_iter().chain(cure));
-        assert_eq!(health.report(NOW, &Surroundings::default()).trouble, "");
+        assert_eq!(health.report(NOW, &HandlerFacts::default()).trouble, "");
     }
 }
 
@@ -210,27 +210,27 @@ fn any_problem_leaves_the_choice_of_slots_to_the_broker() {
 
 #[test]
 fn the_report_names_the_most_basic_problem() {
-    let mut surroundings = Surroundings::default();
-    surroundings.servers.trouble = "no server".to_owned();
+    let mut handler_facts = HandlerFacts::default();
+    handler_facts.servers.trouble = "no server".to_owned();
     let mut health = after(&[]);
-    assert_eq!(health.report(NOW, &surroundings).trouble, "no server");
-    surroundings.held_back = Some("no new file".to_owned());
-    assert_eq!(health.report(NOW, &surroundings).trouble, "no new file");
+    assert_eq!(health.report(NOW, &handler_facts).trouble, "no server");
+    handler_facts.held_back = Some("no new file".to_owned());
+    assert_eq!(health.report(NOW, &handler_facts).trouble, "no new file");
     for (event, trouble) in [
         (failed_start(), "no loader"),
         (shortage(), "no descriptors"),
         (missing_file(), "no file"),
     ] {
         health.on(NOW, event);
-        assert!(health.report(NOW, &surroundings).trouble.starts_with(trouble));
+        assert!(health.report(NOW, &handler_facts).trouble.starts_with(trouble));
     }
 }
 
 #[test]
 fn a_refused_version_sets_the_pause_unless_the_worker_has_its_own() {
-    let mut surroundings = Surroundings::default();
-    surroundings.servers.test_hit_pause = Some(GRACE * 3);
-    let reports = [after(&[]), after(&[CRASH; 5])].map(|health| health.report(NOW, &surroundings));
+    let mut handler_facts = HandlerFacts::default();
+    handler_facts.servers.test_hit_pause = Some(GRACE * 3);
+    let reports = [after(&[]), after(&[CRASH; 5])].map(|health| health.report(NOW, &handler_facts));
     assert_eq!(
         reports.map(|report| (report.setback, report.test_hit_pause)),
         [(None, Some(GRACE * 3)), (Some(Setback::CannotRun), Some(GRACE))]
@@ -239,11 +239,11 @@ fn a_refused_version_sets_the_pause_unless_the_worker_has_its_own() {
 
 #[test]
 fn a_reload_is_refused_for_faults_of_the_program_but_not_of_the_host() {
-    let untested = Surroundings::default();
+    let untested = HandlerFacts::default();
     let (mut tested, mut held_back) = (untested.clone(), untested.clone());
     tested.start_test.insert(StartTest::new(NOW)).on_started();
     held_back.held_back = Some("no new file".to_owned());
-    for (event, surroundings, outcome, cause, notes) in [
+    for (event, handler_facts, outcome, cause, notes) in [
         (missing_file(), &untested, Outcome::Refused, "no file", 0),
         (failed_start(), &untested, Outcome::Refused, "no loader", 0),
         (failed_start(), &tested, Outcome::Done, "", 0),
@@ -251,7 +251,7 @@ fn a_reload_is_refused_for_faults_of_the_program_but_not_of_the_host() {
         (shortage(), &untested, Outcome::Done, "", 1),
         (full_disk(), &untested, Outcome::Done, "", 1),
     ] {
-        let reload = after_events([event]).report(NOW, surroundings).reload;
+        let reload = after_events([event]).report(NOW, handler_facts).reload;
         assert_eq!(
             (reload.outcome, &*reload.cause, reload.notes.len()),
             (outcome, cause, notes)
@@ -263,7 +263,7 @@ fn a_reload_is_refused_for_faults_of_the_program_but_not_of_the_host() {
 #[test]
 fn a_worker_that_steps_back_reports_whether_its_last_crash_was_126_or_127() {
     let mut health = after(&[CRASH; 4]);
-    assert_eq!(health.report(NOW, &Surroundings::default()).cannot_run_code, None);
+    assert_eq!(health.report(NOW, &HandlerFacts::default()).cannot_run_code, None);
     for (status, code) in [
         (Some(Status::Exit(127)), Some(127)),
         (Some(Status::Signal(11)), None),
@@ -275,7 +275,7 @@ fn a_worker_that_steps_back_reports_whether_its_last_crash_was_126_or_127() {
             is_repeat: false,
         };
         assert!(health.on(NOW, Event::Requests(1, crash)).is_some());
-        let report = health.report(NOW, &Surroundings::default());
+        let report = health.report(NOW, &HandlerFacts::default());
         assert_eq!(
             (report.setback, report.cannot_run_code),
             (Some(Setback::CannotRun), code)

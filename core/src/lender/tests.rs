@@ -115,9 +115,9 @@ enum Fault {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct State {
-    word: Word,
+    word: LoanStateWord,
     /// The word as the thread has left it.
-    left: Word,
+    left: LoanStateWord,
     thread: Thread,
     life: Life,
     slot: Slot,
@@ -153,7 +153,7 @@ struct State {
 
 impl State {
     fn start() -> Self {
-        let word = Word::first(7);
+        let word = LoanStateWord::first(7);
         Self {
             word,
             left: word,
@@ -205,7 +205,7 @@ impl State {
     /// The thread changes the word and continues with this step. If the slot was faster, the thread uses the line or
     /// leaves.
     fn step(&self, next: u64, phase: Phase, thread: Thread) -> Self {
-        let wanted = Word {
+        let wanted = LoanStateWord {
             request: self.left.request + next,
             phase,
             ..self.left
@@ -675,7 +675,7 @@ fn every_fault_breaks_a_promise() {
     }
 }
 
-const REQUEST: Word = Word {
+const REQUEST: LoanStateWord = LoanStateWord {
     loan: 7,
     request: 1,
     phase: Phase::Read,
@@ -701,7 +701,7 @@ fn view(phase: Phase, input: u64, output: u64) -> View {
 /// Looks every 100 ms, first at 0. Returns the time and reason of the end.
 fn look_often(timeout: Option<u64>, idle_max: Option<u64>, views: impl Iterator<Item = View>) -> Option<(u64, Cause)> {
     let [timeout, idle_max] = [timeout, idle_max].map(|limit| limit.map(Duration::from_millis));
-    let mut lender = Lender::new(Moment::ZERO, Word::first(7), timeout, idle_max);
+    let mut lender = Lender::new(Moment::ZERO, LoanStateWord::first(7), timeout, idle_max);
     (0..).step_by(100).zip(views).find_map(|(time, view)| {
         let now = Moment::ZERO + Duration::from_millis(time);
         Some((time, lender.look(now, &view)?))
@@ -740,7 +740,7 @@ fn a_client_that_has_left_loses_nothing_when_the_server_dies() {
 #[test]
 fn a_request_waits_in_its_connection_while_the_server_prepares_itself() {
     let waits = View {
-        word: Word::first(7),
+        word: LoanStateWord::first(7),
         has_unread: true,
         ..view(Phase::Lent, 0, 0)
     };

@@ -13,7 +13,7 @@ fn at(second: u64) -> Moment {
 fn passed(is_offered: bool, is_watched: bool, timeout_seconds: Option<u64>) -> PassedConnection {
     let opened = Opened {
         hit: KEY,
-        slot: SlotId::new(Member::default().worker, 1),
+        slot: SlotId::new(WorkerInstance::default().worker, 1),
         offer: is_offered.then(Offer::default),
         ..Opened::default()
     };
@@ -23,31 +23,31 @@ fn passed(is_offered: bool, is_watched: bool, timeout_seconds: Option<u64>) -> P
         ..Timing::default()
     };
     let (watched, timeout) = (
-        is_watched.then(Member::default),
+        is_watched.then(WorkerInstance::default),
         timeout_seconds.map(Duration::from_secs),
     );
     PassedConnection::new(at(0), &opened, watched, SocketFraming::Zhit, timeout, &timing)
 }
 
-fn waits() -> Look {
-    Look::default()
+fn waits() -> ConnectionView {
+    ConnectionView::default()
 }
 
-fn begun() -> Look {
-    Look {
+fn begun() -> ConnectionView {
+    ConnectionView {
         has_begun: true,
         ..waits()
     }
 }
 
-fn left() -> Look {
-    Look {
+fn left() -> ConnectionView {
+    ConnectionView {
         has_left: true,
         ..waits()
     }
 }
 
-fn no_look() -> Look {
+fn no_view() -> ConnectionView {
     panic!("this event needs no system call")
 }
 
@@ -64,7 +64,7 @@ fn closed(reason: ClosedReason) -> Closed {
 
 fn record(serves: Option<(HitKey, u64)>) -> SlotRecord {
     SlotRecord {
-        worker: Member::default(),
+        worker: WorkerInstance::default(),
         number: 1,
         has_ended: false,
         turned_at: at(0),
@@ -77,7 +77,7 @@ fn an_end_in_order_needs_no_look_at_the_connection() {
     let done = closed(ClosedReason::Done);
     assert!(!may_overtake(&done));
     for event in [Event::SlotEnded, Event::BrokerClosed(&done)] {
-        let action = passed(true, true, None).on_event(at(0), event, no_look);
+        let action = passed(true, true, None).on_event(at(0), event, no_view);
         assert_eq!(action, Some(Action::End(None)));
     }
 }
@@ -98,7 +98,7 @@ fn the_broker_is_asked_about_the_hit_of_a_worker_that_has_died_before_its_next_t
         (passed.on_event(at(0), DEATH, begun), passed.keeps_copy()),
         (None, false)
     );
-    let action = passed.on_event(at(1), Event::Tick { has_turned: false }, no_look);
+    let action = passed.on_event(at(1), Event::Tick { has_turned: false }, no_view);
     assert_eq!(action, Some(Action::Ask));
 }
 
@@ -106,22 +106,22 @@ fn the_broker_is_asked_about_the_hit_of_a_worker_that_has_died_before_its_next_t
 fn an_offered_caller_that_the_broker_does_not_know_yet_stays_while_its_slot_records_it() {
     let mut passed = passed(true, true, None);
     passed.on_event(at(0), DEATH, begun);
-    assert_eq!(passed.on_event(at(1), TICK, no_look), Some(Action::Ask));
+    assert_eq!(passed.on_event(at(1), TICK, no_view), Some(Action::Ask));
     let unknown = closed(ClosedReason::Unknown);
-    assert_eq!(passed.on_event(at(1), Event::BrokerClosed(&unknown), no_look), None);
+    assert_eq!(passed.on_event(at(1), Event::BrokerClosed(&unknown), no_view), None);
     assert!(passed.needs_records(at(2)));
     assert_eq!(passed.event_of_tick(at(2), &[record(None)], false), Event::SlotEnded);
     let tick = passed.event_of_tick(at(2), &[record(Some((KEY, 1)))], false);
-    assert_eq!(passed.on_event(at(2), tick, no_look), Some(Action::Ask));
+    assert_eq!(passed.on_event(at(2), tick, no_view), Some(Action::Ask));
     let died = closed(ClosedReason::WorkerDied);
     let lost = Action::End(Some(describe::loss(&died)));
-    assert_eq!(passed.on_event(at(2), Event::BrokerClosed(&died), no_look), Some(lost));
+    assert_eq!(passed.on_event(at(2), Event::BrokerClosed(&died), no_view), Some(lost));
 }
 
 #[test]
 fn a_caller_moves_only_if_no_process_can_have_read_its_request() {
-    let after = |event, look: fn() -> Look| passed(false, true, None).on_event(at(0), event, look);
-    assert_eq!(after(Event::HandedBack, no_look), Some(Action::Move));
+    let after = |event, view: fn() -> ConnectionView| passed(false, true, None).on_event(at(0), event, view);
+    assert_eq!(after(Event::HandedBack, no_view), Some(Action::Move));
     assert_eq!(after(DEATH, waits), Some(Action::Move));
     assert_eq!(after(DEATH, begun), None);
     assert_eq!(after(DEATH, left), Some(Action::End(None)));
@@ -143,7 +143,8 @@ fn a_caller_of_a_dead_worker_waits_an_interval_for_the_end_of_its_servers() {
 #[test]
 fn a_death_is_no_loss_for_a_client_that_has_left() {
     let died = closed(ClosedReason::WorkerDied);
-    let after = |look: fn() -> Look| passed(false, true, None).on_event(at(0), Event::BrokerClosed(&died), look);
+    let after =
+        |view: fn() -> ConnectionView| passed(false, true, None).on_event(at(0), Event::BrokerClosed(&died), view);
     assert_eq!(after(left), Some(Action::End(None)));
     assert_eq!(after(begun), Some(Action::End(Some(describe::loss(&died)))));
 }
@@ -187,9 +188,12 @@ fn an_offered_caller_moves_although_a_tick_comes_between_the_ends_of_its_worker_
         ..record(None)
     };
     let tick = passed.event_of_tick(at(5), &[dead], false);
-    assert_eq!(passed.on_event(at(5), tick, Look::default), None);
+    assert_eq!(passed.on_event(at(5), tick, ConnectionView::default), None);
     let ended = Event::WorkerEnded { with_servers: true };
-    assert_eq!(passed.on_event(at(6), ended, Look::default), Some(Action::Move));
+    assert_eq!(
+        passed.on_event(at(6), ended, ConnectionView::default),
+        Some(Action::Move)
+    );
 }
 
 /// The listener reads no records for a caller that is younger than an interval, and may handle the event a moment

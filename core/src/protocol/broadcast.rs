@@ -5,7 +5,7 @@ use minicbor::{Decode, Encode};
 
 use super::fields::{self, wire_enum};
 use super::hit::WorkState;
-use super::ids::{BroadcastId, Member, ReturnPath, WorkerId};
+use super::ids::{BroadcastId, ReturnPath, WorkerId, WorkerInstance};
 use super::limits::{BROADCASTS_LISTED_MAX, LISTED_PROCESSES_MAX, MEMBERS_LISTED_MAX};
 use super::registration::Reentry;
 use super::status::Status;
@@ -68,7 +68,7 @@ pub struct Unfinished {
 pub struct ListedWorker {
     /// The worker process.
     #[n(0)]
-    pub member: Member,
+    pub member: WorkerInstance,
     /// The worker's pool.
     #[cbor(n(1), decode_with = "fields::name")]
     pub pool: String,
@@ -98,7 +98,7 @@ pub struct Ask {
     /// The return path to the issuer.
     pub path: ReturnPath,
     /// The workers.
-    pub members: Vec<Member>,
+    pub members: Vec<WorkerInstance>,
     /// Set by the issuer: the milliseconds left for starting the request, or `None` if there is no limit.
     pub start_within_ms: Option<u32>,
     /// Set by the broker: the same limit as a deadline on its host's clock, in microseconds (rule B6).
@@ -117,7 +117,7 @@ pub struct PullOutput {
     /// The return path to the issuer.
     pub path: ReturnPath,
     /// The workers.
-    pub members: Vec<Member>,
+    pub members: Vec<WorkerInstance>,
     /// The current value of [`Ask::reply_max`].
     pub reply_max: Option<u32>,
     /// Set by the broker: the time on its host's clock, in microseconds.
@@ -134,7 +134,7 @@ pub struct Confirm {
     /// The return path to the issuer.
     pub path: ReturnPath,
     /// The workers.
-    pub members: Vec<Member>,
+    pub members: Vec<WorkerInstance>,
 }
 
 /// Cancels a broadcast on these workers, even if they have not received it yet (rule B7).
@@ -145,7 +145,7 @@ pub struct Cancel {
     /// The return path to the issuer.
     pub path: ReturnPath,
     /// The workers.
-    pub members: Vec<Member>,
+    pub members: Vec<WorkerInstance>,
 }
 
 /// Allows a worker to send one [`Part`] as soon as it has any output (rule B8).
@@ -195,7 +195,7 @@ pub struct Answer {
     pub id: BroadcastId,
     /// The worker.
     #[n(1)]
-    pub member: Member,
+    pub member: WorkerInstance,
     /// The return path from ASK.
     #[n(2)]
     pub path: ReturnPath,
@@ -274,7 +274,7 @@ pub struct Check {
     pub id: BroadcastId,
     /// The workers.
     #[cbor(n(1), decode_with = "fields::list::<MEMBERS_LISTED_MAX, _, _>")]
-    pub members: Vec<Member>,
+    pub members: Vec<WorkerInstance>,
 }
 
 /// CONDITION: describes one worker.
@@ -285,7 +285,7 @@ pub struct Condition {
     pub id: BroadcastId,
     /// The worker.
     #[n(1)]
-    pub member: Member,
+    pub member: WorkerInstance,
     /// Milliseconds since the worker's last heartbeat, or since the broker noticed its end.
     #[n(2)]
     pub silent_ms: u32,

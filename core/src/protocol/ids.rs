@@ -268,9 +268,9 @@ impl fmt::Debug for BroadcastId {
     }
 }
 
-/// A worker process.
+/// Identifies a worker process. Messages and the runtime directory call it a *member* of its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
-pub struct Member {
+pub struct WorkerInstance {
     /// Number of the worker. A later worker can get the same one.
     #[n(0)]
     pub worker: WorkerId,
@@ -279,7 +279,7 @@ pub struct Member {
     pub incarnation: Incarnation,
 }
 
-impl Member {
+impl WorkerInstance {
     /// The process with these numbers.
     pub const fn new(worker: WorkerId, incarnation: Incarnation) -> Self {
         Self { worker, incarnation }
@@ -302,12 +302,12 @@ pub enum Side {
     /// On another host, connected to this broker's public address.
     Public,
     /// On another host, connected through the relay with this number.
-    Behind(Caller),
+    Behind(RelayId),
 }
 
 /// The number that a broker gives to a relay: another host's process that forwards messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Caller(pub u16);
+pub struct RelayId(pub u16);
 
 /// The maximum length of a peer's address, excluding its side. The address is a routing id, or the return path of a
 /// peer with such an id.
@@ -358,8 +358,8 @@ impl Peer {
     }
 
     /// The peer at the end of a relay's return path; `None` if the path is too long.
-    pub fn behind(caller: Caller, path: &ReturnPath) -> Option<Self> {
-        Self::new(Side::Behind(caller), &path.0)
+    pub fn behind(relay: RelayId, path: &ReturnPath) -> Option<Self> {
+        Self::new(Side::Behind(relay), &path.0)
     }
 
     /// Where the peer is.
@@ -374,13 +374,13 @@ impl Peer {
 
     /// The return path to this peer.
     pub fn to_path(&self) -> ReturnPath {
-        let (side, caller) = match self.side {
+        let (side, relay) = match self.side {
             Side::Local => (0, 0),
             Side::Public => (1, 0),
-            Side::Behind(Caller(number)) => (2, number),
+            Side::Behind(RelayId(number)) => (2, number),
         };
         let mut path = vec![side];
-        path.extend_from_slice(&u16::to_be_bytes(caller));
+        path.extend_from_slice(&u16::to_be_bytes(relay));
         path.extend_from_slice(self.routing_id());
         ReturnPath(path)
     }
@@ -388,11 +388,11 @@ impl Peer {
     /// The peer at the end of a return path; `None` if the path is invalid.
     pub fn from_path(path: &ReturnPath) -> Option<Self> {
         let (side, rest) = path.0.split_first()?;
-        let (caller, id) = rest.split_first_chunk::<2>()?;
+        let (relay, id) = rest.split_first_chunk::<2>()?;
         match side {
             0 => Self::from_routing_id(id),
             1 => Self::from_routing_id(id).map(Self::public),
-            2 => Self::new(Side::Behind(Caller(u16::from_be_bytes(*caller))), id),
+            2 => Self::new(Side::Behind(RelayId(u16::from_be_bytes(*relay))), id),
             _ => None,
         }
     }
@@ -403,7 +403,7 @@ impl fmt::Debug for Peer {
         match self.side {
             Side::Local => f.write_str("peer:"),
             Side::Public => f.write_str("public:"),
-            Side::Behind(Caller(number)) => write!(f, "behind-{number}:"),
+            Side::Behind(RelayId(number)) => write!(f, "behind-{number}:"),
         }?;
         self.routing_id().iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }

@@ -235,7 +235,7 @@ pub const WAITING_LISTED_MAX: usize = 100;
 
 /// How many departed clients a broker remembers until a worker logs that they stopped waiting. The oldest are forgotten
 /// first.
-pub const GONE_MAX: usize = 1000;
+pub const GAVE_UP_MAX: usize = 1000;
 
 /// The maximum number of clients that wait for a slot at one broker, over all pools; further clients are refused. Each
 /// needs about a kilobyte and a file descriptor. A new broker may also postpone as many OPENs until the slots have
@@ -257,7 +257,7 @@ pub const MEMBERS_LISTED_MAX: usize = 8192;
 
 /// The maximum number of connections from other hosts that a broker remembers. Beyond that, it evicts the one that has
 /// been silent longest.
-pub const CALLERS_MAX: usize = 32_768;
+pub const INBOUND_PEERS_MAX: usize = 32_768;
 
 /// The maximum number of pools for which a broker counts clients. Clients can name any pool, and each needs 27 time
 /// series.

@@ -275,7 +275,7 @@ pub struct Drain {
     /// Why the broker could not store the drain, in which case the next broker will not know about it. Empty if it was
     /// stored.
     #[cbor(n(1), with = "fields::note", skip_if = "fields::is_default")]
-    pub unstored: String,
+    pub store_error: String,
 }
 
 /// A process that has not fully applied the current layout.

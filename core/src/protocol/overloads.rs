@@ -12,7 +12,7 @@ use minicbor::{Decode, Encode};
 use super::codec::{self, Payload};
 use super::fields;
 use super::head::{Encoded, Head, MessageError};
-use super::ids::{BroadcastId, HitKey, Member, ReturnPath, SlotId};
+use super::ids::{BroadcastId, HitKey, ReturnPath, SlotId, WorkerInstance};
 use super::limits::{MEMBERS_LISTED_MAX, NAME_BYTES_MAX};
 use super::message::{
     Ask, BacklogReport, Cancel, Confirm, ListBroadcasts, ListHosts, ListUsage, Message, Ping, Pong, PortableBacklog,
@@ -242,7 +242,7 @@ struct AskFields {
     #[n(3)]
     path: ReturnPath,
     #[cbor(n(4), decode_with = "fields::list::<MEMBERS_LISTED_MAX, _, _>")]
-    members: Vec<Member>,
+    members: Vec<WorkerInstance>,
     #[n(5)]
     is_confirmation: bool,
     #[n(6)]

@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 
 use super::fields::{self, wire_enum};
 use super::hit::ClosedReason;
-use super::ids::{Attach, DirId, HitKey, Incarnation, Member, SlotId, Term};
+use super::ids::{Attach, DirId, HitKey, Incarnation, SlotId, Term, WorkerInstance};
 use super::limits::{LISTED_PROCESSES_MAX, NAME_BYTES_MAX, WAITING_LISTED_MAX};
 use super::operations::LayoutState;
 use super::ping::{Waiting, Work};
@@ -60,7 +60,7 @@ pub struct Register {
     pub work: Option<Box<Work>>,
     /// From a control thread: whether the worker logs clients that did not get a slot.
     #[cbor(n(14), skip_if = "fields::is_default")]
-    pub logs: bool,
+    pub has_access_log: bool,
     /// From a control thread: the processes of its server.
     #[cbor(n(15), skip_if = "fields::is_default")]
     pub processes: Processes,
@@ -98,7 +98,7 @@ pub struct Reentry {
 
 impl Reentry {
     /// The value that a process's first entry implies.
-    pub const fn of_first_entry(member: Member) -> Self {
+    pub const fn of_first_entry(member: WorkerInstance) -> Self {
         Self {
             first: member.incarnation,
             count: 0,
@@ -330,8 +330,8 @@ wire_enum! {
 
 impl Register {
     /// The worker process.
-    pub const fn member(&self) -> Member {
-        Member::new(self.slot.worker, self.incarnation)
+    pub const fn member(&self) -> WorkerInstance {
+        WorkerInstance::new(self.slot.worker, self.incarnation)
     }
 }
 
@@ -396,7 +396,7 @@ pub struct Registered {
         skip_if = "fields::is_default",
         decode_with = "fields::list::<WAITING_LISTED_MAX, _, _>"
     )]
-    pub gone: Vec<Waiting>,
+    pub gave_up: Vec<Waiting>,
     /// Whether the host is drained. The slots then make no offers (rule Q5).
     #[cbor(n(7), skip_if = "fields::is_default")]
     pub is_drained: bool,

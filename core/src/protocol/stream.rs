@@ -49,7 +49,7 @@ fn message_cost() -> u64 {
 }
 
 /// A place in a stream: the number of a message, and an offset in it.
-pub type Place = (u64, u64);
+pub type StreamPosition = (u64, u64);
 
 /// Consecutive bytes of one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ pub struct Piece {
 }
 
 impl Piece {
-    const fn after(&self) -> Place {
+    const fn after(&self) -> StreamPosition {
         after((self.seq, self.offset), self.bytes.len(), self.end.is_some())
     }
 
@@ -107,7 +107,7 @@ pub struct BufferedData {
 }
 
 /// The place that follows `length` bytes from the given place. `ends` means that the message ends with those bytes.
-const fn after((seq, offset): Place, length: usize, ends: bool) -> Place {
+const fn after((seq, offset): StreamPosition, length: usize, ends: bool) -> StreamPosition {
     if ends {
         (seq + 1, 0)
     } else {
@@ -151,12 +151,12 @@ pub struct Sender {
     /// The position after the sent bytes.
     sent_position: u64,
     /// Place of the next byte that the program writes.
-    next: Place,
+    next: StreamPosition,
     /// Position of that byte.
     position: u64,
     /// The place after the last byte that was ever sent.
-    furthest: Place,
-    acked: Place,
+    furthest: StreamPosition,
+    acked: StreamPosition,
     /// The position of the first unacknowledged byte.
     acked_position: u64,
     limit: u64,
@@ -166,12 +166,12 @@ pub struct Sender {
     /// When the receiver last made progress. Only meaningful while data is in flight.
     stalled_since: Moment,
     /// The place and time of the last gap that caused a rewind, so that one loss causes only one rewind.
-    gap_at: Option<(Place, Moment)>,
+    gap_at: Option<(StreamPosition, Moment)>,
     /// Set during a route change, when the data in flight must arrive before more is sent.
     drains: bool,
     /// After a rewind, the place that the sender had reached before the rewind. If the receiver acknowledges more than
     /// has been sent since the rewind, nothing was lost, and the sender continues from this place.
-    sent_before_rewind: Option<Place>,
+    sent_before_rewind: Option<StreamPosition>,
     /// The acknowledged pieces, kept for a [restart](Self::restart). `None` if they are not wanted or grew too long.
     beginning: Option<Vec<Piece>>,
 }
@@ -321,7 +321,7 @@ impl Sender {
     }
 
     /// The place after the bytes sent since the last rewind.
-    fn place_sent(&self) -> Place {
+    fn place_sent(&self) -> StreamPosition {
         let (index, part) = self.sent;
         match (
             self.kept.get(index),
@@ -399,7 +399,7 @@ impl Sender {
 
     /// Saves the bytes before this place in `beginning`, or discards `beginning` if it grows too long.
     #[cold]
-    fn copy_received(&mut self, point: Place) {
+    fn copy_received(&mut self, point: StreamPosition) {
         let mut position = self.acked_position;
         for piece in self.kept.iter().take_while(|piece| (piece.seq, piece.offset) < point) {
             let mut piece = piece.clone();
@@ -416,7 +416,7 @@ impl Sender {
     }
 
     /// Removes the bytes before this place, which have arrived.
-    fn remove_received(&mut self, point: Place) -> Result<(), Violation> {
+    fn remove_received(&mut self, point: StreamPosition) -> Result<(), Violation> {
         let was_sent_before = self.sent_before_rewind.is_some() && point > self.place_sent();
         while let Some(piece) = self.kept.pop_front_if(|piece| piece.after() <= point) {
             self.acked_position += piece.cost();
@@ -442,21 +442,21 @@ impl Sender {
         }
         self.sent_position = self.sent_position.max(self.acked_position);
         // These bytes arrived without being resent, so nothing was lost, and the rest is still in flight.
-        if was_sent_before && let Some(place) = self.sent_before_rewind.take() {
-            self.skip_to(place);
+        if was_sent_before && let Some(position) = self.sent_before_rewind.take() {
+            self.skip_to(position);
         }
         Ok(())
     }
 
     /// Marks all bytes before this place as sent.
-    fn skip_to(&mut self, place: Place) {
-        let whole = self.kept.iter().take_while(|piece| piece.after() <= place);
+    fn skip_to(&mut self, position: StreamPosition) {
+        let whole = self.kept.iter().take_while(|piece| piece.after() <= position);
         let (count, cost) = whole.fold((0, 0), |(count, cost), piece| (count + 1, cost + piece.cost()));
         let next = self
             .kept
             .get(count)
-            .filter(|piece| piece.seq == place.0 && piece.offset < place.1);
-        let part = next.map_or(0, |piece| (place.1 - piece.offset) as usize);
+            .filter(|piece| piece.seq == position.0 && piece.offset < position.1);
+        let part = next.map_or(0, |piece| (position.1 - piece.offset) as usize);
         let part_cost = next.map_or(0, |piece| piece.cost_of(part));
         self.sent = (count, part);
         self.sent_position = self.acked_position + cost + part_cost;
@@ -546,7 +546,7 @@ pub struct Receiver {
     /// Whether only bodies are allowed, as in requests.
     is_body_only: bool,
     /// Place of the next byte to receive.
-    next: Place,
+    next: StreamPosition,
     /// Position of that byte.
     position: u64,
     /// The position after the last byte that the reader has taken.
@@ -623,11 +623,11 @@ impl Receiver {
     /// copied, so that a few bytes do not keep the whole packet in memory.
     fn on_segment(
         &mut self,
-        at: Place,
+        at: StreamPosition,
         segment: Segment,
         mut bytes: Bytes,
         is_repeated: bool,
-    ) -> Result<Place, Violation> {
+    ) -> Result<StreamPosition, Violation> {
         let after = after(at, bytes.len(), segment.end.is_some());
         if after <= self.next {
             return Ok(after);
@@ -745,7 +745,7 @@ impl Receiver {
     }
 
     /// Place of the next byte to receive.
-    pub const fn next(&self) -> Place {
+    pub const fn next(&self) -> StreamPosition {
         self.next
     }
 

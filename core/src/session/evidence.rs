@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Config;
-use super::phase::Sent;
+use super::phase::SentOpens;
 use crate::protocol::Moment;
 use crate::protocol::limits::records_kept_for;
 use crate::protocol::message::{Placement, Records, RefusalReason};
@@ -22,7 +22,7 @@ pub(super) enum Evidence {
 
 /// Whether this refusal comes from a broker that had the first OPEN itself, and dropped its request. That stays true
 /// however late the client reads it.
-pub(super) fn is_first_hand(sent: &Sent, refusal: &Placement) -> bool {
+pub(super) fn is_first_hand(sent: &SentOpens, refusal: &Placement) -> bool {
     if refusal.records == Some(Records::Whole) && !is_off(Rule::HeldLeaseUnproven) {
         return refusal.attempt >= sent.attempt;
     }
@@ -32,7 +32,7 @@ pub(super) fn is_first_hand(sent: &Sent, refusal: &Placement) -> bool {
 }
 
 /// Judges any other refusal. `now` is when the client reads it, so every pause and delay on the way counts against it.
-pub(super) fn weigh(now: Moment, sent: &Sent, records: Option<Records>, config: &Config) -> Evidence {
+pub(super) fn weigh(now: Moment, sent: &SentOpens, records: Option<Records>, config: &Config) -> Evidence {
     let age = match records {
         Some(_) => now.since(sent.since),
         // Needed by: clients that wait for a silent worker under a broker up to 0.12.0, which never says `Whole`.

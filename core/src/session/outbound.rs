@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::phase::{Phase, Sent, Step};
+use super::phase::{Phase, SentOpens, Step};
 use super::{Leave, Lost, NoSlot, Outbox, Outcome, Session};
 use crate::protocol::limits::SETTLE_WITHIN;
 use crate::protocol::message::{
@@ -95,7 +95,7 @@ impl Session {
             if is_first && !is_direct_only && !asking.why.is_limit_reached() {
                 packet = self.exchange.requests.next_packet(now, self.exchange.replies.ack());
             }
-            asking.sent = Some(Sent {
+            asking.sent = Some(SentOpens {
                 attempt: self.attempt,
                 since: now,
                 confirmed_at: now,
@@ -135,7 +135,7 @@ impl Session {
         let lease = self.opened.as_ref().map(|opened| (opened.term, opened.dir));
         let (term, dir) = lease.unwrap_or_default();
         // Rule N6: a new broker may have no record of such an old lease, and must not lease a second slot.
-        let is_old = |sent: Sent| sent.may_have_run && now.since(sent.since) >= config.remembered_for();
+        let is_old = |sent: SentOpens| sent.may_have_run && now.since(sent.since) >= config.remembered_for();
         Open {
             hit: self.key,
             attach: self.attach,

@@ -48,7 +48,7 @@ pub(super) struct Asking {
     /// Whether the client has been in the queue of a broker or a listener.
     pub(super) was_queued: bool,
     /// `None` if no broker can have leased a slot, because nothing was sent or no broker has the Hit any more.
-    pub(super) sent: Option<Sent>,
+    pub(super) sent: Option<SentOpens>,
     /// A refusal that counts only when the broker has confirmed WITHDRAW (rule N4).
     pub(super) refusal: Option<Box<Placement>>,
     /// Whether the pool has no running server and one is waking up.
@@ -71,7 +71,7 @@ pub(super) enum Step {
 
 /// Describes the OPENs that may have obtained a slot for the client.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sent {
+pub(super) struct SentOpens {
     /// The first attempt that a broker may know.
     pub(super) attempt: Attempt,
     /// The earliest time at which a broker may have leased a slot: the first OPEN, or the broker's last confirmation

@@ -23,7 +23,7 @@
 
 use std::ops::ControlFlow;
 
-use super::hit::{End, Hit, Next, PassedClient, Resume};
+use super::hit::{End, Hit, NextHandler, PassedClient, Resume};
 use super::{Action, Slot};
 use crate::lender::LoanEnd;
 use crate::protocol::{HitKey, Moment};
@@ -297,7 +297,7 @@ impl<I: Io> CallerConnection<I> {
 
 /// Ends a Hit whose caller was handed back to its listener.
 fn end_unbegun(now: Moment, hit: &mut Hit, out: &mut Vec<Action>) {
-    let next = Next::NotBegun("no working server is available".to_owned());
+    let next = NextHandler::NotBegun("no working server is available".to_owned());
     hit.on_end(now, End { reply: None, next }, out);
 }
 

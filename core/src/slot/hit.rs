@@ -43,7 +43,7 @@ pub struct End {
     /// The end of the reply; `None` if no request ran, or its reply is lost.
     pub reply: Option<Reply>,
     /// The handler of the Hit's next request.
-    pub next: Next,
+    pub next: NextHandler,
 }
 
 impl End {
@@ -51,14 +51,14 @@ impl End {
     pub const fn replied(reply: Reply) -> Self {
         Self {
             reply: Some(reply),
-            next: Next::New,
+            next: NextHandler::New,
         }
     }
 }
 
 /// Which handler serves the next request of a Hit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Next {
+pub enum NextHandler {
     /// A new handler.
     #[default]
     New,
@@ -73,7 +73,7 @@ pub enum Next {
     NotBegun(String),
 }
 
-impl Next {
+impl NextHandler {
     /// A human-readable note on why the handler of the whole Hit ended, if it has.
     pub fn note_of_end(&self) -> Option<&str> {
         match self {
@@ -120,19 +120,19 @@ pub struct Running {
 }
 
 /// Why a Hit ended, with a human-readable note. The note is empty if the client closed the Hit or exited.
-pub(super) type Over = (ClosedReason, String);
+pub(super) type HitEnding = (ClosedReason, String);
 
 /// The phases of a Hit. An ended Hit is kept until all processes of its handlers have exited.
 #[derive(Clone, Debug)]
 enum Phase {
     /// No request is running. This handler will serve the next one.
-    Idle(Next),
+    Idle(NextHandler),
     /// The handler is running a request.
     Running(Request),
     /// The Hit is over. The running request, if any, must end first, and then the handler itself.
-    Ending(Over, Option<Request>),
+    Ending(HitEnding, Option<Request>),
     /// The Hit is over, and its handler has ended.
-    Ended(Over),
+    Ended(HitEnding),
 }
 
 /// A request that has started.
@@ -186,7 +186,7 @@ impl Phase {
 
     /// Moves the phase out, so that the caller can build the next one from it.
     fn take(&mut self) -> Self {
-        std::mem::replace(self, Self::Idle(Next::New))
+        std::mem::replace(self, Self::Idle(NextHandler::New))
     }
 }
 
@@ -231,7 +231,7 @@ impl Hit {
     pub(super) fn new(now: Moment, mut lease: Open, opened: Opened, out: &mut Vec<Action>) -> Self {
         let packet = std::mem::take(&mut lease.packet);
         let mut hit = Self {
-            phase: Phase::Idle(Next::New),
+            phase: Phase::Idle(NextHandler::New),
             began_at: now,
             idle_since: now,
             holder_heard_at: Some(now),
@@ -297,7 +297,7 @@ impl Hit {
     }
 
     /// Why the Hit ended, or `None` if it is not over or its handler is still running.
-    pub(super) const fn why_ended(&self) -> Option<&Over> {
+    pub(super) const fn why_ended(&self) -> Option<&HitEnding> {
         match &self.phase {
             Phase::Ended(over) => Some(over),
             _ => None,
@@ -346,7 +346,7 @@ impl Hit {
 
     /// Starts the oldest waiting request unless another is running.
     pub(super) fn start_next(&mut self, now: Moment, out: &mut Vec<Action>) {
-        if !matches!(self.phase, Phase::Idle(Next::New | Next::Same)) {
+        if !matches!(self.phase, Phase::Idle(NextHandler::New | NextHandler::Same)) {
             return;
         }
         // The handler may have answered a request before it had read all of it. Drop the rest.
@@ -496,7 +496,7 @@ impl Hit {
     /// Records that a handler for the whole Hit was started before the first request arrived.
     pub fn on_handler_ready(&mut self) {
         if let Phase::Idle(next) = &mut self.phase {
-            *next = Next::Same;
+            *next = NextHandler::Same;
         }
     }
 
@@ -505,9 +505,9 @@ impl Hit {
     /// many short replies can share a packet.
     pub fn on_end(&mut self, now: Moment, End { reply, next }: End, out: &mut Vec<Action>) {
         let next = match next {
-            Next::NotBegun(why) => {
+            NextHandler::NotBegun(why) => {
                 self.started = self.answered;
-                Next::Nothing(why)
+                NextHandler::Nothing(why)
             }
             next => next,
         };
@@ -519,7 +519,7 @@ impl Hit {
                 Phase::Idle(next)
             }
             Phase::Idle(_) => Phase::Idle(next),
-            Phase::Ending(over, Some(_)) if next == Next::Same => {
+            Phase::Ending(over, Some(_)) if next == NextHandler::Same => {
                 out.push(Action::Retire);
                 Phase::Ending(over, None)
             }
@@ -567,7 +567,7 @@ impl Hit {
                 request.left_input = Some(Receiver::default());
                 Phase::Ending(over, Some(request))
             }
-            Phase::Idle(Next::Same) => {
+            Phase::Idle(NextHandler::Same) => {
                 out.push(Action::Retire);
                 Phase::Ending(over, None)
             }

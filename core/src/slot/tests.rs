@@ -109,10 +109,10 @@ impl Bench {
 
     /// The handler has ended its request, if it ran one.
     fn ended(&mut self, status: Status) {
-        self.replied(Some((status, String::new())), Next::New);
+        self.replied(Some((status, String::new())), NextHandler::New);
     }
 
-    fn replied(&mut self, reply: Option<Reply>, next: Next) {
+    fn replied(&mut self, reply: Option<Reply>, next: NextHandler) {
         if let Some(hit) = self.slot.hit() {
             hit.on_end(self.now, End { reply, next }, &mut self.out);
         }
@@ -173,7 +173,7 @@ impl Bench {
 
 pub(super) fn registered(term: u64) -> Message {
     Message::Registered(Registered {
-        gone: Vec::new(),
+        gave_up: Vec::new(),
         is_drained: false,
         wakes: None,
         term: Term(term),
@@ -551,20 +551,20 @@ fn the_end_of_the_grace_does_not_change_a_hit_that_is_ending() {
     assert_eq!(bench.done(), ["*record end*", "CLOSED (Done)"]);
 }
 
-fn gone(why: &str) -> Next {
-    Next::Nothing(why.to_owned())
+fn gone(why: &str) -> NextHandler {
+    NextHandler::Nothing(why.to_owned())
 }
 
 #[test]
 fn a_hit_ends_before_its_own_handler() {
     let mut bench = Bench::running();
-    bench.replied(Some((Status::Ok, String::new())), Next::Same);
+    bench.replied(Some((Status::Ok, String::new())), NextHandler::Same);
     bench.ask(1, b" request", true);
     bench.ask(1, b"second", false);
     bench.done();
     bench.receive(close(1, CloseReason::Done));
     assert_eq!(bench.done(), ["*stop*"], "first with its request");
-    bench.replied(Some((Status::Cancelled, String::new())), Next::Same);
+    bench.replied(Some((Status::Cancelled, String::new())), NextHandler::Same);
     bench.flush();
     assert_eq!(bench.done(), ["*retire*"], "then with the Hit");
     bench.replied(None, gone("it ended"));
@@ -594,7 +594,10 @@ fn a_handler_that_exits_ends_its_hit_after_the_last_reply() {
 /// The position up to which the client may send.
 #[test]
 fn a_request_that_has_reached_no_server_has_not_started() {
-    for (next, started) in [(gone("it hung up"), 1), (Next::NotBegun("it ended".to_owned()), 0)] {
+    for (next, started) in [
+        (gone("it hung up"), 1),
+        (NextHandler::NotBegun("it ended".to_owned()), 0),
+    ] {
         let mut bench = Bench::running();
         bench.done();
         bench.replied(None, next);
@@ -701,7 +704,7 @@ fn a_repeated_request_runs_once() {
 fn a_long_note_is_cut_between_characters() {
     let mut bench = Bench::running();
     let long = format!("x{}", "ä".repeat(NOTE_BYTES_MAX));
-    bench.replied(Some((Status::Exit(1), long.clone())), Next::New);
+    bench.replied(Some((Status::Exit(1), long.clone())), NextHandler::New);
     bench.flush();
     let note = bench.out.iter().find_map(|action| match action {
         Action::Send(Message::Data(data)) => Some(data.packet.body.clone()),

@@ -17,9 +17,9 @@ fn coordinator(answers: &[Option<(Status, &'static str)>]) -> Coordinator {
     coordinator
 }
 
-fn answer_all(coordinator: &mut Coordinator, members: u32, answers: &[Option<(Status, &'static str)>]) {
+fn answer_all(coordinator: &mut Coordinator, recipients: u32, answers: &[Option<(Status, &'static str)>]) {
     let mut out = Vec::new();
-    coordinator.on_message(at(0), 0, roster(members), &mut out);
+    coordinator.on_message(at(0), 0, roster(recipients), &mut out);
     for (number, answered) in (1..).zip(answers) {
         let message = match answered {
             Some((status, body)) => answer(number, *status, if status.is_ok() { "" } else { "no disk" }, body),
@@ -42,9 +42,9 @@ fn report(format: ReportFormat, folded: bool, out: Screen) -> Report<'static> {
     }
 }
 
-fn settled(report: Report<'_>, member: &Member) -> ReportText {
+fn settled(report: Report<'_>, recipient: &Recipient) -> ReportText {
     let mut text = ReportText::default();
-    report.settled(at(12), member, &mut text);
+    report.settled(at(12), recipient, &mut text);
     text
 }
 
@@ -59,9 +59,9 @@ fn each_line_starts_with_the_name_of_its_worker() {
     let coordinator = coordinator(&[Some((Status::Ok, "a\nb")), Some((Status::Exit(3), "")), None]);
     let report = report(ReportFormat::Text, false, Screen::PLAIN);
     let texts: Vec<ReportText> = coordinator
-        .members()
+        .recipients()
         .iter()
-        .map(|member| settled(report, member))
+        .map(|recipient| settled(report, recipient))
         .collect();
     assert_eq!(texts[0].out, b"alpha/w1: a\nalpha/w1: b\n");
     assert_eq!(texts[0].err, "");
@@ -99,7 +99,7 @@ fn a_worker_of_an_older_release_without_a_command_is_recognised_by_its_note() {
 #[test]
 fn control_characters_are_escaped_on_a_terminal_only() {
     let coordinator = coordinator(&[Some((Status::Ok, "a\x1b[2Jb\n"))]);
-    let shown = |out| settled(report(ReportFormat::Text, false, out), &coordinator.members()[0]).out;
+    let shown = |out| settled(report(ReportFormat::Text, false, out), &coordinator.recipients()[0]).out;
     assert!(!shown(Screen::terminal(80, false)).contains(&0x1b));
     assert!(shown(Screen::PLAIN).contains(&0x1b), "a file gets the bytes");
 }
@@ -146,7 +146,7 @@ fn json_has_all_results() {
     assert_eq!(whole["members"][1]["verdict"], "dead");
     let text = settled(
         report(ReportFormat::Jsonl, false, Screen::PLAIN),
-        &coordinator.members()[1],
+        &coordinator.recipients()[1],
     );
     let one: Value = serde_json::from_slice(&text.out).unwrap();
     assert_eq!((&one["member"], &one["status"]), (&"alpha/w2".into(), &Value::Null));
@@ -164,8 +164,8 @@ fn the_worst_result_decides_the_exit_code() {
             },
         );
         // For a timeout, one more worker must be outstanding.
-        let members = answers.len() as u32 + u32::from(timed_out);
-        answer_all(&mut coordinator, members, answers);
+        let recipients = answers.len() as u32 + u32::from(timed_out);
+        answer_all(&mut coordinator, recipients, answers);
         coordinator.on_tick(at(1000), &mut Vec::new());
         exit(&coordinator, largest).code()
     };

@@ -9,8 +9,8 @@ use zhit_core::session::{Config, Hosts};
 
 use crate::cli::settings::default_pool;
 use crate::cli::values;
-use crate::layout::{Kind as _, Layout, Period, Place, Span, SpanOrZero};
-use crate::net::Others;
+use crate::layout::{Kind as _, Layout, Period, PlaceInCluster, Span, SpanOrZero};
+use crate::net::OtherBrokers;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct HitArgs {
@@ -39,9 +39,9 @@ impl HitArgs {
     pub(in crate::cli) fn config(
         &self,
         pool: Option<&str>,
-        place: &Place,
+        place: &PlaceInCluster,
         timing: Timing,
-        others: &Others,
+        others: &OtherBrokers,
         layout: &Layout,
     ) -> Config {
         let defaults = Config::with_timing(timing);

@@ -10,7 +10,7 @@ use zhit_core::session::Config;
 
 use super::HitArgs;
 use crate::cli::hosts::other_hosts;
-use crate::layout::{AtLeastOne, Kind as _, Layout, Listen, Mode, Place, ServerAddress, Span};
+use crate::layout::{AtLeastOne, Kind as _, Layout, Listen, Mode, PlaceInCluster, ServerAddress, Span};
 use crate::listener::{ListenOptions, TlsFiles};
 use crate::os::original_dir;
 
@@ -71,7 +71,7 @@ impl ListenerArgs {
     /// defaults.
     pub(in crate::cli) fn options(
         self,
-        place: Place,
+        place: PlaceInCluster,
         pool: Option<String>,
         keys: Listen,
         timing: Timing,
@@ -151,7 +151,7 @@ impl ListenerArgs {
     pub(in crate::cli) fn keys(
         address: Option<ServerAddress>,
         pool: Option<&str>,
-        place: &Place,
+        place: &PlaceInCluster,
         layout: &Layout,
     ) -> Listen {
         if let Some(ServerAddress::Path(path)) = &address

@@ -48,7 +48,7 @@ fn seconds(options: &ListenOptions) -> [Option<u64>; 4] {
     [hit.wait, hit.timeout, Some(hit.ttl), options.idle].map(|time| time.map(|time| time.as_secs()))
 }
 
-fn beside_layout(place: &Place, name: &str) -> PathBuf {
+fn beside_layout(place: &PlaceInCluster, name: &str) -> PathBuf {
     place.layout.as_ref().expect("a layout").with_file_name(name)
 }
 
@@ -61,7 +61,7 @@ fn serve_has_limits_and_one_process_by_default() {
     assert_eq!(
         (
             options.worker.fixed.slots,
-            options.worker.reloadable.handler.upkeep().processes
+            options.worker.reloadable.handler.server_settings().processes
         ),
         (8, Some(1))
     );

@@ -21,13 +21,13 @@ enum Kind {
 
 /// The type of an array's items.
 #[derive(Clone, Copy)]
-pub(super) struct Numbers {
+pub(super) struct ItemType {
     kind: Kind,
     size: usize,
     is_big_endian: bool,
 }
 
-impl Numbers {
+impl ItemType {
     /// Parses a dtype such as `<f8`. `None`: JSON has no numbers for it.
     pub(super) fn of(dtype: &[u8]) -> Option<Self> {
         let [order @ (b'<' | b'>' | b'|'), kind, size @ ..] = dtype else {
@@ -96,19 +96,20 @@ impl Numbers {
 
 /// An array whose shape matches its buffer.
 pub(super) struct Array {
-    numbers: Numbers,
+    item_type: ItemType,
     shape: Vec<usize>,
     data: Bytes,
 }
 
 impl Array {
-    pub(super) fn new(numbers: Numbers, shape: Value<'_>, data: Bytes) -> Result<Self, String> {
+    pub(super) fn new(item_type: ItemType, shape: Value<'_>, data: Bytes) -> Result<Self, String> {
         let counts = shape.items().map(|counts| counts.take(DIMENSIONS_MAX + 1));
         let shape: Option<Vec<usize>> = counts.and_then(|counts| counts.map(Value::number).collect());
         let shape = shape.filter(|shape| shape.len() <= DIMENSIONS_MAX);
-        let shape = shape.filter(|shape| shape.iter().copied().fold(numbers.size, usize::saturating_mul) == data.len());
+        let shape =
+            shape.filter(|shape| shape.iter().copied().fold(item_type.size, usize::saturating_mul) == data.len());
         let shape = shape.ok_or("an array's shape does not match its buffer")?;
-        Ok(Self { numbers, shape, data })
+        Ok(Self { item_type, shape, data })
     }
 
     pub(super) fn write(&self, out: &mut Chunks<'_>) {
@@ -123,7 +124,7 @@ impl Array {
     fn rows(&self, shape: &[usize], data: &[u8], out: &mut Chunks<'_>) {
         let [count, inner @ ..] = shape else {
             // Writing to a vector cannot fail.
-            let _ = self.numbers.item(data, out.room());
+            let _ = self.item_type.item(data, out.room());
             return;
         };
         for (index, row) in data.chunks(data.len() / count).enumerate() {

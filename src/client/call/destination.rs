@@ -14,7 +14,7 @@ use super::replacement::Replacement;
 use crate::client::output::{NamedFile, cannot_write};
 use crate::os::clock;
 use crate::os::signals::Stop;
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 
 /// These paths name open descriptors, whose files must stay in place.
 const DESCRIPTORS: [&str; 4] = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc"];
@@ -34,7 +34,7 @@ impl Destination {
             }
             clock::pause();
         }
-        Err(Ended::with(Exit::of_signal(stop.signal()), ""))
+        Err(ExitError::with(Exit::of_signal(stop.signal()), ""))
     }
 
     /// Returns `None` for a named pipe that has no reader yet. A blocking `open` would ignore Ctrl-C.

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use zhit_core::text::quoted;
 
-use super::arrays::{Array, Numbers};
+use super::arrays::{Array, ItemType};
 use super::chunks::Token;
 use super::document::{Kind, Value};
 use super::json::check_text;
@@ -176,7 +176,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn array(&mut self, dtype: Value<'_>, shape: Value<'_>, data: Bytes, depth: usize) -> Result<(), String> {
-        if let Some(numbers) = dtype.text().and_then(|dtype| Numbers::of(&dtype)) {
+        if let Some(numbers) = dtype.text().and_then(|dtype| ItemType::of(&dtype)) {
             self.put(Token::Array(&Array::new(numbers, shape, data)?));
             return Ok(());
         }

@@ -74,7 +74,7 @@ impl Handles {
         });
         replaced(
             request,
-            numbers.filter_map(|old| Some((old.place, &*self.0.get(old.value)?.number))),
+            numbers.filter_map(|old| Some((old.range, &*self.0.get(old.value)?.number))),
         )
     }
 
@@ -132,22 +132,22 @@ impl Answer {
         let line = line_of(message);
         let markers = markers_of(line);
         let mut handles = BTreeMap::<_, Handle>::new();
-        let mut places = Vec::new();
+        let mut ranges = Vec::new();
         for Scalar {
             object,
             key,
             value,
-            place,
+            range,
         } in scalars(line)
         {
             let is_marker = markers.contains(&object);
             match key {
                 b"v" if is_marker => {
                     handles.entry(object).or_default().number = value.to_vec();
-                    places.push(place);
+                    ranges.push(range);
                 }
-                b"traceback" if is_error(&line[..object]) => places.push(place),
-                b"id" if is_marker || object == 0 => places.push(place),
+                b"traceback" if is_error(&line[..object]) => ranges.push(range),
+                b"id" if is_marker || object == 0 => ranges.push(range),
                 b"class" if is_marker => handles.entry(object).or_default().class = class_name(value),
                 b"classes" if self.raised.is_none() && is_error(&line[..object]) => {
                     self.raised = Some(class_name(value));
@@ -156,7 +156,7 @@ impl Answer {
             }
         }
         self.handles = handles.into_values().collect();
-        replaced(message, places.into_iter().map(|place| (place, &b"#"[..])))
+        replaced(message, ranges.into_iter().map(|range| (range, &b"#"[..])))
     }
 }
 

@@ -13,7 +13,7 @@ pub(super) struct Scalar<'a> {
     /// Its key in that object. Array items use the array's key.
     pub(super) key: &'a [u8],
     pub(super) value: &'a [u8],
-    pub(super) place: Range<usize>,
+    pub(super) range: Range<usize>,
 }
 
 /// The scalars of a line, in order. For invalid JSON, the result is unspecified.
@@ -25,7 +25,7 @@ pub(super) fn scalars(line: &[u8]) -> impl Iterator<Item = Scalar<'_>> {
             let start = at;
             let byte = *line.get(at)?;
             at += 1;
-            let place = match byte {
+            let range = match byte {
                 b'"' => {
                     while *line.get(at)? != b'"' {
                         at += 1 + usize::from(line[at] == b'\\');
@@ -48,13 +48,13 @@ pub(super) fn scalars(line: &[u8]) -> impl Iterator<Item = Scalar<'_>> {
                 _ => continue,
             };
             let (object, key) = objects.last_mut()?;
-            let value = &line[place.clone()];
+            let value = &line[range.clone()];
             if !line[at..].trim_ascii_start().starts_with(b":") {
                 return Some(Scalar {
                     object: *object,
                     key,
                     value,
-                    place,
+                    range,
                 });
             }
             *key = value;
@@ -70,10 +70,10 @@ const fn is_in_word(byte: u8) -> bool {
 pub(super) fn replaced<'a>(bytes: &[u8], changes: impl Iterator<Item = (Range<usize>, &'a [u8])>) -> Vec<u8> {
     let mut result = Vec::with_capacity(bytes.len());
     let mut done = 0;
-    for (place, new) in changes {
-        result.extend_from_slice(&bytes[done..place.start]);
+    for (range, new) in changes {
+        result.extend_from_slice(&bytes[done..range.start]);
         result.extend_from_slice(new);
-        done = place.end;
+        done = range.end;
     }
     result.extend_from_slice(&bytes[done..]);
     result

@@ -13,7 +13,7 @@ use crate::inspect::query::inquirer::Inquirer;
 use crate::inspect::query::inquiry::Answer;
 use crate::inspect::query::ready::{has_slot, workers_of};
 use crate::runtime::{RuntimePath, broker_of};
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 use crate::term::{Output, print};
 
 /// The causes that `/healthz` may quote from a worker's error text. The rest of that text contains paths, which HTTP
@@ -116,7 +116,7 @@ pub(in crate::inspect) fn print_metrics(options: &PingOptions, inquirer: &mut In
     }
     print(&mut Output::Stdout, health.metrics())?;
     match health.problem {
-        Some((exit, why)) => Err(Ended::with(exit, why)),
+        Some((exit, why)) => Err(ExitError::with(exit, why)),
         None => Ok(Exit::Success),
     }
 }

@@ -10,8 +10,8 @@ use crate::inspect::PingOptions;
 use crate::inspect::query::cluster::{busy_slots, pool_of};
 use crate::inspect::query::inquirer::{Inquirer, Obstacle};
 use crate::inspect::query::inquiry::{Answer, Inquiry, Question};
-use crate::inspect::query::slots::{Seen, activity, client, does_since, object, progress, seen};
-use crate::term::exit::{Ended, Failure};
+use crate::inspect::query::slots::{ProbedSlot, activity, client, does_since, object, probed, progress};
+use crate::term::exit::{ExitError, Failure};
 use crate::term::{Cell, Format, Output, Paint, Screen, Table, error, json, print, shell};
 
 /// Asks all brokers and busy slots, prints the Hits, and returns the exit code.
@@ -35,7 +35,7 @@ pub(in crate::inspect) fn run(options: &PingOptions, inquirer: &mut Inquirer<'_>
         return Ok(Exit::of_signal(number));
     }
     if let Some(why) = refusal {
-        return Err(Ended::with(Exit::Refused, why));
+        return Err(ExitError::with(Exit::Refused, why));
     }
     inquirer.note_unasked_hosts(options);
     print(
@@ -67,9 +67,9 @@ pub(in crate::inspect) fn run(options: &PingOptions, inquirer: &mut Inquirer<'_>
 }
 
 /// The Hits in these slots. Hung Hits come first, followed by those that have been in their current state longest.
-pub(super) fn sorted(slots: &Inquiry) -> Vec<Seen<'_>> {
+pub(super) fn sorted(slots: &Inquiry) -> Vec<ProbedSlot<'_>> {
     // A Hit may have ended since its broker listed it.
-    let mut hits: Vec<Seen<'_>> = seen(slots).filter(|slot| !slot.is_idle()).collect();
+    let mut hits: Vec<ProbedSlot<'_>> = probed(slots).filter(|slot| !slot.is_idle()).collect();
     hits.sort_by_key(|slot| {
         (
             !slot.is_hung(),
@@ -82,7 +82,7 @@ pub(super) fn sorted(slots: &Inquiry) -> Vec<Seen<'_>> {
 /// Formats the Hits in these slots. `hosts` holds the brokers' answers, which supply the pool names.
 fn report(hosts: &Inquiry, slots: &Inquiry, format: Format, screen: Screen) -> String {
     let hits = sorted(slots);
-    let pool = |hit: &Seen<'_>| pool_of(hosts, hit.host, hit.slot.worker);
+    let pool = |hit: &ProbedSlot<'_>| pool_of(hosts, hit.host, hit.slot.worker);
     if format == Format::Json {
         let object = |hit| {
             let mut object = object(hit);

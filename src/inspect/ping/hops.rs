@@ -21,7 +21,7 @@ use zhit_core::text::one_line;
 use crate::driver::{Driver, WAIT_MIN};
 use crate::inspect::HopsOptions;
 use crate::net::broker_client::BrokerClient;
-use crate::net::{Dealer, Interest, Others, Poll};
+use crate::net::{Dealer, Interest, OtherBrokers, Poll};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock, random_key, this_process};
 use crate::runtime;
@@ -97,7 +97,7 @@ pub fn hops(options: &HopsOptions, dealer: Dealer, home: &runtime::RuntimePath, 
         options,
         stop,
         waker,
-        broker: BrokerClient::new(dealer, home, "", &Others::default(), options.timing.silence_max())?,
+        broker: BrokerClient::new(dealer, home, "", &OtherBrokers::default(), options.timing.silence_max())?,
         driver: open(options, Routing::Broker)?,
         nonce: 0,
         answered: 0,

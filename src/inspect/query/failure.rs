@@ -8,7 +8,7 @@ use crate::inspect::PingOptions;
 use crate::net::dial;
 use crate::runtime::state::BrokerState;
 use crate::runtime::{RuntimeDir, RuntimePath, advice_without_broker, broker_of};
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 use crate::term::shell;
 
 impl Inquirer<'_> {
@@ -23,7 +23,7 @@ impl Inquirer<'_> {
         let refusals = self.brokers.refusals();
         if !has_answer_from_others && !refusals.is_empty() {
             let all: Vec<&str> = refusals.iter().map(String::as_str).collect();
-            return Err(Ended::with(Exit::Refused, all.join("; ")));
+            return Err(ExitError::with(Exit::Refused, all.join("; ")));
         }
         let remote_target = self.remote_target();
         let host = remote_target.unwrap_or(&options.place.host);
@@ -43,7 +43,7 @@ impl Inquirer<'_> {
         } else {
             silent_broker(self.home())?
         };
-        Err(Ended::with(Exit::Incomplete, why))
+        Err(ExitError::with(Exit::Incomplete, why))
     }
 
     /// The error if no broker of this host was reached, for this reason.
@@ -53,7 +53,7 @@ impl Inquirer<'_> {
         } else {
             Exit::NoBroker
         };
-        Ended::with(exit, no_broker(self.home(), reason))
+        ExitError::with(exit, no_broker(self.home(), reason))
     }
 }
 

@@ -87,7 +87,7 @@ pub(crate) fn drained_by(pong: &Pong) -> Option<&str> {
 
 /// The warning about a drain that exists only in the broker's memory.
 pub(crate) fn unstored_drain(state: &HostState) -> Option<String> {
-    let why = &state.drain.as_ref()?.unstored;
+    let why = &state.drain.as_ref()?.store_error;
     if why.is_empty() {
         return None;
     }

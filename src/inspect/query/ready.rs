@@ -11,7 +11,7 @@ use super::inquirer::Inquirer;
 use super::inquiry::{Answer, Inquiry};
 use crate::inspect::PingOptions;
 use crate::os::clock;
-use crate::term::exit::{Ended, Failure};
+use crate::term::exit::{ExitError, Failure};
 use crate::term::{note, shell};
 
 /// Pause between two checks of `--wait-ready`. It is short enough to notice a new slot soon, and long enough not to
@@ -24,7 +24,7 @@ const READY_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of the last check that was answered.
 #[derive(Clone, Copy, Debug, Default)]
-struct Found {
+struct CheckResult {
     /// Number of ready workers.
     ready: u32,
     /// Number of server processes that have not started.
@@ -63,21 +63,24 @@ pub(crate) fn wait(options: &PingOptions, patience: Duration, inquirer: &mut Inq
             }
         }
         if let Some(number) = inquirer.pause_until(ends_at.min(clock::now() + READY_CHECK_PAUSE))? {
-            return Err(Ended::with(Exit::of_signal(number), ""));
+            return Err(ExitError::with(Exit::of_signal(number), ""));
         }
     }
     let patience = span(patience);
     let problems = key_problems(options, last, inquirer);
     match last {
         Some(found) if has_other && found.is_of_cluster => Ok(()),
-        Some(found) => Err(Ended::with(Exit::NoSlot, explain(options, found, &patience, inquirer))),
-        None if !problems.is_empty() => Err(Ended::with(Exit::NoBroker, problems.join("; "))),
+        Some(found) => Err(ExitError::with(
+            Exit::NoSlot,
+            explain(options, found, &patience, inquirer),
+        )),
+        None if !problems.is_empty() => Err(ExitError::with(Exit::NoBroker, problems.join("; "))),
         None if inquirer.needs_no_broker(options)? => {
             let why = format!(
                 "no broker of the cluster has answered within {patience}; to see why, run {} ping",
                 shell::zhit()
             );
-            Err(Ended::with(Exit::NoBroker, why))
+            Err(ExitError::with(Exit::NoBroker, why))
         }
         None => Err(inquirer.no_broker(&format!("no answer within {patience}"), false)),
     }
@@ -85,7 +88,7 @@ pub(crate) fn wait(options: &PingOptions, patience: Duration, inquirer: &mut Inq
 
 /// Describes any key problems that prevent this command from seeing workers. `found` is the last answer, if there was
 /// one.
-fn key_problems(options: &PingOptions, found: Option<Found>, inquirer: &mut Inquirer<'_>) -> Vec<String> {
+fn key_problems(options: &PingOptions, found: Option<CheckResult>, inquirer: &mut Inquirer<'_>) -> Vec<String> {
     match found {
         // The broker that answered forwards the questions, so it does not matter whether other hosts know the key.
         Some(found) if found.is_of_cluster => Vec::from_iter(options.place.no_key()),
@@ -97,7 +100,7 @@ fn key_problems(options: &PingOptions, found: Option<Found>, inquirer: &mut Inqu
 }
 
 /// Asks the brokers once. Returns `None` if none answered.
-fn check(options: &PingOptions, wait: Duration, inquirer: &mut Inquirer<'_>) -> Result<Option<Found>, Failure> {
+fn check(options: &PingOptions, wait: Duration, inquirer: &mut Inquirer<'_>) -> Result<Option<CheckResult>, Failure> {
     // A worker may start on this machine in the meantime.
     let is_outside = inquirer.needs_no_broker(options)?;
     let is_of_cluster = is_outside || (options.workers.is_some() && options.target.is_none());
@@ -126,7 +129,7 @@ fn check(options: &PingOptions, wait: Duration, inquirer: &mut Inquirer<'_>) -> 
     let workers = || pongs.iter().flat_map(|pong| workers_of(pong, options.pool.as_deref()));
     // A worker is ready when all its processes are.
     let ready = workers().filter(|worker| can_serve(worker) && worker.processes.unstarted == 0);
-    Ok((!pongs.is_empty()).then(|| Found {
+    Ok((!pongs.is_empty()).then(|| CheckResult {
         ready: ready.count() as u32,
         unstarted: workers().map(|worker| worker.processes.unstarted).sum(),
         lacks_program: workers().any(|worker| worker.server == ServerState::NoProgram),
@@ -135,7 +138,7 @@ fn check(options: &PingOptions, wait: Duration, inquirer: &mut Inquirer<'_>) -> 
 }
 
 /// The error to report if too few workers became ready within `patience`.
-fn explain(options: &PingOptions, found: Found, patience: &str, inquirer: &Inquirer<'_>) -> String {
+fn explain(options: &PingOptions, found: CheckResult, patience: &str, inquirer: &Inquirer<'_>) -> String {
     let pool = options.pool.as_deref();
     let of_pool = pool.map(|pool| format!(" of pool {pool}")).unwrap_or_default();
     let what = match options.workers {

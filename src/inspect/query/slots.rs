@@ -46,13 +46,13 @@ pub(crate) fn inquiry(target: &Target, pong: &Pong) -> Result<Option<Inquiry>, S
 }
 
 /// A slot, with its answer and the round-trip time.
-pub(crate) struct Seen<'a> {
+pub(crate) struct ProbedSlot<'a> {
     pub(crate) host: &'a str,
     pub(crate) slot: SlotId,
     pub(crate) answer: Option<(&'a State, Duration)>,
 }
 
-impl Seen<'_> {
+impl ProbedSlot<'_> {
     /// Whether it serves no Hit.
     pub(crate) fn is_idle(&self) -> bool {
         self.answer.is_some_and(|(state, _)| state.hit.is_none())
@@ -71,26 +71,26 @@ impl Seen<'_> {
 }
 
 /// All slots that were asked.
-pub(crate) fn seen(slots: &Inquiry) -> impl Iterator<Item = Seen<'_>> {
+pub(crate) fn probed(slots: &Inquiry) -> impl Iterator<Item = ProbedSlot<'_>> {
     slots.answers().filter_map(|((host, question), answer)| {
         let Question::Slot(slot) = *question else { return None };
         let answer = match answer {
             Answer::State(state, rtt) => Some((&**state, *rtt)),
             _ => None,
         };
-        Some(Seen { host, slot, answer })
+        Some(ProbedSlot { host, slot, answer })
     })
 }
 
 /// Formats these slots. `has_server` is set if their worker can serve Hits.
 pub(crate) fn report(slots: &Inquiry, format: Format, screen: Screen, has_server: bool) -> String {
     if format == Format::Json {
-        return seen(slots).map(|slot| json::line(&object(&slot))).collect();
+        return probed(slots).map(|slot| json::line(&object(&slot))).collect();
     }
     let mut table = Table::new(&[
         "SLOT", "HIT", ">HELD", ">REQUEST", ">FOR", ">HANDLER", "STATE", ">RTT", "CLIENT", "PROGRESS",
     ]);
-    for slot in seen(slots) {
+    for slot in probed(slots) {
         let name = slot.name();
         if let Some((state, rtt)) = slot.answer {
             let mut cells = row(name, state, rtt);
@@ -218,18 +218,18 @@ impl<'a> ClientJson<'a> {
 }
 
 /// Describes a slot for `--format json`.
-pub(crate) fn object(seen: &Seen<'_>) -> Value {
+pub(crate) fn object(probed: &ProbedSlot<'_>) -> Value {
     let mut object = SlotJson {
         kind: "slot",
-        slot: seen.name(),
+        slot: probed.name(),
         ..SlotJson::default()
     };
-    if let Some((state, rtt)) = seen.answer {
+    if let Some((state, rtt)) = probed.answer {
         object.answered = true;
         object.rtt_ms = Some(json::millis(rtt));
         object.state = Some(state_name(state));
         if !state.hit.is_none() {
-            object.hit = HitJson::new(seen.host, state);
+            object.hit = HitJson::new(probed.host, state);
             object.client = ClientJson::new(state);
         }
     }

@@ -22,9 +22,9 @@ pub enum Key {
     /// Among the keys of the pool.
     Pool,
     /// Beside `server` in the handler. The setting works only for a server that zhit starts, and its field must be in
-    /// `Upkeep`.
+    /// `ServerSettings`.
     Server,
-    /// In both places; the handler's key wins. The field must be in `Upkeep`.
+    /// In both places; the handler's key wins. The field must be in `ServerSettings`.
     PoolOrServer,
     /// There is only a flag.
     Nowhere,

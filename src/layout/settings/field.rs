@@ -19,7 +19,7 @@ use crate::layout::scalars::{Count, MemoryBytes, Time};
 
 /// A flag without a value, and a key that is true or false.
 pub(super) fn switch(place: fn(&mut Settings) -> &mut bool) -> Box<dyn Field> {
-    Typed::<bool, _>::boxed(Shape::Switch, place)
+    TypedField::<bool, _>::boxed(Shape::Switch, place)
 }
 
 /// One value of the kind `K`, which the help calls `name`.
@@ -27,7 +27,7 @@ pub(super) fn value<K: SettingKind>(
     name: &'static str,
     place: fn(&mut Settings) -> &mut Option<K::Value>,
 ) -> Box<dyn Field> {
-    Typed::<K, _>::boxed(Shape::Value(name), place)
+    TypedField::<K, _>::boxed(Shape::Value(name), place)
 }
 
 /// A repeatable flag, whose layout key takes a list.
@@ -35,7 +35,7 @@ pub(super) fn list<K: SettingKind>(
     name: &'static str,
     place: fn(&mut Settings) -> &mut Vec<K::Value>,
 ) -> Box<dyn Field> {
-    Typed::<K, _>::boxed(Shape::List(name), place)
+    TypedField::<K, _>::boxed(Shape::List(name), place)
 }
 
 /// How many values a setting has, and their name in the help.
@@ -103,12 +103,12 @@ pub(super) trait Field: Send + Sync {
 }
 
 /// The type of a field that holds values of the type `V`.
-trait Holder<V>: Default + PartialEq + 'static {
+trait FieldType<V>: Default + PartialEq + 'static {
     fn store(&mut self, value: V);
     fn into_values(self) -> Vec<V>;
 }
 
-impl Holder<Self> for bool {
+impl FieldType<Self> for bool {
     fn store(&mut self, value: Self) {
         *self = value;
     }
@@ -118,7 +118,7 @@ impl Holder<Self> for bool {
     }
 }
 
-impl<V: PartialEq + 'static> Holder<V> for Option<V> {
+impl<V: PartialEq + 'static> FieldType<V> for Option<V> {
     fn store(&mut self, value: V) {
         *self = Some(value);
     }
@@ -128,7 +128,7 @@ impl<V: PartialEq + 'static> Holder<V> for Option<V> {
     }
 }
 
-impl<V: PartialEq + 'static> Holder<V> for Vec<V> {
+impl<V: PartialEq + 'static> FieldType<V> for Vec<V> {
     fn store(&mut self, value: V) {
         self.push(value);
     }
@@ -139,13 +139,13 @@ impl<V: PartialEq + 'static> Holder<V> for Vec<V> {
 }
 
 /// A field of the type `H`, with values of the kind `K`.
-struct Typed<K, H> {
+struct TypedField<K, H> {
     shape: Shape,
     place: fn(&mut Settings) -> &mut H,
     kind: PhantomData<fn() -> K>,
 }
 
-impl<K: SettingKind, H: Holder<K::Value>> Typed<K, H> {
+impl<K: SettingKind, H: FieldType<K::Value>> TypedField<K, H> {
     fn boxed(shape: Shape, place: fn(&mut Settings) -> &mut H) -> Box<dyn Field> {
         let kind = PhantomData;
         Box::new(Self { shape, place, kind })
@@ -158,7 +158,7 @@ impl<K: SettingKind, H: Holder<K::Value>> Typed<K, H> {
     }
 }
 
-impl<K: SettingKind, H: Holder<K::Value>> Field for Typed<K, H> {
+impl<K: SettingKind, H: FieldType<K::Value>> Field for TypedField<K, H> {
     fn shape(&self) -> Shape {
         self.shape
     }

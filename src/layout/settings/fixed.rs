@@ -16,7 +16,7 @@ impl FixedSettings {
         let mut settings = settings.clone();
         settings.normalize();
         settings.clear(|setting| setting.change == Change::Reload);
-        let processes = *settings.upkeep.processes.get_or_insert(1);
+        let processes = *settings.server.processes.get_or_insert(1);
         settings.worker.slots.get_or_insert(processes);
         Self(settings)
     }
@@ -28,7 +28,7 @@ impl FixedSettings {
 
     /// The requested number of server processes.
     pub fn processes(&self) -> u32 {
-        self.0.upkeep.processes.unwrap_or(1)
+        self.0.server.processes.unwrap_or(1)
     }
 
     /// Whether servers have unlimited time (`--no-deadlines`).

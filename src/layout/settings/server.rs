@@ -11,7 +11,7 @@ use crate::layout::scalars::{AtLeastOne, Count, MemoryBytes, Span, SpanOrZero};
 
 /// How many processes of a server a worker keeps, when it replaces them, and how it passes on their output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Upkeep {
+pub struct ServerSettings {
     /// The number of processes. `None` means a single process that is never dedicated to one Hit.
     pub processes: Option<u32>,
     /// The number of processes that keep running, while the rest start on demand. With `None`, all keep running.
@@ -44,7 +44,7 @@ const GROUP: Group = Group {
 pub(super) fn declarations() -> Vec<Setting> {
     vec![
         GROUP
-            .setting("processes", Change::Restart, value::<Count<1, SLOTS_MAX>>("N", |all| &mut all.upkeep.processes))
+            .setting("processes", Change::Restart, value::<Count<1, SLOTS_MAX>>("N", |all| &mut all.server.processes))
             .shown_default(1.to_string())
             .listing(Listing::Short)
             .help("Keep N processes of CMD, with one slot each by default")
@@ -53,7 +53,7 @@ pub(super) fn declarations() -> Vec<Setting> {
                  crash or hang affects only one Hit.",
             ),
         GROUP
-            .setting("min_processes", Change::Reload, value::<Count<0, SLOTS_MAX>>("N", |all| &mut all.upkeep.min_processes))
+            .setting("min_processes", Change::Reload, value::<Count<0, SLOTS_MAX>>("N", |all| &mut all.server.min_processes))
             .listing(Listing::Short)
             .help("Keep N processes, even 0; start the rest on demand")
             .details(
@@ -61,11 +61,11 @@ pub(super) fn declarations() -> Vec<Setting> {
                  a deadline.",
             ),
         GROUP
-            .setting("shrink_after", Change::Reload, value::<Span>("TIME", |all| &mut all.upkeep.shrink_after))
+            .setting("shrink_after", Change::Reload, value::<Span>("TIME", |all| &mut all.server.shrink_after))
             .key(Key::PoolOrServer)
             .help("With --min-processes or --reuse: end a process after this time without a Hit [default: 5m]"),
         GROUP
-            .setting("max_memory", Change::Reload, value::<MemoryBytes>("SIZE", |all| &mut all.upkeep.max_memory))
+            .setting("max_memory", Change::Reload, value::<MemoryBytes>("SIZE", |all| &mut all.server.max_memory))
             .key(Key::PoolOrServer)
             .listing(Listing::Short)
             .help("Replace a process whose resident memory exceeds this, such as 500MiB")
@@ -74,7 +74,7 @@ pub(super) fn declarations() -> Vec<Setting> {
                  With --reuse, zhit measures the program after each Hit.",
             ),
         GROUP
-            .setting("kill_memory", Change::Reload, value::<MemoryBytes>("SIZE", |all| &mut all.upkeep.kill_memory))
+            .setting("kill_memory", Change::Reload, value::<MemoryBytes>("SIZE", |all| &mut all.server.kill_memory))
             .key(Key::PoolOrServer)
             .for_any_handler()
             .listing(Listing::Short)
@@ -85,7 +85,7 @@ pub(super) fn declarations() -> Vec<Setting> {
                  startup fails to start.",
             ),
         GROUP
-            .setting("max_hits", Change::Reload, value::<AtLeastOne>("N", |all| &mut all.upkeep.max_hits))
+            .setting("max_hits", Change::Reload, value::<AtLeastOne>("N", |all| &mut all.server.max_hits))
             .key(Key::PoolOrServer)
             .listing(Listing::Short)
             .help("Replace a process after N Hits, to contain leaks")
@@ -94,10 +94,10 @@ pub(super) fn declarations() -> Vec<Setting> {
                  has one slot. With --reuse, the program ends with its Nth Hit.",
             ),
         GROUP
-            .setting("kill_after", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.upkeep.kill_after))
+            .setting("kill_after", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.server.kill_after))
             .help("If each process has one slot: kill it this long after a deadline, losing its Hit [default: 500ms]"),
         GROUP
-            .setting("preload", Change::Reload, switch(|all| &mut all.upkeep.preloads))
+            .setting("preload", Change::Reload, switch(|all| &mut all.server.preloads))
             .listing(Listing::Short)
             .help("Load the code once, and fork each process from it")
             .details(
@@ -106,14 +106,14 @@ pub(super) fn declarations() -> Vec<Setting> {
                  something that the processes cannot share, such as a connection. A reload starts a new template.",
             ),
         GROUP
-            .setting("stop_first", Change::Reload, switch(|all| &mut all.upkeep.stops_first))
+            .setting("stop_first", Change::Reload, switch(|all| &mut all.server.stops_first))
             .help("Stop the old server before starting a new one, if two cannot run at the same time")
             .details(
                 "Use this if the server needs exclusive use of a lock, a port or a licence. New Hits wait in the meantime, or use another \
                  worker. Running Hits may finish within --grace.",
             ),
         GROUP
-            .setting("plain_output", Change::Reload, switch(|all| &mut all.upkeep.has_plain_output))
+            .setting("plain_output", Change::Reload, switch(|all| &mut all.server.has_plain_output))
             .help("Pass the output of the server to stderr unchanged, for example lines of JSON")
             .details(
                 "zhit's own lines then begin with \"zhit: \", and the log level affects only those. Without this flag, zhit adds the time \
@@ -123,7 +123,7 @@ pub(super) fn declarations() -> Vec<Setting> {
     ]
 }
 
-impl Upkeep {
+impl ServerSettings {
     /// The number of slots in a worker, given the `slots` that the user asked for.
     ///
     /// # Errors

@@ -20,7 +20,7 @@ use crate::listener::guest::Guest;
 use crate::listener::table::{Descriptor, Watched, events};
 use crate::net::Interest;
 use crate::os::flood;
-use crate::sockets::{Leaving, Stream};
+use crate::sockets::{LeavingConnection, Stream};
 
 /// How long a client may take for the handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ pub(super) enum Client {
     /// Bytes are relayed to the listener, or to the slot that received the connection.
     Bridged(Bridge),
     /// The Hit is over or was refused, but the client may still be reading its last bytes.
-    Leaving(Leaving),
+    Leaving(LeavingConnection),
     /// The connection is closed.
     Closed,
 }
@@ -63,7 +63,7 @@ pub(super) struct Bridge {
 pub(in crate::listener) type Admitted = (OwnedFd, Guest);
 
 /// The next phase, and the connection for the listener if the client has just been admitted.
-pub(super) type Turned = (Client, Option<Admitted>);
+pub(super) type TurnOutcome = (Client, Option<Admitted>);
 
 impl Client {
     /// A client that has just connected.
@@ -73,7 +73,7 @@ impl Client {
         from: SocketAddr,
         tls: Option<Encryption>,
         framing: SocketFraming,
-    ) -> Turned {
+    ) -> TurnOutcome {
         let stream = Stream::new(fd);
         match tls {
             Some(tls) => {
@@ -93,7 +93,7 @@ impl Client {
     }
 
     /// Makes as much progress as possible without blocking.
-    pub(super) fn turn(self, now: Moment, framing: SocketFraming) -> Turned {
+    pub(super) fn turn(self, now: Moment, framing: SocketFraming) -> TurnOutcome {
         match self {
             Self::Greeting(greeting) => greeting.turn(now, framing),
             Self::Bridged(bridge) => (bridge.turn(now), None),
@@ -162,7 +162,7 @@ impl Greeting {
         log(now, &text);
     }
 
-    fn turn(mut self, now: Moment, framing: SocketFraming) -> Turned {
+    fn turn(mut self, now: Moment, framing: SocketFraming) -> TurnOutcome {
         let mut early = Vec::new();
         while let Some(bytes) = self.stream.read(CHUNK_BYTES_MAX) {
             if self.is_first && bytes[0] != TLS_HANDSHAKE {
@@ -234,7 +234,13 @@ fn reset_at_close(connection: impl AsFd, resets: bool) {
 }
 
 /// Tells a client why it is refused.
-fn refuse(now: Moment, stream: Stream, tls: Option<Box<Encryption>>, framing: SocketFraming, over: &Over) -> Turned {
+fn refuse(
+    now: Moment,
+    stream: Stream,
+    tls: Option<Box<Encryption>>,
+    framing: SocketFraming,
+    over: &Over,
+) -> TurnOutcome {
     let mut last = (framing == SocketFraming::Zhit).then(|| frame::over(over));
     if let Some(mut tls) = tls {
         last = Some([tls.encrypt(&last.unwrap_or_default()), tls.finish()].concat().into());
@@ -248,7 +254,7 @@ fn leave(now: Moment, mut stream: Stream, last: Option<Bytes>) -> Client {
     stream.close_output();
     stream.flush();
     reset_at_close(&stream, stream.unwritten() > 0);
-    Client::Leaving(Leaving::new(now, stream))
+    Client::Leaving(LeavingConnection::new(now, stream))
 }
 
 impl Bridge {
@@ -259,7 +265,7 @@ impl Bridge {
         tls: Option<Box<Encryption>>,
         framing: SocketFraming,
         guest: Guest,
-    ) -> Turned {
+    ) -> TurnOutcome {
         let pair = socketpair(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None);
         let (inner, fd) = match pair {
             Ok(pair) => pair,

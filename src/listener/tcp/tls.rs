@@ -17,9 +17,9 @@ use tracing::{info, warn};
 use zhit_core::permissions::Principal;
 use zhit_core::protocol::Moment;
 
-use self::current::Current;
+use self::current::LoadedConfig;
 pub(super) use self::current::explain;
-use crate::listener::guest::Known;
+use crate::listener::guest::KnownGuest;
 use crate::listener::options::TlsFiles;
 use crate::os::watched::WatchedFiles;
 
@@ -30,7 +30,7 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The guests of the layout, by name.
-type Guests = BTreeMap<String, Arc<Known>>;
+type Guests = BTreeMap<String, Arc<KnownGuest>>;
 
 /// The guests for new connections, which a reload can replace. `None` means that there is no layout, so any certificate
 /// signed by the CA is admitted.
@@ -45,7 +45,7 @@ impl GuestList {
             let same = before.get(&guest.name).filter(|known| known.is(guest)).cloned();
             (
                 guest.name.clone(),
-                same.unwrap_or_else(|| Arc::new(Known::new(guest.clone()))),
+                same.unwrap_or_else(|| Arc::new(KnownGuest::new(guest.clone()))),
             )
         };
         let guests = guests.map(|guests| Arc::new(guests.iter().map(entry).collect()));
@@ -77,7 +77,7 @@ impl Expiry {
 pub(super) struct Certificates {
     files: TlsFiles,
     guests: GuestList,
-    current: Arc<Current>,
+    current: Arc<LoadedConfig>,
     expiry: Expiry,
     watched: WatchedFiles,
     /// Why the changed files cannot be used, and when to warn about it again.
@@ -96,7 +96,7 @@ pub(super) struct Encryption {
     /// Whether the client has sent `close_notify`.
     has_ended: bool,
     guests: Option<Arc<Guests>>,
-    current: Arc<Current>,
+    current: Arc<LoadedConfig>,
 }
 
 impl Certificates {
@@ -107,7 +107,7 @@ impl Certificates {
     pub(super) fn new(files: TlsFiles, guests: GuestList) -> Result<Self, String> {
         let paths = [&files.certificate, &files.key, &files.clients].map(Clone::clone);
         let watched = WatchedFiles::new(paths.into(), Vec::new())?;
-        let current = Current::read(&files)?;
+        let current = LoadedConfig::read(&files)?;
         let expiry = Expiry::default();
         expiry.set(current.expires_at);
         Ok(Self {
@@ -127,7 +127,7 @@ impl Certificates {
         if self.watched.take_change().is_none() && self.failure.is_none() {
             return;
         }
-        match Current::read(&self.files) {
+        match LoadedConfig::read(&self.files) {
             Ok(current) => {
                 self.expiry.set(current.expires_at);
                 self.current = Arc::new(current);
@@ -227,7 +227,7 @@ impl Encryption {
     ///
     /// # Errors
     /// Why the client is refused.
-    pub(super) fn guest(&self) -> Result<(String, Option<Arc<Known>>), String> {
+    pub(super) fn guest(&self) -> Result<(String, Option<Arc<KnownGuest>>), String> {
         let names = self
             .current
             .names_of(self.connection.peer_certificates().unwrap_or_default())?;

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use zhit_core::protocol::limits::{INCIDENT_WORDS, LEASES_KEPT};
-use zhit_core::protocol::{DirId, HitKey, Incarnation, Member, Moment, Term, WorkerId};
+use zhit_core::protocol::{DirId, HitKey, Incarnation, Moment, Term, WorkerId, WorkerInstance};
 use zhit_core::state::LeaseRecord;
 
 use super::{Shape, StateFile, WorkerFile, head};
-use crate::os::{Life, Words, clock, number_in_its_container};
+use crate::os::{Life, MappedWords, clock, number_in_its_container};
 use crate::runtime::presence::{Workers, life_of_worker};
 use crate::runtime::{HostLock, Role, RoleLock, RuntimeDir, RuntimeError};
 
@@ -75,7 +75,7 @@ impl BrokerFile {
     }
 
     /// Interprets these words as a file, without any check.
-    pub fn of(words: Words) -> Self {
+    pub fn of(words: MappedWords) -> Self {
         Self(StateFile {
             words,
             shape: SHAPE,
@@ -149,7 +149,7 @@ impl BrokerFile {
             let record = self.0.record((number % LEASES_KEPT as u64) as usize);
             let slot = record.load(lease::SLOT);
             let worker = WorkerId((slot >> 32) as u32);
-            let member = Member::new(worker, Incarnation(record.load(lease::INCARNATION)));
+            let member = WorkerInstance::new(worker, Incarnation(record.load(lease::INCARNATION)));
             LeaseRecord {
                 key: HitKey::from_bytes(record.bytes(lease::KEY)),
                 slot: (slot != 0).then_some((member, slot as u32)),
@@ -199,7 +199,7 @@ impl BrokerFile {
 /// Opens the file. Any living worker started after the last boot, so the boot id in its file is current, even if this
 /// process sees a different one.
 fn open(dir: &RuntimeDir) -> Result<Option<StateFile>, RuntimeError> {
-    let boot = |words: &Words| words.load(head::BOOT);
+    let boot = |words: &MappedWords| words.load(head::BOOT);
     StateFile::open(dir, FILE, MAGIC, |file| {
         let workers = Workers::with_file(dir).unwrap_or_default().into_iter();
         let living = workers.filter(|worker| life_of_worker(dir, *worker) == Life::Runs);

@@ -11,7 +11,7 @@ use zhit_core::protocol::message::{ClosedReason, LastHit};
 use zhit_core::protocol::{Attach, HitId, HitKey, Moment, TraceId};
 use zhit_core::state::{SlotState, Step};
 
-use crate::os::{Words, clock, moment_of};
+use crate::os::{MappedWords, clock, moment_of};
 
 /// When the slot's loop last ran, in microseconds since boot.
 const TURNED: usize = 0;
@@ -56,7 +56,7 @@ const OVER: u64 = 0x100;
 
 /// The record of a slot, for its worker.
 #[derive(Clone, Debug)]
-pub struct SlotFile(pub(super) Words);
+pub struct SlotFile(pub(super) MappedWords);
 
 impl SlotFile {
     /// Records a step. Other processes see it when this returns.
@@ -175,12 +175,12 @@ impl SlotFile {
     }
 
     /// The words into which the handler's process writes its group and start time, between fork and exec.
-    pub fn group(&self) -> Words {
+    pub fn group(&self) -> MappedWords {
         self.0.part(GROUP, 2)
     }
 
     /// Like [`group`](Self::group), for a spare process; `None` if all entries are taken.
-    pub fn group_ahead(&self) -> Option<Words> {
+    pub fn group_ahead(&self) -> Option<MappedWords> {
         let mut places = (0..AHEAD_PLACES).map(|place| self.0.part(AHEAD + place * 2, 2));
         places.find(|place| place.load(0) == 0)
     }
@@ -223,28 +223,28 @@ pub struct ServedHit {
 }
 
 /// The process groups of a slot's spare processes.
-pub(super) fn groups_ahead(slot: Words) -> impl Iterator<Item = (u32, u64)> {
+pub(super) fn groups_ahead(slot: MappedWords) -> impl Iterator<Item = (u32, u64)> {
     (0..AHEAD_PLACES).filter_map(move |place| slot.group(AHEAD + place * 2))
 }
 
 /// When the slot's loop last ran, and whether its handler hangs.
-pub(super) fn activity(slot: &Words) -> ThreadActivity {
+pub(super) fn activity(slot: &MappedWords) -> ThreadActivity {
     ThreadActivity {
         turned_at: Moment::from_micros(slot.load(TURNED)),
         has_hung_handler: slot.load(HUNG) != 0,
     }
 }
 
-pub(super) fn is_serving(slot: &Words) -> bool {
+pub(super) fn is_serving(slot: &MappedWords) -> bool {
     slot.load(STATE) == SERVES
 }
 
-pub(super) fn ended_hits(slot: &Words) -> u64 {
+pub(super) fn ended_hits(slot: &MappedWords) -> u64 {
     slot.load(ENDED)
 }
 
 /// Reads the state of a slot from its part of the file.
-pub(super) fn read_slot(slot: &Words) -> SlotState {
+pub(super) fn read_slot(slot: &MappedWords) -> SlotState {
     let state = slot.load(STATE);
     let last = LastHit {
         key: HitKey::from_bytes(slot.bytes(KEY)),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use zhit_core::protocol::ids::{Attach, BroadcastId, HitKey, Incarnation, Member, Term, WorkerId};
+use zhit_core::protocol::ids::{Attach, BroadcastId, HitKey, Incarnation, Term, WorkerId, WorkerInstance};
 use zhit_core::protocol::limits::{BROADCASTS_IN_STATE_FILE, LEASES_KEPT, SERVERS_IN_STATE_FILE, WARM_MAX};
 use zhit_core::protocol::message::ClosedReason;
 use zhit_core::state::{LeaseRecord, RanBroadcast, SlotState, Step, WorkerState};
@@ -13,7 +13,7 @@ use crate::os::mapped::STORES_LEFT;
 use crate::runtime::tests::opened;
 use crate::runtime::{HostLock, Presence, Role, Workers};
 
-const MEMBER: Member = Member::new(WorkerId(1), Incarnation(7));
+const MEMBER: WorkerInstance = WorkerInstance::new(WorkerId(1), Incarnation(7));
 
 fn worker_info() -> WorkerInfo {
     WorkerInfo {

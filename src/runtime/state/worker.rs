@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use zhit_core::broker::ThreadActivity;
 use zhit_core::protocol::Moment;
-use zhit_core::protocol::ids::{BroadcastId, Incarnation, Member, WorkerId, is_name};
+use zhit_core::protocol::ids::{BroadcastId, Incarnation, WorkerId, WorkerInstance, is_name};
 use zhit_core::protocol::limits::{BROADCASTS_IN_STATE_FILE, INCIDENT_WORDS, NAME_BYTES_MAX, SERVERS_IN_STATE_FILE};
 use zhit_core::state::{RanBroadcast, WorkerState};
 
 use super::slots::{ServedHit, SlotFile, read_slot};
 use super::{Shape, StateFile, head, slots};
-use crate::os::{Container, Life, Stat, Words, is_running};
+use crate::os::{Container, Life, MappedWords, Stat, is_running};
 use crate::runtime::presence::life_of_worker;
 use crate::runtime::{RuntimeDir, RuntimeError};
 
@@ -74,7 +74,7 @@ impl WorkerInfo {
         }
     }
 
-    fn write(&self, incarnation: Incarnation, header: &Words) {
+    fn write(&self, incarnation: Incarnation, header: &MappedWords) {
         header.store(INCARNATION, incarnation.0);
         header.store(VOTES, self.votes.into());
         header.store(SESSION, Stat::own().map_or(0, |stat| stat.session.into()));
@@ -103,7 +103,7 @@ pub struct WorkerFile(pub(super) StateFile);
 impl WorkerFile {
     pub(in crate::runtime) fn create(
         dir: &RuntimeDir,
-        member: Member,
+        member: WorkerInstance,
         info: &WorkerInfo,
     ) -> Result<Self, RuntimeError> {
         let write = |file: &StateFile| info.write(member.incarnation, &file.words);
@@ -118,19 +118,19 @@ impl WorkerFile {
     }
 
     /// Opens the file of another worker; `None`: it does not exist.
-    pub fn open(dir: &RuntimeDir, member: Member) -> Result<Option<Self>, RuntimeError> {
+    pub fn open(dir: &RuntimeDir, member: WorkerInstance) -> Result<Option<Self>, RuntimeError> {
         let may_live = |_: &StateFile| life_of_worker(dir, member) != Life::Ended;
         Ok(StateFile::open(dir, &path(member), MAGIC, may_live)?.map(Self))
     }
 
     /// Whether a worker's file says that it exited cleanly. This needs no other information about the worker.
-    pub(in crate::runtime) fn has_left(dir: &RuntimeDir, member: Member) -> bool {
+    pub(in crate::runtime) fn has_left(dir: &RuntimeDir, member: WorkerInstance) -> bool {
         let file = StateFile::open(dir, &path(member), MAGIC, |_| true);
         file.ok().flatten().is_some_and(|file| file.header().load(LEFT) != 0)
     }
 
     /// Whether the process named in the file is known to be running, and has not given up this entry.
-    pub(in crate::runtime) fn has_process(dir: &RuntimeDir, member: Member) -> bool {
+    pub(in crate::runtime) fn has_process(dir: &RuntimeDir, member: WorkerInstance) -> bool {
         let file = StateFile::open(dir, &path(member), MAGIC, |_| false).ok().flatten();
         let state = file
             .map(Self)
@@ -145,12 +145,12 @@ impl WorkerFile {
     }
 
     /// Interprets these words as a file; `None`: they are not from a worker.
-    pub fn parse(words: Words) -> Option<Self> {
+    pub fn parse(words: MappedWords) -> Option<Self> {
         StateFile::parse(MAGIC, words).map(Self)
     }
 
     /// All words of the file.
-    pub fn words(&self) -> &Words {
+    pub fn words(&self) -> &MappedWords {
         &self.0.words
     }
 
@@ -270,13 +270,13 @@ impl WorkerFile {
     }
 
     /// The words into which the handler of a broadcast writes its group and start time, between fork and exec.
-    pub fn broadcast_group(&self) -> Words {
+    pub fn broadcast_group(&self) -> MappedWords {
         self.0.words.part(BROADCAST_GROUP, 2)
     }
 
     /// The words in which to record a server's process group and start time. Uses the first free entry, or overwrites
     /// an earlier server's entry if none is free.
-    pub fn server_group(&self, number: u64) -> Words {
+    pub fn server_group(&self, number: u64) -> MappedWords {
         let place = |place| self.0.words.part(SERVER_GROUP + place * 2, 2);
         let mut places = (0..SERVERS_IN_STATE_FILE).map(place);
         let free = places.find(|place| place.load(0) == 0);
@@ -301,7 +301,7 @@ impl WorkerFile {
 
     /// Everything in the file; `None` if it belongs to another worker. `alive` is always false, because the file cannot
     /// show that.
-    pub fn state(&self, member: Member) -> Option<WorkerState> {
+    pub fn state(&self, member: WorkerInstance) -> Option<WorkerState> {
         let header = self.0.header();
         let count = header.load(BROADCASTS);
         // One entry is always free, for writing the next broadcast.
@@ -334,7 +334,7 @@ impl WorkerFile {
 impl WorkerFile {
     /// Reads the file of a worker; `None`: it does not exist, is from an earlier boot, or cannot be read. The last case
     /// is logged. If the worker runs in another container, its process groups are left out.
-    pub fn read(dir: &RuntimeDir, member: Member) -> Option<WorkerState> {
+    pub fn read(dir: &RuntimeDir, member: WorkerInstance) -> Option<WorkerState> {
         let file = Self::open(dir, member).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read which requests {} has run", member.worker);
             None
@@ -357,20 +357,20 @@ impl WorkerFile {
 }
 
 /// Name of a worker's state file in `members/`, and of its directory in `scratch/`.
-pub(in crate::runtime) fn name(member: Member) -> String {
+pub(in crate::runtime) fn name(member: WorkerInstance) -> String {
     format!("{}.{:016x}", member.worker, member.incarnation.0)
 }
 
-fn path(member: Member) -> String {
+fn path(member: WorkerInstance) -> String {
     format!("members/{}", name(member))
 }
 
 /// The worker to which a file or directory with a name like `w3.00112233aabbccdd` belongs.
-pub(in crate::runtime) fn owner(name: &str) -> Option<Member> {
+pub(in crate::runtime) fn owner(name: &str) -> Option<WorkerInstance> {
     let (id, incarnation) = name.strip_prefix('w')?.split_once('.')?;
     if incarnation.len() != 16 {
         return None;
     }
     let number = u64::from_str_radix(incarnation, 16).ok()?;
-    Some(Member::new(WorkerId(id.parse().ok()?), Incarnation(number)))
+    Some(WorkerInstance::new(WorkerId(id.parse().ok()?), Incarnation(number)))
 }

@@ -71,8 +71,8 @@ fn millis(millis: u64) -> Moment {
 fn bar(progress: Progress, shares_stdout: bool) -> (Bar, Screen) {
     let line = Screen::default();
     let target = ProgressDrawTarget::term_like(Box::new(line.clone()));
-    let place = Place::Screen(new_bar("client", target));
-    (Bar::at(place, progress, millis(0), shares_stdout, || true), line)
+    let location = BarLocation::Screen(new_bar("client", target));
+    (Bar::at(location, progress, millis(0), shares_stdout, || true), line)
 }
 
 #[test]

@@ -14,7 +14,7 @@ use super::culprit;
 use crate::os::{clock, kills_for_memory};
 use crate::runtime::state::{HitStage, ServedHit};
 use crate::term::shell;
-use crate::worker::handler::Excess;
+use crate::worker::handler::MemoryExcess;
 use crate::worker::journal::recorder::{self, Recorder};
 use crate::worker::python_pool;
 
@@ -76,7 +76,7 @@ pub(super) fn why_no_stacks(status: Status, has_children: bool) -> String {
 pub(super) fn describe(
     pid: u32,
     end: Option<Status>,
-    excess: Option<Excess>,
+    excess: Option<MemoryExcess>,
     hits: &[(SlotId, ServedHit)],
     records: Option<&Recorder>,
 ) -> String {

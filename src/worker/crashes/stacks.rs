@@ -11,10 +11,10 @@ use humantime::format_duration;
 use rustix::process::Signal;
 
 use crate::net::{Interest, Poll};
-use crate::os::spawn::Outfit;
+use crate::os::spawn::SpawnOptions;
 use crate::os::{Stat, signal_process};
-use crate::sandbox::{Cell, Home, Sandbox};
-use crate::worker::handler::Leader;
+use crate::sandbox::{Home, Sandbox, SandboxEntry};
+use crate::worker::handler::GroupLeader;
 
 /// How long a tool may inspect a live process. The hung server's other callers wait meanwhile.
 const PROCESS_MAX: Duration = Duration::from_secs(10);
@@ -55,10 +55,10 @@ pub(super) fn read(subject: &Subject, sandbox: Option<&ServerSandbox>, report: &
         Subject::Core { .. } => CORE_FILE_MAX,
     };
     for (name, mut command) in [("gdb", gdb(subject)), ("eu-stack", eu_stack(subject))] {
-        let cell = sandbox.map(|ServerSandbox { sandbox, home }| sandbox.enclose_debugger(&mut command, home));
-        match cell
+        let sandbox_entry = sandbox.map(|ServerSandbox { sandbox, home }| sandbox.enclose_debugger(&mut command, home));
+        match sandbox_entry
             .transpose()
-            .and_then(|cell| run(&mut command, cell, report, longest))
+            .and_then(|sandbox_entry| run(&mut command, sandbox_entry, report, longest))
         {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(format!("cannot run {name}: {error}")),
@@ -76,13 +76,18 @@ pub(super) fn read(subject: &Subject, sandbox: Option<&ServerSandbox>, report: &
 }
 
 /// Runs a tool that appends to the report. Returns whether it finished in time.
-fn run(command: &mut Command, cell: Option<Cell>, report: &File, longest: Duration) -> io::Result<bool> {
+fn run(
+    command: &mut Command,
+    sandbox_entry: Option<SandboxEntry>,
+    report: &File,
+    longest: Duration,
+) -> io::Result<bool> {
     // Otherwise the tools would download symbols.
     command.env("DEBUGINFOD_URLS", "");
     let null = File::open("/dev/null")?;
     let files = [null.try_clone()?, report.try_clone()?, report.try_clone()?, null];
     // If the tool has not finished, dropping this value kills it.
-    let mut tool = Leader::start(command, Outfit::of(files.map(Into::into)), cell)?;
+    let mut tool = GroupLeader::start(command, SpawnOptions::of(files.map(Into::into)), sandbox_entry)?;
     tool.exclude_from_peak();
     let mut poll = Poll::new();
     poll.fd(&tool, Interest::READ);

@@ -38,7 +38,7 @@ use zhit_core::slot::Reply;
 
 use self::hidden::{HiddenRequests, Purpose};
 use self::history::History;
-pub use self::history::{Circumstances, Reason};
+pub use self::history::{Reason, SlotFacts};
 use self::remarks::Remarks;
 use super::process::HandlerProcess;
 use super::running::{RequestContext, RunningHandler, TurnResult};

@@ -29,12 +29,12 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// The size at which zhit killed a process, and its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Excess {
+pub struct MemoryExcess {
     bytes: u64,
     limit: u64,
 }
 
-impl Excess {
+impl MemoryExcess {
     /// The limit, together with the name of the option that set it.
     pub fn limit(self) -> String {
         format!("{} ({})", name_of_limit(), size(self.limit))
@@ -49,7 +49,7 @@ fn name_of_limit() -> &'static str {
     }
 }
 
-impl fmt::Display for Excess {
+impl fmt::Display for MemoryExcess {
     /// The rest of a sentence that begins with the name of the process.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let size = size(self.bytes);
@@ -60,18 +60,18 @@ impl fmt::Display for Excess {
 
 /// Enforces the limit of one process, until it is dropped.
 #[derive(Debug)]
-pub struct Guard {
+pub struct MemoryGuard {
     pid: u32,
     start_ticks: Option<u64>,
     family: Family,
     limit: u64,
     meter: Mutex<Meter>,
-    excess: OnceLock<Excess>,
+    excess: OnceLock<MemoryExcess>,
 }
 
 /// The state that the measuring thread shares with the other threads.
 struct Schedule {
-    looks: Vec<(Moment, Weak<Guard>)>,
+    looks: Vec<(Moment, Weak<MemoryGuard>)>,
     has_thread: bool,
     /// The number of kills, and the time of the last one.
     kills: (u64, Option<Moment>),
@@ -93,7 +93,7 @@ pub fn memory_kills() -> (u64, Option<Moment>) {
     schedule().kills
 }
 
-impl Guard {
+impl MemoryGuard {
     /// Guards a child that has just started. Fails if the measuring thread cannot be created.
     pub(super) fn start(pid: u32, family: Family, limit: u64) -> io::Result<Arc<Self>> {
         let guard = Arc::new(Self {
@@ -120,7 +120,7 @@ impl Guard {
     }
 
     /// Why the guard killed the process, if it did.
-    pub fn excess(&self) -> Option<Excess> {
+    pub fn excess(&self) -> Option<MemoryExcess> {
         self.excess.get().copied()
     }
 
@@ -151,7 +151,7 @@ impl Guard {
             return None;
         }
         let limit = self.limit;
-        if self.excess.set(Excess { bytes, limit }).is_ok() {
+        if self.excess.set(MemoryExcess { bytes, limit }).is_ok() {
             let kills = &mut schedule().kills;
             *kills = (kills.0 + 1, Some(clock::now()));
         }

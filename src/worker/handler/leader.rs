@@ -16,11 +16,11 @@ use tracing::warn;
 use zhit_core::protocol::Status;
 use zhit_core::text::one_line;
 
-use super::guard::{Excess, Guard};
+use super::guard::{MemoryExcess, MemoryGuard};
 use crate::os::family::{Family, copies, has_orphans_in, leaders, outlives_handler};
-use crate::os::spawn::{self, Outfit};
-use crate::os::{Stat, Words, memory, resident_bytes, start_ticks, watch_child};
-use crate::sandbox::{Cell, Home};
+use crate::os::spawn::{self, SpawnOptions};
+use crate::os::{MappedWords, Stat, memory, resident_bytes, start_ticks, watch_child};
+use crate::sandbox::{Home, SandboxEntry};
 
 /// How long a drop waits for the killed process. Only a process that is stuck in the kernel takes longer.
 const REAP_MAX: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
@@ -33,7 +33,7 @@ const LOST_EXIT: u8 = 255;
 
 /// A child process. Dropping it kills its group and reaps it.
 #[derive(Debug)]
-pub struct Leader {
+pub struct GroupLeader {
     pid: Pid,
     /// Becomes readable when the process exits.
     end: OwnedFd,
@@ -41,7 +41,7 @@ pub struct Leader {
     counts_for_peak: bool,
     family: RefCell<Family>,
     /// Where the process recorded its group, which the broker reads if the worker dies.
-    group_record: Option<Words>,
+    group_record: Option<MappedWords>,
     /// Its private directory, if it runs in a sandbox.
     home: Option<Arc<Home>>,
 }
@@ -63,21 +63,27 @@ impl Exit {
     };
 
     /// The excess for which `guard` killed the process; `None` if the process exited earlier or for another reason.
-    pub fn excess(self, guard: Option<&Guard>) -> Option<Excess> {
+    pub fn excess(self, guard: Option<&MemoryGuard>) -> Option<MemoryExcess> {
         let excess = guard?.excess()?;
         let was_killed = self.status == Self::KILLED.status;
         was_killed.then_some(excess)
     }
 }
 
-impl Leader {
+impl GroupLeader {
     /// Starts a command, which is [killed when this thread ends](spawn::start_leader).
-    pub fn start(command: &mut Command, outfit: Outfit, mut cell: Option<Cell>) -> io::Result<Self> {
+    pub fn start(
+        command: &mut Command,
+        spawn_options: SpawnOptions,
+        mut sandbox_entry: Option<SandboxEntry>,
+    ) -> io::Result<Self> {
         pass_on_key_if_readable(command);
         let family = RefCell::new(Family::mark(command));
-        let confinement = cell.as_mut().and_then(|cell| cell.confinement.take());
-        let started = spawn::start_leader(command, &outfit, confinement.as_ref());
-        let group_record = outfit.group_record;
+        let confinement = sandbox_entry
+            .as_mut()
+            .and_then(|sandbox_entry| sandbox_entry.confinement.take());
+        let started = spawn::start_leader(command, &spawn_options, confinement.as_ref());
+        let group_record = spawn_options.group_record;
         // The process records its group before it executes the program. If the start fails, clear that record.
         let forget = || group_record.iter().for_each(|group_record| group_record.store(0, 0));
         let pid = started.inspect_err(|_| forget())?;
@@ -92,7 +98,7 @@ impl Leader {
                     counts_for_peak: true,
                     family,
                     group_record,
-                    home: cell.map(|cell| cell.home),
+                    home: sandbox_entry.map(|sandbox_entry| sandbox_entry.home),
                 })
             }
             Err(error) => {
@@ -105,7 +111,7 @@ impl Leader {
     }
 
     /// Turns an adopted copy of a template into a leader. The copy must not have started any process yet.
-    pub fn adopt(pid: Pid, family: Family, group_record: Words, home: Option<Arc<Home>>) -> io::Result<Self> {
+    pub fn adopt(pid: Pid, family: Family, group_record: MappedWords, home: Option<Arc<Home>>) -> io::Result<Self> {
         // A sandboxed process cannot set its own group. The call fails unless the process is our child.
         rustix::process::setpgid(Some(pid), Some(pid))?;
         let end = watch_child(pid)?;
@@ -157,8 +163,8 @@ impl Leader {
 
     /// Kills the process and everything it started if they allocate more than `limit` bytes. Dropping the result lifts
     /// the limit.
-    pub fn guard(&self, limit: Option<u64>) -> io::Result<Option<Arc<Guard>>> {
-        let start = |limit| Guard::start(self.pid(), self.family.borrow().clone(), limit);
+    pub fn guard(&self, limit: Option<u64>) -> io::Result<Option<Arc<MemoryGuard>>> {
+        let start = |limit| MemoryGuard::start(self.pid(), self.family.borrow().clone(), limit);
         limit.map(start).transpose()
     }
 
@@ -328,14 +334,14 @@ fn pass_on_key_if_readable(command: &mut Command) {
     }
 }
 
-impl AsFd for Leader {
+impl AsFd for GroupLeader {
     /// Readable once the process has exited.
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.end.as_fd()
     }
 }
 
-impl Drop for Leader {
+impl Drop for GroupLeader {
     fn drop(&mut self) {
         if !self.is_reaped {
             self.signal(Signal::KILL);

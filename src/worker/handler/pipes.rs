@@ -52,7 +52,7 @@ fn narrow(fd: Option<&OwnedFd>, is_wide: &mut bool) {
 
 /// The standard input of a handler.
 #[derive(Default)]
-pub(super) struct Inlet {
+pub(super) struct InputPipe {
     fd: Option<OwnedFd>,
     /// The piece that is waiting for room in the pipe.
     piece: Bytes,
@@ -61,15 +61,15 @@ pub(super) struct Inlet {
     is_wide: bool,
 }
 
-impl Inlet {
+impl InputPipe {
     /// Creates the pipe, and returns the worker's end and the handler's end.
     pub(super) fn new() -> io::Result<(Self, OwnedFd)> {
         let (theirs, ours) = io::pipe()?;
-        let inlet = Self {
+        let input_pipe = Self {
             fd: Some(nonblocking(ours)?),
             ..Self::default()
         };
-        Ok((inlet, theirs.into()))
+        Ok((input_pipe, theirs.into()))
     }
 
     pub(super) const fn wants_more(&self) -> bool {
@@ -159,7 +159,7 @@ impl Inlet {
 }
 
 /// The standard output or standard error of a handler.
-pub struct Outlet {
+pub struct OutputPipe {
     fd: Option<OwnedFd>,
     pub(super) channel: Channel,
     /// Bytes that were in the pipe when the handler exited or finished a reply, and have not been read yet.
@@ -168,18 +168,18 @@ pub struct Outlet {
     buffer: ReadBuffer,
 }
 
-impl Outlet {
+impl OutputPipe {
     /// Creates the pipe, and returns the worker's end and the handler's end.
     pub fn new(channel: Channel) -> io::Result<(Self, OwnedFd)> {
         let (ours, theirs) = io::pipe()?;
-        let outlet = Self {
+        let output_pipe = Self {
             fd: Some(nonblocking(ours)?),
             channel,
             unread: 0,
             is_wide: false,
             buffer: ReadBuffer::default(),
         };
-        Ok((outlet, theirs.into()))
+        Ok((output_pipe, theirs.into()))
     }
 
     pub(super) const fn is_open(&self) -> bool {
@@ -271,7 +271,7 @@ impl Source for Pipe<'_> {
 
 /// The control lines of a handler.
 pub(super) struct Lines {
-    outlet: Outlet,
+    output_pipe: OutputPipe,
     /// The start of an incomplete line.
     line: Vec<u8>,
     /// Whether any bytes have arrived since [`take_activity`](Self::take_activity).
@@ -281,9 +281,9 @@ pub(super) struct Lines {
 impl Lines {
     /// Creates the pipe, and returns the worker's end and the handler's end.
     pub(super) fn new() -> io::Result<(Self, OwnedFd)> {
-        let (outlet, theirs) = Outlet::new(Channel::Stderr)?;
+        let (output_pipe, theirs) = OutputPipe::new(Channel::Stderr)?;
         let lines = Self {
-            outlet,
+            output_pipe,
             line: Vec::new(),
             has_activity: false,
         };
@@ -296,25 +296,25 @@ impl Lines {
     }
 
     /// The pipe.
-    pub(super) const fn outlet(&self) -> &Outlet {
-        &self.outlet
+    pub(super) const fn output_pipe(&self) -> &OutputPipe {
+        &self.output_pipe
     }
 
     /// If `is_wanted`, makes `poll` wait until more text arrives or the pipe is closed.
     pub(super) fn add_to<'a>(&'a self, poll: &mut Poll<'a>, is_wanted: bool) -> Option<Key> {
-        self.outlet.add_to(poll, is_wanted)
+        self.output_pipe.add_to(poll, is_wanted)
     }
 
     /// Passes each complete line to `take`. Lines are truncated to [`CONTROL_LINE_BYTES_MAX`] bytes.
     pub(super) fn read(&mut self, mut take: impl FnMut(&str)) {
         for _ in 0..LINES_READS_MAX {
-            let Some((bytes, _)) = self.outlet.read(LINES_READ_BYTES) else {
+            let Some((bytes, _)) = self.output_pipe.read(LINES_READ_BYTES) else {
                 break;
             };
             self.has_activity = true;
             self.split(&bytes, &mut take);
         }
-        if !self.outlet.is_open() && !self.line.is_empty() {
+        if !self.output_pipe.is_open() && !self.line.is_empty() {
             self.split(b"\n", &mut take);
         }
     }
@@ -359,6 +359,6 @@ mod tests {
         lines.read(|line| received.push(line.to_owned()));
         let long = "x".repeat(CONTROL_LINE_BYTES_MAX);
         assert_eq!(received, ["one", "", "two", &long, "the last"]);
-        assert!(!lines.outlet.is_open(), "the other end is closed");
+        assert!(!lines.output_pipe.is_open(), "the other end is closed");
     }
 }

@@ -25,16 +25,16 @@ use super::Remark;
 use super::control::Reported;
 use super::drain::Drain;
 use super::failed_start::{FailedStart, StartError};
-use super::guard::Guard;
-use super::leader::{Exit, Leader};
+use super::guard::MemoryGuard;
+use super::leader::{Exit, GroupLeader};
 use super::notes;
-use super::pipes::{Inlet, Lines, Outlet};
+use super::pipes::{InputPipe, Lines, OutputPipe};
 use super::running::{RequestContext, RunningHandler, TURN_BYTES_MAX, TurnResult};
 use crate::layout::{BROADCAST_VARIABLE, Handler, Server, ServerSource};
 use crate::net::{Interest, Key, Poll};
-use crate::os::spawn::{Outfit, own_program};
+use crate::os::spawn::{SpawnOptions, own_program};
 use crate::os::{family, start_dir};
-use crate::sandbox::{Cell, Sandbox, explain};
+use crate::sandbox::{Sandbox, SandboxEntry, explain};
 use crate::worker::scratch::Scratch;
 use crate::worker::{FixedOptions, ProgramDir};
 
@@ -55,12 +55,12 @@ const SHELL: &str = "/bin/sh";
 /// A process with its pipes.
 pub struct HandlerProcess {
     pub(super) name: String,
-    leader: Leader,
-    guard: Option<Arc<Guard>>,
-    pub(super) stdin: Inlet,
+    leader: GroupLeader,
+    guard: Option<Arc<MemoryGuard>>,
+    pub(super) stdin: InputPipe,
     /// Standard output and standard error. The order in which they are read alternates between turns, so that neither
     /// starves the other.
-    outlets: [Outlet; 2],
+    output_pipes: [OutputPipe; 2],
     control: Lines,
     /// When to narrow the wide pipes.
     narrow_at: Option<Moment>,
@@ -159,36 +159,36 @@ impl HandlerProcess {
         now: Moment,
     ) -> Result<Self, StartError> {
         let dir = context.scratch.make().map_err(StartError::Preparation)?;
-        let cell = context.sandbox.map(|sandbox| sandbox.enclose(command, Some(dir)));
-        let cell = cell.transpose().map_err(StartError::Preparation)?;
+        let sandbox_entry = context.sandbox.map(|sandbox| sandbox.enclose(command, Some(dir)));
+        let sandbox_entry = sandbox_entry.transpose().map_err(StartError::Preparation)?;
         command.env("ZHIT_DIR", dir);
         set_environment(command, context);
-        Self::spawn(command, handler, cell, context, now).map_err(StartError::Spawn)
+        Self::spawn(command, handler, sandbox_entry, context, now).map_err(StartError::Spawn)
     }
 
     fn spawn(
         command: &mut Command,
         handler: &Handler,
-        cell: Option<Cell>,
+        sandbox_entry: Option<SandboxEntry>,
         context: &RequestContext<'_>,
         now: Moment,
     ) -> io::Result<Self> {
-        let (stdin, input) = Inlet::new()?;
-        let (stdout, output) = Outlet::new(Channel::Body)?;
-        let (stderr, errors) = Outlet::new(Channel::Stderr)?;
+        let (stdin, input) = InputPipe::new()?;
+        let (stdout, output) = OutputPipe::new(Channel::Body)?;
+        let (stderr, errors) = OutputPipe::new(Channel::Stderr)?;
         let (control, lines) = Lines::new()?;
-        let outfit = Outfit {
+        let spawn_options = SpawnOptions {
             group_record: context.group_record.clone(),
             resets_sigint: matches!(handler, Handler::Coprocess { lifecycle, .. } if lifecycle.interrupts),
-            ..Outfit::of([input, output, errors, lines])
+            ..SpawnOptions::of([input, output, errors, lines])
         };
-        let leader = Leader::start(command, outfit, cell)?;
+        let leader = GroupLeader::start(command, spawn_options, sandbox_entry)?;
         Ok(Self {
             name: notes::name_of(handler),
             guard: leader.guard(context.kill_memory)?,
             leader,
             stdin,
-            outlets: [stdout, stderr],
+            output_pipes: [stdout, stderr],
             control,
             narrow_at: None,
             reported: Reported::default(),
@@ -285,10 +285,10 @@ impl HandlerProcess {
             return 0;
         }
         self.enforce_deadlines(now);
-        self.outlets.swap(0, 1);
+        self.output_pipes.swap(0, 1);
         let [stdin, first, second, control, exited] = self.poll_ready(room);
         if exited && let Some(exit) = self.leader.exit() {
-            self.outlets.iter_mut().for_each(Outlet::count_unread);
+            self.output_pipes.iter_mut().for_each(OutputPipe::count_unread);
             self.stdin.close();
             self.phase = Phase::Draining(exit, Drain::new(now));
         }
@@ -298,9 +298,9 @@ impl HandlerProcess {
         let is_draining = !self.is_running();
         let limit = room.min(TURN_BYTES_MAX);
         let mut left = limit;
-        for (outlet, ready) in self.outlets.iter_mut().zip([first, second]) {
+        for (output_pipe, ready) in self.output_pipes.iter_mut().zip([first, second]) {
             if ready || is_draining {
-                left -= outlet.pass_on(left, is_draining, &mut done.output);
+                left -= output_pipe.pass_on(left, is_draining, &mut done.output);
             }
         }
         let mut read = limit - left;
@@ -322,9 +322,9 @@ impl HandlerProcess {
             self.narrow_at = None;
         } else if self.narrow_at.take_if(|at| *at <= now).is_some() {
             self.stdin.narrow();
-            self.outlets.iter_mut().for_each(Outlet::narrow);
+            self.output_pipes.iter_mut().for_each(OutputPipe::narrow);
         }
-        if self.stdin.is_wide() || self.outlets.iter().any(Outlet::is_wide) {
+        if self.stdin.is_wide() || self.output_pipes.iter().any(OutputPipe::is_wide) {
             self.narrow_at.get_or_insert(now + WIDE_IDLE_MAX);
         }
     }
@@ -333,9 +333,9 @@ impl HandlerProcess {
     /// belongs to that request.
     pub(super) fn count_unread(&mut self) {
         let [_, first, second, control, _] = self.poll_ready(usize::MAX);
-        for (outlet, ready) in self.outlets.iter_mut().zip([first, second]) {
+        for (output_pipe, ready) in self.output_pipes.iter_mut().zip([first, second]) {
             if ready {
-                outlet.count_unread();
+                output_pipe.count_unread();
             }
         }
         if control {
@@ -345,13 +345,17 @@ impl HandlerProcess {
 
     /// Whether some of the counted output is still in the pipes.
     pub(super) fn has_unread(&self) -> bool {
-        self.outlets.iter().any(Outlet::has_unread)
+        self.output_pipes.iter().any(OutputPipe::has_unread)
     }
 
     /// Drops the rest of a co-process's failed reply.
     pub(super) fn drop_reply(&mut self) {
-        for outlet in self.outlets.iter_mut().filter(|outlet| outlet.channel == Channel::Body) {
-            outlet.pass_on(TURN_BYTES_MAX, true, &mut Vec::new());
+        for output_pipe in self
+            .output_pipes
+            .iter_mut()
+            .filter(|output_pipe| output_pipe.channel == Channel::Body)
+        {
+            output_pipe.pass_on(TURN_BYTES_MAX, true, &mut Vec::new());
         }
     }
 
@@ -375,7 +379,10 @@ impl HandlerProcess {
     /// Registers the input, the two outputs, the control lines and the exit with `poll`.
     fn add_to<'a>(&'a self, poll: &mut Poll<'a>, room: usize) -> [Option<Key>; 5] {
         let stdin = self.stdin.add_to(poll);
-        let [first, second] = self.outlets.each_ref().map(|outlet| outlet.add_to(poll, room > 0));
+        let [first, second] = self
+            .output_pipes
+            .each_ref()
+            .map(|output_pipe| output_pipe.add_to(poll, room > 0));
         // Once the process has exited, every turn reads the control lines anyway, and any new ones come from other
         // processes.
         let control = self.control.add_to(poll, self.is_running());
@@ -399,15 +406,15 @@ impl HandlerProcess {
     /// When all output is read, kills the rest of the process group and reaps the leader.
     fn end_if_drained(&mut self, now: Moment, room: usize, read: usize, done: &mut TurnResult) {
         let has_unread = self.has_unread();
-        let is_closed = !self.outlets.iter().any(Outlet::is_open);
+        let is_closed = !self.output_pipes.iter().any(OutputPipe::is_open);
         let is_killed = self.is_killed();
         let Phase::Draining(exit, drain) = &mut self.phase else {
             return;
         };
         drain.on_turn(now, room > 0, read > 0, has_unread);
         if is_closed || is_killed || drain.over_at().is_some_and(|at| now >= at) {
-            let outlets = self.outlets.iter().chain([self.control.outlet()]);
-            let pipes: Vec<_> = outlets.filter_map(Outlet::fd).collect();
+            let output_pipes = self.output_pipes.iter().chain([self.control.output_pipe()]);
+            let pipes: Vec<_> = output_pipes.filter_map(OutputPipe::fd).collect();
             let has_ended_by_itself = self.stopping.is_none() && exit.excess(self.guard.as_deref()).is_none();
             if self.warns_of_leftovers && has_ended_by_itself {
                 done.advice

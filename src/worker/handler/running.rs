@@ -16,7 +16,7 @@ use zhit_core::slot::End;
 
 use super::Remark;
 use crate::net::Poll;
-use crate::os::Words;
+use crate::os::MappedWords;
 use crate::sandbox::Sandbox;
 use crate::worker::health::SharedHealth;
 use crate::worker::scratch::Scratch;
@@ -58,7 +58,7 @@ pub struct RequestContext<'a> {
     /// Whether a process for a single request fails it by writing to stderr.
     pub fails_on_stderr: bool,
     /// Where a new process writes its process group (rule O2), so that the broker finds it if the worker dies.
-    pub group_record: Option<Words>,
+    pub group_record: Option<MappedWords>,
 }
 
 /// The results of a turn.

@@ -18,7 +18,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions};
 use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
 use zhit_core::protocol::message::{Channel, WorkState};
 use zhit_core::protocol::{HitKey, Moment, SlotId, Status, WorkerId};
-use zhit_core::slot::{End, Next, Reply};
+use zhit_core::slot::{End, NextHandler, Reply};
 
 use super::{RequestContext, RunningHandler, TurnResult, start};
 use crate::layout::{Builtin, Handler};
@@ -181,7 +181,7 @@ impl Bench {
             .extend_from_slice(&bytes);
         }
         if let Some(End { reply, next }) = done.end {
-            assert_eq!(next, Next::New, "the handler serves only one request");
+            assert_eq!(next, NextHandler::New, "the handler serves only one request");
             assert_eq!(self.taken, self.fed, "input that it did not read counts as read");
             self.ended = reply;
         }

@@ -78,11 +78,11 @@ impl<J> Drop for Background<J> {
 
 /// The jobs that are queued for a background thread.
 pub(in crate::worker) struct Queue<J> {
-    waiting: Mutex<Waiting<J>>,
+    waiting: Mutex<JobQueue<J>>,
     changed: Condvar,
 }
 
-struct Waiting<J> {
+struct JobQueue<J> {
     jobs: Vec<J>,
     /// The size of these jobs plus the batch that the thread took last.
     bytes: usize,
@@ -92,7 +92,7 @@ struct Waiting<J> {
 
 impl<J> Default for Queue<J> {
     fn default() -> Self {
-        let waiting = Waiting {
+        let waiting = JobQueue {
             jobs: Vec::new(),
             bytes: 0,
             taken: 0,
@@ -106,7 +106,7 @@ impl<J> Default for Queue<J> {
 }
 
 impl<J> Queue<J> {
-    fn lock(&self) -> MutexGuard<'_, Waiting<J>> {
+    fn lock(&self) -> MutexGuard<'_, JobQueue<J>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -116,7 +116,7 @@ impl<J> Queue<J> {
     pub(in crate::worker) fn take(&self, longest: Duration, collect: Duration) -> Option<Vec<J>> {
         let mut waiting = self.lock();
         waiting.bytes -= std::mem::take(&mut waiting.taken);
-        let is_empty = |waiting: &mut Waiting<J>| waiting.jobs.is_empty() && !waiting.is_closed;
+        let is_empty = |waiting: &mut JobQueue<J>| waiting.jobs.is_empty() && !waiting.is_closed;
         let waited = self.changed.wait_timeout_while(waiting, longest, is_empty);
         let (mut waiting, _) = waited.unwrap_or_else(PoisonError::into_inner);
         if !waiting.jobs.is_empty() && !collect.is_zero() {

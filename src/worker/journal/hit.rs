@@ -9,13 +9,13 @@ use tracing::warn;
 use zhit_core::health::Crash;
 use zhit_core::protocol::message::{Channel, MethodWork};
 use zhit_core::protocol::{HitId, Moment, SlotId, Status};
-use zhit_core::slot::{End, Hit, Next, RequestProgress};
+use zhit_core::slot::{End, Hit, NextHandler, RequestProgress};
 use zhit_core::text::one_line;
 
 use super::access_log::{Client, ClientProcess, Event, Request};
 use super::journals::Journals;
 use super::results::Results;
-use super::tape::Tape;
+use super::tape::RecordingBuffer;
 use crate::os::{clock, flood};
 use crate::runtime::state::SlotFile;
 use crate::sockets::{failure, keep_tail};
@@ -66,7 +66,7 @@ pub(in crate::worker) struct Journal {
     /// The tail of the current handler's standard error.
     stderr: BytesMut,
     /// `None` without `--record`, and after the last request.
-    tape: Option<Tape>,
+    buffer: Option<RecordingBuffer>,
     /// `None` without an access log.
     client: Option<Arc<Client>>,
     /// A request without a complete reply. It is held back because the end of the Hit may supply the reason.
@@ -94,10 +94,10 @@ impl Journal {
             slot,
             hit,
             stderr: BytesMut::new(),
-            tape: journals
+            buffer: journals
                 .recorder
                 .clone()
-                .map(|recorder| Tape::new(recorder, slot, hit, file.clone())),
+                .map(|recorder| RecordingBuffer::new(recorder, slot, hit, file.clone())),
             client: journals.access_log.as_ref().map(unknown),
             unanswered: None,
             logged: Logged::Nothing,
@@ -110,7 +110,7 @@ impl Journal {
 
     /// Whether the journal is recording, and so needs every byte of the requests and replies.
     pub(in crate::worker) const fn is_recording(&self) -> bool {
-        self.tape.is_some()
+        self.buffer.is_some()
     }
 
     /// Records the Hit's client. `server_since` returns when the Hit's server was started, if it has one.
@@ -159,8 +159,8 @@ impl Journal {
 
     /// The handler received this part of the request.
     pub(in crate::worker) fn on_input(&mut self, bytes: &[u8], is_end: bool) {
-        if let Some(tape) = &mut self.tape {
-            tape.on_request(bytes, is_end);
+        if let Some(buffer) = &mut self.buffer {
+            buffer.on_request(bytes, is_end);
         }
     }
 
@@ -169,8 +169,8 @@ impl Journal {
         if channel == Channel::Stderr {
             keep_tail(&mut self.stderr, bytes, STDERR_BYTES);
         }
-        if let Some(tape) = &mut self.tape {
-            tape.on_reply(channel, bytes);
+        if let Some(buffer) = &mut self.buffer {
+            buffer.on_reply(channel, bytes);
         }
     }
 
@@ -183,13 +183,13 @@ impl Journal {
             has_died,
         } = account;
         self.is_running = false;
-        if let Some(tape) = &mut self.tape {
-            tape.on_end(hit, end, !call.raised.is_empty());
+        if let Some(buffer) = &mut self.buffer {
+            buffer.on_end(hit, end, !call.raised.is_empty());
         }
-        if let Next::NotBegun(_) = end.next {
+        if let NextHandler::NotBegun(_) = end.next {
             return self.on_moved();
         }
-        if matches!(end.next, Next::Nothing(_)) && !hit.is_over() {
+        if matches!(end.next, NextHandler::Nothing(_)) && !hit.is_over() {
             self.journals.work().lost += 1;
             if hit.running().is_none() && (crash.is_some() || has_died) {
                 self.results.on_idle_crash();
@@ -229,7 +229,7 @@ impl Journal {
         }
         let stderr = self.stderr.split();
         let note = match (&end.reply, &end.next) {
-            (Some((_, note)), _) | (None, Next::Nothing(note)) => &**note,
+            (Some((_, note)), _) | (None, NextHandler::Nothing(note)) => &**note,
             _ => "",
         };
         // Skip two cases: a missing reply, because the end of the Hit is logged with the reason, and a cancellation by
@@ -360,8 +360,8 @@ impl Journal {
     /// begins another.
     pub(in crate::worker) fn on_last_handler_end(&mut self) {
         self.results.on_hit_end(&self.journals.health, clock::now());
-        if let Some(tape) = self.tape.take() {
-            tape.close();
+        if let Some(buffer) = self.buffer.take() {
+            buffer.close();
         }
     }
 

@@ -1,7 +1,7 @@
 //! Records the requests and replies of Hits in files (`--record`, `--record-failed`). `sockets/recording.rs` defines
 //! the format.
 //!
-//! Each slot collects its Hit on a tape (`tape.rs`), and one thread writes the files.
+//! Each slot collects its Hit in a buffer (`tape.rs`), and one thread writes the files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use zhit_core::frame::Over;
 use zhit_core::protocol::message::Channel;
 use zhit_core::protocol::{HitId, SlotId, Status};
-use zhit_core::slot::{End, Hit, Next};
+use zhit_core::slot::{End, Hit, NextHandler};
 use zhit_core::{Exit, frame};
 
 use super::gaps::Gap;
@@ -32,7 +32,7 @@ struct Request {
 }
 
 /// The part of a slot's current Hit that has been captured but not written yet.
-pub(super) struct Tape {
+pub(super) struct RecordingBuffer {
     recorder: Arc<Recorder>,
     slot: SlotId,
     hit: HitId,
@@ -51,7 +51,7 @@ pub(super) struct Tape {
     has_failed: bool,
 }
 
-impl Tape {
+impl RecordingBuffer {
     pub(super) fn new(recorder: Arc<Recorder>, slot: SlotId, hit: HitId, file: SlotFile) -> Self {
         Self {
             recorder,
@@ -101,7 +101,7 @@ impl Tape {
     /// The handler finished a request or exited. `has_raised` means that the reply is an error raised by a method.
     pub(super) fn on_end(&mut self, hit: &Hit, end: &End, has_raised: bool) {
         let (mut request, reply) = (std::mem::take(&mut self.request), std::mem::take(&mut self.reply));
-        if let Next::NotBegun(_) = end.next {
+        if let NextHandler::NotBegun(_) = end.next {
             // Another slot serves the Hit, and records it.
             return self.set_gap(None);
         }
@@ -127,8 +127,8 @@ impl Tape {
             }
             // If the Hit is already over, there is a reason to record only if the server crashed or hung while ending
             // it.
-            (None, Next::Done) if hit.is_over() => {}
-            (None, next @ (Next::Nothing(_) | Next::Done)) => {
+            (None, NextHandler::Done) if hit.is_over() => {}
+            (None, next @ (NextHandler::Nothing(_) | NextHandler::Done)) => {
                 self.has_failed = true;
                 frames.extend(frame::over(&Over {
                     answered: self.requests - u64::from(hit.is_running()),
@@ -203,18 +203,19 @@ mod tests {
         let file = WorkerFile::in_memory(Incarnation(1), &info);
         let mut request = Vec::new();
         Body::default().write(&mut request);
-        let [mut tape, late] = [(); 2].map(|()| Tape::new(Arc::clone(&recorder), slot, HitId(7), file.slot(1)));
-        tape.add(request.clone());
+        let [mut buffer, late] =
+            [(); 2].map(|()| RecordingBuffer::new(Arc::clone(&recorder), slot, HitId(7), file.slot(1)));
+        buffer.add(request.clone());
         let jobs = || recorder.writer.queue().take(Duration::ZERO, Duration::ZERO);
         let mut written = jobs().unwrap_or_default();
         // The disk is slow.
         let is_full = |bytes: &usize| !recorder.has_room(*bytes);
         let bytes = (0..63).map(|power| 1 << power).find(is_full).unwrap();
         recorder.writer.send(bytes, Job::End { slot: 7, keep: true });
-        for mut tape in [tape, late] {
-            tape.add(request.clone());
-            tape.add(request.clone());
-            tape.close();
+        for mut buffer in [buffer, late] {
+            buffer.add(request.clone());
+            buffer.add(request.clone());
+            buffer.close();
         }
         written.extend(jobs().unwrap_or_default());
         let (mut file, mut ended) = (Vec::new(), Vec::new());

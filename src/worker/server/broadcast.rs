@@ -23,7 +23,7 @@ use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, LISTED_PROCESSES_MAX};
 use zhit_core::protocol::message::{Channel, FailedServer, Progress, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
-use zhit_core::slot::{End, Next, Reply};
+use zhit_core::slot::{End, NextHandler, Reply};
 
 use crate::net::Poll;
 use crate::os::family;
@@ -50,7 +50,7 @@ const LIAR_TIME_MAX: Duration = Duration::from_secs(600);
 /// The handler of such a broadcast.
 pub(in crate::worker) struct ServerBroadcast {
     question: Question,
-    asked: Vec<Asked>,
+    asked: Vec<AskedServer>,
     turned_at: Moment,
     /// Whether some servers are asleep and none has a problem. In that case, it is not an error if no server answers.
     has_sleepers: bool,
@@ -99,7 +99,7 @@ impl Question {
 }
 
 /// A server process that must answer.
-struct Asked {
+struct AskedServer {
     id: ServerId,
     name: String,
     /// 0 if this worker did not start the server.
@@ -140,7 +140,7 @@ impl ServerBroadcast {
         let claims = Claim::for_broadcast(&servers).into_iter();
         // After SIGHUP, the worker may have a different kind of server.
         let claims = claims.filter(|claim| claim.server.takes_broadcasts());
-        let asked = claims.map(|claim| Asked {
+        let asked = claims.map(|claim| AskedServer {
             id: claim.id,
             name: claim.name(),
             pid: claim.process().0,
@@ -185,7 +185,7 @@ impl ServerBroadcast {
             worst = Status::NotStarted;
         }
         let has_several = self.asked.len() > 1;
-        for Asked { name, phase, reply, .. } in &mut self.asked {
+        for AskedServer { name, phase, reply, .. } in &mut self.asked {
             let (status, note) = match phase {
                 Phase::Over((status, note)) => (*status, note),
                 Phase::Late(_, note) => (Status::Deadline, note),
@@ -253,7 +253,7 @@ fn is_answer_of(leader: u32, reply: &[u8]) -> bool {
     is_from(leader) || family::started_by(leader).into_iter().any(is_from)
 }
 
-impl Asked {
+impl AskedServer {
     fn has_succeeded(&self) -> bool {
         matches!(&self.phase, Phase::Over((status, _)) if status.is_ok())
     }
@@ -330,10 +330,13 @@ impl Asked {
         let next = match done.end {
             Some(End { reply: Some(reply), .. }) => Phase::Over(reply),
             Some(End {
-                next: Next::Nothing(why) | Next::NotBegun(why),
+                next: NextHandler::Nothing(why) | NextHandler::NotBegun(why),
                 ..
             }) => self.closed(why),
-            Some(End { next: Next::Done, .. }) => self.closed(String::new()),
+            Some(End {
+                next: NextHandler::Done,
+                ..
+            }) => self.closed(String::new()),
             // The whole reply is refused later, because it is too long.
             _ if self.reply.len() > BROADCAST_BYTES_MAX => Phase::Over((Status::Ok, String::new())),
             _ if now.since(self.active_at) >= patience => {
@@ -415,7 +418,7 @@ impl RunningHandler for ServerBroadcast {
     }
 
     fn failed_servers(&self) -> Vec<FailedServer> {
-        let failures = self.asked.iter().filter_map(Asked::failure);
+        let failures = self.asked.iter().filter_map(AskedServer::failure);
         failures.take(LISTED_PROCESSES_MAX).collect()
     }
 

@@ -9,7 +9,7 @@
 //! | `servers` | the lock, and the two functions that take it |
 //! | `claims` | operations for Hits and broadcasts |
 //! | `news` | the supervisor's single operation, which exchanges its observations for tasks |
-//! | `templates` | applies its news about the templates of `--preload` |
+//! | `templates` | applies its events for the templates of `--preload` |
 //! | `versions` | operations that replace or end all servers |
 //! | `status`, `readiness` | questions about the servers |
 //! | `state` | the state itself, and the only path that changes the fleet |
@@ -52,6 +52,6 @@ mod versions;
 
 pub(super) use self::claims::Grant;
 pub(super) use self::context::Context;
-pub(super) use self::news::{Exited, News, Origin, Outlook};
+pub(super) use self::news::{Exited, Origin, ServerEvent, SupervisorView};
 pub use self::servers::Servers;
 pub(super) use self::task::{Launch, Task};

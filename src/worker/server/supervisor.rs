@@ -1,9 +1,9 @@
 //! Starts, watches and ends the servers. It runs on the worker's control thread, because the kernel kills the processes
 //! when the thread that started them ends.
 //!
-//! A turn observes the processes without the shared lock, [reports](Servers::report) all [`News`] under one lock, and
-//! then performs the [`Task`]s that it gets back. The results of those tasks are reported in the same way, until no
-//! task is left.
+//! A turn observes the processes without the shared lock, [reports](Servers::report) all [`ServerEvent`] under one
+//! lock, and then performs the [`Task`]s that it gets back. The results of those tasks are reported in the same way,
+//! until no task is left.
 //!
 //! | module | task |
 //! |---|---|
@@ -42,8 +42,8 @@ use self::process::{StartError, SupervisedProcess};
 use self::start_output::StartOutput;
 use self::starting::Launcher;
 use self::unended::UnendedConnections;
-use self::watched::Watched;
-use super::shared::{Launch, News, Outlook, Servers, Task};
+use self::watched::WatchedServer;
+use super::shared::{Launch, ServerEvent, Servers, SupervisorView, Task};
 use crate::net::Poll;
 use crate::os::{clock, start_dir};
 use crate::runtime::state::WorkerFile;
@@ -60,16 +60,16 @@ const MEMORY_EVERY: Duration = Duration::from_secs(1);
 
 pub(in crate::worker) struct Supervisor {
     servers: Arc<Servers>,
-    watched: BTreeMap<ServerId, Watched>,
+    watched: BTreeMap<ServerId, WatchedServer>,
     templates: Templates,
     launcher: Launcher,
     accept_tester: AcceptTester,
     unended: UnendedConnections,
     start_output: StartOutput,
     /// Collected for the next report.
-    news: Vec<News>,
+    events: Vec<ServerEvent>,
     /// From the last report.
-    outlook: Outlook,
+    view: SupervisorView,
     check_files_at: Moment,
     read_paths_at: Moment,
     measured_at: Moment,
@@ -87,8 +87,8 @@ impl Supervisor {
             accept_tester: AcceptTester::default(),
             unended: UnendedConnections::default(),
             start_output: StartOutput::default(),
-            news: Vec::new(),
-            outlook: Outlook::default(),
+            events: Vec::new(),
+            view: SupervisorView::default(),
             check_files_at: Moment::ZERO,
             read_paths_at: Moment::ZERO,
             measured_at: Moment::ZERO,
@@ -100,7 +100,7 @@ impl Supervisor {
         let now = clock::now();
         self.check_files(now);
         self.observe_exits(now);
-        self.unended.observe(now, &mut self.news);
+        self.unended.observe(now, &mut self.events);
         self.observe_connections(now);
         self.measure_memory(now);
         loop {
@@ -117,15 +117,15 @@ impl Supervisor {
 
     fn report(&mut self) -> Vec<Task> {
         // The last line comes first, because it becomes part of the message about a failed start.
-        let last_line = self.start_output.take_news();
-        let news = last_line.into_iter().chain(self.news.drain(..)).collect();
-        let (tasks, outlook) = self.servers.report(news);
-        self.outlook = outlook;
+        let last_line = self.start_output.take_event();
+        let events = last_line.into_iter().chain(self.events.drain(..)).collect();
+        let (tasks, view) = self.servers.report(events);
+        self.view = view;
         tasks
     }
 
     fn check_files(&mut self, now: Moment) {
-        let may_start_server = self.outlook.deadline.is_some_and(|at| at <= now);
+        let may_start_server = self.view.deadline.is_some_and(|at| at <= now);
         if may_start_server || now >= self.check_files_at {
             self.check_files_at = now + FILES_EVERY;
             self.servers.check_files();
@@ -150,12 +150,12 @@ impl Supervisor {
             }
             let Some(exit) = exit else { return true };
             let exited = exits::conclude(process, exit, &self.servers);
-            if let Watched::Starting(listening, _) = watched
+            if let WatchedServer::Starting(listening, _) = watched
                 && listening.endpoint.has_waiting()
             {
-                self.news.push(News::NeverAccepted);
+                self.events.push(ServerEvent::NeverAccepted);
             }
-            self.news.push(News::Exited(id, exited));
+            self.events.push(ServerEvent::Exited(id, exited));
             false
         });
     }
@@ -163,23 +163,23 @@ impl Supervisor {
     /// Continues the accept tests, and notices processes that no longer accept connections.
     fn observe_connections(&mut self, now: Moment) {
         let context = self.servers.context();
-        let is_tested = |_: &ServerId, watched: &mut Watched| watched.active_test().is_some();
+        let is_tested = |_: &ServerId, watched: &mut WatchedServer| watched.active_test().is_some();
         let tested: Vec<_> = self.watched.extract_if(.., is_tested).collect();
         for (id, watched) in tested {
-            if let Some(next) = self.accept_tester.advance(now, context, id, watched, &mut self.news) {
+            if let Some(next) = self.accept_tester.advance(now, context, id, watched, &mut self.events) {
                 self.watched.insert(id, next);
             }
         }
         for (&id, watched) in &mut self.watched {
             watched.maintain_connections();
             if let Some(symptom) = accept_tester::check_backlog(now, context, watched) {
-                self.news.push(News::Symptom(id, symptom));
+                self.events.push(ServerEvent::Symptom(id, symptom));
             }
         }
     }
 
     fn measure_at(&self) -> Moment {
-        if self.outlook.limits_memory {
+        if self.view.limits_memory {
             self.measured_at + LIMITED_MEMORY_EVERY
         } else {
             self.measured_at + MEMORY_EVERY
@@ -197,26 +197,26 @@ impl Supervisor {
             // If the process has just exited, keep its last measured size for the crash report.
             if bytes > 0 {
                 process.memory_bytes = bytes;
-                self.news.push(News::Measured { id, bytes });
+                self.events.push(ServerEvent::Measured { id, bytes });
             }
         }
     }
 
     /// Notices templates that have loaded their code, exited or made a copy.
     fn observe_templates(&mut self) {
-        let is_loading = |_: &ServerId, watched: &mut Watched| matches!(watched, Watched::Loading(_));
+        let is_loading = |_: &ServerId, watched: &mut WatchedServer| matches!(watched, WatchedServer::Loading(_));
         let loading: Vec<_> = self.watched.extract_if(.., is_loading).collect();
         for (id, watched) in loading {
             let next = self
                 .templates
-                .take_if_loaded(watched, &mut self.start_output, &mut self.news);
+                .take_if_loaded(watched, &mut self.start_output, &mut self.events);
             self.watched.insert(id, next);
         }
-        self.templates.observe_exits(&self.servers, &mut self.news);
-        let has_order = |_: &ServerId, watched: &mut Watched| matches!(watched, Watched::AwaitingCopy(_));
+        self.templates.observe_exits(&self.servers, &mut self.events);
+        let has_order = |_: &ServerId, watched: &mut WatchedServer| matches!(watched, WatchedServer::AwaitingCopy(_));
         let ordered: Vec<_> = self.watched.extract_if(.., has_order).collect();
         for (id, watched) in ordered {
-            let next = self.templates.take_copy(watched, &self.launcher, &mut self.news);
+            let next = self.templates.take_copy(watched, &self.launcher, &mut self.events);
             self.watched.insert(id, next);
         }
     }
@@ -230,7 +230,7 @@ impl Supervisor {
                     .insert(id, accept_tester::begin_at_address(server, has_hung));
             }
             Task::Start(launch) => {
-                let started = self.launcher.start(&launch, &self.accept_tester, &mut self.news);
+                let started = self.launcher.start(&launch, &self.accept_tester, &mut self.events);
                 self.on_start_attempted(launch.id, started);
             }
             Task::Recheck(id) => {
@@ -239,21 +239,21 @@ impl Supervisor {
                 }
             }
             Task::MoveWaiting(endpoint) => endpoint.refuse_waiting(self.servers.refusal(), context.sandbox.is_some()),
-            Task::AwaitClose { connection, until } => self.unended.add(&connection, until, &mut self.news),
+            Task::AwaitClose { connection, until } => self.unended.add(&connection, until, &mut self.events),
             Task::ReadStacks(diagnosis) => {
                 let report = diagnosis.read_stacks(self.servers.reports());
-                self.news.push(News::StacksRead(diagnosis, report));
+                self.events.push(ServerEvent::StacksRead(diagnosis, report));
             }
             Task::Stop(id) if self.process(id).is_none() => {
                 self.watched.remove(&id);
-                self.news.push(News::Gone(id));
+                self.events.push(ServerEvent::Gone(id));
             }
             Task::Stop(id) => self.end_process(id, |process, _| exits::stop(process)),
             Task::Abort(id) => self.end_process(id, exits::abort),
             Task::Kill(id) => self.end_process(id, |process, _| exits::kill(process)),
             Task::Refuse(id, None) => {
                 // An address stays watched, so that its name is still looked up before the next attempt.
-                if let Some(Watched::Address { accept_test, .. }) = self.watched.get_mut(&id) {
+                if let Some(WatchedServer::Address { accept_test, .. }) = self.watched.get_mut(&id) {
                     *accept_test = None;
                 }
             }
@@ -264,14 +264,14 @@ impl Supervisor {
                 }
             }
             Task::Load(launch) => self.provide_process(launch, |this, launch, accept_test| {
-                this.launcher.load(launch, accept_test, &mut this.news)
+                this.launcher.load(launch, accept_test, &mut this.events)
             }),
             Task::Copy(template, launch) => self.provide_process(launch, |this, launch, accept_test| {
                 this.templates
-                    .order_copy(template, launch, accept_test, &this.launcher, &mut this.news)
+                    .order_copy(template, launch, accept_test, &this.launcher, &mut this.events)
             }),
             Task::KeepTemplate(id, template) => self.templates.keep(id, template),
-            Task::InspectTemplate(template) => self.templates.inspect(template, context, &mut self.news),
+            Task::InspectTemplate(template) => self.templates.inspect(template, context, &mut self.events),
             Task::EndTemplate(template) => self.templates.end(template),
             Task::KillTemplate(template) => self.templates.kill(template),
         }
@@ -282,11 +282,11 @@ impl Supervisor {
     fn provide_process(
         &mut self,
         launch: Launch,
-        provide: impl FnOnce(&mut Self, Launch, accept_test::AcceptTest) -> Result<Watched, StartError>,
+        provide: impl FnOnce(&mut Self, Launch, accept_test::AcceptTest) -> Result<WatchedServer, StartError>,
     ) {
         let id = launch.id;
-        match self.watched.remove(&id).map(Watched::without_order) {
-            Some(Watched::AwaitingTemplate(accept_test)) => {
+        match self.watched.remove(&id).map(WatchedServer::without_order) {
+            Some(WatchedServer::AwaitingTemplate(accept_test)) => {
                 let provided = provide(self, launch, accept_test);
                 self.on_start_attempted(id, provided);
             }
@@ -295,10 +295,10 @@ impl Supervisor {
         }
     }
 
-    fn on_start_attempted(&mut self, id: ServerId, result: Result<Watched, StartError>) {
+    fn on_start_attempted(&mut self, id: ServerId, result: Result<WatchedServer, StartError>) {
         match result {
             Ok(watched) => _ = self.watched.insert(id, watched),
-            Err(StartError { why, is_being_written }) => self.news.push(News::NotStarted {
+            Err(StartError { why, is_being_written }) => self.events.push(ServerEvent::NotStarted {
                 id,
                 why,
                 is_being_written,
@@ -307,11 +307,11 @@ impl Supervisor {
     }
 
     fn end_process(&mut self, id: ServerId, end: fn(&mut SupervisedProcess, &Servers)) {
-        let Some(process) = self.watched.get_mut(&id).and_then(Watched::process_mut) else {
+        let Some(process) = self.watched.get_mut(&id).and_then(WatchedServer::process_mut) else {
             return;
         };
         if exits::must_not_end(process, &self.servers) {
-            self.news.push(News::Debugged(id));
+            self.events.push(ServerEvent::Debugged(id));
         } else {
             end(process, &self.servers);
         }
@@ -334,8 +334,8 @@ impl Supervisor {
     pub(in crate::worker) fn next_deadline(&self) -> Option<Moment> {
         let has_process = self.watched.values().any(|watched| watched.process().is_some());
         let measurement = has_process.then(|| self.measure_at());
-        let of_servers = self.watched.values().filter_map(Watched::next_deadline);
-        of_servers.chain(measurement).chain(self.outlook.deadline).min()
+        let of_servers = self.watched.values().filter_map(WatchedServer::next_deadline);
+        of_servers.chain(measurement).chain(self.view.deadline).min()
     }
 
     /// Lists the processes for `zhit ping`.

@@ -7,7 +7,7 @@ use zhit_core::protocol::{Moment, SlotId};
 
 use crate::net::NetError;
 use crate::net::link::Link;
-use crate::worker::shared::Worker;
+use crate::worker::shared::WorkerShared;
 
 /// If the broker has no room for a slot, the slot retries after this delay plus up to [`ROOM_TURNS`] intervals.
 const ROOM_PAUSE: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ pub(super) struct BrokerLink {
 }
 
 impl BrokerLink {
-    pub(super) fn connect(worker: &Worker) -> Result<Self, NetError> {
+    pub(super) fn connect(worker: &WorkerShared) -> Result<Self, NetError> {
         Ok(Self {
             link: Link::to(&worker.context, &worker.broker_socket)?,
             reconnect_at: None,
@@ -31,7 +31,7 @@ impl BrokerLink {
     }
 
     /// Reconnects if it is time to. Returns whether the slot must register again, because the broker is new.
-    pub(super) fn turn(&mut self, now: Moment, worker: &Worker) -> Result<bool, NetError> {
+    pub(super) fn turn(&mut self, now: Moment, worker: &WorkerShared) -> Result<bool, NetError> {
         if self.reconnect_at.take_if(|at| *at <= now).is_some() {
             self.link.reconnect(&worker.broker_socket)?;
         }
@@ -45,7 +45,7 @@ impl BrokerLink {
     }
 
     /// Disconnects from a broker that has no free file descriptor for this slot.
-    pub(super) fn make_room(&mut self, now: Moment, worker: &Worker, slot: SlotId) -> Result<(), NetError> {
+    pub(super) fn make_room(&mut self, now: Moment, worker: &WorkerShared, slot: SlotId) -> Result<(), NetError> {
         if self.reconnect_at.is_some() {
             return Ok(());
         }

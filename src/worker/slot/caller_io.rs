@@ -14,10 +14,10 @@ use zhit_core::slot::{Hit, PassedClient, Resume};
 
 use super::leaving::LeavingClients;
 use super::listener_link::ListenerLink;
-use super::runner::Runner;
-use super::served::Served;
+use super::runner::HandlerRunner;
+use super::served::ServedCaller;
 use crate::os::clock;
-use crate::sockets::Leaving;
+use crate::sockets::LeavingConnection;
 use crate::sockets::handover::{self, Handover};
 use crate::worker::journal::HitClient;
 use crate::worker::server::Loan;
@@ -26,7 +26,7 @@ use crate::worker::server::loan::{Answered, Returned};
 /// The places other than the slot's thread where a caller's connection can be.
 pub(super) struct CallerIo {
     /// Passes the connection on to the server.
-    pub(super) runner: Runner,
+    pub(super) runner: HandlerRunner,
     /// Returns the connection to the listener.
     pub(super) listener: ListenerLink,
     /// Callers whose Hits have ended.
@@ -36,7 +36,7 @@ pub(super) struct CallerIo {
 
 impl CallerIo {
     /// Releases a served caller whose Hit is over. The slot can serve others while this caller reads its last reply.
-    pub(super) fn release(&mut self, mut served: Served) {
+    pub(super) fn release(&mut self, mut served: ServedCaller) {
         // The caller knows that the Hit is over, so mark it as begun to keep the connection from going to another slot.
         served.begin();
         match (served.journal.take(), &mut self.runner.journal) {
@@ -78,7 +78,7 @@ impl CallerIo {
 
 impl Io for CallerIo {
     type Connection = (OwnedFd, Handover);
-    type Served = Served;
+    type Served = ServedCaller;
     type Loan = (Loan, Handover);
     type Returned = (Returned, Handover);
 
@@ -109,8 +109,8 @@ impl Io for CallerIo {
         }
     }
 
-    fn serve(&mut self, hit: &Hit, (connection, handover): Self::Connection) -> Served {
-        let mut served = Served::new(clock::now(), connection, &handover, self.timing, hit);
+    fn serve(&mut self, hit: &Hit, (connection, handover): Self::Connection) -> ServedCaller {
+        let mut served = ServedCaller::new(clock::now(), connection, &handover, self.timing, hit);
         served.caller.limit_uploads(self.runner.limit(hit.timeout()));
         served
     }
@@ -144,8 +144,8 @@ impl Io for CallerIo {
         self.listener.add_end(handover.hit, None);
     }
 
-    fn serve_after_loan(&mut self, hit: &Hit, (returned, handover): Self::Returned) -> Served {
-        let mut served = Served::after_loan(clock::now(), returned, &handover, self.timing, hit);
+    fn serve_after_loan(&mut self, hit: &Hit, (returned, handover): Self::Returned) -> ServedCaller {
+        let mut served = ServedCaller::after_loan(clock::now(), returned, &handover, self.timing, hit);
         served.caller.limit_uploads(self.runner.limit(hit.timeout()));
         served
     }
@@ -159,7 +159,7 @@ impl Io for CallerIo {
             Exit::Lost,
             "the Hit was lost: it ended before the connection reached its slot; nothing ran",
         );
-        self.leaving.keep(Leaving::refused(
+        self.leaving.keep(LeavingConnection::refused(
             clock::now(),
             connection,
             handover.framing,
@@ -167,11 +167,11 @@ impl Io for CallerIo {
         ));
     }
 
-    fn hand_back(&mut self, served: &Served) -> bool {
+    fn hand_back(&mut self, served: &ServedCaller) -> bool {
         !served.has_begun() && self.hand_back_unread(served.caller.as_fd(), served.session.key())
     }
 
-    fn give_up_search(&mut self, served: Option<&Served>) -> bool {
+    fn give_up_search(&mut self, served: Option<&ServedCaller>) -> bool {
         let Some(handler) = self.runner.server() else {
             return false;
         };

@@ -13,7 +13,7 @@ use crate::layout::SLOTS_MAX;
 use crate::net::link::decode;
 use crate::net::{DROPPED_PER_CALL_MAX, NetError, Router, Sent, endpoint, endpoint_at};
 use crate::sockets::handover::{Handover, Inbox};
-use crate::worker::shared::Worker;
+use crate::worker::shared::WorkerShared;
 
 /// The maximum number of messages that a client may leave unread on a direct connection: 32 MB if all of them are full.
 const UNREAD_MESSAGES_MAX: i32 = 4096;
@@ -44,7 +44,7 @@ impl DirectSockets {
     }
 
     /// Creates any missing sockets. Returns whether one was missing.
-    pub(super) fn listen(&mut self, worker: &Worker) -> bool {
+    pub(super) fn listen(&mut self, worker: &WorkerShared) -> bool {
         if self.inbox.is_some() {
             return false;
         }
@@ -58,7 +58,7 @@ impl DirectSockets {
     }
 
     /// Listens on the path and, for clients on other hosts, on a port in the worker's range.
-    fn bind(&self, worker: &Worker) -> Result<(Router, Vec<String>), NetError> {
+    fn bind(&self, worker: &WorkerShared) -> Result<(Router, Vec<String>), NetError> {
         let mut router = Router::new(&worker.context)?;
         // If a client leaves more unread, the slot drops the rest, and the client resumes the Hit through the broker.
         router.drop_unread(UNREAD_MESSAGES_MAX)?;
@@ -147,7 +147,7 @@ impl DirectSockets {
 /// Listens on a free port in the host's range, if it has one. All slots on the host share the range, and each starts
 /// searching at a different port. Returns the address for OPENED; clients combine its port with the broker's IP
 /// address.
-fn bind_port(slot: SlotId, worker: &Worker, router: &mut Router) -> Option<SocketAddr> {
+fn bind_port(slot: SlotId, worker: &WorkerShared, router: &mut Router) -> Option<SocketAddr> {
     let (remote, ports) = worker.fixed.direct.as_ref()?;
     let Timing { interval, liveness, .. } = worker.fixed.timing;
     // If the addresses are unknown, the broker logs the reason.

@@ -16,7 +16,7 @@ use crate::net::Poll;
 use crate::os::clock;
 use crate::worker::generation::Generation;
 use crate::worker::handler::{self, Coprocess, RequestContext, RunningHandler};
-use crate::worker::shared::{ShutdownOrder, Worker};
+use crate::worker::shared::{ShutdownOrder, WorkerShared};
 
 /// The result of asking for a handler.
 pub(super) enum Provided {
@@ -30,14 +30,14 @@ pub(super) enum Provided {
 
 /// Starts handlers, and owns the programs that have no Hit.
 pub(super) struct HandlerFactory {
-    worker: Arc<Worker>,
+    worker: Arc<WorkerShared>,
     slot: SlotId,
     reused: ReusedProgram,
     warm: WarmPrograms,
 }
 
 impl HandlerFactory {
-    pub(super) fn new(worker: &Arc<Worker>, slot: SlotId) -> Self {
+    pub(super) fn new(worker: &Arc<WorkerShared>, slot: SlotId) -> Self {
         Self {
             worker: Arc::clone(worker),
             slot,

@@ -53,7 +53,7 @@ impl HangCheck {
     }
 
     /// Checks the handler of a running request, and reports its state to the Hit. Returns whether it is hung.
-    pub(super) fn of_handler(
+    pub(super) fn check_handler(
         &mut self,
         now: Moment,
         handler: &dyn RunningHandler,
@@ -75,7 +75,7 @@ impl HangCheck {
     }
 
     /// Checks a server that has borrowed a caller's connection. Returns whether it is hung.
-    pub(super) fn of_loan(&mut self, now: Moment, loan: &Loan) -> bool {
+    pub(super) fn check_loan(&mut self, now: Moment, loan: &Loan) -> bool {
         let request = loan.lent.request();
         let is_new = self.lent_request.replace(request) != Some(request);
         let state = loan.state();

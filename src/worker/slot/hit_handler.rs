@@ -12,7 +12,7 @@ use crate::worker::generation::Generation;
 use crate::worker::handler::{Coprocess, RunningHandler};
 use crate::worker::journal::HandlerAccount;
 use crate::worker::server::{Connecting, ServerConnection};
-use crate::worker::shared::Worker;
+use crate::worker::shared::WorkerShared;
 
 /// The handler of a Hit.
 #[derive(Default)]
@@ -98,7 +98,14 @@ impl HitHandler {
     }
 
     /// Reports what the handler knows about its end, or that of its request. `options` are those of the Hit.
-    pub(super) fn on_end(&mut self, now: Moment, hit: &mut Hit, end: &End, worker: &Worker, options: &Arc<Generation>) {
+    pub(super) fn on_end(
+        &mut self,
+        now: Moment,
+        hit: &mut Hit,
+        end: &End,
+        worker: &WorkerShared,
+        options: &Arc<Generation>,
+    ) {
         match self {
             Self::Server(_) => on_end_of_server(end, worker),
             Self::Coprocess(program) => {
@@ -143,7 +150,7 @@ fn account_of_server(server: &ServerConnection, hit: &Hit) -> HandlerAccount {
     }
 }
 
-fn on_end_of_server(end: &End, worker: &Worker) {
+fn on_end_of_server(end: &End, worker: &WorkerShared) {
     if let (Some(sandbox), Some((Status::Exit(_) | Status::Failed(_), _))) = (&worker.sandbox, &end.reply) {
         sandbox.explain_in_log();
     }

@@ -7,7 +7,7 @@ use zhit_core::protocol::Moment;
 
 use crate::net::Poll;
 use crate::os::{clock, flood};
-use crate::sockets::Leaving;
+use crate::sockets::LeavingConnection;
 use crate::worker::python_pool;
 
 /// The slot stops accepting Hits when this many clients have unread replies, or when it holds this many bytes for them.
@@ -22,11 +22,11 @@ const FINISHED_MAX: usize = 16;
 const QUIET_FOR: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
-pub(super) struct LeavingClients(Vec<Leaving>);
+pub(super) struct LeavingClients(Vec<LeavingConnection>);
 
 impl LeavingClients {
     /// Keeps a connection until its client has read everything.
-    pub(super) fn keep(&mut self, leaving: Leaving) {
+    pub(super) fn keep(&mut self, leaving: LeavingConnection) {
         let was_full = self.is_full();
         self.0.push(leaving);
         if self.is_full() && !was_full && flood::may_log_line(clock::now()) {
@@ -43,13 +43,13 @@ impl LeavingClients {
         }
     }
 
-    fn readers(&self) -> impl Iterator<Item = &Leaving> {
+    fn readers(&self) -> impl Iterator<Item = &LeavingConnection> {
         self.0.iter().filter(|leaving| leaving.is_unread())
     }
 
     /// Whether there is no room for the client of another Hit.
     pub(super) fn is_full(&self) -> bool {
-        let bytes: usize = self.readers().map(Leaving::unread_bytes).sum();
+        let bytes: usize = self.readers().map(LeavingConnection::unread_bytes).sum();
         self.readers().count() >= READERS_MAX || bytes >= UNREAD_BYTES_MAX
     }
 
@@ -89,7 +89,7 @@ impl Drop for LeavingClients {
 }
 
 /// The time until which this client must not wake the slot; `None` if it may do so now.
-fn quiet_until(leaving: &Leaving, now: Moment) -> Option<Moment> {
+fn quiet_until(leaving: &LeavingConnection, now: Moment) -> Option<Moment> {
     let until = leaving.silent_since() + QUIET_FOR;
     let is_quiet = now < until && !leaving.is_unread();
     is_quiet.then_some(until)
@@ -110,7 +110,7 @@ mod tests {
         stream.write(vec![7; bytes].into());
         stream.close_output();
         stream.flush();
-        clients.keep(Leaving::new(Moment::ZERO, stream));
+        clients.keep(LeavingConnection::new(Moment::ZERO, stream));
         client
     }
 

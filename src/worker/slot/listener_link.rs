@@ -30,7 +30,7 @@ pub(super) struct ListenerLink {
     /// process is [remembered](Self::remember).
     pub(super) leased: Option<(HitKey, u32)>,
     /// The directory with the sockets of all listeners.
-    members: PathBuf,
+    members_dir: PathBuf,
     sender: ListenerSender,
     /// Hit endings that have not been reported to their listeners yet.
     untold: Vec<(u32, Message)>,
@@ -46,7 +46,7 @@ impl ListenerLink {
         Self {
             process: None,
             leased: None,
-            members: socket.parent().unwrap_or(socket).to_owned(),
+            members_dir: socket.parent().unwrap_or(socket).to_owned(),
             sender: ListenerSender::default(),
             untold: Vec::new(),
             ends_wait_until: None,
@@ -86,7 +86,7 @@ impl ListenerLink {
     /// Sends a message to a listener. If the process is not listening, it receives the same message from the broker.
     /// Returns false if the listener's socket is full.
     pub(super) fn tell(&mut self, pid: u32, message: &Message) -> bool {
-        self.had_no_room = !self.sender.tell(&self.members, pid, &message.encode().header);
+        self.had_no_room = !self.sender.send(&self.members_dir, pid, &message.encode().header);
         if !self.had_no_room && trace::is_enabled() {
             trace::message(format_args!("to listener {pid}"), message);
         }
@@ -153,7 +153,7 @@ impl ListenerLink {
             Some((leased, opener)) if leased == hit => Some(opener),
             _ => self.process.as_ref().map(WatchedProcess::pid),
         };
-        listener.is_some_and(|pid| handover::hand_back(&self.members, pid, connection, hit, read).is_ok())
+        listener.is_some_and(|pid| handover::hand_back(&self.members_dir, pid, connection, hit, read).is_ok())
     }
 }
 

@@ -4,17 +4,17 @@ use zhit_core::slot::admission::Resources;
 use zhit_core::slot::connection::{CallerConnection, Reserved};
 
 use super::caller_io::CallerIo;
-use crate::worker::shared::Worker;
+use crate::worker::shared::WorkerShared;
 
 pub(super) struct SlotResources<'a> {
-    worker: &'a Worker,
+    worker: &'a WorkerShared,
     connection: &'a CallerConnection<CallerIo>,
     io: &'a mut CallerIo,
 }
 
 impl<'a> SlotResources<'a> {
     pub(super) const fn new(
-        worker: &'a Worker,
+        worker: &'a WorkerShared,
         connection: &'a CallerConnection<CallerIo>,
         io: &'a mut CallerIo,
     ) -> Self {

@@ -10,13 +10,13 @@ use zhit_core::protocol::{Moment, SlotId, Status};
 use crate::os::clock;
 use crate::os::flood::may_log_line;
 use crate::worker::generation::Generation;
-use crate::worker::handler::{Circumstances, Coprocess, Reason, RunningHandler as _};
+use crate::worker::handler::{Coprocess, Reason, RunningHandler as _, SlotFacts};
 use crate::worker::options::EXITING_PROGRAMS_MAX;
-use crate::worker::shared::{ShutdownOrder, Worker};
+use crate::worker::shared::{ShutdownOrder, WorkerShared};
 
 /// The reused program, if there is one, and its predecessors that are still exiting.
 pub(super) struct ReusedProgram {
-    worker: Arc<Worker>,
+    worker: Arc<WorkerShared>,
     slot: SlotId,
     /// The program, and the options that it was started with.
     current: Option<(Coprocess, Arc<Generation>)>,
@@ -24,7 +24,7 @@ pub(super) struct ReusedProgram {
 }
 
 impl ReusedProgram {
-    pub(super) const fn new(worker: Arc<Worker>, slot: SlotId) -> Self {
+    pub(super) const fn new(worker: Arc<WorkerShared>, slot: SlotId) -> Self {
         Self {
             worker,
             slot,
@@ -40,7 +40,7 @@ impl ReusedProgram {
         mut program: Box<Coprocess>,
         options: &Arc<Generation>,
     ) -> Result<(), Box<Coprocess>> {
-        if let Err(reason) = program.keep(now, self.circumstances(options)) {
+        if let Err(reason) = program.keep(now, self.slot_facts(options)) {
             self.log(&program, &reason);
             return Err(program);
         }
@@ -63,12 +63,12 @@ impl ReusedProgram {
     /// Reads and discards the programs' output, and retires the reused program if necessary.
     pub(super) fn turn(&mut self, now: Moment) {
         if let Some((mut program, options)) = self.current.take() {
-            let circumstances = self.circumstances(&options);
-            match program.check_reusable(now, circumstances) {
+            let slot_facts = self.slot_facts(&options);
+            match program.check_reusable(now, slot_facts) {
                 None => self.current = Some((program, options)),
                 Some(reason) => {
                     if let Some(cause) = program.start_failure()
-                        && !circumstances.is_outdated
+                        && !slot_facts.is_outdated
                     {
                         self.worker.health.on(now, Event::StartFailed(cause.to_owned()));
                     }
@@ -121,8 +121,8 @@ impl ReusedProgram {
         self.current.iter().map(|(program, _)| program).chain(&self.exiting)
     }
 
-    fn circumstances(&self, options: &Arc<Generation>) -> Circumstances {
-        Circumstances {
+    fn slot_facts(&self, options: &Arc<Generation>) -> SlotFacts {
+        SlotFacts {
             is_exiting: self.worker.has_order(ShutdownOrder::Drain),
             // After SIGHUP, even the same command may be a new version.
             is_outdated: !self.worker.is_current(options),

@@ -12,7 +12,7 @@ use zhit_core::protocol::message::{Channel, Readiness, State, WorkState};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
 use zhit_core::slot::connection::Reserved;
-use zhit_core::slot::{Action, End, Hit, Next};
+use zhit_core::slot::{Action, End, Hit, NextHandler};
 use zhit_core::state::Step;
 
 use super::factory::{HandlerFactory, Provided};
@@ -32,15 +32,15 @@ use crate::worker::journal::{HitClient, Journal};
 use crate::worker::scratch::Scratch;
 use crate::worker::server::loan::Terms;
 use crate::worker::server::{Loan, ServerConnection};
-use crate::worker::shared::{ShutdownOrder, Worker};
+use crate::worker::shared::{ShutdownOrder, WorkerShared};
 
 /// While more requests are queued for a co-process, the slot collects replies for this long and sends them together.
 /// One message per reply would wake three more threads, which costs more than a small query.
 const BATCH_SPAN: Duration = Duration::from_millis(1);
 
 /// The handler of a slot, with its environment.
-pub(super) struct Runner {
-    worker: Arc<Worker>,
+pub(super) struct HandlerRunner {
+    worker: Arc<WorkerShared>,
     slot: SlotId,
     /// This slot's part of the worker's state file.
     pub(super) file: SlotFile,
@@ -61,8 +61,8 @@ pub(super) struct Runner {
     pub(super) journal: Option<Journal>,
 }
 
-impl Runner {
-    pub(super) fn new(worker: Arc<Worker>, slot: SlotId) -> Self {
+impl HandlerRunner {
+    pub(super) fn new(worker: Arc<WorkerShared>, slot: SlotId) -> Self {
         Self {
             slot,
             file: worker.presence.file().slot(slot.number),
@@ -358,7 +358,7 @@ impl Runner {
                     // As far as the Hit is concerned, its handler has ended.
                     self.result.end = Some(End {
                         reply: None,
-                        next: Next::Done,
+                        next: NextHandler::Done,
                     });
                     HitHandler::None
                 }
@@ -518,12 +518,12 @@ impl Runner {
         }
         let has_frames =
             matches!(&self.options.handler, Handler::Server(server) if server.framing == SocketFraming::Zhit);
-        if has_frames && hit.lease().is_socket_caller && matches!(end.next, Next::Nothing(_)) {
+        if has_frames && hit.lease().is_socket_caller && matches!(end.next, NextHandler::Nothing(_)) {
             // Drop the failed reply, because it would make the caller think that the Hit is still running.
             end.reply.take_if(|(status, _)| *status == Status::Deadline);
         }
         self.handler.on_end(now, hit, &end, &self.worker, &self.options);
-        if end.next != Next::Same {
+        if end.next != NextHandler::Same {
             match self.handler.take_finished() {
                 Some(FinishedHandler::Spared(program)) => self.factory.keep_spared(*program, &self.options),
                 Some(FinishedHandler::Ended(handler)) => self.remains.keep(now, self.slot, handler, hit),
@@ -549,11 +549,11 @@ impl Runner {
             return;
         }
         if let Some(loan) = loan {
-            self.file.set_hung(self.hang_check.of_loan(now, loan));
+            self.file.set_hung(self.hang_check.check_loan(now, loan));
         } else if let Some(handler) = self.handler.get()
             && hit.is_running()
         {
-            let is_hung = self.hang_check.of_handler(now, handler, hit, out);
+            let is_hung = self.hang_check.check_handler(now, handler, hit, out);
             self.file.set_hung(is_hung);
             if is_hung && let Some(advice) = self.hang_check.advice(handler, hit.output_room()) {
                 self.pass_on_advice(hit, &[advice]);

@@ -24,7 +24,7 @@ use crate::worker::server::loan::Returned;
 const PUMP_AFTER: u32 = 8;
 
 /// A caller's connection and state machine.
-pub(super) struct Served {
+pub(super) struct ServedCaller {
     pub(super) caller: Caller,
     pub(super) session: Session,
     messages: Outbox,
@@ -39,7 +39,7 @@ pub(super) struct Served {
     pub(super) journal: Option<Journal>,
 }
 
-impl Served {
+impl ServedCaller {
     /// Starts serving this Hit's caller.
     pub(super) fn new(now: Moment, connection: OwnedFd, handover: &Handover, timing: Timing, hit: &Hit) -> Self {
         let first = copy_first_bytes(&connection);

@@ -13,7 +13,7 @@ use zhit_core::protocol::message::{Close, Disconnect, Open, Probe, ProcessIdenti
 use zhit_core::protocol::{Message, Moment, Peer};
 use zhit_core::slot::admission::{Admission, LeaseDecision, WorkerCondition};
 use zhit_core::slot::connection::{CallerConnection, TakeBack};
-use zhit_core::slot::{Action, End, Hit, Next, Slot};
+use zhit_core::slot::{Action, End, Hit, NextHandler, Slot};
 use zhit_core::state::Step;
 
 use super::broker_link::BrokerLink;
@@ -22,14 +22,14 @@ use super::direct::DirectSockets;
 use super::leaving::LeavingClients;
 use super::listener_link::ListenerLink;
 use super::resources::SlotResources;
-use super::runner::Runner;
-use super::served::Served;
+use super::runner::HandlerRunner;
+use super::served::ServedCaller;
 use super::steps;
 use crate::net::{Interest, Key, NetError, Poll, Ready, Sent};
 use crate::os::{Waker, WatchedProcess, clock, has_ended, program_name, user_name, user_of};
 use crate::sockets::pump::{self, Pumping};
 use crate::worker::journal::{HitClient, Journal};
-use crate::worker::shared::{ShutdownOrder, Worker};
+use crate::worker::shared::{ShutdownOrder, WorkerShared};
 
 /// The maximum number of bytes that one turn takes from a handler before reading messages again (rule A1).
 const TURN_BYTES_MAX: usize = WINDOW_BYTES as usize;
@@ -69,7 +69,7 @@ enum Membership {
 
 /// The state of the thread.
 pub(in crate::worker) struct SlotThread {
-    worker: Arc<Worker>,
+    worker: Arc<WorkerShared>,
     slot: Slot,
     admission: Admission,
     /// Actions that the state machines requested and that have not been performed yet.
@@ -88,7 +88,7 @@ impl SlotThread {
     /// Creates a slot whose own socket will be at `socket`.
     pub(in crate::worker) fn new(
         me: Register,
-        worker: Arc<Worker>,
+        worker: Arc<WorkerShared>,
         socket: PathBuf,
         waker: Waker,
         ticket: Arc<()>,
@@ -98,7 +98,7 @@ impl SlotThread {
             actions: Vec::new(),
             connection: CallerConnection::None,
             io: CallerIo {
-                runner: Runner::new(Arc::clone(&worker), me.slot),
+                runner: HandlerRunner::new(Arc::clone(&worker), me.slot),
                 listener: ListenerLink::beside(&socket),
                 leaving: LeavingClients::default(),
                 timing,
@@ -348,10 +348,10 @@ impl SlotThread {
 
     fn start(&mut self, seq: u64, timeout: Option<Duration>) {
         let Some(hit) = self.slot.hit() else { return };
-        if self.connection.served_mut().is_none_or(Served::begin) {
+        if self.connection.served_mut().is_none_or(ServedCaller::begin) {
             self.io.runner.start(hit, seq, timeout);
         } else {
-            let next = Next::Nothing("another process has read the request".to_owned());
+            let next = NextHandler::Nothing("another process has read the request".to_owned());
             hit.on_end(clock::now(), End { reply: None, next }, &mut self.actions);
         }
     }
@@ -464,7 +464,7 @@ impl SlotThread {
             .turn_loan(clock::now(), take_back, &mut self.slot, &mut self.io, &mut self.actions)
         {
             self.act(Slot::flush)?;
-            if self.connection.served().is_some_and(Served::has_begun) {
+            if self.connection.served().is_some_and(ServedCaller::has_begun) {
                 self.turn_caller()?;
             }
         }
@@ -482,7 +482,7 @@ impl SlotThread {
             }
             if let Some(served) = self.connection.release_if(|_| is_over) {
                 self.io.release(served);
-            } else if is_silent && !self.connection.served_mut().is_some_and(Served::begin_with_part) {
+            } else if is_silent && !self.connection.served_mut().is_some_and(ServedCaller::begin_with_part) {
                 break;
             }
         }
@@ -642,7 +642,7 @@ impl SlotThread {
         let deadlines = [
             self.io.runner.next_deadline(self.slot.hit().map(|hit| &*hit)),
             self.slot.next_deadline(),
-            self.connection.served().and_then(Served::next_deadline),
+            self.connection.served().and_then(ServedCaller::next_deadline),
             self.connection.loan().and_then(|(loan, _)| loan.next_deadline()),
             self.io.leaving.next_deadline(now),
             self.io.listener.next_deadline(),

@@ -13,7 +13,7 @@ use crate::os::clock;
 use crate::worker::generation::Generation;
 use crate::worker::handler::{Coprocess, RequestContext};
 use crate::worker::scratch::Scratch;
-use crate::worker::shared::{ShutdownOrder, Worker};
+use crate::worker::shared::{ShutdownOrder, WorkerShared};
 use crate::worker::start_test::SharedStartTest;
 
 /// How often the warm co-processes are checked. One that exits immediately is replaced no more often than this.
@@ -25,7 +25,7 @@ const REPLACE_AFTER: Duration = Duration::from_millis(5);
 
 /// The programs of a slot that no Hit has used yet.
 pub(super) struct WarmPrograms {
-    worker: Arc<Worker>,
+    worker: Arc<WorkerShared>,
     slot: SlotId,
     /// Ordered from oldest to newest.
     programs: VecDeque<Coprocess>,
@@ -39,7 +39,7 @@ pub(super) struct WarmPrograms {
 }
 
 impl WarmPrograms {
-    pub(super) const fn new(worker: Arc<Worker>, slot: SlotId) -> Self {
+    pub(super) const fn new(worker: Arc<WorkerShared>, slot: SlotId) -> Self {
         Self {
             worker,
             slot,

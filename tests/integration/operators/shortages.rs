@@ -117,7 +117,7 @@ fn a_drain_that_cannot_be_stored_takes_effect_and_is_stored_later() {
     fs::remove_dir(&file).unwrap();
     alpha.wait_for("a stored drain", |pong| {
         let drain = pong.state.as_ref().and_then(|state| state.drain.as_ref());
-        drain.is_some_and(|drain| drain.unstored.is_empty())
+        drain.is_some_and(|drain| drain.store_error.is_empty())
     });
     let term = alpha.broker_state().term;
     signal(alpha.elected_broker().unwrap(), Signal::KILL);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use zhit_core::broadcast::coordinator::{Coordinator, Phase};
-use zhit_core::broadcast::member::{BroadcastVerdict, Member};
+use zhit_core::broadcast::member::{BroadcastVerdict, Recipient};
 use zhit_core::protocol::{Moment, Status, ids};
 
 use super::host::Host;
@@ -33,10 +33,10 @@ const RESULT_DELAY_MAX: Duration = Duration::from_millis(1500);
 pub(crate) struct Checker {
     clock: Clock,
     pub(crate) lossy: bool,
-    settled: BTreeMap<(usize, ids::Member), u32>,
+    settled: BTreeMap<(usize, ids::WorkerInstance), u32>,
     /// The workers whose result the issuer has reported in this step.
-    verdicts: Vec<Member>,
-    roster: Option<Vec<(usize, ids::Member)>>,
+    verdicts: Vec<Recipient>,
+    roster: Option<Vec<(usize, ids::WorkerInstance)>>,
     /// Outages between the issuer and the broker of each host.
     paths: Vec<Outage>,
     /// Outages between each pair of brokers.
@@ -47,13 +47,15 @@ pub(crate) struct Checker {
     relay_faulty_at: Moment,
 }
 
-fn host_index(member: &Member) -> usize {
-    index_of(&member.host).expect("there is no host of this name")
+fn host_index(recipient: &Recipient) -> usize {
+    index_of(&recipient.host).expect("there is no host of this name")
 }
 
-fn roster_of(coordinator: &Coordinator) -> Vec<(usize, ids::Member)> {
-    let members = coordinator.members().iter();
-    members.map(|member| (host_index(member), member.id)).collect()
+fn roster_of(coordinator: &Coordinator) -> Vec<(usize, ids::WorkerInstance)> {
+    let recipients = coordinator.recipients().iter();
+    recipients
+        .map(|recipient| (host_index(recipient), recipient.id))
+        .collect()
 }
 
 impl Checker {
@@ -144,34 +146,40 @@ impl Checker {
     }
 
     /// Checks the counts (rule B4) and the list of workers (rule B1) after each step of the issuer.
-    pub(crate) fn check_books(&mut self, coordinator: &Coordinator) {
-        let books = coordinator.books();
-        assert!(books.is_balanced(), "{books:?}");
+    pub(crate) fn check_counts(&mut self, coordinator: &Coordinator) {
+        let counts = coordinator.counts();
+        assert!(counts.is_balanced(), "{counts:?}");
         let waiting = coordinator
-            .members()
+            .recipients()
             .iter()
-            .filter(|member| member.verdict.is_none())
+            .filter(|recipient| recipient.verdict.is_none())
             .count();
-        assert_eq!(books.outstanding, waiting, "{books:?}");
-        assert_eq!(books.expected, coordinator.members().len(), "{books:?}");
-        if coordinator.phase() != Phase::Rolling {
+        assert_eq!(counts.outstanding, waiting, "{counts:?}");
+        assert_eq!(counts.expected, coordinator.recipients().len(), "{counts:?}");
+        if coordinator.phase() != Phase::Listing {
             let roster = roster_of(coordinator);
             let pinned = self.roster.get_or_insert_with(|| roster.clone());
             assert_eq!(roster, *pinned, "B1: the list of workers has changed");
         }
     }
 
-    pub(crate) fn settled(&mut self, member: &Member) {
-        let times = self.settled.entry((host_index(member), member.id)).or_default();
+    pub(crate) fn settled(&mut self, recipient: &Recipient) {
+        let times = self.settled.entry((host_index(recipient), recipient.id)).or_default();
         *times += 1;
-        assert_eq!(*times, 1, "{} was counted twice: {:?}", member.name(), member.verdict);
-        self.verdicts.push(member.clone());
+        assert_eq!(
+            *times,
+            1,
+            "{} was counted twice: {:?}",
+            recipient.name(),
+            recipient.verdict
+        );
+        self.verdicts.push(recipient.clone());
     }
 
     /// Checks the results of this step against the state of the workers.
     pub(crate) fn check_verdicts(&mut self, hosts: &[Host]) {
-        for member in std::mem::take(&mut self.verdicts) {
-            self.check_verdict(hosts, &member);
+        for recipient in std::mem::take(&mut self.verdicts) {
+            self.check_verdict(hosts, &recipient);
         }
         for worker in hosts.iter().flat_map(Host::all_workers) {
             assert!(
@@ -183,23 +191,23 @@ impl Checker {
         }
     }
 
-    fn check_verdict(&self, hosts: &[Host], member: &Member) {
-        let host = host_index(member);
-        let verdict = member.verdict.as_ref().expect("the worker has no result");
-        let what = format!("{}: {verdict:?}", member.name());
+    fn check_verdict(&self, hosts: &[Host], recipient: &Recipient) {
+        let host = host_index(recipient);
+        let verdict = recipient.verdict.as_ref().expect("the worker has no result");
+        let what = format!("{}: {verdict:?}", recipient.name());
         if let BroadcastVerdict::Unreachable(why) = verdict {
-            let is_whole = member.id == ids::Member::default();
+            let is_whole = recipient.id == ids::WorkerInstance::default();
             return assert!(self.was_unreachable(host, why, is_whole), "{what}");
         }
         let mut all = hosts[host].all_workers();
         let worker = all
-            .find(|worker| worker.member == member.id)
+            .find(|worker| worker.member == recipient.id)
             .expect("there is no such worker");
-        self.check_worker_verdict(worker, member, &what);
+        self.check_worker_verdict(worker, recipient, &what);
     }
 
-    fn check_worker_verdict(&self, worker: &Worker, member: &Member, what: &str) {
-        match member.verdict.as_ref().expect("the worker has no result") {
+    fn check_worker_verdict(&self, worker: &Worker, recipient: &Recipient, what: &str) {
+        match recipient.verdict.as_ref().expect("the worker has no result") {
             BroadcastVerdict::Failed(Status::Cancelled, _) => {
                 assert!(worker.is_cancelled && !worker.is_running(), "{what}");
             }
@@ -249,7 +257,7 @@ impl Checker {
         if issuer.gave_up || issuer.coordinator.timed_out() {
             return;
         }
-        self.check_books(&issuer.coordinator);
+        self.check_counts(&issuer.coordinator);
         let roster = self.roster.clone().unwrap_or_default();
         for who in &roster {
             assert_eq!(self.settled.get(who), Some(&1), "{who:?}");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use support::rng::Rng;
 use zhit_core::broker::{Action, Config, EarlierState, Machine, ThreadActivity};
-use zhit_core::protocol::ids::{DirId, Member, Peer, Side, WorkerId};
+use zhit_core::protocol::ids::{DirId, Peer, Side, WorkerId, WorkerInstance};
 use zhit_core::protocol::{Message, Moment, Term};
 use zhit_core::state::WorkerState;
 
@@ -47,7 +47,7 @@ pub(crate) struct Host {
     pub(crate) ended_workers: Vec<Worker>,
     local: Vec<(u64, Message)>,
     remote: Vec<Arrived>,
-    deaths: Vec<(Moment, Member)>,
+    deaths: Vec<(Moment, WorkerInstance)>,
     checked_at: Moment,
 }
 
@@ -204,7 +204,7 @@ impl Host {
         }
     }
 
-    fn worker_died(&mut self, member: Member, context: &mut BrokerContext<'_>) {
+    fn worker_died(&mut self, member: WorkerInstance, context: &mut BrokerContext<'_>) {
         let now = context.clock.now;
         // The process is dead, even if another process holds its lock a moment longer.
         let state = self

@@ -227,7 +227,7 @@ impl Issuer {
     }
 
     fn perform(&mut self, actions: &mut Vec<Action>, context: &mut IssuerContext<'_>) {
-        context.checker.check_books(&self.coordinator);
+        context.checker.check_counts(&self.coordinator);
         if !actions.is_empty() {
             self.coordinator.check_invariants();
         }
@@ -238,13 +238,13 @@ impl Issuer {
                         self.no_route = true;
                     }
                 }
-                Action::Lines(place, channel, lines) => self.user.read(place, channel, &lines),
-                Action::Settled(place) => {
-                    let member = &self.coordinator.members()[place];
+                Action::Lines(index, channel, lines) => self.user.read(index, channel, &lines),
+                Action::Settled(index) => {
+                    let recipient = &self.coordinator.recipients()[index];
                     context
                         .clock
-                        .trace(|| format!("{}: {:?}", member.name(), member.verdict));
-                    context.checker.settled(member);
+                        .trace(|| format!("{}: {:?}", recipient.name(), recipient.verdict));
+                    context.checker.settled(recipient);
                 }
             }
         }

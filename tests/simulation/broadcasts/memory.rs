@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use zhit_core::broadcast::answers::{Broadcasts, Retention};
-use zhit_core::protocol::ids::{BroadcastId, Member, ReturnPath};
+use zhit_core::protocol::ids::{BroadcastId, ReturnPath, WorkerInstance};
 use zhit_core::protocol::message::{Answer, Ask, Confirm};
 use zhit_core::protocol::{Message, Moment, Status};
 
@@ -34,7 +34,7 @@ impl Finished {
         }
     }
 
-    pub(crate) fn on_message(&mut self, now: Moment, me: Member, message: &Message) {
+    pub(crate) fn on_message(&mut self, now: Moment, me: WorkerInstance, message: &Message) {
         match message {
             Message::Ask(ask) if ask.members.contains(&me) => self.asked_at = now,
             Message::PullOutput(pull) if pull.members.contains(&me) => self.asked_at = now,
@@ -44,7 +44,7 @@ impl Finished {
     }
 
     /// While the answer is unconfirmed, other issuers complete more broadcasts than the worker remembers.
-    pub(crate) fn turn(&mut self, now: Moment, me: Member, machine: &mut Broadcasts) {
+    pub(crate) fn turn(&mut self, now: Moment, me: WorkerInstance, machine: &mut Broadcasts) {
         self.has_expired |= now.since(self.asked_at) >= RETENTION.output_kept_for;
         if self.is_confirmed || self.other_broadcasts > RETENTION.remembered_max {
             return;

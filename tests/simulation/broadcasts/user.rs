@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use support::rng::Rng;
 use zhit_core::broadcast::Mode;
 use zhit_core::broadcast::coordinator::{Action, Config, Coordinator, Phase};
-use zhit_core::broadcast::member::{BroadcastVerdict, Member};
+use zhit_core::broadcast::member::{BroadcastVerdict, Recipient};
 use zhit_core::protocol::message::Channel;
 use zhit_core::protocol::{Message, Moment, Status};
 
@@ -43,7 +43,7 @@ impl User {
 
     pub(crate) fn turn(&mut self, now: Moment, coordinator: &mut Coordinator, out: &mut Vec<Action>) {
         let is_due = self.ctrl_c_at.take_if(|at| *at <= now).is_some();
-        let sees_hang = self.cancels_after_hang && coordinator.books().hung > 0;
+        let sees_hang = self.cancels_after_hang && coordinator.counts().hung > 0;
         if (is_due || sees_hang) && !coordinator.is_cancelling() {
             let was_asking = coordinator.phase() == Phase::Asking;
             coordinator.cancel(now, out);
@@ -55,8 +55,8 @@ impl User {
         coordinator.pause_output(now, self.is_behind, out);
     }
 
-    pub(crate) fn read(&mut self, place: usize, channel: Channel, lines: &[u8]) {
-        let read = &mut self.read.entry(place).or_default()[usize::from(channel == Channel::Stderr)];
+    pub(crate) fn read(&mut self, index: usize, channel: Channel, lines: &[u8]) {
+        let read = &mut self.read.entry(index).or_default()[usize::from(channel == Channel::Stderr)];
         assert!(read.last().is_none_or(|last| *last == b'\n'), "B8: a line was split");
         read.extend(lines);
     }
@@ -64,23 +64,30 @@ impl User {
     /// Compares what the user saw with what the workers did.
     pub(crate) fn check(&self, coordinator: &Coordinator, hosts: &[Host]) {
         let config = coordinator.config();
-        let pairs = coordinator.members().iter().enumerate().filter_map(|(place, member)| {
-            let worker = hosts[member.host_index]
-                .all_workers()
-                .find(|worker| worker.member == member.id)?;
-            Some((place, member, worker))
-        });
+        let pairs = coordinator
+            .recipients()
+            .iter()
+            .enumerate()
+            .filter_map(|(index, recipient)| {
+                let worker = hosts[recipient.host_index]
+                    .all_workers()
+                    .find(|worker| worker.member == recipient.id)?;
+                Some((index, recipient, worker))
+            });
         let is_too_few = pairs.clone().count() < config.expect.unwrap_or(0) as usize;
-        for (place, member, worker) in pairs {
-            let mut read = self.read.get(&place).cloned().unwrap_or_default();
-            read[0].extend(&member.reply);
-            let name = member.name();
+        for (index, recipient, worker) in pairs {
+            let mut read = self.read.get(&index).cloned().unwrap_or_default();
+            read[0].extend(&recipient.reply);
+            let name = recipient.name();
             assert!(!is_too_few || worker.runs == 0, "{name} ran despite --expect");
-            assert!(!worker.is_running() || member.may_still_run(), "{name} runs unreported");
-            check_status(member, worker);
+            assert!(
+                !worker.is_running() || recipient.may_still_run(),
+                "{name} runs unreported"
+            );
+            check_status(recipient, worker);
             let channels = if config.mode == Mode::Stream { 2 } else { 1 };
             let admits_loss =
-                matches!(&member.verdict, Some(BroadcastVerdict::Failed(_, note)) if note.contains("unread output"));
+                matches!(&recipient.verdict, Some(BroadcastVerdict::Failed(_, note)) if note.contains("unread output"));
             if admits_loss {
                 let has_expired = worker.finished.as_ref().is_some_and(|finished| finished.has_expired);
                 assert!(has_expired, "B2: {name} dropped its output too soon");
@@ -89,7 +96,7 @@ impl User {
             }
             if worker.stdout.has_overflowed {
                 let is_complete = read[0] == worker.written[0];
-                match &member.verdict {
+                match &recipient.verdict {
                     Some(BroadcastVerdict::Failed(_, note)) if note.contains("dropped") => {}
                     Some(BroadcastVerdict::Ok | BroadcastVerdict::Failed(..)) => {
                         assert!(is_complete, "B9: {name} hides a gap");
@@ -101,7 +108,7 @@ impl User {
             for (read, written) in read.iter().zip(&worker.written).take(channels) {
                 assert!(written.starts_with(read), "B8: {name} wrote something else");
                 let has_answered = matches!(
-                    member.verdict,
+                    recipient.verdict,
                     Some(BroadcastVerdict::Ok | BroadcastVerdict::Failed(..))
                 );
                 assert!(
@@ -114,27 +121,36 @@ impl User {
 }
 
 /// Checks that a verdict tells how the command really ended, however late the issuer asked.
-fn check_status(member: &Member, worker: &Worker) {
-    let reported = match &member.verdict {
+fn check_status(recipient: &Recipient, worker: &Worker) {
+    let reported = match &recipient.verdict {
         Some(BroadcastVerdict::Ok) => Status::Ok,
         Some(BroadcastVerdict::Failed(_, note)) if note.contains("the command succeeded, but") => Status::Ok,
         Some(BroadcastVerdict::Failed(status, _)) => *status,
         _ => return,
     };
     if let Some(finished) = &worker.finished {
-        assert_eq!(reported, finished.status, "B2: {} has a false verdict", member.name());
+        assert_eq!(
+            reported,
+            finished.status,
+            "B2: {} has a false verdict",
+            recipient.name()
+        );
     }
 }
 
 /// Checks that Ctrl-C sends a cancellation to each worker that hung before it reported the end of its command.
 fn check_cancellations(coordinator: &Coordinator, actions: &[Action]) {
-    for member in coordinator.members() {
-        if matches!(member.verdict, Some(BroadcastVerdict::Hung(_))) && !member.has_unread_output {
+    for recipient in coordinator.recipients() {
+        if matches!(recipient.verdict, Some(BroadcastVerdict::Hung(_))) && !recipient.has_unread_output {
             let is_told = actions.iter().any(|action| match action {
-                Action::Send(_, Message::Cancel(cancel)) => cancel.members.contains(&member.id),
+                Action::Send(_, Message::Cancel(cancel)) => cancel.members.contains(&recipient.id),
                 _ => false,
             });
-            assert!(is_told, "B7: the hung worker {} is not told to cancel", member.name());
+            assert!(
+                is_told,
+                "B7: the hung worker {} is not told to cancel",
+                recipient.name()
+            );
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use support::rng::Rng;
 use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
-use zhit_core::protocol::ids::{Member, SlotId};
+use zhit_core::protocol::ids::{SlotId, WorkerInstance};
 use zhit_core::protocol::message::{Answer, Ask, Channel, PullOutput, Register, WorkState};
 use zhit_core::protocol::{Message, Moment, Status, Term};
 use zhit_core::state::WorkerState;
@@ -37,7 +37,7 @@ pub(crate) struct Stop {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Worker {
     pub(crate) host: usize,
-    pub(crate) member: Member,
+    pub(crate) member: WorkerInstance,
     machine: Broadcasts,
     /// The term of the broker that has confirmed the worker's REGISTER.
     pub(crate) known: Option<Term>,
@@ -91,7 +91,7 @@ impl Stop {
 }
 
 impl Worker {
-    pub(crate) fn new(now: Moment, host: usize, member: Member, longest_job_ms: u64) -> Self {
+    pub(crate) fn new(now: Moment, host: usize, member: WorkerInstance, longest_job_ms: u64) -> Self {
         Self {
             host,
             member,

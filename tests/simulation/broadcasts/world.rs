@@ -7,7 +7,7 @@ use bytes::Bytes;
 use support::rng::Rng;
 use zhit_core::broadcast::coordinator::Config;
 use zhit_core::broadcast::{Batch, Targets};
-use zhit_core::protocol::ids::{BroadcastId, Incarnation, Member, ReturnPath, WorkerId};
+use zhit_core::protocol::ids::{BroadcastId, Incarnation, ReturnPath, WorkerId, WorkerInstance};
 use zhit_core::protocol::message::Cancel;
 use zhit_core::protocol::{Message, Moment};
 
@@ -131,7 +131,7 @@ impl World {
     }
 
     pub(crate) fn add_worker(&mut self, host: usize, worker: WorkerId) {
-        let member = Member::new(worker, Incarnation(self.rng.next() | 1));
+        let member = WorkerInstance::new(worker, Incarnation(self.rng.next() | 1));
         let worker = Worker::new(self.clock.now, host, member, self.longest_job_ms);
         self.clock.trace(|| format!("{} starts", worker.name()));
         self.hosts[host].workers.insert(member.worker, worker);
@@ -216,7 +216,7 @@ impl World {
     /// Returns when the broadcast must have ended.
     fn must_end_at(&self) -> Moment {
         let jobs = if self.is_batched {
-            self.issuer.coordinator.members().len().max(1) as u32
+            self.issuer.coordinator.recipients().len().max(1) as u32
         } else {
             1
         };
@@ -230,7 +230,7 @@ impl World {
             assert!(
                 late.is_zero(),
                 "the broadcast has not ended: {:?}",
-                self.issuer.coordinator.books()
+                self.issuer.coordinator.counts()
             );
             self.step();
         }

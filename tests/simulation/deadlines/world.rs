@@ -58,7 +58,7 @@ fn new_slot(now: Moment, client: Client) -> Slot {
     let out = &mut Vec::new();
     slot.flush(now, out);
     let registered = Registered {
-        gone: Vec::new(),
+        gave_up: Vec::new(),
         is_drained: false,
         wakes: None,
         term: TERM,

@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use zhit_core::backlog::{Backlog, Standing, Turn};
+use zhit_core::backlog::{Backlog, SearchProgress, Turn};
 use zhit_core::lender::LoanEnd;
 use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, OFFER_MAX, PERMIT_LIFETIME};
@@ -135,7 +135,7 @@ impl World {
         if turn.is_none() {
             self.clients[client].machine.iter_mut().for_each(Session::on_backlog);
             self.listener.waiting.insert(ticket, Some(in_backlog_until));
-            self.set_standing(ticket, Standing::InBacklog);
+            self.set_progress(ticket, SearchProgress::InBacklog);
             self.push(in_backlog_until, Event::ListenerWakes);
             return Ok(());
         }
@@ -145,14 +145,14 @@ impl World {
     fn ask_broker(&mut self, ticket: Ticket) -> Verdict {
         self.listener.waiting.insert(ticket, None);
         let was_queued = self.clients[ticket.1].machine.as_ref().is_some_and(Session::was_queued);
-        self.set_standing(ticket, Standing::Asking { was_queued });
+        self.set_progress(ticket, SearchProgress::Asking { was_queued });
         self.with_client(ticket.1, |_, _, _| {})
     }
 
-    fn set_standing(&mut self, ticket: Ticket, standing: Standing) {
+    fn set_progress(&mut self, ticket: Ticket, progress: SearchProgress) {
         let backlog = self.listener.backlogs.entry(self.clients[ticket.1].plan.pool);
-        backlog.or_default().set(ticket, standing);
-        if standing == Standing::Gone {
+        backlog.or_default().set(ticket, progress);
+        if progress == SearchProgress::Gone {
             self.listener.waiting.remove(&ticket);
         }
     }
@@ -161,26 +161,26 @@ impl World {
     pub(crate) fn turn_listener(&mut self) -> Verdict {
         for (ticket, in_backlog_until) in self.listener.waiting.clone() {
             let caller = &self.clients[ticket.1];
-            let standing = match (&caller.machine, caller.slot, in_backlog_until) {
-                _ if caller.is_finished() => Standing::Gone,
+            let progress = match (&caller.machine, caller.slot, in_backlog_until) {
+                _ if caller.is_finished() => SearchProgress::Gone,
                 (_, Some(slot), _) => {
                     self.listener.offers.retain(|(of, ..)| *of != slot);
-                    Standing::Gone
+                    SearchProgress::Gone
                 }
                 (_, _, Some(until)) if until <= self.now => {
                     self.ask_broker(ticket)?;
                     continue;
                 }
-                (Some(session), _, None) => Standing::Asking {
+                (Some(session), _, None) => SearchProgress::Asking {
                     was_queued: session.was_queued(),
                 },
-                _ => Standing::InBacklog,
+                _ => SearchProgress::InBacklog,
             };
-            self.set_standing(ticket, standing);
+            self.set_progress(ticket, progress);
         }
         while let Some((ticket, turn)) = self.next_held_caller() {
             if turn == Turn::Offer && self.pass_to_waiting_slot(ticket)? {
-                self.set_standing(ticket, Standing::Gone);
+                self.set_progress(ticket, SearchProgress::Gone);
             } else {
                 self.ask_broker(ticket)?;
             }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use support::state_files;
 use zhit::runtime::state::{SlotFile, WorkerFile};
 use zhit_core::broker;
-use zhit_core::protocol::ids::Member;
+use zhit_core::protocol::ids::WorkerInstance;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Message, Register};
 use zhit_core::protocol::{HitKey, Incarnation, Moment, SlotId, Term, WorkerId};
@@ -40,7 +40,7 @@ pub(crate) struct BrokerNode {
     pub(crate) generation: u32,
     pub(crate) alarm: Alarm,
     /// Workers whose processes the broker watches.
-    pub(crate) watched: Vec<Member>,
+    pub(crate) watched: Vec<WorkerInstance>,
     /// The leases in the broker's state file, which the next broker reads.
     pub(crate) leases: Vec<LeaseRecord>,
 }
@@ -79,8 +79,8 @@ impl WorkerNode {
         self.file = Some(state_files::file(self.incarnation, self.plan.slots));
     }
 
-    pub(crate) const fn member(&self) -> Member {
-        Member::new(WorkerId(self.plan.id), self.incarnation)
+    pub(crate) const fn member(&self) -> WorkerInstance {
+        WorkerInstance::new(WorkerId(self.plan.id), self.incarnation)
     }
 
     /// Returns the contents of the state file, as the broker reads them.

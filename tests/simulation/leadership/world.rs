@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use support::rng::Rng;
 use zhit::leadership::watcher::{BrokerHang, Host, Watcher};
-use zhit::os::Words;
+use zhit::os::MappedWords;
 use zhit::runtime::RuntimeError;
 use zhit::runtime::state::{BrokerFile, next_term};
 use zhit_core::leadership::detector::{Action, Voter};
@@ -104,7 +104,7 @@ struct Directory {
     /// The process that has locked the broker's byte.
     broker: Option<u32>,
     starters: [Weak<()>; STARTERS_MAX],
-    state: Words,
+    state: MappedWords,
 }
 
 #[derive(Default)]

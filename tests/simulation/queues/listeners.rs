@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use zhit_core::backlog::{Backlog, Standing, Turn};
+use zhit_core::backlog::{Backlog, SearchProgress, Turn};
 use zhit_core::protocol::limits::OFFER_MAX;
 use zhit_core::protocol::message::Opened;
 use zhit_core::protocol::time::milliseconds;
@@ -40,7 +40,7 @@ impl World {
         if let Some(turn) = node.backlog.arrival(self.now, has_offer) {
             self.take_turn(listener, caller, turn)?;
         } else {
-            node.backlog.set(ticket, Standing::InBacklog);
+            node.backlog.set(ticket, SearchProgress::InBacklog);
             self.note(caller, "pages held");
         }
         self.serve_backlog(listener)
@@ -110,19 +110,19 @@ impl World {
 
     /// Passes a caller to its slot if the slot is on this host, and updates the caller's standing in the backlog.
     pub(super) fn after_session(&mut self, listener: usize, caller: usize) {
-        let standing = match &self.clients[caller].session {
-            Some(session) if !session.is_open() => Standing::Asking {
+        let progress = match &self.clients[caller].session {
+            Some(session) if !session.is_open() => SearchProgress::Asking {
                 was_queued: session.was_queued(),
             },
             Some(session) if session.host().is_none() => {
                 let (slot, key) = (*session.slot().expect("an open Hit has a slot").1, session.key());
                 self.listeners[listener].offers.retain(|(_, offer)| offer.slot != slot);
                 self.pass(listener, caller, slot, key);
-                Standing::Gone
+                SearchProgress::Gone
             }
-            _ => Standing::Gone,
+            _ => SearchProgress::Gone,
         };
         let ticket = self.ticket(caller);
-        self.listeners[listener].backlog.set(ticket, standing);
+        self.listeners[listener].backlog.set(ticket, progress);
     }
 }

@@ -4,7 +4,7 @@
 use zhit_core::broker::ThreadActivity;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Open, Register};
-use zhit_core::protocol::{HitKey, Incarnation, Member, Message, Moment, SlotId, Status, WorkerId};
+use zhit_core::protocol::{HitKey, Incarnation, Message, Moment, SlotId, Status, WorkerId, WorkerInstance};
 use zhit_core::slot::admission::{Admission, LeaseDecision};
 use zhit_core::slot::{Action, CurrentHit, End, PassedClient, Slot};
 
@@ -34,8 +34,8 @@ impl SlotNode {
     }
 }
 
-fn member(worker: usize) -> Member {
-    Member::new(WorkerId(worker as u32 + 1), Incarnation(worker as u64 + 1))
+fn member(worker: usize) -> WorkerInstance {
+    WorkerInstance::new(WorkerId(worker as u32 + 1), Incarnation(worker as u64 + 1))
 }
 
 fn registration(plan: &Plan, worker: usize, number: u32) -> Register {

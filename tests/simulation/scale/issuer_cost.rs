@@ -48,7 +48,7 @@ fn resident() -> u64 {
     kib.expect("cannot read VmRSS") * 1024
 }
 
-fn coordinator(now: Moment, hosts: usize) -> Coordinator {
+fn new_coordinator(now: Moment, hosts: usize) -> Coordinator {
     let config = Config {
         id: BroadcastId([9; 16]),
         hosts: (0..hosts).map(host_name).collect(),
@@ -106,14 +106,14 @@ pub(crate) fn measure(hosts: usize, workers: u32) -> IssuerCost {
     let mut now = Moment::from_micros(1_000_000_000);
     let (mut actions, mut cost) = (Vec::<Action>::new(), IssuerCost::default());
     let before = resident();
-    let mut books = coordinator(now, hosts);
+    let mut coordinator = new_coordinator(now, hosts);
     cost.pin = timed(|| {
         for host in 0..hosts {
-            books.on_message(now, host, roster(workers), &mut actions);
+            coordinator.on_message(now, host, roster(workers), &mut actions);
         }
     })
     .0;
-    assert_eq!(books.phase(), Phase::Asking);
+    assert_eq!(coordinator.phase(), Phase::Asking);
     actions = Vec::new();
     cost.roster_bytes = resident().saturating_sub(before);
     let (id, path) = (BroadcastId([9; 16]), ReturnPath::default());
@@ -126,10 +126,10 @@ pub(crate) fn measure(hosts: usize, workers: u32) -> IssuerCost {
             ..Answer::default()
         })
     };
-    let first_answers = deliver_from_all(&mut books, now, (hosts, workers), first_answer);
-    cost.tick = timed(|| books.on_tick(now, &mut actions)).0;
+    let first_answers = deliver_from_all(&mut coordinator, now, (hosts, workers), first_answer);
+    cost.tick = timed(|| coordinator.on_tick(now, &mut actions)).0;
     now += INTERVAL / 4;
-    cost.check = timed(|| books.on_tick(now, &mut actions)).0;
+    cost.check = timed(|| coordinator.on_tick(now, &mut actions)).0;
     drop(std::mem::take(&mut actions));
     let answer = |worker| {
         Message::Answer(Answer {
@@ -142,11 +142,11 @@ pub(crate) fn measure(hosts: usize, workers: u32) -> IssuerCost {
         })
     };
     let before = resident();
-    let answers = deliver_from_all(&mut books, now, (hosts, workers), answer);
+    let answers = deliver_from_all(&mut coordinator, now, (hosts, workers), answer);
     cost.answers_bytes = resident().saturating_sub(before);
     cost.message = (first_answers + answers) / 2;
-    assert_eq!(books.books().ok, hosts * workers as usize);
-    cost.thank = timed(|| books.confirm_answers(&mut actions)).0;
+    assert_eq!(coordinator.counts().ok, hosts * workers as usize);
+    cost.thank = timed(|| coordinator.confirm_answers(&mut actions)).0;
     assert_eq!(actions.len(), hosts);
     cost.tick_with_lost = tick_with_lost_hosts(hosts, workers);
     cost
@@ -156,22 +156,22 @@ pub(crate) fn measure(hosts: usize, workers: u32) -> IssuerCost {
 /// but no worker has answered.
 fn tick_with_lost_hosts(hosts: usize, workers: u32) -> Duration {
     let mut now = Moment::from_micros(1_000_000_000);
-    let mut books = coordinator(now, hosts);
+    let mut coordinator = new_coordinator(now, hosts);
     let mut actions = Vec::new();
     for host in 0..hosts {
-        books.on_message(now, host, roster(workers), &mut actions);
+        coordinator.on_message(now, host, roster(workers), &mut actions);
     }
     actions.clear();
     for _ in 0..=PATIENCE.as_secs() {
         now += INTERVAL;
         for host in (0..hosts).filter(|host| host % 100 != 99) {
-            books.on_message(now, host, roster(0), &mut actions);
+            coordinator.on_message(now, host, roster(0), &mut actions);
         }
         actions.clear();
     }
-    books.on_tick(now, &mut actions);
-    let lost = books.books().unreachable;
-    assert_eq!(lost, hosts / 100 * workers as usize, "{:?}", books.books());
+    coordinator.on_tick(now, &mut actions);
+    let lost = coordinator.counts().unreachable;
+    assert_eq!(lost, hosts / 100 * workers as usize, "{:?}", coordinator.counts());
     // The tick above already counted the lost workers, so this one has nothing to do.
-    timed(|| books.on_tick(now, &mut actions)).0
+    timed(|| coordinator.on_tick(now, &mut actions)).0
 }

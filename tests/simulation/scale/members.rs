@@ -6,7 +6,7 @@ use zhit_core::broadcast::answers;
 use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::broker;
 use zhit_core::broker::{EarlierState, Machine};
-use zhit_core::protocol::ids::{DirId, Incarnation, Member, SlotId, WorkerId};
+use zhit_core::protocol::ids::{DirId, Incarnation, SlotId, WorkerId, WorkerInstance};
 use zhit_core::protocol::limits::MESH_NEWS_PER_INTERVAL;
 use zhit_core::protocol::mesh::Greeting;
 use zhit_core::protocol::message::{Answer, Register};
@@ -39,8 +39,8 @@ pub(crate) fn host_name(host: usize) -> String {
     format!("h{host:05}")
 }
 
-pub(crate) fn member(worker: u32) -> Member {
-    Member::new(WorkerId(worker), Incarnation(u64::from(worker)))
+pub(crate) fn member(worker: u32) -> WorkerInstance {
+    WorkerInstance::new(WorkerId(worker), Incarnation(u64::from(worker)))
 }
 
 /// Returns how often a broker sends NEWS in a cluster of this size.

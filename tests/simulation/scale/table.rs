@@ -49,7 +49,7 @@ impl Point {
             (label, value, places)
         }));
         facts.extend(self.of_mesh());
-        facts.extend(self.of_books());
+        facts.extend(self.of_issuer_cost());
         facts
     }
 
@@ -57,9 +57,9 @@ impl Point {
         let o = &self.outcome;
         let kind = |name| o.sum.kinds.get(name).copied().unwrap_or(0) as f64;
         vec![
-            ("settled ok", o.books.ok as f64, 0),
-            ("settled otherwise", (o.books.settled() - o.books.ok) as f64, 0),
-            ("outstanding when given up", o.books.outstanding as f64, 0),
+            ("settled ok", o.counts.ok as f64, 0),
+            ("settled otherwise", (o.counts.settled() - o.counts.ok) as f64, 0),
+            ("outstanding when given up", o.counts.outstanding as f64, 0),
             ("ran, not thanked", o.unthanked as f64, 0),
             ("messages in all", o.sum.messages as f64, 0),
             ("  of them CHECK", kind("CHECK"), 0),
@@ -95,7 +95,7 @@ impl Point {
         ]
     }
 
-    fn of_books(&self) -> Vec<Fact> {
+    fn of_issuer_cost(&self) -> Vec<Fact> {
         let a = &self.issuer_cost;
         vec![
             ("books: ms to pin and ask", milliseconds(a.pin), 1),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use zhit::os::clock;
 use zhit_core::broadcast::answers::Broadcasts;
 use zhit_core::broadcast::coordinator::{Config, Coordinator, Phase};
-use zhit_core::broadcast::member::Books;
+use zhit_core::broadcast::member::VerdictCounts;
 use zhit_core::broadcast::{Targets, coordinator};
 use zhit_core::broker::Machine;
 use zhit_core::protocol::ids::BroadcastId;
@@ -42,7 +42,7 @@ const BODY: &[u8] = b"uptime";
 /// The result of a simulated broadcast.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
-    pub(crate) books: Books,
+    pub(crate) counts: VerdictCounts,
     /// Whether the simulation hit `REAL_TIME_MAX`, in which case the other numbers are not reproducible.
     pub(crate) is_cut_off: bool,
     pub(crate) closed_after: Duration,
@@ -173,12 +173,12 @@ impl World {
         let mut out = Vec::new();
         self.coordinator.confirm_answers(&mut out);
         self.perform_issuer_actions(out, 0);
-        if self.coordinator.books().outstanding == 0 {
+        if self.coordinator.counts().outstanding == 0 {
             self.process_remaining_messages();
         }
         let pinned_at = self.pinned_at.unwrap_or(self.issuer_at);
         Outcome {
-            books: self.coordinator.books(),
+            counts: self.coordinator.counts(),
             pinned_after: pinned_at.since(self.began),
             other_broker: self.others.broker_tally,
             worker: self.others.worker_tally,
@@ -214,7 +214,7 @@ impl World {
         let mut out = Vec::new();
         self.coordinator.on_tick(self.issuer_busy_until, &mut out);
         self.perform_issuer_actions(out, 0);
-        if self.pinned_at.is_none() && self.coordinator.phase() != Phase::Rolling {
+        if self.pinned_at.is_none() && self.coordinator.phase() != Phase::Listing {
             self.pinned_at = Some(self.issuer_busy_until);
         }
         let due = self

@@ -11,7 +11,7 @@ use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{HitKey, Incarnation, Message, Moment, SlotId, Status, WorkerId};
 use zhit_core::slot::admission::{Admission, Resources};
 use zhit_core::slot::connection::Reserved;
-use zhit_core::slot::{Action, End, Next, Slot};
+use zhit_core::slot::{Action, End, NextHandler, Slot};
 use zhit_core::state::{Step, WorkerState};
 
 use super::client::is_subjects;
@@ -129,7 +129,7 @@ impl Worker {
         if self.busy_until.take_if(|until| *until <= now).is_some() {
             let hit = self.slot.hit().expect("a handler has a Hit");
             if self.server.notice_death(now) {
-                let next = Next::Nothing("the server crashed".to_owned());
+                let next = NextHandler::Nothing("the server crashed".to_owned());
                 hit.on_end(now, End { reply: None, next }, out);
             } else {
                 hit.on_output(Channel::Body, Bytes::from_static(b"ok"));
@@ -320,7 +320,7 @@ fn start_request(world: &mut World, index: usize) {
     let worker = &mut world.workers[index];
     let hit = worker.slot.hit().expect("a request has a Hit");
     if hit.client_can_start_over() && worker.server.notice_death(now) {
-        let next = Next::NotBegun("no server works".to_owned());
+        let next = NextHandler::NotBegun("no server works".to_owned());
         let mut out = Vec::new();
         hit.on_end(now, End { reply: None, next }, &mut out);
         return worker.actions.extend(out);

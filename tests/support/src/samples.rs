@@ -121,7 +121,7 @@ fn registry() -> Vec<Sample> {
         server: ServerState::Working,
         trouble: String::new(),
         work: None,
-        logs: false,
+        has_access_log: false,
         processes: Processes::default(),
         is_private: true,
         layout: None,
@@ -159,7 +159,7 @@ fn registry() -> Vec<Sample> {
         server: ServerState::Failed,
         trouble: "the server exited soon after its start (exit 1)".into(),
         work: Some(Box::new(work())),
-        logs: true,
+        has_access_log: true,
         processes: processes(),
         layout: Some(Box::new(layout_state())),
         is_quiet: true,
@@ -174,7 +174,7 @@ fn registry() -> Vec<Sample> {
         heard: Term(7),
         is_drained: true,
         wakes: Some(3),
-        gone: vec![Waiting {
+        gave_up: vec![Waiting {
             pool: "p".into(),
             waited_ms: 10_000,
             label: "/orders".into(),
@@ -709,7 +709,7 @@ fn pong() -> Pong {
         state: Some(Box::new(HostState {
             drain: Some(Drain {
                 by: "ann".into(),
-                unstored: "the disk is full".into(),
+                store_error: "the disk is full".into(),
             }),
             is_quiet: true,
             drained_hosts: vec!["beta".into()],

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{Action, Retention, refusal};
 use crate::broadcast::stream::{Limits, Sender};
-use crate::protocol::ids::Member;
+use crate::protocol::ids::WorkerInstance;
 use crate::protocol::message::{Answer, Ask, Cancel, Part, Standing};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Moment, Status};
@@ -46,7 +46,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn new(now: Moment, member: Member, ask: Ask, limits: Limits, retention: Retention) -> Self {
+    pub(super) fn new(now: Moment, member: WorkerInstance, ask: Ask, limits: Limits, retention: Retention) -> Self {
         let limits = ask.reply_max.is_none().then_some(limits);
         Self {
             answer: Answer {
@@ -68,7 +68,7 @@ impl Entry {
     /// The record of a broadcast that was cancelled before its request arrived. A late request receives `answer`.
     pub(super) fn cancelled(
         now: Moment,
-        member: Member,
+        member: WorkerInstance,
         cancel: &Cancel,
         answer: Answer,
         retention: Retention,

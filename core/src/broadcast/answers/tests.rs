@@ -6,7 +6,7 @@ use crate::protocol::limits::BROADCAST_BYTES_MAX;
 use crate::protocol::message::{Confirm, Pull};
 use crate::protocol::{Incarnation, WorkerId};
 
-const ME: Member = Member {
+const ME: WorkerInstance = WorkerInstance {
     worker: WorkerId(3),
     incarnation: Incarnation(9),
 };
@@ -119,7 +119,7 @@ fn without_b2_a_repeated_question_runs_a_broadcast_again() {
 fn a_broadcast_for_another_incarnation_does_not_run() {
     let mut all = Broadcasts::new(ME, INTERVAL, false);
     let mut out = Vec::new();
-    let other = Member {
+    let other = WorkerInstance {
         incarnation: Incarnation(8),
         ..ME
     };
@@ -218,7 +218,7 @@ fn a_prompt_answer_has_no_report_before_it() {
 fn a_private_worker_runs_only_the_broadcasts_of_its_host() {
     let (mut broadcasts, mut out) = (Broadcasts::new(ME, INTERVAL, false).private(true), Vec::new());
     let here = Peer::from_routing_id(b"issuer").unwrap();
-    let behind = Peer::behind(crate::protocol::ids::Caller(1), &here.to_path()).unwrap();
+    let behind = Peer::behind(crate::protocol::ids::RelayId(1), &here.to_path()).unwrap();
     for issuer in [here.public(), behind, here] {
         let path = issuer.to_path();
         broadcasts.on_ask(at(0), Ask { path, ..ask(1, 0) }, &mut out);

@@ -1,7 +1,7 @@
 //! Recomputes the coordinator's index and counters from its list of workers, for tests.
 
 use super::Coordinator;
-use crate::broadcast::member::Books;
+use crate::broadcast::member::VerdictCounts;
 use crate::protocol::mutation::is_any_off;
 
 impl Coordinator {
@@ -16,27 +16,27 @@ impl Coordinator {
         if is_any_off() {
             return;
         }
-        let mut books = Books {
-            expected: self.members.len(),
-            outstanding: self.members.len(),
-            ..Books::default()
+        let mut counts = VerdictCounts {
+            expected: self.recipients.len(),
+            outstanding: self.recipients.len(),
+            ..VerdictCounts::default()
         };
         let mut under_way = 0;
-        for (index, member) in self.members.iter().enumerate() {
-            let indexed_at = self.places.get(&(member.host_index, member.id));
-            assert_eq!(indexed_at, Some(&index), "Coordinator::places");
-            if let Some(verdict) = &member.verdict {
-                books.settle(verdict);
+        for (index, recipient) in self.recipients.iter().enumerate() {
+            let indexed_at = self.indices.get(&(recipient.host_index, recipient.id));
+            assert_eq!(indexed_at, Some(&index), "Coordinator::indices");
+            if let Some(verdict) = &recipient.verdict {
+                counts.settle(verdict);
             } else {
-                let was_asked = member.first_asked_at.is_some();
+                let was_asked = recipient.first_asked_at.is_some();
                 assert_eq!(index < self.next, was_asked, "Coordinator::next, at worker {index}");
                 under_way += usize::from(was_asked);
             }
         }
-        assert_eq!(self.places.len(), self.members.len(), "Coordinator::places");
+        assert_eq!(self.indices.len(), self.recipients.len(), "Coordinator::indices");
         assert_eq!(self.under_way, under_way, "Coordinator::under_way");
-        assert_eq!(self.books, books, "Coordinator::books");
-        assert!(books.is_balanced(), "{books:?}");
+        assert_eq!(self.counts, counts, "Coordinator::counts");
+        assert!(counts.is_balanced(), "{counts:?}");
     }
 }
 
@@ -59,10 +59,10 @@ mod tests {
         let corruptions: &[Corruption<Coordinator>] = &[
             ("Coordinator::under_way", |coordinator| coordinator.under_way -= 1),
             ("Coordinator::next", |coordinator| coordinator.next -= 1),
-            ("Coordinator::places", |coordinator| coordinator.members.swap(0, 1)),
-            ("Coordinator::books", |coordinator| {
-                coordinator.books.ok -= 1;
-                coordinator.books.failed += 1;
+            ("Coordinator::indices", |coordinator| coordinator.recipients.swap(0, 1)),
+            ("Coordinator::counts", |coordinator| {
+                coordinator.counts.ok -= 1;
+                coordinator.counts.failed += 1;
             }),
         ];
         assert_noticed(partly_answered, Coordinator::check_invariants, corruptions);

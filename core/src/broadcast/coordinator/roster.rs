@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{Action, CHECK_EVERY, Coordinator, Phase};
 use crate::broadcast::Mode;
-use crate::broadcast::member::{Books, BroadcastVerdict, Member};
+use crate::broadcast::member::{BroadcastVerdict, Recipient, VerdictCounts};
 use crate::protocol::ids;
 use crate::protocol::limits::{CHECKED_AT_ONCE_MAX, MEMBERS_LISTED_MAX, STREAM_READER_ABSENCE_MAX};
 use crate::protocol::message::{Ask, Check, ListedWorker, Reentry, Roll, Roster};
@@ -27,7 +27,7 @@ pub(super) struct Host {
     /// stale.
     pub(super) resumed_at: Moment,
     /// Indexes of its workers in the coordinator's list. Empty once the coordinator has given up on the host.
-    places: Range<usize>,
+    indices: Range<usize>,
     /// Set if it reported having no workers in the pool.
     is_empty: bool,
 }
@@ -38,7 +38,7 @@ impl Host {
             list: None,
             last_message_at: now,
             resumed_at: Moment::ZERO,
-            places: 0..0,
+            indices: 0..0,
             is_empty: false,
         }
     }
@@ -94,7 +94,7 @@ impl Coordinator {
         let name = &self.config.hosts[host];
         let listed = roster.members.len();
         let mut members = roster.members;
-        if self.phase == Phase::Rolling && !targets.except.is_empty() {
+        if self.phase == Phase::Listing && !targets.except.is_empty() {
             let workers = members.iter().map(|listed| format!("{name}/{}", listed.member.worker));
             let is_excepted = |worker: &String| targets.except.iter().any(|glob| glob.matches(worker));
             self.excepted.extend(workers.filter(is_excepted));
@@ -104,11 +104,11 @@ impl Coordinator {
         if self.config.mode != Mode::Cancel {
             keep_newest_entries(&mut members);
         }
-        if self.phase != Phase::Rolling && !is_off(Rule::B1) {
+        if self.phase != Phase::Listing && !is_off(Rule::B1) {
             let all = members.iter().map(|listed| (host, listed.member));
             let room = MEMBERS_LISTED_MAX.saturating_sub(self.late.len());
             self.late
-                .extend(all.filter(|member| !self.places.contains_key(member)).take(room));
+                .extend(all.filter(|member| !self.indices.contains_key(member)).take(room));
             return;
         }
         if self.hosts[host].is_pending() || is_off(Rule::B1) {
@@ -138,8 +138,8 @@ impl Coordinator {
             return;
         }
         self.phase = Phase::Asking;
-        self.members.clear();
-        self.places.clear();
+        self.recipients.clear();
+        self.indices.clear();
         let mut unreachable = Vec::new();
         for (index, (host, name)) in self.hosts.iter_mut().zip(&self.config.hosts).enumerate() {
             // Hosts that answered were not polled while others were pending, so measure their silence from now.
@@ -153,21 +153,21 @@ impl Coordinator {
                 }
                 None => Vec::new(),
             };
-            let first = self.members.len();
+            let first = self.recipients.len();
             for listed in members {
-                self.places.insert((index, listed.member), self.members.len());
-                self.members.push(Member::new(name, index, listed));
+                self.indices.insert((index, listed.member), self.recipients.len());
+                self.recipients.push(Recipient::new(name, index, listed));
             }
-            host.places = first..self.members.len();
+            host.indices = first..self.recipients.len();
         }
-        self.books = Books {
-            expected: self.members.len(),
-            outstanding: self.members.len(),
-            ..Books::default()
+        self.counts = VerdictCounts {
+            expected: self.recipients.len(),
+            outstanding: self.recipients.len(),
+            ..VerdictCounts::default()
         };
         self.check_at = now + CHECK_EVERY;
         self.roll_at = now + self.roll_every();
-        let matching = self.members.len() - unreachable.len();
+        let matching = self.recipients.len() - unreachable.len();
         self.too_few = (matching < self.config.expect.unwrap_or(0) as usize).then_some(matching);
         // Record the results of unreachable hosts first. Otherwise the coordinator would ask them or count them as
         // skipped.
@@ -188,7 +188,7 @@ impl Coordinator {
     /// workers joined too late.
     pub(super) fn roll(&self, out: &mut Vec<Action>) {
         for (index, host) in self.hosts.iter().enumerate() {
-            if self.phase != Phase::Rolling || host.is_pending() {
+            if self.phase != Phase::Listing || host.is_pending() {
                 let id = self.config.id;
                 let pool = self.config.targets.pool.clone();
                 out.push(Action::Send(index, Message::Roll(Roll { id, pool })));
@@ -202,8 +202,8 @@ impl Coordinator {
             let host = &self.hosts[index];
             let silent = now.since(host.last_message_at);
             let is_needed = match self.phase {
-                Phase::Rolling => host.is_pending(),
-                Phase::Asking => !host.places.is_empty(),
+                Phase::Listing => host.is_pending(),
+                Phase::Asking => !host.indices.is_empty(),
                 Phase::Closed => false,
             };
             if is_needed && silent >= self.config.patience {
@@ -217,7 +217,7 @@ impl Coordinator {
     fn lose_host(&mut self, now: Moment, host: usize, evidence: String, out: &mut Vec<Action>) {
         match self.phase {
             Phase::Closed => {}
-            Phase::Rolling => {
+            Phase::Listing => {
                 self.hosts[host].list = Some(Err(evidence));
                 self.pin_if_complete(now, out);
             }
@@ -229,9 +229,9 @@ impl Coordinator {
     }
 
     fn settle_host(&mut self, now: Moment, host: usize, evidence: &str, out: &mut Vec<Action>) {
-        for place in std::mem::take(&mut self.hosts[host].places) {
-            if self.members[place].verdict.is_none() {
-                self.settle(now, place, BroadcastVerdict::Unreachable(evidence.to_owned()), out);
+        for index in std::mem::take(&mut self.hosts[host].indices) {
+            if self.recipients[index].verdict.is_none() {
+                self.settle(now, index, BroadcastVerdict::Unreachable(evidence.to_owned()), out);
             }
         }
     }
@@ -242,53 +242,53 @@ impl Coordinator {
             return;
         }
         let most = self.config.stop_after.map_or(usize::MAX, |most| most as usize);
-        if self.books.unsuccessful() >= most || self.too_few.is_some() || self.config.mode == Mode::DryRun {
+        if self.counts.unsuccessful() >= most || self.too_few.is_some() || self.config.mode == Mode::DryRun {
             self.skip_unasked(now, out);
         }
-        let expected = self.books.expected;
+        let expected = self.counts.expected;
         let window = self.config.batch.map_or(usize::MAX, |batch| batch.count(expected));
-        let mut places = Vec::new();
+        let mut indices = Vec::new();
         while self.under_way < window
-            && let Some(member) = self.members.get_mut(self.next)
+            && let Some(recipient) = self.recipients.get_mut(self.next)
         {
             // A worker may already have a result if its host was lost.
-            if member.verdict.is_none() {
-                member.first_asked_at = Some(now);
-                member.last_asked_at = now;
+            if recipient.verdict.is_none() {
+                recipient.first_asked_at = Some(now);
+                recipient.last_asked_at = now;
                 self.under_way += 1;
-                places.push(self.next);
+                indices.push(self.next);
             }
             self.next += 1;
         }
-        self.ask(now, &places, out);
+        self.ask(now, &indices, out);
     }
 
     pub(super) fn skip_unasked(&mut self, now: Moment, out: &mut Vec<Action>) {
-        for place in std::mem::replace(&mut self.next, self.members.len())..self.members.len() {
-            if self.members[place].verdict.is_none() {
-                self.settle(now, place, BroadcastVerdict::Skipped, out);
+        for index in std::mem::replace(&mut self.next, self.recipients.len())..self.recipients.len() {
+            if self.recipients[index].verdict.is_none() {
+                self.settle(now, index, BroadcastVerdict::Skipped, out);
             }
         }
     }
 
     /// Sends the request to these workers through their hosts' brokers. Workers that are already streaming receive a
     /// pull instead.
-    pub(super) fn ask(&mut self, now: Moment, places: &[usize], out: &mut Vec<Action>) {
+    pub(super) fn ask(&mut self, now: Moment, indices: &[usize], out: &mut Vec<Action>) {
         if self.is_cancelling {
-            self.cancel_on(now, places, out);
+            self.cancel_on(now, indices, out);
         }
         let left = self.time_left(now);
-        if places.is_empty() || self.config.mode == Mode::Cancel || left == Some(Duration::ZERO) {
+        if indices.is_empty() || self.config.mode == Mode::Cancel || left == Some(Duration::ZERO) {
             return;
         }
         // Round up, so that no worker gives up before the issuer does.
         let left_ms = left.map(|left| milliseconds(left).saturating_add(1));
-        let (streaming, others): (Vec<_>, Vec<_>) = places
+        let (streaming, others): (Vec<_>, Vec<_>) = indices
             .iter()
             .copied()
-            .partition(|place| self.members[*place].stream.is_some());
-        for place in streaming {
-            self.pull(now, place, out);
+            .partition(|index| self.recipients[*index].stream.is_some());
+        for index in streaming {
+            self.pull(now, index, out);
         }
         let timeout = self.config.timeout.unwrap_or_default();
         for (host, members) in self.by_host(&others) {
@@ -306,10 +306,10 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn by_host(&self, places: &[usize]) -> BTreeMap<usize, Vec<ids::Member>> {
-        let mut all: BTreeMap<usize, Vec<ids::Member>> = BTreeMap::new();
-        for member in places.iter().map(|place| &self.members[*place]) {
-            all.entry(member.host_index).or_default().push(member.id);
+    pub(super) fn by_host(&self, indices: &[usize]) -> BTreeMap<usize, Vec<ids::WorkerInstance>> {
+        let mut all: BTreeMap<usize, Vec<ids::WorkerInstance>> = BTreeMap::new();
+        for recipient in indices.iter().map(|index| &self.recipients[*index]) {
+            all.entry(recipient.host_index).or_default().push(recipient.id);
         }
         all
     }
@@ -317,14 +317,14 @@ impl Coordinator {
     /// Handles a new connection to a broker by resending earlier messages, which may have been lost.
     pub fn on_route(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.roll_at = now;
-        let mut places = Vec::new();
-        for (place, member) in self.members.iter_mut().enumerate() {
-            if member.verdict.is_none() && member.first_asked_at.is_some() {
-                member.on_asked_again(now);
-                places.push(place);
+        let mut indices = Vec::new();
+        for (index, recipient) in self.recipients.iter_mut().enumerate() {
+            if recipient.verdict.is_none() && recipient.first_asked_at.is_some() {
+                recipient.on_asked_again(now);
+                indices.push(index);
             }
         }
-        self.ask(now, &places, out);
+        self.ask(now, &indices, out);
         self.on_tick(now, out);
     }
 
@@ -337,29 +337,29 @@ impl Coordinator {
         let mut all = Vec::new();
         let mut again = Vec::new();
         let mut settled = Vec::new();
-        let asked = self.next.min(self.members.len());
+        let asked = self.next.min(self.recipients.len());
         let from = self.check_from.min(asked);
-        for place in (from..asked).chain(0..from) {
-            let member = &mut self.members[place];
-            if self.is_cancelling && member.verdict.is_some() {
-                settled.push(place);
+        for index in (from..asked).chain(0..from) {
+            let recipient = &mut self.recipients[index];
+            if self.is_cancelling && recipient.verdict.is_some() {
+                settled.push(index);
             }
             // A stream can last a long time, so check a worker only once its pull has been outstanding for an interval.
-            let is_flowing = member.stream.is_some() && now.since(member.last_asked_at) < interval;
-            if member.verdict.is_some() || (is_flowing && !self.is_cancelling) {
+            let is_flowing = recipient.stream.is_some() && now.since(recipient.last_asked_at) < interval;
+            if recipient.verdict.is_some() || (is_flowing && !self.is_cancelling) {
                 continue;
             }
             if all.len() == CHECKED_AT_ONCE_MAX {
-                self.check_from = place;
+                self.check_from = index;
                 break;
             }
-            all.push(place);
+            all.push(index);
             // Either the request or the worker's answer was lost. The worker keeps its answer and resends it. Pulls are
             // always repeated, because losing one does not make the worker go silent.
-            let may_be_lost = member.stream.is_some() || !member.is_fresh(now, interval);
-            if self.is_cancelling || (may_be_lost && now.since(member.last_asked_at) >= interval) {
-                member.last_asked_at = now;
-                again.push(place);
+            let may_be_lost = recipient.stream.is_some() || !recipient.is_fresh(now, interval);
+            if self.is_cancelling || (may_be_lost && now.since(recipient.last_asked_at) >= interval) {
+                recipient.last_asked_at = now;
+                again.push(index);
             }
         }
         self.ask(now, &again, out);

@@ -14,8 +14,8 @@ impl Coordinator {
         if is_paused {
             self.paused.get_or_insert_default();
         } else {
-            for place in self.paused.take().unwrap_or_default() {
-                self.pull(now, place, out);
+            for index in self.paused.take().unwrap_or_default() {
+                self.pull(now, index, out);
             }
         }
     }
@@ -30,56 +30,56 @@ impl Coordinator {
         }
         self.is_output_closed = true;
         let unfinished: Vec<usize> = (0..self.next)
-            .filter(|place| self.members[*place].verdict.is_none())
+            .filter(|index| self.recipients[*index].verdict.is_none())
             .collect();
         self.ask(now, &unfinished, out);
     }
 
     /// Reports the unfinished lines of a broadcast that ended early.
     pub fn flush_output(&mut self, out: &mut Vec<Action>) {
-        (0..self.members.len()).for_each(|place| self.finish_output(place, out));
+        (0..self.recipients.len()).for_each(|index| self.finish_output(index, out));
     }
 
-    pub(super) fn finish_output(&mut self, place: usize, out: &mut Vec<Action>) {
+    pub(super) fn finish_output(&mut self, index: usize, out: &mut Vec<Action>) {
         if self.config.mode == Mode::Stream {
-            let member = &mut self.members[place];
-            let reply = std::mem::take(&mut member.reply);
-            report(place, member.stream.get_or_insert_default().finish(&reply), out);
+            let recipient = &mut self.recipients[index];
+            let reply = std::mem::take(&mut recipient.reply);
+            report(index, recipient.stream.get_or_insert_default().finish(&reply), out);
         }
     }
 
     /// Handles an answer without a status.
-    pub(super) fn receive_output(&mut self, now: Moment, place: usize, answer: &Answer, out: &mut Vec<Action>) {
+    pub(super) fn receive_output(&mut self, now: Moment, index: usize, answer: &Answer, out: &mut Vec<Action>) {
         if self.config.mode == Mode::Stream && (answer.standing.is_some() || answer.part.is_some()) {
-            let stream = self.members[place].stream.get_or_insert_default();
+            let stream = self.recipients[index].stream.get_or_insert_default();
             if let Some(lines) = answer.part.and_then(|part| stream.on_part(part, &answer.body)) {
-                report(place, lines, out);
-                self.pull(now, place, out);
+                report(index, lines, out);
+                self.pull(now, index, out);
             }
         }
     }
 
-    pub(super) fn pull(&mut self, now: Moment, place: usize, out: &mut Vec<Action>) {
+    pub(super) fn pull(&mut self, now: Moment, index: usize, out: &mut Vec<Action>) {
         let reply_max = self.reply_max();
-        let member = &mut self.members[place];
-        let (Some(stream), None) = (&member.stream, &member.verdict) else {
+        let recipient = &mut self.recipients[index];
+        let (Some(stream), None) = (&recipient.stream, &recipient.verdict) else {
             return;
         };
         let mut pull = stream.pull();
         match &mut self.paused {
-            Some(held) => _ = held.insert(place),
+            Some(held) => _ = held.insert(index),
             None => pull.room = share(self.under_way),
         }
-        member.last_asked_at = now;
+        recipient.last_asked_at = now;
         let pull = PullOutput {
             id: self.config.id,
-            members: vec![member.id],
+            members: vec![recipient.id],
             reply_max,
             pull,
             forwarded_at: None,
             path: ids::ReturnPath::default(),
         };
-        out.push(Action::Send(member.host_index, Message::PullOutput(pull)));
+        out.push(Action::Send(recipient.host_index, Message::PullOutput(pull)));
     }
 
     /// The reply size limit to send with the request and with every pull.
@@ -100,7 +100,7 @@ impl Coordinator {
     }
 }
 
-fn report(place: usize, lines: Lines, out: &mut Vec<Action>) {
+fn report(index: usize, lines: Lines, out: &mut Vec<Action>) {
     let lines = lines.into_iter().filter(|(_, bytes)| !bytes.is_empty());
-    out.extend(lines.map(|(channel, bytes)| Action::Lines(place, channel, bytes)));
+    out.extend(lines.map(|(channel, bytes)| Action::Lines(index, channel, bytes)));
 }

@@ -80,12 +80,16 @@ impl Bench {
         self.coordinator.phase()
     }
 
-    fn books(&self) -> Books {
-        self.coordinator.books()
+    fn counts(&self) -> VerdictCounts {
+        self.coordinator.counts()
     }
 
     fn verdict(&self, number: u32) -> Option<BroadcastVerdict> {
-        let one = self.coordinator.members().iter().find(|one| one.id == member(number));
+        let one = self
+            .coordinator
+            .recipients()
+            .iter()
+            .find(|one| one.id == member(number));
         one.and_then(|one| one.verdict.clone())
     }
 }
@@ -107,8 +111,8 @@ fn a_broadcast_ends_with_the_last_answer() {
     assert_eq!(bench.phase(), Phase::Asking);
     bench.receive(4, answer(3, Status::Ok));
     assert_eq!(bench.phase(), Phase::Closed);
-    let books = bench.books();
-    assert_eq!((books.expected, books.ok, books.failed), (3, 2, 1));
+    let counts = bench.counts();
+    assert_eq!((counts.expected, counts.ok, counts.failed), (3, 2, 1));
     assert_eq!(
         bench.verdict(2),
         Some(BroadcastVerdict::Failed(Status::Exit(3), "why".to_owned()))
@@ -130,7 +134,7 @@ fn repeated_and_foreign_answers_are_not_counted() {
     bench.receive(3, answer(1, Status::Exit(1)));
     bench.receive(4, gone(1, Fate::Died));
     bench.receive(5, answer(9, Status::Ok));
-    assert_eq!((bench.books().ok, bench.books().outstanding), (1, 1));
+    assert_eq!((bench.counts().ok, bench.counts().outstanding), (1, 1));
     let others = Message::Answer(Answer {
         id: BroadcastId([8; 16]),
         ..match answer(2, Status::Ok) {
@@ -162,7 +166,7 @@ fn a_worker_that_joins_late_is_reported_and_not_asked() {
     let mut bench = Bench::asking(config(), 1);
     bench.asked();
     bench.receive(500, testing::roster(2));
-    assert_eq!(bench.books().expected, 1);
+    assert_eq!(bench.counts().expected, 1);
     assert_eq!(bench.asked(), [0; 0]);
     assert_eq!(bench.coordinator.late().collect::<Vec<_>>(), [("alpha", member(2))]);
 }
@@ -292,9 +296,9 @@ fn a_timeout_ends_the_broadcast() {
     assert_eq!(bench.phase(), Phase::Asking);
     bench.tick(1000);
     assert!(bench.coordinator.timed_out());
-    assert_eq!(bench.books().outstanding, 1);
+    assert_eq!(bench.counts().outstanding, 1);
     bench.receive(1001, answer(2, Status::Ok));
-    assert_eq!(bench.books().outstanding, 1, "a late answer changes nothing");
+    assert_eq!(bench.counts().outstanding, 1, "a late answer changes nothing");
 }
 
 #[test]
@@ -305,13 +309,13 @@ fn workers_that_do_not_fit_into_the_list_are_counted() {
     };
     all.total = 9;
     coordinator.on_message(at(1), 0, Message::Roster(all), &mut Vec::new());
-    assert_eq!((coordinator.unlisted(), coordinator.books().expected), (7, 2));
+    assert_eq!((coordinator.unlisted(), coordinator.counts().expected), (7, 2));
 }
 
 #[test]
 fn a_broadcast_to_no_worker_ends_at_once() {
     let bench = Bench::asking(config(), 0);
-    assert_eq!((bench.phase(), bench.books().expected), (Phase::Closed, 0));
+    assert_eq!((bench.phase(), bench.counts().expected), (Phase::Closed, 0));
 }
 
 mod hosts;

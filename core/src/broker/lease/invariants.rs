@@ -1,11 +1,11 @@
 //! Recomputes the indexes of the leases, for tests.
 
 use super::Leases;
-use crate::broker::owners::Owners;
+use crate::broker::owners::HitsPerOwner;
 
 impl Leases {
     pub(in crate::broker) fn check_invariants(&self) {
-        let mut owners = Owners::default();
+        let mut owners = HitsPerOwner::default();
         for (hit, lease) in &self.all {
             assert!(
                 self.by_slot.contains(&(lease.slot, *hit)),

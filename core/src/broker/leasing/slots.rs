@@ -13,7 +13,7 @@ use crate::broker::registry::{SlotKey, slots_of};
 use crate::protocol::limits::TTL;
 use crate::protocol::message::{Closed, ClosedReason, LastHit};
 use crate::protocol::mutation::{Rule, is_off};
-use crate::protocol::{Attach, HitKey, Member, Moment};
+use crate::protocol::{Attach, HitKey, Moment, WorkerInstance};
 use crate::state::WorkerState;
 
 /// The reason that clients are given when a worker has left or died.
@@ -166,7 +166,7 @@ impl Leasing {
     }
 
     /// Ends the Hits that may belong to a dead worker. It is unknown which of their requests ran.
-    pub(super) fn end_unconfirmed(&mut self, shared: &mut Shared, worker: Member) {
+    pub(super) fn end_unconfirmed(&mut self, shared: &mut Shared, worker: WorkerInstance) {
         for (hit, lease) in self.recovery.resolve(slots_of(worker)) {
             let end = End::with_unknown_requests(ClosedReason::WorkerDied);
             self.ended_hits.insert_end(shared.now, lease.ttl, hit, end);
@@ -179,7 +179,7 @@ impl Leasing {
     pub(in crate::broker) fn on_worker_ended(
         &mut self,
         shared: &mut Shared,
-        member: Member,
+        member: WorkerInstance,
         has_left: bool,
         state: Option<&WorkerState>,
     ) {
@@ -214,7 +214,7 @@ impl Leasing {
 
     /// Whether a slot of this worker has not answered an OPEN yet, or has not said what happened to a lease of an
     /// earlier broker.
-    pub(in crate::broker) fn awaits(&self, worker: Member) -> bool {
+    pub(in crate::broker) fn awaits(&self, worker: WorkerInstance) -> bool {
         self.leases.has_unanswered(slots_of(worker)) || self.recovery.slots().any(|(of, _)| of == worker)
     }
 

@@ -21,7 +21,7 @@ mod waiting;
 mod waking;
 
 const TTL: Duration = Duration::from_secs(10);
-const WORKER: Member = Member::new(WorkerId(1), Incarnation(1));
+const WORKER: WorkerInstance = WorkerInstance::new(WorkerId(1), Incarnation(1));
 
 fn key(number: u8) -> HitKey {
     HitKey::from_bytes([number; 16])
@@ -1072,7 +1072,7 @@ fn a_late_report_of_the_first_slot_does_not_hide_what_the_next_one_ran() {
     };
     let first = worker_state(false, Some(report(1, 0, Some(ClosedReason::WorkerLeft))));
     let second = WorkerState {
-        member: Member::new(WorkerId(2), Incarnation(1)),
+        member: WorkerInstance::new(WorkerId(2), Incarnation(1)),
         ..worker_state(false, Some(report(2, 1, None)))
     };
     for has_ended in [false, true] {
@@ -1109,7 +1109,7 @@ fn successors_after_a_restart(leases: &[LeaseRecord], second: &LastHit) -> Vec<B
     // Rule L21: a dead worker counts as alive until the processes of its handlers are gone.
     for (has_handlers, is_read_first) in [(false, false), (false, true), (true, false), (true, true)] {
         let first = WorkerState {
-            member: Member::new(WorkerId(2), Incarnation(1)),
+            member: WorkerInstance::new(WorkerId(2), Incarnation(1)),
             ..worker_state(has_handlers, Some(unused.clone()))
         };
         let mut files = [worker_state(true, Some(second.clone())), first.clone()];
@@ -1284,9 +1284,14 @@ fn two_living_workers_with_the_same_number_are_distinguished() {
     assert!(!bench.out.iter().any(concerns_the_first), "{:?}", bench.out);
     assert_eq!((bench.machine.hits(), bench.machine.workers().count()), (1, 2));
 
-    let second = Member::new(WorkerId(1), Incarnation(2));
+    let second = WorkerInstance::new(WorkerId(1), Incarnation(2));
     bench.machine.on_worker_died(bench.now, second, None, &mut bench.out);
-    assert!(bench.machine.workers().eq([Member::new(WorkerId(1), Incarnation(1))]));
+    assert!(
+        bench
+            .machine
+            .workers()
+            .eq([WorkerInstance::new(WorkerId(1), Incarnation(1))])
+    );
     bench.forwarded.clear();
     bench.route("client", Command::Data, 1);
     assert_eq!(bench.forwarded, [(peer("slot"), Command::Data)]);

@@ -16,7 +16,7 @@ use crate::protocol::mesh::{PoolNews, Room, Want};
 use crate::protocol::message::{Hint, Message, Open, Placement, Records, RefusalReason, Released};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::{earliest, milliseconds};
-use crate::protocol::{HitKey, Member, Moment, Peer};
+use crate::protocol::{HitKey, Moment, Peer, WorkerInstance};
 
 impl Leasing {
     /// Handles the OPEN of a Hit that has no slot, and is not in the queue.
@@ -169,7 +169,7 @@ impl Leasing {
 
     /// Handles a slot of this pool becoming idle. If the slot is not leased, it offers itself to `listener`, unless
     /// that is 0.
-    pub(in crate::broker) fn on_room(&mut self, shared: &mut Shared, pool: &str, listener: u64) {
+    pub(in crate::broker) fn on_capacity(&mut self, shared: &mut Shared, pool: &str, listener: u64) {
         if !is_off(Rule::HoldsBesideRoom) {
             self.permits.recall(shared, pool, listener);
         }
@@ -227,7 +227,7 @@ impl Leasing {
 
     /// Sends RELEASED to a slot of this worker. The slot then offers itself unless it has a new lease, so during a
     /// recall the message is held until the leases are sent. Otherwise a new caller would jump the whole queue.
-    pub(super) fn confirm_end(&mut self, shared: &mut Shared, worker: Member, slot: Peer, hit: HitKey) {
+    pub(super) fn confirm_end(&mut self, shared: &mut Shared, worker: WorkerInstance, slot: Peer, hit: HitKey) {
         let pool = shared.registry.worker(worker).map(|worker| &worker.pool);
         match pool.filter(|pool| self.permits.is_recalled(pool)) {
             Some(pool) => _ = self.unconfirmed_ends.insert(slot, (pool.clone(), hit)),
@@ -257,7 +257,7 @@ impl Leasing {
             if lags {
                 self.wants.invite(shared, &want.pool);
             }
-            self.on_room(shared, &want.pool, 0);
+            self.on_capacity(shared, &want.pool, 0);
         }
     }
 

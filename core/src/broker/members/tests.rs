@@ -7,8 +7,8 @@ use crate::protocol::{Attach, HitKey, Incarnation, WorkerId};
 const STARTED_AT: Moment = Moment::from_micros(1_000_000_000);
 const ID: BroadcastId = BroadcastId([3; 16]);
 
-fn member(number: u32) -> Member {
-    Member::new(WorkerId(number), Incarnation(u64::from(number) + 100))
+fn member(number: u32) -> WorkerInstance {
+    WorkerInstance::new(WorkerId(number), Incarnation(u64::from(number) + 100))
 }
 
 fn state(number: u32, alive: bool, broadcasts: &[(u8, bool)]) -> WorkerState {
@@ -49,7 +49,7 @@ fn register(machine: &mut Machine, now: Moment, number: u32) {
 }
 
 /// The workers that the broker lists, or `None` if it does not answer.
-fn roster(machine: &mut Machine, now: Moment) -> Option<Vec<Member>> {
+fn roster(machine: &mut Machine, now: Moment) -> Option<Vec<WorkerInstance>> {
     let pool = Some("default".to_owned());
     let out = receive(machine, now, peer("issuer"), Message::Roll(Roll { id: ID, pool }));
     out.into_iter().find_map(|action| match action {

@@ -8,7 +8,7 @@ use super::*;
 use crate::broker::Machine;
 use crate::broker::testing::{INTERVAL, PATIENCE, config, peer, receive, register};
 use crate::protocol::HitKey;
-use crate::protocol::limits::CALLERS_MAX;
+use crate::protocol::limits::INBOUND_PEERS_MAX;
 use crate::protocol::message::{Ping, Released};
 
 /// A message that brokers do not accept from other hosts.
@@ -88,12 +88,12 @@ impl Bench {
                     let Some((to, message)) = self.machines[at].wrap_for_relay(to, message) else {
                         continue;
                     };
-                    let caller = NAMES.iter().position(|name| peer(name).public() == to);
-                    match caller {
-                        Some(caller) if !self.cut.contains(&(caller, at)) => {
+                    let inbound = NAMES.iter().position(|name| peer(name).public() == to);
+                    match inbound {
+                        Some(inbound) if !self.cut.contains(&(inbound, at)) => {
                             let mut out = Vec::new();
-                            self.machines[caller].on_host_message(self.now, NAMES[at], message, &mut out);
-                            self.perform(caller, out);
+                            self.machines[inbound].on_host_message(self.now, NAMES[at], message, &mut out);
+                            self.perform(inbound, out);
                         }
                         Some(_) => {}
                         None => self.sent.push((at, to, message)),
@@ -383,16 +383,16 @@ fn the_number_of_callers_is_limited_and_silent_callers_are_forgotten() {
     bench.advance(INTERVAL);
     let now = bench.now;
     let mesh = &mut bench.machines[0].mesh;
-    for number in 0..CALLERS_MAX as u32 + 10 {
+    for number in 0..INBOUND_PEERS_MAX as u32 + 10 {
         let one = Peer::from_routing_id(&number.to_be_bytes()).expect("four bytes");
-        mesh.callers.record_message(now, one.public());
+        mesh.inbound_peers.record_message(now, one.public());
     }
-    assert_eq!(mesh.callers.caller_count(), CALLERS_MAX);
-    assert_eq!(mesh.callers.number_count(), CALLERS_MAX);
+    assert_eq!(mesh.inbound_peers.peer_count(), INBOUND_PEERS_MAX);
+    assert_eq!(mesh.inbound_peers.number_count(), INBOUND_PEERS_MAX);
     bench.advance(INTERVAL * (NEWS_PER_GREETING * 2 + 1));
     let mesh = &bench.machines[0].mesh;
-    assert_eq!(mesh.callers.caller_count(), 2);
-    assert_eq!(mesh.callers.number_count(), 2);
+    assert_eq!(mesh.inbound_peers.peer_count(), 2);
+    assert_eq!(mesh.inbound_peers.number_count(), 2);
 }
 
 /// Counts the NEWS of a broker in this time, with this number of other hosts.

@@ -147,7 +147,7 @@ fn a_member_of_the_group_can_neither_manage_the_host_nor_use_it_while_it_is_drai
         let mut actions = Vec::new();
         broker
             .machine
-            .on_member_message(broker.now, peer("bob"), message, &mut actions);
+            .on_group_message(broker.now, peer("bob"), message, &mut actions);
         actions
     };
     let forbidden = Action::Send(peer("bob"), Message::Disconnect(Disconnect::Forbidden));

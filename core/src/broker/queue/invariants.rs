@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Lines, Queue};
-use crate::broker::owners::Owners;
+use crate::broker::owners::HitsPerOwner;
 
 impl Queue {
     pub(in crate::broker) fn check_invariants(&self) {
-        let mut owners = Owners::default();
+        let mut owners = HitsPerOwner::default();
         for (hit, pending) in &self.opens {
             assert_eq!(*hit, pending.open.hit, "Queue::opens");
             owners.add(&pending.open.owner);
@@ -26,10 +26,10 @@ impl Queue {
         let mut order = BTreeSet::new();
         let mut listeners = BTreeMap::new();
         for (origin, line) in &lines.all {
-            let Some(place) = line.place(origin) else {
+            let Some(sort_key) = line.sort_key(origin) else {
                 panic!("Line::waiting of {origin:?} is empty");
             };
-            order.insert(place);
+            order.insert(sort_key);
             let is_sorted = line.waiting.iter().is_sorted_by(|first, second| first < second);
             assert!(is_sorted, "Line::waiting of {origin:?} is out of order");
             for (ticket, hit) in &line.waiting {

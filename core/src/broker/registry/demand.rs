@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::{Among, Registry, Worker};
+use super::{Among, RegisteredWorker, Registry};
 use crate::protocol::message::Demand;
-use crate::protocol::{Member, Moment, Peer};
+use crate::protocol::{Moment, Peer, WorkerInstance};
 
 /// The slots of a pool whose servers may sleep.
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,7 +37,7 @@ pub(in crate::broker) struct WakeOrder {
     pub(in crate::broker) slots: u32,
 }
 
-impl Worker {
+impl RegisteredWorker {
     pub(super) fn demand(&self) -> Option<&Demand> {
         self.processes.demand.as_deref()
     }
@@ -70,7 +70,7 @@ impl Registry {
         now: Moment,
         pool: &str,
         silence_max: Duration,
-    ) -> impl Iterator<Item = (Member, &Worker, &Demand)> {
+    ) -> impl Iterator<Item = (WorkerInstance, &RegisteredWorker, &Demand)> {
         let ids = self.pools.get(pool).into_iter().flat_map(|pool| &pool.on_demand);
         ids.filter_map(move |id| {
             let worker = self.workers.get(id)?;
@@ -86,7 +86,7 @@ impl Registry {
         now: Moment,
         pool: &str,
         silence_max: Duration,
-    ) -> impl Iterator<Item = (Member, &Worker, &Demand)> {
+    ) -> impl Iterator<Item = (WorkerInstance, &RegisteredWorker, &Demand)> {
         let has_choice = self.has_failing(pool) && self.has_healthy_sleeper(now, pool, silence_max);
         let all = self.all_on_demand(now, pool, silence_max);
         all.filter(move |(_, worker, _)| !has_choice || !worker.is_failing() || worker.is_among(now, Among::Due))
@@ -124,7 +124,8 @@ impl Registry {
         pool: &str,
         silence_max: Duration,
     ) -> Option<WakeOrder> {
-        let can_wake = |(_, worker, demand): &(Member, &Worker, &Demand)| worker.wakes_of(demand).wakeable > 0;
+        let can_wake =
+            |(_, worker, demand): &(WorkerInstance, &RegisteredWorker, &Demand)| worker.wakes_of(demand).wakeable > 0;
         let (id, worker, demand) = self.on_demand(now, pool, silence_max).find(can_wake)?;
         let order = WakeOrder {
             control: worker.control()?,
@@ -136,7 +137,7 @@ impl Registry {
     }
 
     /// The number of wakes that brokers have ordered from this worker.
-    pub(in crate::broker) fn wakes(&self, id: Member) -> u32 {
+    pub(in crate::broker) fn wakes(&self, id: WorkerInstance) -> u32 {
         self.workers.get(&id).map_or(0, |worker| worker.wakes)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Pool, Registry, Worker};
+use super::{Pool, RegisteredWorker, Registry};
 use crate::protocol::Moment;
 use crate::protocol::message::{ServerState, Setback};
 use crate::protocol::mutation::{Rule, is_off};
@@ -16,7 +16,7 @@ pub(in crate::broker) enum Among {
     Due,
 }
 
-impl Worker {
+impl RegisteredWorker {
     /// Whether the worker steps back.
     pub(super) fn is_failing(&self) -> bool {
         self.processes.test_hit_pause_ms.is_some() && !is_off(Rule::Q6)
@@ -70,7 +70,7 @@ impl Registry {
         failing.any(|worker| worker.pool == pool && worker.is_able() && worker.processes.setback.is_none())
     }
 
-    /// Whether a worker of this pool that could get Hits is [broken](Worker::is_broken).
+    /// Whether a worker of this pool that could get Hits is [broken](RegisteredWorker::is_broken).
     pub(in crate::broker) fn has_broken(&self, pool: &str) -> bool {
         let mut broken = self.workers.values().filter(|worker| worker.is_broken());
         broken.any(|worker| worker.pool == pool && worker.is_able())

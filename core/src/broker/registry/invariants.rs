@@ -1,7 +1,7 @@
 //! Recomputes the registry's indexes and counters from its workers, for tests.
 
-use super::{Pool, Registry, Worker};
-use crate::protocol::Member;
+use super::{Pool, RegisteredWorker, Registry};
+use crate::protocol::WorkerInstance;
 
 impl Registry {
     pub(in crate::broker) fn check_invariants(&self) {
@@ -54,8 +54,8 @@ impl Registry {
     }
 }
 
-impl Worker {
-    fn check_invariants(&self, id: Member) {
+impl RegisteredWorker {
+    fn check_invariants(&self, id: WorkerInstance) {
         let mut busy = 0;
         for (number, slot) in self.slots() {
             busy += u32::from(slot.hit.is_some());
@@ -63,17 +63,17 @@ impl Worker {
             if slot.is_in_idle_list {
                 assert!(
                     self.idle.contains(&number),
-                    "Worker::idle of {id:?} lacks slot {number}"
+                    "RegisteredWorker::idle of {id:?} lacks slot {number}"
                 );
             }
         }
-        assert_eq!(self.busy, busy, "Worker::busy of {id:?}");
+        assert_eq!(self.busy, busy, "RegisteredWorker::busy of {id:?}");
         // An unresponsive worker is unlisted until its next sign of life, even if it has idle slots.
         if let Some(load) = self.listed {
-            assert_eq!(load, self.load(), "Worker::listed of {id:?}");
+            assert_eq!(load, self.load(), "RegisteredWorker::listed of {id:?}");
             assert!(
                 self.takes_leases() && !self.is_draining && !self.idle.is_empty() && self.room() > 0,
-                "Worker::listed is set, but {id:?} takes no Hit"
+                "RegisteredWorker::listed is set, but {id:?} takes no Hit"
             );
         }
     }
@@ -86,7 +86,7 @@ mod tests {
     use crate::corruption::{Corruption, assert_noticed};
     use crate::protocol::{HitKey, Incarnation, Moment, WorkerId};
 
-    const WORKER: Member = Member::new(WorkerId(1), Incarnation(1));
+    const WORKER: WorkerInstance = WorkerInstance::new(WorkerId(1), Incarnation(1));
 
     fn half_busy() -> Registry {
         let mut registry = Registry::default();
@@ -101,7 +101,7 @@ mod tests {
         registry.pools.get_mut("default").unwrap()
     }
 
-    fn worker(registry: &mut Registry) -> &mut Worker {
+    fn worker(registry: &mut Registry) -> &mut RegisteredWorker {
         registry.workers.get_mut(&WORKER).unwrap()
     }
 
@@ -127,12 +127,14 @@ mod tests {
             ("Registry::private", |registry| {
                 _ = registry.private.insert(WORKER, "other".to_owned());
             }),
-            ("Worker::busy", |registry| worker(registry).busy = 0),
-            ("Worker::idle", |registry| worker(registry).idle.clear()),
-            ("Worker::listed", |registry| {
+            ("RegisteredWorker::busy", |registry| worker(registry).busy = 0),
+            ("RegisteredWorker::idle", |registry| worker(registry).idle.clear()),
+            ("RegisteredWorker::listed", |registry| {
                 worker(registry).leased_at = Moment::from_micros(1);
             }),
-            ("Worker::listed", |registry| worker(registry).is_draining = true),
+            ("RegisteredWorker::listed", |registry| {
+                worker(registry).is_draining = true
+            }),
         ];
         assert_noticed(half_busy, Registry::check_invariants, corruptions);
     }

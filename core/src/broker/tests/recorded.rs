@@ -15,7 +15,7 @@ use crate::permissions::{AccessRole, Principal};
 use crate::protocol::head::Encoded;
 
 const RECORD: &str = include_str!("release-0.10.0.txt");
-const WORKER: Member = Member::new(WorkerId(1), Incarnation(1));
+const WORKER: WorkerInstance = WorkerInstance::new(WorkerId(1), Incarnation(1));
 
 struct Case {
     name: &'static str,

@@ -48,7 +48,7 @@ fn peers_keep_their_routing_id() {
 #[test]
 fn a_return_path_leads_to_its_peer() {
     let local = Peer::from_routing_id(&[7; 15]).expect("a routing id");
-    let behind = Peer::behind(Caller(513), &local.public().to_path()).expect("it fits");
+    let behind = Peer::behind(RelayId(513), &local.public().to_path()).expect("it fits");
     for peer in [local, local.public(), behind] {
         assert_eq!(Peer::from_path(&peer.to_path()), Some(peer));
     }

@@ -260,7 +260,7 @@ fn the_record_never_shows_an_answered_request_of_a_loan_as_running() {
 #[test]
 fn a_client_that_may_start_over_gets_closed_directly_after_the_broker_has_confirmed_it() {
     let mut bench = Bench::direct();
-    bench.replied(None, Next::NotBegun("it ended".to_owned()));
+    bench.replied(None, NextHandler::NotBegun("it ended".to_owned()));
     bench.flush();
     assert_eq!(bench.done(), ["*record end*", "CLOSED (HandlerEnded)"]);
     bench.receive(Message::Released(Released { hit: key(1) }));

@@ -37,9 +37,9 @@ impl Terminal {
 
     fn show(&mut self, millis: u64) {
         for action in std::mem::take(&mut self.out) {
-            if let Action::Settled(place) = action {
-                let member = &self.coordinator.members()[place];
-                self.report.settled(at(millis), member, &mut self.pending);
+            if let Action::Settled(index) = action {
+                let recipient = &self.coordinator.recipients()[index];
+                self.report.settled(at(millis), recipient, &mut self.pending);
                 self.print();
             }
         }

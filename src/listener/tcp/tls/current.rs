@@ -26,14 +26,14 @@ const KEY_TYPES: &str = "P-256, P-384, Ed25519, or RSA with 2048 to 4096 bits";
 
 /// The TLS configuration loaded from the files.
 #[derive(Debug)]
-pub(super) struct Current {
+pub(super) struct LoadedConfig {
     pub(super) config: Arc<ServerConfig>,
     /// When the listener's own certificate expires, in seconds since 1970.
     pub(super) expires_at: Option<u64>,
     clients: Arc<dyn ClientCertVerifier>,
 }
 
-impl Current {
+impl LoadedConfig {
     #[expect(
         deprecated,
         reason = "its successor needs a minute to compile, for key exchanges that few clients know yet"

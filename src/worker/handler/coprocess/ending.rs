@@ -5,7 +5,7 @@ use std::time::Duration;
 use humantime::format_duration;
 use tracing::warn;
 use zhit_core::protocol::{Moment, Status};
-use zhit_core::slot::{End, Next, Reply};
+use zhit_core::slot::{End, NextHandler, Reply};
 
 use super::hidden::{Failure, Purpose};
 use super::{BROKEN_FRAMING, Coprocess, Interruption, Phase, Reason};
@@ -186,7 +186,7 @@ impl Coprocess {
         if let Phase::Sparing(reply) = &self.phase {
             let end = End {
                 reply: Some(reply.clone()),
-                next: Next::Nothing(format!("{} was still starting", self.process.name)),
+                next: NextHandler::Nothing(format!("{} was still starting", self.process.name)),
             };
             self.phase = Phase::Reusable;
             return Some(end);
@@ -198,7 +198,10 @@ impl Coprocess {
         if let Phase::NotStarted { cause, has_request, .. } = &self.phase {
             // No request has run, so the Hit's next request may try to start the program again.
             let reply = has_request.then(|| (Status::NotStarted, cause.clone()));
-            return Some(End { reply, next: Next::New });
+            return Some(End {
+                reply,
+                next: NextHandler::New,
+            });
         }
         let phase = std::mem::replace(&mut self.phase, Phase::Idle);
         let why = exit.map(|exit| self.describe_exit(exit));
@@ -218,7 +221,7 @@ impl Coprocess {
             }
             _ => reply,
         });
-        let next = why.map_or(Next::Same, Next::Nothing);
+        let next = why.map_or(NextHandler::Same, NextHandler::Nothing);
         Some(End { reply, next })
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use humantime::format_duration;
 use zhit_core::protocol::Moment;
 
-use super::printed::Printed;
+use super::printed::OutputTail;
 use crate::layout::Ends;
 use crate::worker::handler::framing::Decoded;
 use crate::worker::handler::notes::excerpt;
@@ -56,10 +56,10 @@ struct HiddenRequest {
     purpose: Purpose,
     sent: SentRequest,
     give_up_at: Option<Moment>,
-    stdout: Printed,
-    stderr: Printed,
+    stdout: OutputTail,
+    stderr: OutputTail,
     /// Both of them, in the order in which they were read.
-    printed: Printed,
+    printed: OutputTail,
     /// Whether the program has written to stderr since it received the request.
     has_stderr: bool,
     /// The `{status}` once the reply is complete, or a description of the reply if it is invalid.
@@ -112,9 +112,9 @@ impl HiddenRequests {
             purpose,
             sent,
             give_up_at,
-            stdout: Printed::default(),
-            stderr: Printed::default(),
-            printed: Printed::default(),
+            stdout: OutputTail::default(),
+            stderr: OutputTail::default(),
+            printed: OutputTail::default(),
             has_stderr: false,
             result: None,
         });

@@ -87,7 +87,7 @@ impl fmt::Display for Reason {
 
 /// Facts that the slot knows but the program does not.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Circumstances {
+pub struct SlotFacts {
     /// The worker is shutting down.
     pub is_exiting: bool,
     /// The worker has newer options than the program.
@@ -96,7 +96,7 @@ pub struct Circumstances {
     pub is_crowded: bool,
 }
 
-impl Circumstances {
+impl SlotFacts {
     const fn reason_to_end(self) -> Option<Reason> {
         if self.is_exiting {
             Some(Reason::WorkerExits)
@@ -203,12 +203,12 @@ impl History {
         &mut self,
         now: Moment,
         reuse: &Reuse,
-        circumstances: Circumstances,
+        slot_facts: SlotFacts,
         resident_bytes: impl FnOnce() -> u64,
     ) -> Result<(), Reason> {
         self.hits = self.hits.saturating_add(1);
         self.begin_idle(now, reuse);
-        if let Some(reason) = self.reason_to_end(now, circumstances) {
+        if let Some(reason) = self.reason_to_end(now, slot_facts) {
             return Err(reason);
         }
         if reuse.max_hits.is_some_and(|max| self.hits >= max) {
@@ -224,14 +224,14 @@ impl History {
     }
 
     /// Why a reused program must exit now; `None` if it may stay.
-    pub(super) fn reason_to_end(&self, now: Moment, circumstances: Circumstances) -> Option<Reason> {
+    pub(super) fn reason_to_end(&self, now: Moment, slot_facts: SlotFacts) -> Option<Reason> {
         if let Some(flaw) = self.flaw() {
             return Some(flaw.clone());
         }
         if self.idle_until.is_some_and(|at| at <= now) {
             return Some(Reason::Idle);
         }
-        circumstances.reason_to_end()
+        slot_facts.reason_to_end()
     }
 }
 
@@ -251,7 +251,7 @@ mod tests {
     };
 
     fn end_hit(history: &mut History, resident_bytes: u64) -> Result<(), Reason> {
-        history.on_hit_end(START, &REUSE, Circumstances::default(), || resident_bytes)
+        history.on_hit_end(START, &REUSE, SlotFacts::default(), || resident_bytes)
     }
 
     #[test]
@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn each_hit_restarts_the_idle_time() {
-        let (mut history, calm) = (History::default(), Circumstances::default());
+        let (mut history, calm) = (History::default(), SlotFacts::default());
         end_hit(&mut history, 0).unwrap();
         assert_eq!(history.reason_to_end(START + MINUTE, calm), Some(Reason::Idle));
         history.on_hit_end(START + MINUTE / 2, &REUSE, calm, || 0).unwrap();
@@ -312,30 +312,30 @@ mod tests {
         history.on_stray_output("stderr", b"late\n");
         assert!(history.note(Reason::ClientLeft));
         assert!(!history.note(Reason::StrayOutput("more".to_owned())));
-        let reason = history.reason_to_end(START, Circumstances::default()).unwrap();
+        let reason = history.reason_to_end(START, SlotFacts::default()).unwrap();
         assert_eq!(reason.to_string(), "it wrote \"late\" to stderr without a request");
     }
 
     #[test]
     fn the_slot_can_rule_out_a_flawless_program() {
-        let calm = Circumstances::default();
-        for (circumstances, reason) in [
+        let calm = SlotFacts::default();
+        for (slot_facts, reason) in [
             (
-                Circumstances {
+                SlotFacts {
                     is_exiting: true,
                     ..calm
                 },
                 Reason::WorkerExits,
             ),
             (
-                Circumstances {
+                SlotFacts {
                     is_outdated: true,
                     ..calm
                 },
                 Reason::Reloaded,
             ),
             (
-                Circumstances {
+                SlotFacts {
                     is_crowded: true,
                     ..calm
                 },
@@ -343,7 +343,7 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                History::default().on_hit_end(START, &REUSE, circumstances, || 0),
+                History::default().on_hit_end(START, &REUSE, slot_facts, || 0),
                 Err(reason)
             );
         }

@@ -11,9 +11,9 @@ const BYTES_MAX: usize = 1024;
 
 /// The end of some output.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Printed(Vec<u8>);
+pub(super) struct OutputTail(Vec<u8>);
 
-impl Printed {
+impl OutputTail {
     pub(super) fn push(&mut self, bytes: &[u8]) {
         self.0
             .extend_from_slice(&bytes[bytes.len().saturating_sub(BYTES_MAX)..]);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use zhit_core::protocol::Moment;
 
 use super::hidden::Purpose;
-use super::{Circumstances, Coprocess, Phase, Reason};
+use super::{Coprocess, Phase, Reason, SlotFacts};
 use crate::worker::handler::leader::Exit;
 use crate::worker::handler::running::{RunningHandler as _, TurnResult};
 use crate::worker::handler::sent::SentRequest;
@@ -65,7 +65,7 @@ impl Coprocess {
     ///
     /// # Errors
     /// Returns the reason if it must exit instead.
-    pub fn keep(&mut self, now: Moment, circumstances: Circumstances) -> Result<(), Reason> {
+    pub fn keep(&mut self, now: Moment, slot_facts: SlotFacts) -> Result<(), Reason> {
         let lifecycle = Arc::clone(&self.lifecycle);
         let Some(reuse) = &lifecycle.reuse else {
             return Err(Reason::NotReused);
@@ -78,7 +78,7 @@ impl Coprocess {
             return Ok(());
         }
         let resident_bytes = || self.process.resident_bytes();
-        self.history.on_hit_end(now, reuse, circumstances, resident_bytes)?;
+        self.history.on_hit_end(now, reuse, slot_facts, resident_bytes)?;
         self.phase = Phase::Reusable;
         let Some(reset) = &reuse.reset else { return Ok(()) };
         // Pending output must not be mistaken for the reply to the reset.
@@ -92,7 +92,7 @@ impl Coprocess {
     }
 
     /// Runs a turn of a reused co-process. Returns why it must exit, or `None` if it may stay.
-    pub fn check_reusable(&mut self, now: Moment, circumstances: Circumstances) -> Option<Reason> {
+    pub fn check_reusable(&mut self, now: Moment, slot_facts: SlotFacts) -> Option<Reason> {
         self.turn_unused(now);
         if let Phase::Dying(cause, _) | Phase::NotStarted { cause, .. } = &self.phase {
             self.history.note(Reason::Ended(cause.clone()));
@@ -103,7 +103,7 @@ impl Coprocess {
         {
             self.history.note(Reason::Ended(self.describe_exit(exit)));
         }
-        self.history.reason_to_end(now, circumstances)
+        self.history.reason_to_end(now, slot_facts)
     }
 
     /// The program's name, for the log.

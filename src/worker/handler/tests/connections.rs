@@ -55,7 +55,7 @@ fn turn(connection: &mut ServerConnection, now: Moment, room: usize) -> TurnResu
 fn replied(status: Status) -> End {
     End {
         reply: Some((status, String::new())),
-        next: Next::Same,
+        next: NextHandler::Same,
     }
 }
 
@@ -69,7 +69,7 @@ fn a_reply_behind_a_late_one_respects_the_room() {
     now += TIMEOUT;
     let late = turn(&mut connection, now, ROOM).end.expect("the end at the deadline");
     assert_eq!(late.reply.map(|(status, _)| status), Some(Status::Deadline));
-    assert_eq!(late.next, Next::Same);
+    assert_eq!(late.next, NextHandler::Same);
     ask(&mut connection, now, "b".into());
     let reply = [b'x'; 3000];
     server.write_all(&replies(&[b"late", &reply])).unwrap();
@@ -146,7 +146,7 @@ fn after_an_early_reply_the_server_must_read_the_rest_of_the_request() {
         .end
         .expect("the end after the grace");
     assert_eq!(end.reply, Some((Status::Ok, String::new())));
-    assert!(matches!(end.next, Next::Nothing(why) if why.contains("hung")));
+    assert!(matches!(end.next, NextHandler::Nothing(why) if why.contains("hung")));
 }
 
 #[test]

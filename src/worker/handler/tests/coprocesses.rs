@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::layout::{Ends, Framing, Lifecycle, Marks, Reuse};
-use crate::worker::handler::{Circumstances, Coprocess};
+use crate::worker::handler::{Coprocess, SlotFacts};
 
 /// More bytes than a pipe holds.
 const LONG: usize = 3_000_000;
@@ -78,7 +78,7 @@ impl Served {
     }
 }
 
-fn end(status: Status, note: &str, next: Next) -> End {
+fn end(status: Status, note: &str, next: NextHandler) -> End {
     End {
         reply: Some((status, note.to_owned())),
         next,
@@ -91,11 +91,11 @@ fn after_an_early_failure_the_coprocess_reads_the_rest_of_the_request() {
     let script = "head -c 4 >/dev/null; echo 'fail 7 too long' >&3; head -c 3000000 >/dev/null; exec cat";
     let mut hit = Served::of(script, NO_LIMITS);
     let asked = hit.ask(vec![b'x'; LONG]);
-    assert_eq!(asked.end, end(Status::Exit(7), "too long", Next::Same));
+    assert_eq!(asked.end, end(Status::Exit(7), "too long", NextHandler::Same));
     let asked = hit.ask(b"next".to_vec());
     assert_eq!(
         (&asked.body[..], asked.end),
-        (&b"next"[..], end(Status::Ok, "", Next::Same))
+        (&b"next"[..], end(Status::Ok, "", NextHandler::Same))
     );
 }
 
@@ -116,7 +116,7 @@ fn a_coprocess_that_replies_and_does_not_read_on_is_killed() {
         let End { reply: end, next } = hit.ask(vec![b'x'; LONG]).end;
         assert_eq!(end, Some((reply.0, reply.1.to_owned())), "the client has the reply");
         assert!(
-            matches!(&next, Next::Nothing(why) if why.contains("stopped reading for 200ms")),
+            matches!(&next, NextHandler::Nothing(why) if why.contains("stopped reading for 200ms")),
             "{next:?}"
         );
     }
@@ -129,12 +129,12 @@ fn the_rest_of_a_failed_reply_is_dropped() {
         "head -c 5 >/dev/null; printf '\\0\\0\\377\\377'; head -c 40000 /dev/zero; echo 'fail 7 no' >&3; exec cat";
     let mut hit = Served::of(script, NO_LIMITS);
     let asked = hit.ask_with(b"x".to_vec(), 0);
-    assert_eq!(asked.end, end(Status::Exit(7), "no", Next::Same));
+    assert_eq!(asked.end, end(Status::Exit(7), "no", NextHandler::Same));
     assert!(asked.body.is_empty());
     let asked = hit.ask(b"next".to_vec());
     assert_eq!(
         (&asked.body[..], asked.end),
-        (&b"next"[..], end(Status::Ok, "", Next::Same))
+        (&b"next"[..], end(Status::Ok, "", NextHandler::Same))
     );
 }
 
@@ -151,7 +151,7 @@ fn stderr_stays_with_its_request_when_output_has_little_room() {
         let asked = hit.ask_with(format!("{request} seq 99").into_bytes(), 23);
         assert_eq!(
             (asked.body.len(), asked.end.reply.unwrap().0, asked.end.next),
-            (288, status, Next::Same)
+            (288, status, NextHandler::Same)
         );
     }
 }
@@ -162,8 +162,8 @@ fn a_start_without_a_request_has_a_time_limit() {
     let mut hit = Served::with_ends("exec sleep 1000", Ends::Marked(Arc::new(marks)), NO_LIMITS);
     hit.process.keep_unused(now());
     let limit_at = hit.process.next_deadline().unwrap();
-    assert_eq!(hit.process.check_reusable(now(), Circumstances::default()), None);
-    let reason = hit.process.check_reusable(limit_at, Circumstances::default()).unwrap();
+    assert_eq!(hit.process.check_reusable(now(), SlotFacts::default()), None);
+    let reason = hit.process.check_reusable(limit_at, SlotFacts::default()).unwrap();
     assert!(
         reason.to_string().contains("did not finish starting within 2m"),
         "{reason}"
@@ -182,7 +182,7 @@ fn the_start_that_a_reload_tests_may_take_longer() {
     hit.process.start_reporter = test.on_slot(1, Availability::Cleared);
     hit.process.keep_unused(now());
     let later = now() + Duration::from_secs(600);
-    assert_eq!(hit.process.check_reusable(later, Circumstances::default()), None);
+    assert_eq!(hit.process.check_reusable(later, SlotFacts::default()), None);
 }
 
 #[test]

@@ -85,9 +85,9 @@ pub(super) struct Line<'a> {
     host: &'a str,
     pool: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    slot: Option<Shown<On<'a, SlotId>>>,
+    slot: Option<Shown<HostQualified<'a, SlotId>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    hit: Option<Shown<On<'a, HitId>>>,
+    hit: Option<Shown<HostQualified<'a, HitId>>>,
     #[serde(skip_serializing_if = "str::is_empty")]
     label: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -161,8 +161,8 @@ impl<'a> Line<'a> {
     pub(super) fn of_client(self, client: &'a Client, user: &'a str, server_since: &'a str) -> Self {
         let has_slot = client.slot.number > 0;
         Self {
-            slot: has_slot.then_some(Shown(On(self.host, client.slot))),
-            hit: has_slot.then_some(Shown(On(self.host, client.hit))),
+            slot: has_slot.then_some(Shown(HostQualified(self.host, client.slot))),
+            hit: has_slot.then_some(Shown(HostQualified(self.host, client.hit))),
             label: &client.label,
             trace: (!client.trace.is_none()).then_some(Shown(client.trace)),
             user,
@@ -243,9 +243,9 @@ impl Display for Time {
 }
 
 /// A slot or Hit, with its host.
-struct On<'a, T>(&'a str, T);
+struct HostQualified<'a, T>(&'a str, T);
 
-impl<T: Display> Display for On<'_, T> {
+impl<T: Display> Display for HostQualified<'_, T> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.0, self.1)
     }

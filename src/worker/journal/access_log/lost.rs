@@ -2,7 +2,7 @@
 //! its state file.
 
 use zhit_core::protocol::limits::SEQ_UNKNOWN;
-use zhit_core::protocol::{Member, Moment, SlotId};
+use zhit_core::protocol::{Moment, SlotId, WorkerInstance};
 
 use super::line::{Client, Event};
 use crate::os::Life;
@@ -12,11 +12,11 @@ use crate::runtime::{RuntimeDir, RuntimeError, Workers, life_of_worker};
 /// Calls `add` for each Hit that a worker of this pool was serving when it died. `own` is the calling worker.
 pub(super) fn find(
     dir: &RuntimeDir,
-    own: Member,
+    own: WorkerInstance,
     pool: &str,
     add: &impl Fn(Moment, Client, Event),
 ) -> Result<(), RuntimeError> {
-    let is_dead = |member: &Member| {
+    let is_dead = |member: &WorkerInstance| {
         if member.worker == own.worker {
             // This member has the calling worker's number, so it is dead unless it is the calling worker itself.
             *member != own
@@ -30,7 +30,7 @@ pub(super) fn find(
 
 fn find_hits_of(
     dir: &RuntimeDir,
-    member: Member,
+    member: WorkerInstance,
     pool: &str,
     add: &impl Fn(Moment, Client, Event),
 ) -> Result<(), RuntimeError> {

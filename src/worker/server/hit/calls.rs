@@ -8,7 +8,7 @@ use zhit_core::protocol::limits::METHOD_BYTES_MAX;
 use zhit_core::protocol::message::MethodWork;
 use zhit_core::text::one_line;
 
-use crate::os::Words;
+use crate::os::MappedWords;
 
 const METHOD_WORDS: usize = 16;
 const RAISED_WORDS: usize = 8;
@@ -51,7 +51,7 @@ pub(crate) fn name(bytes: &[u8]) -> String {
 
 /// The calls of one process.
 #[derive(Debug)]
-pub(crate) struct Calls(pub(crate) Words);
+pub(crate) struct Calls(pub(crate) MappedWords);
 
 impl Calls {
     /// The size in words for this many slots, which are numbered from 1.
@@ -85,7 +85,7 @@ impl Calls {
 
 /// The calls of one slot.
 #[derive(Debug)]
-pub(crate) struct SlotCalls(Words);
+pub(crate) struct SlotCalls(MappedWords);
 
 impl SlotCalls {
     /// Call this before the server learns of the Hit.

@@ -15,7 +15,7 @@ use zhit_core::fleet::{HitEvent, Proof, ServerId};
 use zhit_core::protocol::{HitId, Moment, SlotId, SocketFraming};
 
 use super::calls::SlotCalls;
-use super::loan::Memory;
+use super::loan::LoanMemory;
 #[cfg(test)]
 use crate::layout::Handler;
 use crate::layout::{Server, ServerAddress};
@@ -25,7 +25,7 @@ use crate::worker::server::shared::debugger::Debugger;
 use crate::worker::server::shared::dial;
 use crate::worker::server::shared::endpoint::Endpoint;
 use crate::worker::server::shared::info::ProcessInfo;
-use crate::worker::server::shared::silence::Asker;
+use crate::worker::server::shared::silence::SilenceHandle;
 use crate::worker::server::shared::{Grant, Servers};
 
 /// A Hit's connection to its server, which may not be established yet.
@@ -124,7 +124,7 @@ pub struct Claim {
     pub(crate) server: Arc<Server>,
     /// How long a call may continue after its deadline. Set only if the process is dedicated to this Hit.
     pub(crate) kill_after: Option<Duration>,
-    silence: Asker,
+    silence: SilenceHandle,
     proof: Cell<Proof>,
     /// Whether the server is waiting for the caller to send or read. It stays set if the request is cut short in that
     /// state.
@@ -182,7 +182,7 @@ impl Claim {
             connection: 0,
             server: Arc::new(server),
             kill_after: None,
-            silence: Asker::default(),
+            silence: SilenceHandle::default(),
             proof: Cell::default(),
             awaits_caller: Cell::new(false),
             has_replied: Cell::new(false),
@@ -268,7 +268,7 @@ impl Claim {
     }
 
     /// The memory for lending connections to the server; `None` if this worker did not start it.
-    pub fn memory(&self) -> Option<&Memory> {
+    pub fn memory(&self) -> Option<&LoanMemory> {
         self.info.as_ref()?.memory.as_ref()
     }
 

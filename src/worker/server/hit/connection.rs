@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit_core::dialogue::{Asker, Dialogue, Late, Line as _};
+use zhit_core::dialogue::{Dialogue, LateReplies, Line as _, RequestSource};
 use zhit_core::fleet::HitEvent;
 use zhit_core::frame;
 use zhit_core::protocol::limits::KILL_AFTER;
@@ -17,7 +17,7 @@ use zhit_core::protocol::{Moment, SlotId, SocketFraming, Status};
 use super::calls::Call;
 use super::claim::{Claim, Connecting};
 use super::line::SocketLine;
-use super::loan::Memory;
+use super::loan::LoanMemory;
 use crate::net::{Interest, Poll};
 use crate::os::clock;
 use crate::sockets::Stream;
@@ -52,7 +52,7 @@ impl ServerConnection {
     }
 
     /// The late replies, if there are any.
-    pub const fn late(&self) -> Option<Late> {
+    pub const fn late(&self) -> Option<LateReplies> {
         self.dialogue.late()
     }
 
@@ -173,7 +173,7 @@ impl ServerConnection {
     /// tell its caller that a request did not run.
     pub fn takes_loan(&self) -> bool {
         let line = &self.line;
-        line.claim.memory().is_some_and(Memory::is_used)
+        line.claim.memory().is_some_and(LoanMemory::is_used)
             && !line.claim.is_sandboxed()
             && line.framing == SocketFraming::Zhit
             && !self.dialogue.has_begun(line)
@@ -183,12 +183,12 @@ impl ServerConnection {
 
 impl RunningHandler for ServerConnection {
     fn begin(&mut self, context: &RequestContext<'_>, began_at: Moment) {
-        let asker = match context.broadcast {
-            Some(id) => Asker::Broadcast(id),
-            None => Asker::Hit(context.slot, context.label),
+        let handle = match context.broadcast {
+            Some(id) => RequestSource::Broadcast(id),
+            None => RequestSource::Hit(context.slot, context.label),
         };
         let awaits_caller = self.dialogue.is_resumed() && self.line.claim.awaits_caller();
-        self.dialogue.begin(began_at, asker, context.timeout, &mut self.line);
+        self.dialogue.begin(began_at, handle, context.timeout, &mut self.line);
         if !awaits_caller {
             self.line.claim.report_request(clock::now(), self.dialogue.grace());
         }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use rustix::io::Errno;
-use zhit_core::dialogue::first_request::{FirstRequest, Retry, Search};
-use zhit_core::dialogue::{Line, News};
+use zhit_core::dialogue::first_request::{FirstRequest, Retry, RetryDecision};
+use zhit_core::dialogue::{DialogueEvent, Line};
 use zhit_core::fleet::HitEvent;
 use zhit_core::frame::{self, Decoder, Frame};
 use zhit_core::protocol::time::earliest;
@@ -31,7 +31,7 @@ const END_KNOWN_WITHIN: Duration = Duration::from_secs(10);
 
 /// What has been received from the server so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Heard {
+enum ReceivedSoFar {
     Nothing,
     /// The worker's refusal: the server never accepted the line.
     Refusal,
@@ -53,7 +53,7 @@ pub(crate) struct SocketLine {
     input: Bytes,
     /// How many more frames or pieces this turn may read.
     reads_left: u32,
-    heard: Heard,
+    received: ReceivedSoFar,
     /// The number of replies completed on this line.
     replies: u64,
     /// The last request for which the server sent a method name in a frame, and that method call.
@@ -74,7 +74,7 @@ impl SocketLine {
             decoder: Decoder::default(),
             input: Bytes::new(),
             reads_left: READS_MAX,
-            heard: Heard::Nothing,
+            received: ReceivedSoFar::Nothing,
             replies: 0,
             named: Default::default(),
             inquiry: None,
@@ -123,8 +123,8 @@ impl SocketLine {
 
     /// The server sent output at this time, either here or directly to the caller.
     pub(crate) fn on_output(&mut self, at: Moment) {
-        self.claim.report_output(at, self.heard < Heard::Output);
-        self.heard = Heard::Output;
+        self.claim.report_output(at, self.received < ReceivedSoFar::Output);
+        self.received = ReceivedSoFar::Output;
         self.first = FirstRequest::Taken;
         if self.framing == SocketFraming::Raw {
             self.claim.judge(HitEvent::RawOutput);
@@ -133,7 +133,7 @@ impl SocketLine {
 
     /// This many requests have succeeded, here or during a loan.
     pub(crate) fn on_successes(&mut self, count: u64) {
-        if count > 0 && self.heard < Heard::Output {
+        if count > 0 && self.received < ReceivedSoFar::Output {
             self.on_output(clock::now());
         }
         self.claim.judge(HitEvent::Successes(count));
@@ -141,7 +141,7 @@ impl SocketLine {
 
     /// The server has accepted a loan or a request, so the Hit can no longer move to another server.
     pub(crate) fn on_taken(&mut self) {
-        self.heard = self.heard.max(Heard::Taken);
+        self.received = self.received.max(ReceivedSoFar::Taken);
         self.first = FirstRequest::Taken;
     }
 
@@ -183,7 +183,7 @@ impl Line for SocketLine {
                 };
                 match self.stream.read(room) {
                     Some(bytes) if !self.has_replied() && self.claim.is_refusal(&bytes) => {
-                        self.heard = Heard::Refusal;
+                        self.received = ReceivedSoFar::Refusal;
                         continue;
                     }
                     Some(bytes) => self.input = bytes,
@@ -222,34 +222,34 @@ impl Line for SocketLine {
     }
 
     fn has_replied(&self) -> bool {
-        self.heard >= Heard::Taken
+        self.received >= ReceivedSoFar::Taken
     }
 
     fn has_run_nothing(&self) -> bool {
         // If a process exits with unread bytes in a Unix socket, the kernel reports a reset to the other end.
         let is_reset = self.stream.error() == Some(Errno::CONNRESET) && self.framing == SocketFraming::Zhit;
-        match self.heard {
+        match self.received {
             // A sandboxed server could peek at a request, run it, and leave it unread.
-            Heard::Nothing if self.claim.is_sandboxed() => !self.stream.has_written(),
-            Heard::Nothing => {
+            ReceivedSoFar::Nothing if self.claim.is_sandboxed() => !self.stream.has_written(),
+            ReceivedSoFar::Nothing => {
                 !self.stream.has_written() || (is_reset && self.first.is_indivisible() && self.claim.has_ended())
             }
-            Heard::Refusal => true,
-            Heard::Taken | Heard::Output => false,
+            ReceivedSoFar::Refusal => true,
+            ReceivedSoFar::Taken | ReceivedSoFar::Output => false,
         }
     }
 
     fn find_other_server(&mut self, now: Moment, is_complete: bool) -> bool {
         let search = self.first.search(now, || self.claim.is_last());
-        if search != Search::Connect {
-            return search == Search::Wait;
+        if search != RetryDecision::Connect {
+            return search == RetryDecision::Wait;
         }
         // Report the loss, because the server may be closing every connection that it accepts.
         self.claim.report_lost();
         if let Some((stream, claim)) = self.claim.connect_again(self.framing) {
             self.stream = stream;
             self.claim = claim;
-            self.heard = Heard::Nothing;
+            self.received = ReceivedSoFar::Nothing;
             self.has_moved = true;
             self.first.on_found();
             for bytes in self.first.sent() {
@@ -336,15 +336,15 @@ impl Line for SocketLine {
         self.claim.is_being_read()
     }
 
-    fn notify(&mut self, news: News) {
-        match news {
-            News::Succeeded => self.on_successes(1),
+    fn notify(&mut self, event: DialogueEvent) {
+        match event {
+            DialogueEvent::Succeeded => self.on_successes(1),
             // Even in the middle of an upload, this failure is the server's own.
-            News::Failed => self.claim.set_awaits_caller(false),
-            News::Late(at, grace) => self.claim.report_late(at, grace),
-            News::LostRequest => self.claim.report_lost_request(),
-            News::LostLine => self.claim.report_lost(),
-            News::MustDie => self.claim.kill(),
+            DialogueEvent::Failed => self.claim.set_awaits_caller(false),
+            DialogueEvent::Late(at, grace) => self.claim.report_late(at, grace),
+            DialogueEvent::LostRequest => self.claim.report_lost_request(),
+            DialogueEvent::LostLine => self.claim.report_lost(),
+            DialogueEvent::MustDie => self.claim.kill(),
         }
     }
 

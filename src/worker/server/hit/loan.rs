@@ -17,7 +17,7 @@ use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, Shutdown};
 use zhit_core::dialogue::{Line as _, during};
 use zhit_core::frame::{self, Frame};
-use zhit_core::lender::{Activity, Begun, Cause, Lender, LoanEnd, Phase, Requests, View, Word};
+use zhit_core::lender::{Activity, BegunRequest, Cause, Lender, LoanEnd, LoanStateWord, Phase, Requests, View};
 use zhit_core::protocol::limits::CALLER_BYTES_MAX;
 use zhit_core::protocol::message::{Progress, State, WorkState};
 use zhit_core::protocol::time::earliest;
@@ -26,7 +26,7 @@ use zhit_core::slot::{Resume, Running};
 
 use self::answered::Reader;
 pub use self::answered::{Answered, AnsweredRequest};
-pub use self::memory::Memory;
+pub use self::memory::LoanMemory;
 use self::memory::SlotMemory;
 use super::claim::Claim;
 use super::connection::ServerConnection;
@@ -231,7 +231,7 @@ impl LentConnection {
     pub fn begin(
         now: Moment,
         line: impl AsFd,
-        memory: &Memory,
+        memory: &LoanMemory,
         connection: OwnedFd,
         terms: Terms<'_>,
     ) -> Result<Self, OwnedFd> {
@@ -342,8 +342,8 @@ impl LentConnection {
     fn is_caller_behind(&self) -> bool {
         match self.lender.requests().begun {
             None => false,
-            Some(Begun::Part) => count_unread(&self.connection) == 0 || is_full(&self.connection),
-            Some(Begun::Whole) => is_full(&self.connection),
+            Some(BegunRequest::Part) => count_unread(&self.connection) == 0 || is_full(&self.connection),
+            Some(BegunRequest::Whole) => is_full(&self.connection),
         }
     }
 
@@ -380,7 +380,7 @@ impl LentConnection {
     /// it did not consume.
     pub fn on_given_back(mut self, now: Moment, mut bytes: Bytes) -> Returned {
         let word = self.memory.word();
-        let phase = Word::from(u64::from(bytes.try_get_u8().unwrap_or(0))).phase;
+        let phase = LoanStateWord::from(u64::from(bytes.try_get_u8().unwrap_or(0))).phase;
         let is_finished = (word.phase, phase) == (Phase::Over, Phase::Over);
         if !self.lender.is_possible(word) || !(is_finished || word.phase == Phase::Given) {
             return self.end_unknown(now);
@@ -429,7 +429,7 @@ impl LentConnection {
             resume: Resume {
                 answered,
                 running: begun.map(|begun| Running {
-                    is_complete: begun == Begun::Whole,
+                    is_complete: begun == BegunRequest::Whole,
                     bytes,
                 }),
                 since: self.lender.since(),
@@ -556,12 +556,12 @@ mod tests {
     }
 
     /// A loan that begins now. Its server does nothing.
-    fn loan(now: Moment, memory: &Memory, connection: UnixStream) -> LentConnection {
+    fn loan(now: Moment, memory: &LoanMemory, connection: UnixStream) -> LentConnection {
         let (line, _server) = UnixStream::pair().unwrap();
         loan_over(&line, now, memory, connection)
     }
 
-    fn loan_over(line: &UnixStream, now: Moment, memory: &Memory, connection: UnixStream) -> LentConnection {
+    fn loan_over(line: &UnixStream, now: Moment, memory: &LoanMemory, connection: UnixStream) -> LentConnection {
         let terms = Terms {
             slot: SlotId {
                 worker: WorkerId(1),
@@ -578,7 +578,7 @@ mod tests {
     /// Otherwise its deadline would count from the previous request, and might already have passed.
     #[test]
     fn a_request_that_is_returned_at_once_has_its_own_start() {
-        let (memory, _descriptor) = Memory::new(1).unwrap();
+        let (memory, _descriptor) = LoanMemory::new(1).unwrap();
         let (connection, _peer) = UnixStream::pair().unwrap();
         let loan = loan(at(10), &memory, connection);
         memory::tests::begin_and_give_back(&memory, 1, at(20));
@@ -592,7 +592,7 @@ mod tests {
     /// A slot can get the old line of a server before the worker has noticed that server's death.
     #[test]
     fn a_loan_to_a_dead_server_leaves_the_request_in_the_connection() {
-        let (memory, _descriptor) = Memory::new(1).unwrap();
+        let (memory, _descriptor) = LoanMemory::new(1).unwrap();
         let (connection, mut peer) = UnixStream::pair().unwrap();
         peer.write_all(b"E\0\0\0\x01t").unwrap();
         let (line, thread) = UnixStream::pair().unwrap();
@@ -609,7 +609,7 @@ mod tests {
 
     #[test]
     fn the_worker_gets_a_waiting_request_before_its_deadline() {
-        let (memory, _descriptor) = Memory::new(1).unwrap();
+        let (memory, _descriptor) = LoanMemory::new(1).unwrap();
         let (connection, mut peer) = UnixStream::pair().unwrap();
         peer.write_all(b"E\0\0\0\x01t").unwrap();
         let server = Claim::elsewhere(ServerAddress::Path("/run/server".into()));

@@ -15,11 +15,11 @@ use super::endpoint::Endpoint;
 use super::entry::UnendedHit;
 use super::info::ProcessInfo;
 use super::servers::Servers;
-use super::silence::Asker;
+use super::silence::SilenceHandle;
 use super::state::{State, StuckHit};
 use super::task::Task;
 use crate::layout::{Server, ServerAddress};
-use crate::worker::handler::Guard;
+use crate::worker::handler::MemoryGuard;
 
 /// A place in a server. The holder must give it back with [`Servers::on_hit_ended`] or [`Servers::on_broadcast_ended`].
 pub(crate) struct Grant {
@@ -33,7 +33,7 @@ pub(crate) struct Grant {
     pub(crate) spare: Option<OwnedFd>,
     /// How long a call may continue after its deadline. Set only if the process is dedicated to the Hit.
     pub(crate) kill_after: Option<Duration>,
-    pub(crate) silence: Asker,
+    pub(crate) silence: SilenceHandle,
     pub(crate) proof: Proof,
 }
 
@@ -53,7 +53,7 @@ enum ClaimStep {
     /// The process that would get the Hit must be measured first.
     Measure {
         idle: Idle,
-        guard: Arc<Guard>,
+        guard: Arc<MemoryGuard>,
         limit: u64,
     },
 }
@@ -249,13 +249,13 @@ impl State {
         ClaimStep::Done(self.claim_vacant(left))
     }
 
-    fn process_to_measure(&self, left: Option<ServerId>) -> Option<(Idle, Arc<Guard>, u64)> {
+    fn process_to_measure(&self, left: Option<ServerId>) -> Option<(Idle, Arc<MemoryGuard>, u64)> {
         if !self.fleet().policy().belongs_to_hit {
             return None;
         }
         let id = self.fleet().vacant(left)?;
         let entry = self.entries.get(&id)?;
-        let limit = entry.server.upkeep().max_memory?;
+        let limit = entry.server.server_settings().max_memory?;
         let guard = entry.process.as_ref()?.guard.clone()?;
         Some(((id, entry.claims), guard, limit))
     }
@@ -264,12 +264,12 @@ impl State {
         let id = self.fleet().vacant(left)?;
         let mut grant = self.grant(id)?;
         if self.fleet().policy().belongs_to_hit {
-            grant.kill_after = Some(grant.server.upkeep().kill_after.unwrap_or(KILL_AFTER));
+            grant.kill_after = Some(grant.server.server_settings().kill_after.unwrap_or(KILL_AFTER));
         }
         let entry = self.entries.get_mut(&id)?;
         entry.claims += 1;
         grant.spare = entry.spare.take().map(|(connection, _)| connection);
-        grant.silence = entry.silence.asker();
+        grant.silence = entry.silence.handle();
         self.change_fleet(|fleet, now, actions| fleet.claim(now, left, actions))?;
         Some(grant)
     }
@@ -284,7 +284,7 @@ impl State {
             endpoint: entry.endpoint.clone(),
             spare: None,
             kill_after: None,
-            silence: Asker::default(),
+            silence: SilenceHandle::default(),
             proof: self.fleet().proof_for(id),
         })
     }

@@ -26,11 +26,11 @@ const TOOL_REPORT_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct Debugger {
     pid: u32,
-    looks: Mutex<Looks>,
+    checks: Mutex<DebuggerChecks>,
 }
 
 #[derive(Debug, Default)]
-struct Looks {
+struct DebuggerChecks {
     /// Set once the server works, by which time it has started its child processes.
     is_ready: bool,
     started: Vec<u32>,
@@ -45,19 +45,19 @@ struct Looks {
 
 impl Debugger {
     pub(crate) fn new(pid: u32) -> Self {
-        let looks = Mutex::default();
-        Self { pid, looks }
+        let checks = Mutex::default();
+        Self { pid, checks }
     }
 
-    fn looks(&self) -> MutexGuard<'_, Looks> {
-        self.looks.lock().unwrap_or_else(PoisonError::into_inner)
+    fn checks(&self) -> MutexGuard<'_, DebuggerChecks> {
+        self.checks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The server works.
-    pub(crate) fn on_works(&self) {
-        let mut looks = self.looks();
-        looks.is_ready = true;
-        looks.find_started(self.pid);
+    pub(crate) fn on_accept_test_passed(&self) {
+        let mut checks = self.checks();
+        checks.is_ready = true;
+        checks.find_started(self.pid);
     }
 
     /// Checks whether the server is being debugged.
@@ -66,41 +66,41 @@ impl Debugger {
     }
 
     fn look_unless_newer(&self, now: Moment, age_max: Duration) -> Debugged {
-        let looks = &mut *self.looks();
+        let checks = &mut *self.checks();
         // Checking a held server is slow, and a stale "held" result is harmless because it never causes anything to be
         // ended.
-        let age_max = if looks.found == Debugged::Held {
+        let age_max = if checks.found == Debugged::Held {
             LOOK_EVERY
         } else {
             age_max
         };
-        if looks.looked_at.is_none_or(|at| now.since(at) >= age_max) {
-            looks.looked_at = Some(now);
-            if !looks.is_ready {
-                looks.find_started(self.pid);
+        if checks.looked_at.is_none_or(|at| now.since(at) >= age_max) {
+            checks.looked_at = Some(now);
+            if !checks.is_ready {
+                checks.find_started(self.pid);
             }
-            looks.found = Debugged::of(&[&[self.pid], &*looks.started].concat());
-            if looks.found == Debugged::Held {
-                looks.held_at = Some(now);
+            checks.found = Debugged::of(&[&[self.pid], &*checks.started].concat());
+            if checks.found == Debugged::Held {
+                checks.held_at = Some(now);
             }
         }
-        looks.found
+        checks.found
     }
 
     /// When a debugger last held the server, according to this check and all earlier ones.
     pub(crate) fn held_at(&self, now: Moment) -> Option<Moment> {
         self.look_unless_newer(now, LAST_LOOK_AGE_MAX);
-        self.looks().held_at
+        self.checks().held_at
     }
 
     /// Whether the process had children when the server became ready, as a wrapper does.
     pub(crate) fn has_children(&self) -> bool {
-        !self.looks().started.is_empty()
+        !self.checks().started.is_empty()
     }
 
     /// Whether the worker started the server under a debugger. A second instance would need the same port or terminal.
     pub(crate) fn is_tool(&self) -> bool {
-        self.looks().is_tool
+        self.checks().is_tool
     }
 
     /// Sends SIGABRT to the server that a tool has started, so that the tool can show where `slot` hangs. Returns false
@@ -120,7 +120,7 @@ impl Debugger {
         } else {
             false
         };
-        self.looks().aborted_at = is_sent.then_some(now);
+        self.checks().aborted_at = is_sent.then_some(now);
         is_sent
     }
 
@@ -145,24 +145,24 @@ impl Debugger {
 
     /// Whether SIGABRT was sent to the server running under a tool.
     pub(crate) fn has_aborted(&self) -> bool {
-        self.looks().aborted_at.is_some()
+        self.checks().aborted_at.is_some()
     }
 
     /// Whether the tool still has time to report the abort.
     pub(crate) fn is_reporting(&self, now: Moment) -> bool {
-        self.looks()
+        self.checks()
             .aborted_at
             .is_some_and(|at| now.since(at) < TOOL_REPORT_MAX)
     }
 
     /// The server's process and thread with this name.
     pub(crate) fn thread_named(&self, name: &str) -> Option<(u32, u32)> {
-        let all = [&[self.pid], &*self.looks().started].concat();
+        let all = [&[self.pid], &*self.checks().started].concat();
         all.into_iter().find_map(|pid| Some((pid, thread_named(pid, name)?)))
     }
 }
 
-impl Looks {
+impl DebuggerChecks {
     /// Finds the processes that the server's process has started.
     fn find_started(&mut self, pid: u32) {
         self.started = family::started_by(pid);
@@ -180,10 +180,10 @@ mod tests {
         let (first, deadline) = (Moment::ZERO, Moment::ZERO + LOOK_EVERY / 2);
         debugger.look(first);
         debugger.look(deadline);
-        assert_eq!(debugger.looks().looked_at, Some(first));
+        assert_eq!(debugger.checks().looked_at, Some(first));
         assert_eq!(debugger.held_at(deadline), None);
-        assert_eq!(debugger.looks().looked_at, Some(deadline));
+        assert_eq!(debugger.checks().looked_at, Some(deadline));
         debugger.held_at(deadline + LAST_LOOK_AGE_MAX / 2);
-        assert_eq!(debugger.looks().looked_at, Some(deadline), "for the next slot");
+        assert_eq!(debugger.checks().looked_at, Some(deadline), "for the next slot");
     }
 }

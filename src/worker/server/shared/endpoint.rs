@@ -14,7 +14,7 @@ use rustix::net::Shutdown;
 use zhit_core::protocol::Moment;
 
 use super::dial;
-use super::socket::{Refusal, ServerSocket};
+use super::socket::{RefusalToken, ServerSocket};
 
 pub(crate) struct Endpoint {
     path: PathBuf,
@@ -169,7 +169,7 @@ impl Endpoint {
     }
 
     /// Refuses the connections that the server has not accepted, so that their Hits move to another server.
-    pub(crate) fn refuse_waiting(&self, refusal: &Refusal, is_sandboxed: bool) {
+    pub(crate) fn refuse_waiting(&self, refusal: &RefusalToken, is_sandboxed: bool) {
         match &*self.lock() {
             Some(listening) if is_sandboxed => listening.socket.refuse_waiting_apart(*refusal),
             Some(listening) => listening.socket.refuse_waiting(refusal),
@@ -178,7 +178,7 @@ impl Endpoint {
     }
 
     /// Closes the socket, and refuses the connections that the server has not accepted.
-    pub(crate) fn close(&self, refusal: &Refusal) {
+    pub(crate) fn close(&self, refusal: &RefusalToken) {
         let listening = self.lock().take();
         if let Some(listening) = listening {
             listening.socket.close(refusal);
@@ -211,7 +211,7 @@ mod tests {
         let old = Endpoint::new(dir.path().join("server"));
         let new = Endpoint::new(dir.path().join("server"));
         old.listen(Moment::ZERO).unwrap();
-        old.close(&Refusal::default());
+        old.close(&RefusalToken::default());
         new.listen(Moment::ZERO).unwrap();
         assert!(old.connect().unwrap().is_none());
         assert!(new.connect().unwrap().is_some());

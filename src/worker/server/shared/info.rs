@@ -9,8 +9,8 @@ use zhit_core::protocol::{Moment, Status};
 use super::debugger::Debugger;
 use crate::os::{clock, start_ticks};
 use crate::runtime::state::ServedHit;
-use crate::worker::handler::Guard;
-use crate::worker::server::hit::loan::Memory;
+use crate::worker::handler::MemoryGuard;
+use crate::worker::server::hit::loan::LoanMemory;
 
 pub(crate) struct ProcessInfo {
     pub(crate) pid: u32,
@@ -19,9 +19,9 @@ pub(crate) struct ProcessInfo {
     pub(crate) is_sandboxed: bool,
     pub(crate) debugger: Debugger,
     /// The shared memory for lent connections, which shows which requests are running.
-    pub(crate) memory: Option<Memory>,
+    pub(crate) memory: Option<LoanMemory>,
     /// Enforces `--kill-memory`.
-    pub(crate) guard: Option<Arc<Guard>>,
+    pub(crate) guard: Option<Arc<MemoryGuard>>,
     /// The slots whose Hits it is serving.
     slots: Mutex<BTreeSet<u32>>,
     /// The Hits that the process has not ended although their slots have moved on, each with its slot number.
@@ -41,7 +41,7 @@ pub(crate) struct ProcessInfo {
 }
 
 impl ProcessInfo {
-    pub(crate) fn new(pid: u32, memory: Option<Memory>) -> Self {
+    pub(crate) fn new(pid: u32, memory: Option<LoanMemory>) -> Self {
         Self {
             pid,
             start_ticks: start_ticks(pid).unwrap_or(0),

@@ -18,13 +18,13 @@ use super::task::Task;
 use super::versions::SETTLED_AFTER;
 use crate::worker::crashes::Ending;
 use crate::worker::python_pool;
-use crate::worker::server::loan::Memory;
+use crate::worker::server::loan::LoanMemory;
 
 /// How long an unused connection to an address is kept for the next Hit. Some servers allow only a few connections.
 const SPARE_MAX: Duration = Duration::from_secs(10);
 
 /// An observation of the supervisor, or the result of one of its tasks.
-pub(crate) enum News {
+pub(crate) enum ServerEvent {
     /// The last non-blank line of the current attempt to start has changed.
     LastLine(Option<String>),
     Started(ServerId, Arc<ProcessInfo>, Origin),
@@ -102,7 +102,7 @@ pub(crate) struct Exited {
 
 /// What the supervisor needs to know until its next report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Outlook {
+pub(crate) struct SupervisorView {
     /// The deadline for the next report. The control thread is woken whenever this changes.
     pub(crate) deadline: Option<Moment>,
     /// Whether `--max-memory` applies.
@@ -112,10 +112,10 @@ pub(crate) struct Outlook {
 impl Servers {
     /// Applies the supervisor's observations in order, lets the fleet do what is due, and returns all tasks that are
     /// waiting.
-    pub(crate) fn report(&self, all_news: Vec<News>) -> (Vec<Task>, Outlook) {
+    pub(crate) fn report(&self, events: Vec<ServerEvent>) -> (Vec<Task>, SupervisorView) {
         self.update(|state| {
-            for news in all_news {
-                state.on_news(news);
+            for event in events {
+                state.on_server_event(event);
             }
             state.replace_retiring();
             state.close_old_spares();
@@ -123,48 +123,50 @@ impl Servers {
             // position.
             state.count_stuck();
             state.change_fleet(Fleet::on_tick);
-            let outlook = Outlook {
+            let view = SupervisorView {
                 deadline: state.fleet().next_deadline(),
                 limits_memory: state.memory_limit().is_some(),
             };
-            (std::mem::take(state.tasks()), outlook)
+            (std::mem::take(state.tasks()), view)
         })
     }
 }
 
 impl State {
-    fn on_news(&mut self, news: News) {
-        match news {
-            News::LastLine(line) => self.attempt.last_line = line,
-            News::Started(id, process, origin) => self.on_started(id, process, origin),
-            News::NotStarted {
+    fn on_server_event(&mut self, event: ServerEvent) {
+        match event {
+            ServerEvent::LastLine(line) => self.attempt.last_line = line,
+            ServerEvent::Started(id, process, origin) => self.on_started(id, process, origin),
+            ServerEvent::NotStarted {
                 id,
                 why,
                 is_being_written,
             } => self.on_not_started(id, why, is_being_written),
-            News::Works { id, connection, bytes } => self.on_works(id, connection, bytes),
-            News::Measured { id, bytes } => {
+            ServerEvent::Works { id, connection, bytes } => self.on_accept_test_passed(id, connection, bytes),
+            ServerEvent::Measured { id, bytes } => {
                 if self.memory_limit().is_some_and(|limit| bytes > limit) {
                     self.on_symptom(id, Symptom::Grown { bytes });
                 }
             }
-            News::Symptom(id, symptom) => self.on_symptom(id, symptom),
-            News::StacksRead(diagnosis, report) => self.conclude(*diagnosis, report.as_deref()),
-            News::ConnectionClosed(connection) => self.on_connection_closed(&connection),
-            News::ConnectionOverdue(connection) => self.on_connection_overdue(&connection),
-            News::Debugged(id) => _ = self.on_event(id, Event::Debugged),
-            News::Gone(id) => _ = self.on_event(id, Event::Failed),
-            News::NeverAccepted => self.attempt.has_never_accepted = true,
-            News::Exited(id, exited) => self.on_exited(id, &exited),
-            News::TemplateLoaded { id, fitness } => self.on_template_loaded(id, fitness),
-            News::NoTemplate(id) => self.on_no_template(id),
-            News::TemplateBroken { template, pid, why } => self.on_template_broken(template, pid, &why),
-            News::TemplateExited { template, how, report } => self.on_template_exited(template, how, report.as_deref()),
+            ServerEvent::Symptom(id, symptom) => self.on_symptom(id, symptom),
+            ServerEvent::StacksRead(diagnosis, report) => self.conclude(*diagnosis, report.as_deref()),
+            ServerEvent::ConnectionClosed(connection) => self.on_connection_closed(&connection),
+            ServerEvent::ConnectionOverdue(connection) => self.on_connection_overdue(&connection),
+            ServerEvent::Debugged(id) => _ = self.on_event(id, Event::Debugged),
+            ServerEvent::Gone(id) => _ = self.on_event(id, Event::Failed),
+            ServerEvent::NeverAccepted => self.attempt.has_never_accepted = true,
+            ServerEvent::Exited(id, exited) => self.on_exited(id, &exited),
+            ServerEvent::TemplateLoaded { id, fitness } => self.on_template_loaded(id, fitness),
+            ServerEvent::NoTemplate(id) => self.on_no_template(id),
+            ServerEvent::TemplateBroken { template, pid, why } => self.on_template_broken(template, pid, &why),
+            ServerEvent::TemplateExited { template, how, report } => {
+                self.on_template_exited(template, how, report.as_deref())
+            }
         }
     }
 
     fn memory_limit(&self) -> Option<u64> {
-        self.wanted.as_ref()?.upkeep().max_memory
+        self.wanted.as_ref()?.server_settings().max_memory
     }
 
     fn close_old_spares(&mut self) {
@@ -201,7 +203,7 @@ impl State {
         }
     }
 
-    fn on_works(&mut self, id: ServerId, connection: Option<OwnedFd>, bytes: u64) {
+    fn on_accept_test_passed(&mut self, id: ServerId, connection: Option<OwnedFd>, bytes: u64) {
         let is_starting = self.fleet().position(id).is_starting(id);
         let Some(entry) = self.entries.get_mut(&id) else { return };
         let address = entry.server.address();
@@ -212,8 +214,8 @@ impl State {
         let shown_pid = if self.context.processes > 1 { entry.pid() } else { 0 };
         let name = diagnosis::name(address, shown_pid);
         let memory = entry.process.as_ref().and_then(|process| process.memory.as_ref());
-        let has_old_header = memory.is_some_and(Memory::has_old_header);
-        let memory_limit = entry.server.upkeep().max_memory;
+        let has_old_header = memory.is_some_and(LoanMemory::has_old_header);
+        let memory_limit = entry.server.server_settings().max_memory;
         if is_starting {
             self.check_size_at_start(bytes, memory_limit);
         }

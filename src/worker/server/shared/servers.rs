@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use zhit_core::protocol::{Moment, WorkerId};
 
 use super::context::Context;
-use super::socket::Refusal;
+use super::socket::RefusalToken;
 use super::state::State;
 use crate::os::{Waker, clock};
 use crate::sandbox::Sandbox;
@@ -19,7 +19,7 @@ pub struct Servers {
     pub(super) context: Arc<Context>,
     /// Wakes the control thread.
     waker: Waker,
-    refusal: Refusal,
+    refusal: RefusalToken,
     reports: Arc<CrashReports>,
     /// Set once the worker stops accepting Hits.
     pub(super) is_draining: AtomicBool,
@@ -66,7 +66,7 @@ impl Servers {
         reports: Arc<CrashReports>,
         clock: fn() -> Moment,
     ) -> Result<Arc<Self>, String> {
-        let mut refusal = Refusal::default();
+        let mut refusal = RefusalToken::default();
         getrandom::fill(&mut refusal).map_err(|error| format!("cannot get random bytes: {error}"))?;
         let context = Arc::new(context);
         Ok(Arc::new(Self {
@@ -90,7 +90,7 @@ impl Servers {
         &self.context
     }
 
-    pub(crate) const fn refusal(&self) -> &Refusal {
+    pub(crate) const fn refusal(&self) -> &RefusalToken {
         &self.refusal
     }
 

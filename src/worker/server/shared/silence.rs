@@ -18,7 +18,7 @@ pub(crate) struct Silence(Arc<Mutex<Unanswered>>);
 #[derive(Debug, Default)]
 struct Unanswered {
     /// Number of Hits so far.
-    askers: u64,
+    handles: u64,
     /// The Hits that are waiting for the server or have given up on it, and when each began to wait. The oldest comes
     /// first.
     hits: Vec<(u64, Moment)>,
@@ -27,12 +27,12 @@ struct Unanswered {
 
 impl Silence {
     /// Creates the handle for a new Hit.
-    pub(crate) fn asker(&self) -> Asker {
+    pub(crate) fn handle(&self) -> SilenceHandle {
         let mut state = self.lock();
-        state.askers += 1;
-        Asker {
+        state.handles += 1;
+        SilenceHandle {
             silence: self.clone(),
-            number: state.askers,
+            number: state.handles,
         }
     }
 
@@ -43,12 +43,12 @@ impl Silence {
 
 /// A Hit's handle on its server's [`Silence`].
 #[derive(Debug, Default)]
-pub(crate) struct Asker {
+pub(crate) struct SilenceHandle {
     silence: Silence,
     number: u64,
 }
 
-impl Asker {
+impl SilenceHandle {
     /// Records a request to the server. If the previous request is older than `grace`, its client has given up, so that
     /// request is no evidence of a hang.
     pub(crate) fn on_request(&self, now: Moment, grace: Duration) {
@@ -90,9 +90,9 @@ mod tests {
     const GRACE: Duration = Duration::from_secs(10);
     const START: Moment = Moment::from_micros(1);
 
-    fn two_hits() -> [Asker; 2] {
+    fn two_hits() -> [SilenceHandle; 2] {
         let silence = Silence::default();
-        [silence.asker(), silence.asker()]
+        [silence.handle(), silence.handle()]
     }
 
     #[test]
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn a_slow_caller_neither_proves_nor_hides_a_hang() {
         let silence = Silence::default();
-        let hits = [silence.asker(), silence.asker(), silence.asker()];
+        let hits = [silence.handle(), silence.handle(), silence.handle()];
         for hit in &hits {
             hit.on_request(START, GRACE);
         }

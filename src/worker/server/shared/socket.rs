@@ -24,12 +24,12 @@ use crate::runtime::PlacedFile;
 
 const NOW: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 
-/// Length of a `Refusal`.
+/// Length of a `RefusalToken`.
 pub const REFUSAL_BYTES: usize = 32;
 
 /// Random bytes that the worker sends, with nothing else, over each connection that the server never accepted. They
 /// tell the slot that its Hit has not begun.
-pub(crate) type Refusal = [u8; REFUSAL_BYTES];
+pub(crate) type RefusalToken = [u8; REFUSAL_BYTES];
 
 #[derive(Debug)]
 pub(crate) struct ServerSocket {
@@ -69,7 +69,7 @@ impl ServerSocket {
     }
 
     /// Closes the socket and all waiting connections.
-    pub(crate) fn close(self, refusal: &Refusal) {
+    pub(crate) fn close(self, refusal: &RefusalToken) {
         self.file.remove();
         // Other processes may have inherited the socket. This fails only if it is not listening.
         let _ = rustix::net::shutdown(&self.listener, Shutdown::Read);
@@ -78,7 +78,7 @@ impl ServerSocket {
 
     /// Closes all waiting connections, but leaves the socket usable: if accept(2) failed, the server might exit and
     /// lose its other Hits.
-    pub(crate) fn refuse_waiting(&self, refusal: &Refusal) {
+    pub(crate) fn refuse_waiting(&self, refusal: &RefusalToken) {
         if self.has_waiting() {
             refuse(&self.listener, refusal);
         }
@@ -86,7 +86,7 @@ impl ServerSocket {
 
     /// Like `refuse_waiting`, but on a separate thread, because a compromised server can make accept(2) block. Closing
     /// the socket ends the thread.
-    pub(crate) fn refuse_waiting_apart(&self, refusal: Refusal) {
+    pub(crate) fn refuse_waiting_apart(&self, refusal: RefusalToken) {
         // Each such thread holds a reference.
         if self.has_waiting() && Arc::strong_count(&self.listener) == 1 {
             let listener = Arc::clone(&self.listener);
@@ -95,7 +95,7 @@ impl ServerSocket {
     }
 }
 
-fn refuse(listener: &UnixListener, refusal: &Refusal) {
+fn refuse(listener: &UnixListener, refusal: &RefusalToken) {
     // The server may accept the last connection before we do, so accept(2) must not block. The server shares this flag
     // with us.
     let Ok(flags) = fcntl_getfl(listener) else { return };

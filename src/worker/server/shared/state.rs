@@ -87,7 +87,7 @@ pub(super) enum Advice {
 /// The parts of the state that the control thread waits for or passes on to the broker. The thread must be woken when
 /// any of them changes.
 #[derive(PartialEq, Eq)]
-struct Outline {
+struct ControlSummary {
     readiness: Readiness,
     next_deadline: Option<Moment>,
     is_failing: bool,
@@ -125,16 +125,16 @@ impl State {
     /// Runs `change` at the time `now`.
     pub(super) fn apply<T>(&mut self, now: Moment, change: impl FnOnce(&mut Self) -> T) -> (T, Effects) {
         self.now = now;
-        let before = self.outline();
+        let before = self.control_summary();
         let result = change(self);
-        if !self.tasks.is_empty() || self.outline() != before {
+        if !self.tasks.is_empty() || self.control_summary() != before {
             self.wake();
         }
         (result, std::mem::take(&mut self.effects))
     }
 
-    fn outline(&self) -> Outline {
-        Outline {
+    fn control_summary(&self) -> ControlSummary {
+        ControlSummary {
             readiness: self.readiness(),
             next_deadline: self.fleet.next_deadline(),
             is_failing: self.fleet.is_failing(),

@@ -1,6 +1,6 @@
 //! Questions about the servers, for the slots, the broker, `zhit ping` and `zhit reload`.
 
-use zhit_core::fleet::{ServerId, Standing, TemplateId};
+use zhit_core::fleet::{ServerId, TemplateId, VersionStatus};
 use zhit_core::health::ServerCondition;
 use zhit_core::protocol::limits::LISTED_PROCESSES_MAX;
 use zhit_core::protocol::message::{Outcome, Processes, ServerProcess, ServerState, TemplateProcess};
@@ -152,9 +152,9 @@ impl State {
             return (Outcome::Done, String::new());
         }
         let fleet = self.fleet();
-        let cause = match fleet.standing() {
-            Standing::Starting => Some("its new servers are starting".to_owned()),
-            Standing::CannotStart => {
+        let cause = match fleet.version_status() {
+            VersionStatus::Starting => Some("its new servers are starting".to_owned()),
+            VersionStatus::CannotStart => {
                 let failed = self.troubles.iter().filter(|one| one.state == ServerState::Failed);
                 // The old template's servers may have troubles of their own, so prefer the server on trial.
                 let best = failed.min_by_key(|trouble| !fleet.has_fallback(trouble.id));

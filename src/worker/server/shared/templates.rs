@@ -1,4 +1,4 @@
-//! Applies the supervisor's news about the templates of `--preload`.
+//! Applies the supervisor's events for the templates of `--preload`.
 
 use std::path::Path;
 use std::sync::Arc;

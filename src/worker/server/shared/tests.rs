@@ -20,8 +20,8 @@ use zhit_core::protocol::{Incarnation, Moment, SocketFraming, Status, Timing, Wo
 use super::info::ProcessInfo;
 use super::readiness::Readiness;
 use super::state::State;
-use super::{Context, Exited, Launch, News, Origin, Outlook, Servers, Task};
-use crate::layout::{Handler, Upkeep};
+use super::{Context, Exited, Launch, Origin, ServerEvent, Servers, SupervisorView, Task};
+use crate::layout::{Handler, ServerSettings};
 use crate::os::Waker;
 use crate::runtime::state::{WorkerFile, WorkerInfo};
 use crate::sockets::Stream;
@@ -66,10 +66,10 @@ struct ControlThread {
     /// The templates that were told to end.
     ending_templates: Vec<TemplateId>,
     started: u32,
-    news: Vec<News>,
+    events: Vec<ServerEvent>,
     /// The rest of the current turn; `None` while the thread sleeps.
     turn: Option<VecDeque<Task>>,
-    outlook: Outlook,
+    view: SupervisorView,
     seen: View,
 }
 
@@ -92,18 +92,18 @@ impl World {
     fn new(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let processes = rng.pick(&[(1, None), (1, Some(2)), (2, Some(SLOTS))]);
-        let upkeep = Upkeep {
+        let server_settings = ServerSettings {
             processes,
             max_hits: rng.pick(&[(2, None), (1, Some(1)), (1, Some(3))]),
             min_processes: processes.and(rng.pick(&[(3, None), (1, Some(0)), (1, Some(1))])),
             stops_first: rng.chance(20.0),
             preloads: rng.chance(30.0),
-            ..Upkeep::default()
+            ..ServerSettings::default()
         };
-        Self::with_upkeep(rng, upkeep)
+        Self::with_server_settings(rng, server_settings)
     }
 
-    fn with_upkeep(rng: Rng, upkeep: Upkeep) -> Self {
+    fn with_server_settings(rng: Rng, server_settings: ServerSettings) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let context = Context {
             dir: dir.path().to_owned(),
@@ -111,7 +111,7 @@ impl World {
             pool: "pool".to_owned(),
             host: "host".to_owned(),
             slots: SLOTS,
-            processes: upkeep.processes.unwrap_or(1),
+            processes: server_settings.processes.unwrap_or(1),
             timing: Timing::default(),
             client_wait: None,
             has_no_deadlines: false,
@@ -131,7 +131,7 @@ impl World {
             rng,
             servers: Servers::with_clock(context, waker.clone(), reports, now).unwrap(),
             waker,
-            handler: Handler::started(Handler::Shell("never started".into()), upkeep),
+            handler: Handler::started(Handler::Shell("never started".into()), server_settings),
             control: ControlThread::default(),
             hits: BTreeMap::new(),
             broadcasts: Vec::new(),
@@ -159,8 +159,8 @@ impl World {
     }
 
     fn has_work(&self) -> bool {
-        let is_due = self.control.outlook.deadline.is_some_and(|at| at <= now());
-        self.control.turn.is_some() || !self.control.news.is_empty() || is_due || self.is_woken()
+        let is_due = self.control.view.deadline.is_some_and(|at| at <= now());
+        self.control.turn.is_some() || !self.control.events.is_empty() || is_due || self.is_woken()
     }
 
     /// Takes one step of the control thread, if it has a reason to run.
@@ -175,8 +175,8 @@ impl World {
             self.perform(task);
             return;
         }
-        let (tasks, outlook) = self.servers.report(std::mem::take(&mut self.control.news));
-        self.control.outlook = outlook;
+        let (tasks, view) = self.servers.report(std::mem::take(&mut self.control.events));
+        self.control.view = view;
         if tasks.is_empty() {
             self.control.turn = None;
             self.control.seen = self.view();
@@ -189,7 +189,7 @@ impl World {
         match task {
             Task::Start(launch) => {
                 launch.endpoint.listen(now()).unwrap();
-                if !launch.server.upkeep().preloads {
+                if !launch.server.server_settings().preloads {
                     self.spawn(&launch, Origin::Program);
                 }
             }
@@ -197,7 +197,7 @@ impl World {
             Task::Copy(_, launch) => self.spawn(&launch, Origin::Copy),
             Task::Stop(id) | Task::Abort(id) | Task::Kill(id) => match self.control.processes.get_mut(&id) {
                 Some(process) => process.ending = Ending::Asked,
-                None => self.control.news.push(News::Gone(id)),
+                None => self.control.events.push(ServerEvent::Gone(id)),
             },
             Task::Refuse(id, endpoint) | Task::Remove(id, endpoint) => {
                 self.control.processes.remove(&id);
@@ -206,12 +206,13 @@ impl World {
                 }
             }
             Task::AwaitClose { connection, .. } => {
-                let news = self
-                    .rng
-                    .pick(&[(3, News::ConnectionClosed as fn(_) -> _), (1, News::ConnectionOverdue)]);
-                self.control.news.extend(connection.upgrade().map(news));
+                let event = self.rng.pick(&[
+                    (3, ServerEvent::ConnectionClosed as fn(_) -> _),
+                    (1, ServerEvent::ConnectionOverdue),
+                ]);
+                self.control.events.extend(connection.upgrade().map(event));
             }
-            Task::ReadStacks(diagnosis) => self.control.news.push(News::StacksRead(diagnosis, None)),
+            Task::ReadStacks(diagnosis) => self.control.events.push(ServerEvent::StacksRead(diagnosis, None)),
             Task::EndTemplate(template) | Task::KillTemplate(template) => self.control.ending_templates.push(template),
             _ => {}
         }
@@ -219,7 +220,7 @@ impl World {
 
     fn spawn(&mut self, launch: &Launch, origin: Origin) {
         if origin != Origin::Copy && self.rng.chance(5.0) {
-            self.control.news.push(News::NotStarted {
+            self.control.events.push(ServerEvent::NotStarted {
                 id: launch.id,
                 why: "no such program".to_owned(),
                 is_being_written: false,
@@ -228,8 +229,8 @@ impl World {
         }
         self.control.started += 1;
         let info = Arc::new(ProcessInfo::new(FIRST_PID + self.control.started, None));
-        let news = News::Started(launch.id, Arc::clone(&info), origin);
-        self.control.news.push(news);
+        let event = ServerEvent::Started(launch.id, Arc::clone(&info), origin);
+        self.control.events.push(event);
         let process = FakeProcess {
             info,
             becomes: Some(origin),
@@ -244,7 +245,7 @@ impl World {
         if self.control.turn.is_some() {
             return;
         }
-        let ControlThread { processes, news, .. } = &mut self.control;
+        let ControlThread { processes, events, .. } = &mut self.control;
         processes.retain(|&id, process| {
             if process.ending == Ending::Asked || (has_faults && self.rng.chance(4.0)) {
                 let exited = Exited {
@@ -253,22 +254,22 @@ impl World {
                     ending: process.ending,
                     report: None,
                 };
-                news.push(News::Exited(id, exited));
+                events.push(ServerEvent::Exited(id, exited));
                 return false;
             }
             match process.becomes.take() {
                 Some(Origin::Template) => {
-                    news.push(News::TemplateLoaded { id, fitness: Ok(()) });
+                    events.push(ServerEvent::TemplateLoaded { id, fitness: Ok(()) });
                     return false;
                 }
-                Some(_) => news.push(News::Works {
+                Some(_) => events.push(ServerEvent::Works {
                     id,
                     connection: None,
                     bytes: 0,
                 }),
                 None if has_faults && self.rng.chance(2.0) => {
                     let waited = Duration::from_secs(60);
-                    news.push(News::Symptom(id, Symptom::HitsWait { waited, held_ago: None }));
+                    events.push(ServerEvent::Symptom(id, Symptom::HitsWait { waited, held_ago: None }));
                 }
                 None => {}
             }
@@ -277,7 +278,9 @@ impl World {
         for template in self.control.ending_templates.drain(..) {
             let how = "the template has ended".to_owned();
             let report = None;
-            self.control.news.push(News::TemplateExited { template, how, report });
+            self.control
+                .events
+                .push(ServerEvent::TemplateExited { template, how, report });
         }
     }
 
@@ -438,7 +441,7 @@ fn no_message_denies_an_old_server_that_still_runs() {
 #[test]
 fn a_hit_on_a_dead_server_passes_a_trial_only_if_the_server_finished_it() {
     for (is_finished, expected) in [(true, Outcome::Done), (false, Outcome::OnTrial)] {
-        let mut world = World::with_upkeep(Rng::new(0), Upkeep::default());
+        let mut world = World::with_server_settings(Rng::new(0), ServerSettings::default());
         world.reload_successfully();
         world.reload();
         world.settle();
@@ -459,11 +462,11 @@ fn a_hit_on_a_dead_server_passes_a_trial_only_if_the_server_finished_it() {
 /// its twin.
 #[test]
 fn the_place_of_a_stuck_hit_is_freed_despite_reloads() {
-    let upkeep = Upkeep {
+    let server_settings = ServerSettings {
         preloads: true,
-        ..Upkeep::default()
+        ..ServerSettings::default()
     };
-    let mut world = World::with_upkeep(Rng::new(0), upkeep);
+    let mut world = World::with_server_settings(Rng::new(0), server_settings);
     world.reload_successfully();
     let (connection, server_end) = UnixStream::pair().unwrap();
     world

@@ -14,7 +14,7 @@ use super::state::{LogLine, State};
 use super::task::Task;
 use crate::layout::ServerAddress;
 use crate::sandbox::explain;
-use crate::worker::server::loan::Memory;
+use crate::worker::server::loan::LoanMemory;
 
 impl State {
     /// Acts on a symptom. `address` is set if the server is not a process of this worker.
@@ -36,7 +36,7 @@ impl State {
             id,
             address: address.map(ToString::to_string),
             pid: entry.map_or(0, Entry::pid),
-            has_library: memory.is_some_and(Memory::is_known),
+            has_library: memory.is_some_and(LoanMemory::is_known),
             timing: self.context.timing,
             has_no_deadlines: self.context.has_no_deadlines,
         };
@@ -94,7 +94,7 @@ impl State {
         let mut retiring = Vec::new();
         for (&id, entry) in &self.entries {
             let memory = entry.process.as_ref().and_then(|process| process.memory.as_ref());
-            if memory.is_some_and(Memory::retires) && self.fleet().position(id).is_in_use(id) {
+            if memory.is_some_and(LoanMemory::retires) && self.fleet().position(id).is_in_use(id) {
                 retiring.push(id);
             }
         }

@@ -10,7 +10,7 @@ use zhit_core::protocol::limits::SHRINK_AFTER;
 use super::servers::Servers;
 use super::state::{LogLine, State};
 use super::task::Task;
-use crate::layout::{Handler, Server, Upkeep};
+use crate::layout::{Handler, Server, ServerSettings};
 use crate::term::log;
 use crate::worker::python_pool;
 
@@ -33,8 +33,8 @@ impl Servers {
             });
             return;
         };
-        log::mark_own_lines(server.upkeep().has_plain_output);
-        let policy = self.policy(&server.upkeep(), grace);
+        log::mark_own_lines(server.server_settings().has_plain_output);
+        let policy = self.policy(&server.server_settings(), grace);
         self.update(|state| {
             state.want(Some(server));
             if server.address().is_none() && self.context.has_one_attempt() {
@@ -45,20 +45,20 @@ impl Servers {
         });
     }
 
-    fn policy(&self, upkeep: &Upkeep, grace: Duration) -> Policy {
+    fn policy(&self, server_settings: &ServerSettings, grace: Duration) -> Policy {
         let slots = self.context.slots.div_ceil(self.context.processes);
         Policy {
             slots,
-            max_hits: upkeep.max_hits,
-            stops_first: upkeep.stops_first,
-            belongs_to_hit: upkeep.processes.is_some() && slots == 1,
+            max_hits: server_settings.max_hits,
+            stops_first: server_settings.stops_first,
+            belongs_to_hit: server_settings.processes.is_some() && slots == 1,
             grace,
             has_keeper: python_pool::is_python_pool(),
-            shrinking: upkeep.min_processes.map(|minimum| Shrinking {
+            shrinking: server_settings.min_processes.map(|minimum| Shrinking {
                 minimum,
-                after: upkeep.shrink_after.unwrap_or(SHRINK_AFTER),
+                after: server_settings.shrink_after.unwrap_or(SHRINK_AFTER),
             }),
-            preload: upkeep.preloads.then_some(Preload {
+            preload: server_settings.preloads.then_some(Preload {
                 patience: self.context.timing.patience,
             }),
         }

@@ -16,7 +16,7 @@ use crate::worker::server::shared::dial::{self, CONNECT_MAX, timed_out};
 
 /// A broken server, or a proxy in front of it, often accepts connections and closes them immediately. A server counts
 /// as working once it has kept the connection open for this long.
-const KEPT_FOR: Duration = Duration::from_millis(100);
+const HOLD_TIME: Duration = Duration::from_millis(100);
 
 /// The variable that allows a process to announce its readiness, and the frame that it sends to do so.
 pub(super) const READY_VARIABLE: &str = "ZHIT_READY";
@@ -24,7 +24,7 @@ const READY: [u8; 5] = *b"Y\0\0\0\0";
 
 /// The pause between checks is the elapsed time divided by this number. It grows because some servers start within
 /// milliseconds and others need a minute.
-const PAUSES: u32 = 8;
+const PAUSE_DIVISOR: u32 = 8;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
@@ -34,11 +34,11 @@ pub(super) struct AcceptTest {
     /// Whether the server must close the connection after the worker does. Servers with another protocol might not.
     must_close: bool,
     /// How long the server must keep the connection.
-    kept_for: Duration,
+    hold_time: Duration,
     /// Whether the server may announce its readiness, and whether it has.
     ready: Ready,
     /// Whether input on the connection wakes the loop. Input that the accept test leaves unread would wake it forever.
-    listens: bool,
+    wakes_on_input: bool,
     /// When the accept test began, or when it began to wait for the end of the connection.
     began_at: Moment,
     check_at: Moment,
@@ -46,7 +46,7 @@ pub(super) struct AcceptTest {
 
 /// The meaning of the frame [`READY`] for an accept test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ready {
+pub(super) enum Ready {
     /// The server is not new, or uses another protocol.
     Ignored,
     /// The frame may arrive, and ends the current pause if it does.
@@ -76,7 +76,7 @@ pub(super) enum Finding {
         /// The unused connection, if it is still open.
         connection: Option<OwnedFd>,
         /// Whether the server announced its readiness itself.
-        has_said_so: bool,
+        has_announced_ready: bool,
     },
     /// The server closes its connections immediately.
     Closes,
@@ -88,7 +88,7 @@ impl AcceptTest {
     /// Tests a server process, with a connection to its socket.
     pub(super) const fn of_process(now: Moment, connection: OwnedFd, must_close: bool) -> Self {
         let mut accept_test = Self::new(now, Step::Queued(connection), must_close);
-        accept_test.listens = true;
+        accept_test.wakes_on_input = true;
         accept_test
     }
 
@@ -102,9 +102,9 @@ impl AcceptTest {
         Self {
             step,
             must_close,
-            kept_for: KEPT_FOR,
+            hold_time: HOLD_TIME,
             ready: Ready::Ignored,
-            listens: false,
+            wakes_on_input: false,
             began_at: now,
             check_at: now,
         }
@@ -112,15 +112,15 @@ impl AcceptTest {
 
     /// Adapts the accept test to a program that has just worked in another process, so it does not wait to see whether
     /// the server keeps the connection open.
-    pub(super) const fn trusting(mut self) -> Self {
-        self.kept_for = Duration::ZERO;
+    pub(super) const fn without_hold_time(mut self) -> Self {
+        self.hold_time = Duration::ZERO;
         self
     }
 
-    /// Adapts the accept test to a process that may announce its readiness. `is_expected` means that the same program
-    /// has done so before.
-    pub(super) const fn believing(mut self, is_expected: bool) -> Self {
-        self.ready = if is_expected { Ready::Expected } else { Ready::Possible };
+    /// Adapts the accept test to a process that may announce its readiness. Pass [`Ready::Expected`] if the same
+    /// program has done so before.
+    pub(super) const fn with_ready(mut self, ready: Ready) -> Self {
+        self.ready = ready;
         self
     }
 
@@ -133,7 +133,7 @@ impl AcceptTest {
     /// Call [`check`](Self::check) when this connection has input.
     pub(super) const fn awaited(&self) -> Option<&OwnedFd> {
         match &self.step {
-            Step::Queued(connection) | Step::Taken(connection) | Step::Closing(connection) if self.listens => {
+            Step::Queued(connection) | Step::Taken(connection) | Step::Closing(connection) if self.wakes_on_input => {
                 Some(connection)
             }
             _ => None,
@@ -158,7 +158,7 @@ impl AcceptTest {
             }
             // An early close may be a crash, which the worker will have noticed by the next check.
             _ => {
-                self.listens = false;
+                self.wakes_on_input = false;
                 if matches!(self.step, Step::Closing(_)) {
                     self.check_at = now;
                 }
@@ -202,12 +202,12 @@ impl AcceptTest {
         has_waiting: bool,
         wait_max: Duration,
     ) -> ControlFlow<Finding, Self> {
-        let has_said_so = self.ready == Ready::Heard;
+        let has_announced_ready = self.ready == Ready::Heard;
         let mut began_at = self.began_at;
-        let next_pause = (now.since(began_at) / PAUSES).clamp(PAUSE_MIN, PAUSE_MAX);
+        let next_pause = (now.since(began_at) / PAUSE_DIVISOR).clamp(PAUSE_MIN, PAUSE_MAX);
         let (step, pause) = match self.step {
             Step::Connecting(begun, until) => match continue_connecting(now, begun, until, address, wait_max) {
-                Ok(step @ Step::Taken(_)) => (step, KEPT_FOR),
+                Ok(step @ Step::Taken(_)) => (step, HOLD_TIME),
                 Ok(step) => (step, next_pause),
                 Err(error) => return ControlFlow::Break(Finding::Unreachable(error)),
             },
@@ -215,24 +215,24 @@ impl AcceptTest {
                 (Step::Queued(connection), PAUSE_MAX)
             }
             Step::Queued(connection) if has_waiting => (Step::Queued(connection), next_pause),
-            Step::Queued(connection) => (Step::Taken(connection), self.kept_for),
+            Step::Queued(connection) => (Step::Taken(connection), self.hold_time),
             Step::Taken(connection) if !dial::is_open(&connection) => return ControlFlow::Break(Finding::Closes),
             Step::Taken(connection) if !self.must_close => {
                 return ControlFlow::Break(Finding::Works {
                     connection: Some(connection),
-                    has_said_so,
+                    has_announced_ready,
                 });
             }
             Step::Taken(connection) => {
                 began_at = now;
                 (close(connection), PAUSE_MIN)
             }
-            Step::Closing(connection) if self.listens => (Step::Closing(connection), PAUSE_MAX),
+            Step::Closing(connection) if self.wakes_on_input => (Step::Closing(connection), PAUSE_MAX),
             Step::Closing(connection) if dial::is_silent(&connection) => (Step::Closing(connection), next_pause),
             Step::Closing(_) => {
                 return ControlFlow::Break(Finding::Works {
                     connection: None,
-                    has_said_so,
+                    has_announced_ready,
                 });
             }
         };
@@ -287,7 +287,7 @@ mod tests {
     fn a_server_that_says_that_it_works_needs_no_time_but_must_close_the_connection() {
         for times in [1, 2] {
             let (ours, mut server) = UnixStream::pair().unwrap();
-            let mut accept_test = AcceptTest::of_process(Moment::ZERO, ours.into(), true).believing(false);
+            let mut accept_test = AcceptTest::of_process(Moment::ZERO, ours.into(), true).with_ready(Ready::Possible);
             for _ in 0..times {
                 server.write_all(&READY).unwrap();
                 accept_test = check_at(Moment::ZERO, accept_test).continue_value().unwrap();
@@ -298,7 +298,13 @@ mod tests {
             assert!(accept_test.awaited().is_some());
             drop(server);
             let finding = check_at(Moment::ZERO, accept_test).break_value().unwrap();
-            assert!(matches!(finding, Finding::Works { has_said_so: true, .. }));
+            assert!(matches!(
+                finding,
+                Finding::Works {
+                    has_announced_ready: true,
+                    ..
+                }
+            ));
         }
     }
 
@@ -309,7 +315,7 @@ mod tests {
         server.write_all(&READY).unwrap();
         drop(server);
         let accept_test = check_at(Moment::ZERO, accept_test).continue_value().unwrap();
-        let finding = check_at(Moment::ZERO + KEPT_FOR, accept_test).break_value().unwrap();
+        let finding = check_at(Moment::ZERO + HOLD_TIME, accept_test).break_value().unwrap();
         assert!(matches!(finding, Finding::Closes));
     }
 
@@ -317,11 +323,11 @@ mod tests {
     #[test]
     fn other_input_is_no_event_and_does_not_end_the_pause() {
         let (ours, mut server) = UnixStream::pair().unwrap();
-        let accept_test = AcceptTest::of_process(Moment::ZERO, ours.into(), true).believing(false);
+        let accept_test = AcceptTest::of_process(Moment::ZERO, ours.into(), true).with_ready(Ready::Possible);
         server.write_all(b"hello").unwrap();
         let accept_test = check_at(Moment::ZERO, accept_test).continue_value().unwrap();
         assert!(accept_test.awaited().is_none());
-        assert_eq!(accept_test.next_deadline(), Moment::ZERO + KEPT_FOR);
+        assert_eq!(accept_test.next_deadline(), Moment::ZERO + HOLD_TIME);
     }
 
     /// Otherwise a server that is slow to start would be blamed for not closing a connection that it has only just
@@ -341,7 +347,7 @@ mod tests {
         let started = Moment::ZERO + Duration::from_secs(9);
         assert_eq!(check(started, true), (Duration::from_secs(9), false));
         check(started + PAUSE_MAX, false);
-        let closes = check(started + PAUSE_MAX + KEPT_FOR, false);
+        let closes = check(started + PAUSE_MAX + HOLD_TIME, false);
         assert_eq!(closes, (Duration::ZERO, true));
     }
 }

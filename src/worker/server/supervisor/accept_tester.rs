@@ -8,15 +8,15 @@ use zhit_core::diagnosis::Symptom;
 use zhit_core::fleet::ServerId;
 use zhit_core::protocol::{Moment, SocketFraming};
 
-use super::accept_test::{AcceptTest, Finding};
+use super::accept_test::{AcceptTest, Finding, Ready};
 use super::process::SupervisedProcess;
-use super::watched::{ListeningProcess, LoadingTemplate, Watched};
+use super::watched::{ListeningProcess, LoadingTemplate, WatchedServer};
 use crate::layout::{Server, ServerAddress};
 use crate::os::{Debugged, clock};
 use crate::worker::crashes::Ending;
 use crate::worker::server::shared::debugger::LOOK_EVERY;
 use crate::worker::server::shared::endpoint::Endpoint;
-use crate::worker::server::shared::{Context, Launch, News};
+use crate::worker::server::shared::{Context, Launch, ServerEvent};
 
 #[derive(Default)]
 pub(super) struct AcceptTester {
@@ -35,7 +35,7 @@ enum Progress {
     Continues(AcceptTest),
     Works {
         connection: Option<OwnedFd>,
-        has_said_so: bool,
+        has_announced_ready: bool,
     },
     Failed,
 }
@@ -46,10 +46,15 @@ impl AcceptTester {
         let has_frames = launch.server.framing == SocketFraming::Zhit;
         let mut accept_test = AcceptTest::of_process(now, connection, has_frames);
         if launch.is_trusted {
-            accept_test = accept_test.trusting();
+            accept_test = accept_test.without_hold_time();
         }
         if has_frames {
-            accept_test = accept_test.believing(launch.is_trusted && self.expects_ready);
+            let ready = if launch.is_trusted && self.expects_ready {
+                Ready::Expected
+            } else {
+                Ready::Possible
+            };
+            accept_test = accept_test.with_ready(ready);
         }
         accept_test
     }
@@ -61,31 +66,31 @@ impl AcceptTester {
         now: Moment,
         context: &Context,
         id: ServerId,
-        watched: Watched,
-        news: &mut Vec<News>,
-    ) -> Option<Watched> {
+        watched: WatchedServer,
+        events: &mut Vec<ServerEvent>,
+    ) -> Option<WatchedServer> {
         let next = match watched {
-            Watched::Address {
+            WatchedServer::Address {
                 server,
                 accept_test: Some(accept_test),
             } => {
-                let progress = check(now, context, id, accept_test, Target::Address(server.address()), news);
-                let accept_test = self.report(id, progress, None, news);
-                Watched::Address { server, accept_test }
+                let progress = check(now, context, id, accept_test, Target::Address(server.address()), events);
+                let accept_test = self.report(id, progress, None, events);
+                WatchedServer::Address { server, accept_test }
             }
-            Watched::Starting(mut listening, accept_test) => {
-                let progress = check(now, context, id, accept_test, listening.target(), news);
-                match self.report(id, progress, Some(&mut listening.process), news) {
-                    Some(accept_test) => Watched::Starting(listening, accept_test),
-                    None => Watched::Running(listening, None),
+            WatchedServer::Starting(mut listening, accept_test) => {
+                let progress = check(now, context, id, accept_test, listening.target(), events);
+                match self.report(id, progress, Some(&mut listening.process), events) {
+                    Some(accept_test) => WatchedServer::Starting(listening, accept_test),
+                    None => WatchedServer::Running(listening, None),
                 }
             }
-            Watched::Running(mut listening, Some(accept_test)) => {
-                let progress = check(now, context, id, accept_test, listening.target(), news);
-                let accept_test = self.report(id, progress, Some(&mut listening.process), news);
-                Watched::Running(listening, accept_test)
+            WatchedServer::Running(mut listening, Some(accept_test)) => {
+                let progress = check(now, context, id, accept_test, listening.target(), events);
+                let accept_test = self.report(id, progress, Some(&mut listening.process), events);
+                WatchedServer::Running(listening, accept_test)
             }
-            Watched::Loading(template) => return advance_loading(now, context, *template, news),
+            WatchedServer::Loading(template) => return advance_loading(now, context, *template, events),
             untested => untested,
         };
         Some(next)
@@ -97,17 +102,17 @@ impl AcceptTester {
         id: ServerId,
         progress: Progress,
         process: Option<&mut SupervisedProcess>,
-        news: &mut Vec<News>,
+        events: &mut Vec<ServerEvent>,
     ) -> Option<AcceptTest> {
         match progress {
             Progress::Continues(accept_test) => return Some(accept_test),
             Progress::Works {
                 connection,
-                has_said_so,
+                has_announced_ready,
             } => {
-                self.expects_ready = has_said_so;
-                let bytes = process.map_or(0, SupervisedProcess::on_works);
-                news.push(News::Works { id, connection, bytes });
+                self.expects_ready = has_announced_ready;
+                let bytes = process.map_or(0, SupervisedProcess::on_accept_test_passed);
+                events.push(ServerEvent::Works { id, connection, bytes });
             }
             Progress::Failed => {}
         }
@@ -122,7 +127,12 @@ impl ListeningProcess {
 }
 
 /// A process that should become a template must not accept connections.
-fn advance_loading(now: Moment, context: &Context, template: LoadingTemplate, news: &mut Vec<News>) -> Option<Watched> {
+fn advance_loading(
+    now: Moment,
+    context: &Context,
+    template: LoadingTemplate,
+    events: &mut Vec<ServerEvent>,
+) -> Option<WatchedServer> {
     let LoadingTemplate {
         launch,
         mut process,
@@ -130,21 +140,24 @@ fn advance_loading(now: Moment, context: &Context, template: LoadingTemplate, ne
         accept_test,
     } = template;
     let target = Target::Process(&mut process, &launch.endpoint);
-    match check(now, context, launch.id, accept_test, target, news) {
-        Progress::Continues(accept_test) => Some(Watched::Loading(Box::new(LoadingTemplate {
+    match check(now, context, launch.id, accept_test, target, events) {
+        Progress::Continues(accept_test) => Some(WatchedServer::Loading(Box::new(LoadingTemplate {
             launch,
             process,
             loading,
             accept_test,
         }))),
         Progress::Works { .. } => {
-            news.push(News::NoTemplate(launch.id));
+            events.push(ServerEvent::NoTemplate(launch.id));
             None
         }
         // The process is exiting or will be stopped, and stays watched until then.
         Progress::Failed => {
             let endpoint = launch.endpoint;
-            Some(Watched::Running(Box::new(ListeningProcess { process, endpoint }), None))
+            Some(WatchedServer::Running(
+                Box::new(ListeningProcess { process, endpoint }),
+                None,
+            ))
         }
     }
 }
@@ -156,7 +169,7 @@ fn check(
     id: ServerId,
     accept_test: AcceptTest,
     target: Target<'_>,
-    news: &mut Vec<News>,
+    events: &mut Vec<ServerEvent>,
 ) -> Progress {
     let (checked, process) = match target {
         Target::Address(address) => (accept_test.check(now, address, false, context.wait_max()), None),
@@ -177,7 +190,7 @@ fn check(
                 must_close,
                 is_held,
             };
-            news.push(News::Symptom(id, symptom));
+            events.push(ServerEvent::Symptom(id, symptom));
             return Progress::Continues(accept_test);
         }
         ControlFlow::Break(finding) => finding,
@@ -189,11 +202,11 @@ fn check(
     let symptom = match finding {
         Finding::Works {
             connection,
-            has_said_so,
+            has_announced_ready,
         } => {
             return Progress::Works {
                 connection,
-                has_said_so,
+                has_announced_ready,
             };
         }
         Finding::Closes => Symptom::Closes,
@@ -202,26 +215,26 @@ fn check(
     // If the process is ending, its exit is the better explanation, and the next turn reports it.
     let is_ending = process.is_some_and(|process| process.ending != Ending::No || process.leader.exit().is_some());
     if !is_ending {
-        news.push(News::Symptom(id, symptom));
+        events.push(ServerEvent::Symptom(id, symptom));
     }
     Progress::Failed
 }
 
 /// Begins to test a server that runs elsewhere.
-pub(super) fn begin_at_address(server: Arc<Server>, has_hung: bool) -> Watched {
+pub(super) fn begin_at_address(server: Arc<Server>, has_hung: bool) -> WatchedServer {
     // Some servers ban hosts that connect and send nothing, so the accept test normally leaves its connection open for
     // a Hit.
     let must_close = has_hung && server.framing == SocketFraming::Zhit;
     let accept_test = Some(AcceptTest::of_address(clock::now(), must_close));
-    Watched::Address { server, accept_test }
+    WatchedServer::Address { server, accept_test }
 }
 
 /// Tests a server that used to work.
-pub(super) fn recheck(watched: &mut Watched) {
+pub(super) fn recheck(watched: &mut WatchedServer) {
     let now = clock::now();
     match watched {
-        Watched::Address { accept_test, .. } => *accept_test = Some(AcceptTest::of_address(now, false)),
-        Watched::Running(listening, accept_test) => {
+        WatchedServer::Address { accept_test, .. } => *accept_test = Some(AcceptTest::of_address(now, false)),
+        WatchedServer::Running(listening, accept_test) => {
             if let Ok(Some((connection, _))) = listening.endpoint.connect() {
                 *accept_test = Some(AcceptTest::of_process(now, connection, false));
             }
@@ -231,10 +244,10 @@ pub(super) fn recheck(watched: &mut Watched) {
 }
 
 /// Detects a process that is not accepting the connections of Hits.
-pub(super) fn check_backlog(now: Moment, context: &Context, watched: &mut Watched) -> Option<Symptom> {
+pub(super) fn check_backlog(now: Moment, context: &Context, watched: &mut WatchedServer) -> Option<Symptom> {
     let (listening, is_starting) = match watched {
-        Watched::Starting(listening, _) => (listening, true),
-        Watched::Running(listening, _) => (listening, false),
+        WatchedServer::Starting(listening, _) => (listening, true),
+        WatchedServer::Running(listening, _) => (listening, false),
         _ => return None,
     };
     let waited = listening.endpoint.waiting_for(now, is_starting);

@@ -98,7 +98,7 @@ pub(super) fn conclude(process: &mut SupervisedProcess, exit: Exit, servers: &Se
         info!("{how}");
     }
     info.end.get_or_init(|| (exit.status, how));
-    let pipe = process.output.outlet.fd();
+    let pipe = process.output.output_pipe.fd();
     process.leader.kill_group_and_reap(pipe.as_slice());
     Exited {
         process: info,

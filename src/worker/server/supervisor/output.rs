@@ -7,7 +7,7 @@ use tracing::info;
 use zhit_core::protocol::message::Channel;
 
 use crate::term::log::{self, SERVER_OUTPUT};
-use crate::worker::handler::Outlet;
+use crate::worker::handler::OutputPipe;
 
 /// The maximum line length, enough for a JSON record with a long traceback. The log truncates longer lines, and plain
 /// output forwards them in pieces.
@@ -18,7 +18,7 @@ const READ_BYTES: usize = 4096;
 const READS_MAX: usize = 16;
 
 pub(super) struct ServerOutput {
-    pub(super) outlet: Outlet,
+    pub(super) output_pipe: OutputPipe,
     /// Set once the process has started.
     pub(super) pid: u32,
     splitter: Splitter,
@@ -28,13 +28,20 @@ impl ServerOutput {
     /// Returns the worker's end and the process's end. With `is_plain`, the output is forwarded unchanged
     /// (`--plain-output`).
     pub(super) fn new(is_plain: bool) -> io::Result<(Self, OwnedFd)> {
-        let (outlet, theirs) = Outlet::new(Channel::Stderr)?;
+        let (output_pipe, theirs) = OutputPipe::new(Channel::Stderr)?;
         let splitter = Splitter {
             is_plain,
             ..Splitter::default()
         };
         let pid = 0;
-        Ok((Self { outlet, pid, splitter }, theirs))
+        Ok((
+            Self {
+                output_pipe,
+                pid,
+                splitter,
+            },
+            theirs,
+        ))
     }
 
     /// Forwards new output, or all that remains if the process `has_ended`. `is_new` sees each line, and returns
@@ -51,16 +58,16 @@ impl ServerOutput {
             }
         };
         if has_ended {
-            self.outlet.count_unread();
+            self.output_pipe.count_unread();
         }
         let mut reads = 0;
-        while (reads < READS_MAX || self.outlet.has_unread())
-            && let Some((bytes, _)) = self.outlet.read(READ_BYTES)
+        while (reads < READS_MAX || self.output_pipe.has_unread())
+            && let Some((bytes, _)) = self.output_pipe.read(READ_BYTES)
         {
             self.splitter.split(&bytes, &mut take);
             reads += 1;
         }
-        if has_ended || self.outlet.fd().is_none() {
+        if has_ended || self.output_pipe.fd().is_none() {
             self.splitter.finish(&mut take);
         }
     }

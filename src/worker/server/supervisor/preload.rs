@@ -11,11 +11,11 @@ use super::process::{StartError, SupervisedProcess};
 use super::start_output::StartOutput;
 use super::starting::{Launcher, begin_starting, program_of};
 use super::template::{ForkRequest, Template};
-use super::watched::{LoadingTemplate, OrderedCopy, Watched};
+use super::watched::{LoadingTemplate, OrderedCopy, WatchedServer};
 use crate::net::{Interest, Poll};
 use crate::os::{Debugged, clock};
 use crate::worker::crashes::{Ending, describe_end};
-use crate::worker::server::shared::{Context, Launch, News, Origin, Servers};
+use crate::worker::server::shared::{Context, Launch, Origin, ServerEvent, Servers};
 
 #[derive(Default)]
 pub(super) struct Templates {
@@ -31,26 +31,26 @@ impl Templates {
     pub(super) fn wait_for<'a>(&'a self, poll: &mut Poll<'a>) {
         for Template { process, .. } in self.known.values() {
             poll.fd(&process.leader, Interest::READ);
-            process.output.outlet.add_to(poll, true);
+            process.output.output_pipe.add_to(poll, true);
         }
     }
 
     /// Once the process of a server has loaded its code, it becomes a template, and the server waits for a copy.
     pub(super) fn take_if_loaded(
         &mut self,
-        watched: Watched,
+        watched: WatchedServer,
         output: &mut StartOutput,
-        news: &mut Vec<News>,
-    ) -> Watched {
-        let Watched::Loading(mut pending) = watched else {
+        events: &mut Vec<ServerEvent>,
+    ) -> WatchedServer {
+        let WatchedServer::Loading(mut pending) = watched else {
             return watched;
         };
         let Some((pid, closed)) = pending.loading.loaded() else {
-            return Watched::Loading(pending);
+            return WatchedServer::Loading(pending);
         };
         // If the process has been killed, the next turn reports its exit.
         if pending.process.is_over_memory_limit() || pending.process.ending != Ending::No {
-            return Watched::Loading(pending);
+            return WatchedServer::Loading(pending);
         }
         let LoadingTemplate {
             launch,
@@ -64,8 +64,8 @@ impl Templates {
         let mut template = Template::new(process, loading, pid);
         let fitness = template.check(&closed);
         self.unnamed.insert(launch.id, template);
-        news.push(News::TemplateLoaded { id: launch.id, fitness });
-        Watched::AwaitingTemplate(accept_test)
+        events.push(ServerEvent::TemplateLoaded { id: launch.id, fitness });
+        WatchedServer::AwaitingTemplate(accept_test)
     }
 
     pub(super) fn keep(&mut self, loader: ServerId, id: TemplateId) {
@@ -75,7 +75,7 @@ impl Templates {
     }
 
     /// Forwards the output of the templates, and forgets those that have exited.
-    pub(super) fn observe_exits(&mut self, servers: &Servers, news: &mut Vec<News>) {
+    pub(super) fn observe_exits(&mut self, servers: &Servers, events: &mut Vec<ServerEvent>) {
         self.known.retain(|&template, Template { process, .. }| {
             let exit = process.leader.exit();
             process.output.pass_on(exit.is_some(), |_| true);
@@ -86,9 +86,9 @@ impl Templates {
                 Some(excess) => format!("the template (pid {}) {excess}", info.pid),
                 None => format!("the template (pid {}) {}", info.pid, describe_end(exit.status)),
             };
-            let pipe = process.output.outlet.fd();
+            let pipe = process.output.output_pipe.fd();
             process.leader.kill_group_and_reap(pipe.as_slice());
-            news.push(News::TemplateExited { template, how, report });
+            events.push(ServerEvent::TemplateExited { template, how, report });
             false
         });
     }
@@ -101,38 +101,43 @@ impl Templates {
         launch: Launch,
         accept_test: AcceptTest,
         launcher: &Launcher,
-        news: &mut Vec<News>,
-    ) -> Result<Watched, StartError> {
+        events: &mut Vec<ServerEvent>,
+    ) -> Result<WatchedServer, StartError> {
         let Some(template) = self.known.get(&id) else {
-            return Ok(Watched::AwaitingTemplate(accept_test));
+            return Ok(WatchedServer::AwaitingTemplate(accept_test));
         };
-        let equipment = launcher.equipment(&launch)?;
-        match ForkRequest::send(launcher.context(), template, program_of(&launch), equipment) {
-            Ok(order) => Ok(Watched::AwaitingCopy(Box::new(OrderedCopy {
+        let resources = launcher.resources(&launch)?;
+        match ForkRequest::send(launcher.context(), template, program_of(&launch), resources) {
+            Ok(order) => Ok(WatchedServer::AwaitingCopy(Box::new(OrderedCopy {
                 launch,
                 template: id,
                 order,
                 accept_test,
             }))),
             Err(why) => {
-                news.push(broken(id, template, why));
-                Ok(Watched::AwaitingTemplate(accept_test))
+                events.push(broken(id, template, why));
+                Ok(WatchedServer::AwaitingTemplate(accept_test))
             }
         }
     }
 
     /// Adopts the copy that a server is waiting for, if it has arrived. The order is void if its template has ended or
     /// is being killed.
-    pub(super) fn take_copy(&mut self, watched: Watched, launcher: &Launcher, news: &mut Vec<News>) -> Watched {
-        let Watched::AwaitingCopy(mut ordered) = watched else {
+    pub(super) fn take_copy(
+        &mut self,
+        watched: WatchedServer,
+        launcher: &Launcher,
+        events: &mut Vec<ServerEvent>,
+    ) -> WatchedServer {
+        let WatchedServer::AwaitingCopy(mut ordered) = watched else {
             return watched;
         };
         let id = ordered.template;
         let Some(template) = self.known.get_mut(&id).filter(|one| one.takes_orders()) else {
-            return Watched::AwaitingTemplate(ordered.accept_test);
+            return WatchedServer::AwaitingTemplate(ordered.accept_test);
         };
         let copy = match ordered.order.copy() {
-            Ok(None) => return Watched::AwaitingCopy(ordered),
+            Ok(None) => return WatchedServer::AwaitingCopy(ordered),
             Ok(Some(copy)) => Ok(copy),
             Err(why) => Err(why),
         };
@@ -146,8 +151,8 @@ impl Templates {
         let mut process = match copy.and_then(|copy| order.finish(launcher.context(), template, copy, group_record)) {
             Ok(process) => process,
             Err(why) => {
-                news.push(broken(id, template, why));
-                return Watched::AwaitingTemplate(accept_test);
+                events.push(broken(id, template, why));
+                return WatchedServer::AwaitingTemplate(accept_test);
             }
         };
         // If this start has only one attempt, the template's output counts as the first lines of the copy's.
@@ -158,16 +163,16 @@ impl Templates {
             }
             process.info.hang_hint.get_or_init(|| warning);
         }
-        begin_starting(&launch, process, accept_test, Origin::Copy, news)
+        begin_starting(&launch, process, accept_test, Origin::Copy, events)
     }
 
     /// Reports a template whose copy is overdue, unless a debugger holds it.
-    pub(super) fn inspect(&self, id: TemplateId, context: &Context, news: &mut Vec<News>) {
+    pub(super) fn inspect(&self, id: TemplateId, context: &Context, events: &mut Vec<ServerEvent>) {
         if !context.has_no_deadlines
             && let Some(template) = self.known.get(&id)
             && template.process.info.debugger.look(clock::now()) != Debugged::Held
         {
-            news.push(broken(id, template, "hangs".to_owned()));
+            events.push(broken(id, template, "hangs".to_owned()));
         }
     }
 
@@ -188,8 +193,8 @@ impl Templates {
     }
 }
 
-const fn broken(id: TemplateId, template: &Template, why: String) -> News {
-    News::TemplateBroken {
+const fn broken(id: TemplateId, template: &Template, why: String) -> ServerEvent {
+    ServerEvent::TemplateBroken {
         template: id,
         pid: template.pid,
         why,

@@ -14,17 +14,17 @@ use super::channel::{Channel, Loading};
 use super::output::ServerOutput;
 use super::start_output::StartOutput;
 use crate::layout::Handler;
-use crate::os::spawn::{LENDING_VARIABLE, Outfit, TEMPLATE_VARIABLE};
-use crate::os::{WatchedProcess, Words, family, start_dir};
-use crate::sandbox::{Cell, Home, Role};
+use crate::os::spawn::{LENDING_VARIABLE, SpawnOptions, TEMPLATE_VARIABLE};
+use crate::os::{MappedWords, WatchedProcess, family, start_dir};
+use crate::sandbox::{Home, Role, SandboxEntry};
 use crate::worker::crashes::{Ending, Program, ServerSandbox};
-use crate::worker::handler::{self, Exit, Leader};
-use crate::worker::server::hit::loan::Memory;
+use crate::worker::handler::{self, Exit, GroupLeader};
+use crate::worker::server::hit::loan::LoanMemory;
 use crate::worker::server::shared::Context;
 use crate::worker::server::shared::info::ProcessInfo;
 
 pub(super) struct SupervisedProcess {
-    pub(super) leader: Leader,
+    pub(super) leader: GroupLeader,
     pub(super) output: ServerOutput,
     /// The number of lines printed during a start with a single attempt; `None` after that start, or if more attempts
     /// are allowed.
@@ -46,16 +46,16 @@ pub(super) struct SupervisedProcess {
 }
 
 /// The resources and settings for a new process.
-pub(super) struct Equipment {
+pub(super) struct ServerResources {
     /// The socket from which it accepts connections, and its path.
     pub(super) listener: OwnedFd,
     pub(super) path: PathBuf,
     /// The memory for [lending](crate::worker::server::hit::loan), and its file.
-    pub(super) memory: Option<(Memory, OwnedFd)>,
+    pub(super) memory: Option<(LoanMemory, OwnedFd)>,
     /// Whether it speaks zhit's protocol, and so may announce its readiness.
     pub(super) has_frames: bool,
     /// Where the process records its process group (rule O2).
-    pub(super) group_record: Words,
+    pub(super) group_record: MappedWords,
     /// The number of the server's position, and its number of slots.
     pub(super) number: u32,
     pub(super) slots: u32,
@@ -86,9 +86,9 @@ impl From<String> for StartError {
 pub(super) fn command_of(
     context: &Context,
     program: &Handler,
-    equipment: &Equipment,
+    resources: &ServerResources,
     role: Role<'_>,
-) -> Result<(Command, Option<Cell>), String> {
+) -> Result<(Command, Option<SandboxEntry>), String> {
     let mut command = handler::command_of(program)?;
     let dir = start_dir();
     if !dir.is_dir() {
@@ -98,17 +98,17 @@ pub(super) fn command_of(
         ));
     }
     command.current_dir(dir);
-    let cell = context
+    let sandbox_entry = context
         .sandbox
         .as_ref()
         .map(|sandbox| sandbox.enclose_server(&mut command, role))
         .transpose()?;
-    let memory_limit = equipment.max_memory.into_iter().chain(equipment.kill_memory).min();
+    let memory_limit = resources.max_memory.into_iter().chain(resources.kill_memory).min();
     command
-        .env("ZHIT_PROCESS", equipment.number.to_string())
-        .env("ZHIT_SLOTS", equipment.slots.to_string())
+        .env("ZHIT_PROCESS", resources.number.to_string())
+        .env("ZHIT_SLOTS", resources.slots.to_string())
         .env("ZHIT_MEMORY_LIMIT", memory_limit.unwrap_or(0).to_string())
-        .env("ZHIT_SERVER_SOCKET", &equipment.path);
+        .env("ZHIT_SERVER_SOCKET", &resources.path);
     if context
         .foreground
         .as_ref()
@@ -117,12 +117,12 @@ pub(super) fn command_of(
         // Python would use stale bytecode if a file were edited twice within a second without changing size.
         command.env("PYTHONDONTWRITEBYTECODE", "1");
     }
-    if equipment.has_frames {
+    if resources.has_frames {
         command.env(READY_VARIABLE, "1");
     } else {
         command.env_remove(READY_VARIABLE);
     }
-    if let Some((_, file)) = &equipment.memory {
+    if let Some((_, file)) = &resources.memory {
         command.env(LENDING_VARIABLE, file.as_raw_fd().to_string());
     }
     command
@@ -132,7 +132,7 @@ pub(super) fn command_of(
         .env_remove(TEMPLATE_VARIABLE)
         .env_remove("NOTIFY_SOCKET")
         .env_remove("LISTEN_FDNAMES");
-    Ok((command, cell))
+    Ok((command, sandbox_entry))
 }
 
 fn start_error(context: &Context, command: &Command, error: &io::Error) -> StartError {
@@ -144,49 +144,55 @@ fn start_error(context: &Context, command: &Command, error: &io::Error) -> Start
 
 impl SupervisedProcess {
     /// Starts a server.
-    pub(super) fn start(context: &Context, program: &Handler, equipment: Equipment) -> Result<Self, StartError> {
-        let (mut command, cell) = command_of(context, program, &equipment, Role::Alone)?;
-        Self::spawn(context, &mut command, equipment, cell).map_err(|error| start_error(context, &command, &error))
+    pub(super) fn start(context: &Context, program: &Handler, resources: ServerResources) -> Result<Self, StartError> {
+        let (mut command, sandbox_entry) = command_of(context, program, &resources, Role::Alone)?;
+        Self::spawn(context, &mut command, resources, sandbox_entry)
+            .map_err(|error| start_error(context, &command, &error))
     }
 
     /// Starts a template, which announces on a channel when it has loaded its code.
     pub(super) fn start_template(
         context: &Context,
         program: &Handler,
-        equipment: Equipment,
+        resources: ServerResources,
     ) -> Result<(Self, Loading), StartError> {
-        let (mut command, cell) = command_of(context, program, &equipment, Role::Template)?;
+        let (mut command, sandbox_entry) = command_of(context, program, &resources, Role::Template)?;
         let (channel, their_end) = Channel::new().map_err(|error| start_error(context, &command, &error))?;
         let number = their_end.as_raw_fd();
         // Otherwise code that runs at import time could choose the same port for every copy.
         command.env_remove("ZHIT_PROCESS").env_remove(LENDING_VARIABLE);
         command.env(TEMPLATE_VARIABLE, number.to_string());
-        let process = Self::spawn(context, &mut command, equipment, cell)
+        let process = Self::spawn(context, &mut command, resources, sandbox_entry)
             .map_err(|error| start_error(context, &command, &error))?;
         let channel = Some(channel);
         Ok((process, Loading { channel, number }))
     }
 
-    fn spawn(context: &Context, command: &mut Command, equipment: Equipment, cell: Option<Cell>) -> io::Result<Self> {
-        let (listener, (memory, _file)) = (equipment.listener, equipment.memory.unzip());
-        let (output, theirs) = ServerOutput::new(equipment.has_plain_output)?;
+    fn spawn(
+        context: &Context,
+        command: &mut Command,
+        resources: ServerResources,
+        sandbox_entry: Option<SandboxEntry>,
+    ) -> io::Result<Self> {
+        let (listener, (memory, _file)) = (resources.listener, resources.memory.unzip());
+        let (output, theirs) = ServerOutput::new(resources.has_plain_output)?;
         // Java's System.inheritedChannel() uses descriptor 0.
-        let mut outfit = Outfit::of([listener.try_clone()?, theirs.try_clone()?, theirs, listener]);
-        outfit.group_record = Some(equipment.group_record);
-        outfit.directory_fd = cell.as_ref().and_then(|cell| cell.home.fd());
+        let mut spawn_options = SpawnOptions::of([listener.try_clone()?, theirs.try_clone()?, theirs, listener]);
+        spawn_options.group_record = Some(resources.group_record);
+        spawn_options.directory_fd = sandbox_entry.as_ref().and_then(|sandbox_entry| sandbox_entry.home.fd());
         let program = Program::of(command);
-        program.allow_reports(&mut outfit);
-        let leader = Leader::start(command, outfit, cell)?;
-        Self::of(context, leader, output, program, memory, equipment.kill_memory)
+        program.allow_reports(&mut spawn_options);
+        let leader = GroupLeader::start(command, spawn_options, sandbox_entry)?;
+        Self::of(context, leader, output, program, memory, resources.kill_memory)
     }
 
     /// Wraps a process that has just started.
     pub(super) fn of(
         context: &Context,
-        leader: Leader,
+        leader: GroupLeader,
         mut output: ServerOutput,
         mut program: Program,
-        memory: Option<Memory>,
+        memory: Option<LoanMemory>,
         kill_memory: Option<u64>,
     ) -> io::Result<Self> {
         program.sandbox = match (&context.sandbox, leader.home()) {
@@ -217,8 +223,8 @@ impl SupervisedProcess {
     }
 
     /// The process has passed an accept test. Returns its resident memory.
-    pub(super) fn on_works(&mut self) -> u64 {
-        self.info.debugger.on_works();
+    pub(super) fn on_accept_test_passed(&mut self) -> u64 {
+        self.info.debugger.on_accept_test_passed();
         self.start_lines = None;
         self.memory_bytes = self.leader.resident_bytes();
         self.memory_bytes

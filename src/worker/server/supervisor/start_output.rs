@@ -1,7 +1,7 @@
 //! Remembers what servers print during a start that gets a single attempt. They usually all print the same lines, and
 //! the user needs to see them only once.
 
-use crate::worker::server::shared::News;
+use crate::worker::server::shared::ServerEvent;
 
 /// How many lines of a start to remember.
 const LINES_MAX: usize = 1000;
@@ -36,12 +36,12 @@ impl StartOutput {
     }
 
     /// The last non-blank line, if it may have changed.
-    pub(super) fn take_news(&mut self) -> Option<News> {
+    pub(super) fn take_event(&mut self) -> Option<ServerEvent> {
         if !std::mem::take(&mut self.has_changed) {
             return None;
         }
         let last = self.lines.iter().rfind(|line| !line.trim().is_empty());
-        Some(News::LastLine(last.cloned()))
+        Some(ServerEvent::LastLine(last.cloned()))
     }
 }
 

@@ -8,14 +8,14 @@ use zhit_core::protocol::SocketFraming;
 
 use super::accept_test::AcceptTest;
 use super::accept_tester::AcceptTester;
-use super::process::{Equipment, StartError, SupervisedProcess};
-use super::watched::{ListeningProcess, LoadingTemplate, Watched};
+use super::process::{ServerResources, StartError, SupervisedProcess};
+use super::watched::{ListeningProcess, LoadingTemplate, WatchedServer};
 use crate::layout::{Handler, ServerSource};
-use crate::os::{Words, clock};
+use crate::os::{MappedWords, clock};
 use crate::runtime::state::WorkerFile;
 use crate::worker::handler;
-use crate::worker::server::loan::Memory;
-use crate::worker::server::shared::{Context, Launch, News, Origin, Servers};
+use crate::worker::server::loan::LoanMemory;
+use crate::worker::server::shared::{Context, Launch, Origin, ServerEvent, Servers};
 
 pub(super) struct Launcher {
     servers: Arc<Servers>,
@@ -38,16 +38,16 @@ impl Launcher {
         &self,
         launch: &Launch,
         accept_tester: &AcceptTester,
-        news: &mut Vec<News>,
-    ) -> Result<Watched, StartError> {
+        events: &mut Vec<ServerEvent>,
+    ) -> Result<WatchedServer, StartError> {
         let now = clock::now();
         let connection = launch.endpoint.listen(now).map_err(|error| socket_error(&error))?;
         let accept_test = accept_tester.first_test(now, connection, launch);
-        if launch.server.upkeep().preloads {
-            return Ok(Watched::AwaitingTemplate(accept_test));
+        if launch.server.server_settings().preloads {
+            return Ok(WatchedServer::AwaitingTemplate(accept_test));
         }
-        let process = SupervisedProcess::start(self.context(), program_of(launch), self.equipment(launch)?)?;
-        Ok(begin_starting(launch, process, accept_test, Origin::Program, news))
+        let process = SupervisedProcess::start(self.context(), program_of(launch), self.resources(launch)?)?;
+        Ok(begin_starting(launch, process, accept_test, Origin::Program, events))
     }
 
     /// Starts a template as the process of a server.
@@ -55,16 +55,16 @@ impl Launcher {
         &self,
         launch: Launch,
         mut accept_test: AcceptTest,
-        news: &mut Vec<News>,
-    ) -> Result<Watched, StartError> {
-        let equipment = Equipment {
+        events: &mut Vec<ServerEvent>,
+    ) -> Result<WatchedServer, StartError> {
+        let resources = ServerResources {
             memory: None,
             group_record: self.file.server_group(launch.id),
-            ..self.equipment(&launch)?
+            ..self.resources(&launch)?
         };
-        let (mut process, loading) = SupervisedProcess::start_template(self.context(), program_of(&launch), equipment)?;
-        announce(&launch, &mut process, &mut accept_test, Origin::Template, news);
-        Ok(Watched::Loading(Box::new(LoadingTemplate {
+        let (mut process, loading) = SupervisedProcess::start_template(self.context(), program_of(&launch), resources)?;
+        announce(&launch, &mut process, &mut accept_test, Origin::Template, events);
+        Ok(WatchedServer::Loading(Box::new(LoadingTemplate {
             launch,
             process,
             loading,
@@ -73,17 +73,17 @@ impl Launcher {
     }
 
     /// Prepares what the next process of a server inherits.
-    pub(super) fn equipment(&self, launch: &Launch) -> Result<Equipment, String> {
+    pub(super) fn resources(&self, launch: &Launch) -> Result<ServerResources, String> {
         let listener = launch.endpoint.inherit().map_err(|error| socket_error(&error))?;
-        let upkeep = launch.server.upkeep();
+        let server_settings = launch.server.server_settings();
         let has_frames = launch.server.framing == SocketFraming::Zhit;
         // If the memory cannot be created, requests pass through the worker instead.
         let memory = if has_frames {
-            Memory::new(self.context().slots).ok()
+            LoanMemory::new(self.context().slots).ok()
         } else {
             None
         };
-        Ok(Equipment {
+        Ok(ServerResources {
             listener,
             path: launch.endpoint.path().to_owned(),
             memory,
@@ -91,14 +91,14 @@ impl Launcher {
             group_record: self.group_record(launch),
             number: launch.number,
             slots: launch.slots,
-            has_plain_output: upkeep.has_plain_output,
-            max_memory: upkeep.max_memory,
-            kill_memory: upkeep.kill_memory,
+            has_plain_output: server_settings.has_plain_output,
+            max_memory: server_settings.max_memory,
+            kill_memory: server_settings.kill_memory,
         })
     }
 
     /// Where the state file records the group of a server's next process.
-    pub(super) fn group_record(&self, launch: &Launch) -> Words {
+    pub(super) fn group_record(&self, launch: &Launch) -> MappedWords {
         // The file has only a few records for servers, so positions after the first use their slot's record for a warm
         // program, which a worker with servers does not need.
         if launch.number > 1
@@ -123,11 +123,11 @@ pub(super) fn begin_starting(
     mut process: SupervisedProcess,
     mut accept_test: AcceptTest,
     origin: Origin,
-    news: &mut Vec<News>,
-) -> Watched {
-    announce(launch, &mut process, &mut accept_test, origin, news);
+    events: &mut Vec<ServerEvent>,
+) -> WatchedServer {
+    announce(launch, &mut process, &mut accept_test, origin, events);
     let endpoint = Arc::clone(&launch.endpoint);
-    Watched::Starting(Box::new(ListeningProcess { process, endpoint }), accept_test)
+    WatchedServer::Starting(Box::new(ListeningProcess { process, endpoint }), accept_test)
 }
 
 fn announce(
@@ -135,7 +135,7 @@ fn announce(
     process: &mut SupervisedProcess,
     accept_test: &mut AcceptTest,
     origin: Origin,
-    news: &mut Vec<News>,
+    events: &mut Vec<ServerEvent>,
 ) {
     let kind = if origin == Origin::Template {
         "template"
@@ -147,7 +147,7 @@ fn announce(
     let earlier_lines = process.start_lines.unwrap_or(0);
     process.start_lines = launch.is_only_attempt.then_some(earlier_lines);
     accept_test.on_process_started(clock::now());
-    news.push(News::Started(launch.id, Arc::clone(&process.info), origin));
+    events.push(ServerEvent::Started(launch.id, Arc::clone(&process.info), origin));
 }
 
 fn socket_error(error: &io::Error) -> String {

@@ -7,7 +7,7 @@ use zhit_core::protocol::Moment;
 
 use crate::net::{Interest, Poll};
 use crate::os::clock;
-use crate::worker::server::shared::{News, dial};
+use crate::worker::server::shared::{ServerEvent, dial};
 
 /// The shared state owns these connections, and drops one once it no longer matters. They are held here only from one
 /// turn to the next.
@@ -16,15 +16,15 @@ pub(super) struct UnendedConnections(Vec<(Arc<OwnedFd>, Option<Moment>)>);
 
 impl UnendedConnections {
     /// `until` is the deadline for closing the connection, if there is one.
-    pub(super) fn add(&mut self, connection: &Weak<OwnedFd>, until: Option<Moment>, news: &mut Vec<News>) {
-        self.keep_if_awaited(clock::now(), connection, until, news);
+    pub(super) fn add(&mut self, connection: &Weak<OwnedFd>, until: Option<Moment>, events: &mut Vec<ServerEvent>) {
+        self.keep_if_awaited(clock::now(), connection, until, events);
     }
 
-    pub(super) fn observe(&mut self, now: Moment, news: &mut Vec<News>) {
+    pub(super) fn observe(&mut self, now: Moment, events: &mut Vec<ServerEvent>) {
         for (held, until) in std::mem::take(&mut self.0) {
             let connection = Arc::downgrade(&held);
             drop(held);
-            self.keep_if_awaited(now, &connection, until, news);
+            self.keep_if_awaited(now, &connection, until, events);
         }
     }
 
@@ -42,14 +42,14 @@ impl UnendedConnections {
         now: Moment,
         connection: &Weak<OwnedFd>,
         until: Option<Moment>,
-        news: &mut Vec<News>,
+        events: &mut Vec<ServerEvent>,
     ) {
         let Some(connection) = connection.upgrade() else { return };
         dial::discard(&connection);
         if dial::is_closed(&connection) {
-            news.push(News::ConnectionClosed(connection));
+            events.push(ServerEvent::ConnectionClosed(connection));
         } else if until.is_some_and(|until| until <= now) {
-            news.push(News::ConnectionOverdue(connection));
+            events.push(ServerEvent::ConnectionOverdue(connection));
         } else {
             self.0.push((connection, until));
         }

@@ -29,7 +29,7 @@ use crate::worker::server::shared::endpoint::Endpoint;
 /// How often to check whether the group of a stopped wrapper has ended, if the kernel cannot report it.
 const GROUP_EVERY: Duration = Duration::from_millis(10);
 
-pub(super) enum Watched {
+pub(super) enum WatchedServer {
     /// A server that runs elsewhere.
     Address {
         server: Arc<Server>,
@@ -69,7 +69,7 @@ pub(super) struct OrderedCopy {
     pub(super) accept_test: AcceptTest,
 }
 
-impl Watched {
+impl WatchedServer {
     pub(super) fn process(&self) -> Option<&SupervisedProcess> {
         match self {
             Self::Loading(template) => Some(&template.process),
@@ -124,7 +124,7 @@ impl Watched {
             if let Some(member) = &process.last_member {
                 poll.fd(member, Interest::READ);
             }
-            process.output.outlet.add_to(poll, true);
+            process.output.output_pipe.add_to(poll, true);
         }
         if let Some(connection) = self.active_test().and_then(AcceptTest::awaited) {
             poll.fd(connection, Interest::READ);

@@ -2,8 +2,8 @@
 
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
 use zhit_core::protocol::message::{Channel, LastHit, Register};
-use zhit_core::protocol::{Incarnation, Member, Message, Moment, SlotId, Status, WorkerId};
-use zhit_core::slot::{Action, End as HandlerEnd, Next, Slot};
+use zhit_core::protocol::{Incarnation, Message, Moment, SlotId, Status, WorkerId, WorkerInstance};
+use zhit_core::slot::{Action, End as HandlerEnd, NextHandler, Slot};
 use zhit_core::state::{SlotState, Step, WorkerState};
 
 use super::books::{Books, Request, Run};
@@ -31,7 +31,7 @@ struct Thread {
 }
 
 pub(super) struct Worker {
-    member: Member,
+    member: WorkerInstance,
     threads: Vec<Thread>,
     /// The connection of the control thread.
     line: Line,
@@ -41,7 +41,7 @@ pub(super) struct Worker {
 
 impl Worker {
     pub(super) fn new(network: &mut Network, host: usize, number: u32) -> Self {
-        let member = Member {
+        let member = WorkerInstance {
             worker: WorkerId(number),
             incarnation: Incarnation(number.into()),
         };
@@ -157,7 +157,7 @@ impl Thread {
             books.crashed.insert(hit.key());
             HandlerEnd {
                 reply: None,
-                next: Next::Nothing("its program crashed".to_owned()),
+                next: NextHandler::Nothing("its program crashed".to_owned()),
             }
         } else {
             hit.on_output(Channel::Body, request.to_bytes());

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::rc::Rc;
 
 use zhit_core::dialogue::{Dialogue, Line};
-use zhit_core::lender::{Activity, Begun, Cause, Lender, LoanEnd, Phase, View};
+use zhit_core::lender::{Activity, BegunRequest, Cause, Lender, LoanEnd, Phase, View};
 use zhit_core::protocol::message::Released;
 use zhit_core::protocol::route::Routing;
 use zhit_core::protocol::{HitKey, Message, Moment, SocketFraming, TraceId};
@@ -205,7 +205,7 @@ impl Io for CallerIo {
         self.server.borrow_mut().has_news |= end.must_wake_thread();
         let Loan { handover, lender } = loan;
         let running = lender.requests().begun.map(|begun| Running {
-            is_complete: begun == Begun::Whole,
+            is_complete: begun == BegunRequest::Whole,
             bytes: [0, 0],
         });
         let resume = Resume {

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use zhit_core::dialogue::first_request::{FirstRequest, Search};
-use zhit_core::dialogue::{Line, News};
+use zhit_core::dialogue::first_request::{FirstRequest, RetryDecision};
+use zhit_core::dialogue::{DialogueEvent, Line};
 use zhit_core::frame::Frame;
 use zhit_core::protocol::Moment;
 
@@ -110,8 +110,8 @@ impl Line for ServerLine {
 
     fn find_other_server(&mut self, now: Moment, _is_complete: bool) -> bool {
         let search = self.first.search(now, || false);
-        if search != Search::Connect {
-            return search == Search::Wait;
+        if search != RetryDecision::Connect {
+            return search == RetryDecision::Wait;
         }
         self.server.borrow_mut().notice_death();
         let found = self.server.borrow_mut().connect(now);
@@ -147,7 +147,7 @@ impl Line for ServerLine {
         false
     }
 
-    fn notify(&mut self, _news: News) {}
+    fn notify(&mut self, _event: DialogueEvent) {}
 
     /// A hung server is left alive, so that it can still do harm when it wakes up.
     fn notify_hung(&mut self, _now: Moment, _grace: Duration) -> Option<PathBuf> {

@@ -6,7 +6,9 @@ use std::hash::{DefaultHasher, Hash};
 use std::rc::Rc;
 use std::time::Duration;
 
-use zhit_core::passed_connection::{Action, Event as PassedEvent, Look, PassedConnection, SlotRecord, may_overtake};
+use zhit_core::passed_connection::{
+    Action, ConnectionView, Event as PassedEvent, PassedConnection, SlotRecord, may_overtake,
+};
 use zhit_core::protocol::limits::{INTERVAL, OFFER_MAX};
 use zhit_core::protocol::message::{AckPoint, KeepAlive, Opened, ProcessIdentity};
 use zhit_core::protocol::route::Route;
@@ -347,8 +349,8 @@ fn slot_records(world: &World) -> Vec<SlotRecord> {
     records
 }
 
-fn look(copy: Option<&Connection>) -> Look {
-    Look {
+fn look(copy: Option<&Connection>) -> ConnectionView {
+    ConnectionView {
         has_begun: copy.is_none_or(|connection| connection.is_marked.get()),
         has_left: copy.is_some_and(|connection| connection.has_left.get()),
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use zhit_core::frame::{Decoder, Frame};
-use zhit_core::lender::{Phase, RequestTimes, Word};
+use zhit_core::lender::{LoanStateWord, Phase, RequestTimes};
 use zhit_core::protocol::Moment;
 
 use super::caller::{Answer, Connection, EARLIER_REQUEST, Request, SUBJECTS_REQUEST};
@@ -82,7 +82,7 @@ pub(super) struct Thread {
     pub(super) has_input_ended: bool,
     pub(super) has_lost_slot: bool,
     pub(super) output: Option<Frame>,
-    pub(super) word: Word,
+    pub(super) word: LoanStateWord,
     pub(super) times: RequestTimes,
     lent: Option<Connection>,
     request: Option<Request>,
@@ -96,7 +96,7 @@ impl Thread {
             has_input_ended: false,
             has_lost_slot: false,
             output: None,
-            word: Word::first(1),
+            word: LoanStateWord::first(1),
             times: RequestTimes { began: now, ended: now },
             lent: None,
             request: None,

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use zhit_core::dialogue::Asker;
+use zhit_core::dialogue::RequestSource;
 use zhit_core::protocol::limits::{INTERVAL, LAST_GRACE};
 use zhit_core::protocol::message::{Channel, ClosedReason, Open, Released};
 use zhit_core::protocol::route::{Route, handover_endpoint};
@@ -13,7 +13,7 @@ use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{Message, Moment, Peer, Status};
 use zhit_core::slot::admission::{Admission, LeaseDecision};
 use zhit_core::slot::connection::{CallerConnection, TakeBack};
-use zhit_core::slot::{Action, End, Next, Slot};
+use zhit_core::slot::{Action, End, NextHandler, Slot};
 use zhit_core::state::Step;
 
 use super::caller::{Answer, Connection};
@@ -186,10 +186,10 @@ impl SlotThread {
     }
 
     fn begin(&mut self, slot: &mut Slot, timeout: Option<Duration>, out: &mut Vec<Action>) {
-        let asker = Asker::Hit(slot.id(), "");
+        let asker = RequestSource::Hit(slot.id(), "");
         let Some(hit) = slot.hit() else { return };
         if std::mem::take(&mut self.has_missed_request) {
-            let next = Next::Nothing("another process has read the request".to_owned());
+            let next = NextHandler::Nothing("another process has read the request".to_owned());
             return hit.on_end(self.io.now, End { reply: None, next }, out);
         }
         let began_at = hit.running().unwrap().started_at;
@@ -221,7 +221,7 @@ impl SlotThread {
         let Some(mut end) = dialogue.turn(self.io.now, room, line, |bytes| hit.on_output(Channel::Body, bytes)) else {
             return;
         };
-        if end.next != Next::Same {
+        if end.next != NextHandler::Same {
             end.reply.take_if(|(status, _)| *status == Status::Deadline);
             self.io.handler = None;
         }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use zhit_core::protocol::head::Encoded;
-use zhit_core::protocol::ids::{BroadcastId, Member, ReturnPath};
+use zhit_core::protocol::ids::{BroadcastId, ReturnPath, WorkerInstance};
 use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, INLINE_BYTES_MAX, MEMBERS_LISTED_MAX, NAME_BYTES_MAX};
 use zhit_core::protocol::mesh::{Greeting, News, PoolNews, Relay, Room, Want};
 use zhit_core::protocol::message::*;
@@ -12,7 +12,7 @@ use zhit_core::protocol::{HitId, Incarnation, Status, Term, TraceId, WorkerId};
 use super::{HIT, SLOT, Sample, TERM, sample};
 
 const ID: BroadcastId = BroadcastId(*b"broadcast id 16.");
-const MEMBER: Member = Member {
+const MEMBER: WorkerInstance = WorkerInstance {
     worker: WorkerId(3),
     incarnation: Incarnation(0xfeed_face_cafe_beef),
 };
@@ -124,7 +124,7 @@ fn probes() -> Vec<Sample> {
 
 fn enrolled(worker: u32, pool: &str) -> ListedWorker {
     ListedWorker {
-        member: Member {
+        member: WorkerInstance {
             worker: WorkerId(worker),
             ..MEMBER
         },

@@ -9,7 +9,11 @@ fn two_hosts() -> Config {
 impl Bench {
     fn receive_from(&mut self, host: usize, millis: u64, message: Message) {
         self.coordinator.on_message(at(millis), host, message, &mut self.out);
-        assert!(self.coordinator.books().is_balanced(), "{:?}", self.coordinator.books());
+        assert!(
+            self.coordinator.counts().is_balanced(),
+            "{:?}",
+            self.coordinator.counts()
+        );
     }
 }
 
@@ -28,7 +32,7 @@ fn no_worker_is_asked_before_all_hosts_have_listed_theirs() {
         .collect();
     assert_eq!(rolled, [0, 1]);
     bench.receive_from(0, 1, testing::roster(2));
-    assert_eq!((bench.phase(), bench.asked()), (Phase::Rolling, vec![]));
+    assert_eq!((bench.phase(), bench.asked()), (Phase::Listing, vec![]));
     bench.receive_from(1, 2, testing::roster(2));
     assert_eq!(bench.phase(), Phase::Asking);
     let asks = bench
@@ -43,9 +47,9 @@ fn no_worker_is_asked_before_all_hosts_have_listed_theirs() {
             bench.receive_from(host, 3, answer(number, Status::Ok));
         }
     }
-    let books = bench.books();
-    assert_eq!((bench.phase(), books.expected, books.ok), (Phase::Closed, 4, 4));
-    let names: Vec<String> = bench.coordinator.members().iter().map(Member::name).collect();
+    let counts = bench.counts();
+    assert_eq!((bench.phase(), counts.expected, counts.ok), (Phase::Closed, 4, 4));
+    let names: Vec<String> = bench.coordinator.recipients().iter().map(Recipient::name).collect();
     assert_eq!(names, ["alpha/w1", "alpha/w2", "beta/w1", "beta/w2"]);
 }
 
@@ -56,11 +60,11 @@ fn a_host_that_cannot_list_its_workers_is_unreachable() {
     bench.receive_from(0, 1, testing::roster(1));
     bench.lose_host(1, 2);
     assert_eq!(bench.asked(), [1]);
-    let books = bench.books();
-    assert_eq!((books.expected, books.unreachable, books.outstanding), (2, 1, 1));
+    let counts = bench.counts();
+    assert_eq!((counts.expected, counts.unreachable, counts.outstanding), (2, 1, 1));
     bench.receive_from(0, 3, answer(1, Status::Ok));
     assert_eq!(bench.phase(), Phase::Closed);
-    let beta = &bench.coordinator.members()[1];
+    let beta = &bench.coordinator.recipients()[1];
     assert_eq!(
         (beta.name().as_str(), beta.verdict.clone()),
         ("beta", Some(BroadcastVerdict::Unreachable("silent".into())))
@@ -79,8 +83,8 @@ fn an_unreachable_host_is_not_skipped() {
     bench.lose_host(0, 1);
     bench.lose_host(2, 1);
     bench.receive_from(1, 1, testing::roster(2));
-    let books = bench.books();
-    assert_eq!((books.unreachable, books.skipped, books.outstanding), (2, 2, 0));
+    let counts = bench.counts();
+    assert_eq!((counts.unreachable, counts.skipped, counts.outstanding), (2, 2, 0));
     assert_eq!(bench.asked(), [0; 0]);
 }
 
@@ -91,13 +95,13 @@ fn a_silent_host_is_unreachable_after_the_patience() {
     bench.receive_from(0, 0, testing::roster(1));
     for millis in (0..5000).step_by(100) {
         bench.tick(millis);
-        assert_eq!(bench.phase(), Phase::Rolling, "{millis}");
+        assert_eq!(bench.phase(), Phase::Listing, "{millis}");
     }
     bench.tick(5000);
     bench.tick(5100);
     // The host that has answered was not asked again meanwhile, so its silence does not count.
-    let books = bench.books();
-    assert_eq!((bench.phase(), books.unreachable), (Phase::Asking, 1));
+    let counts = bench.counts();
+    assert_eq!((bench.phase(), counts.unreachable), (Phase::Asking, 1));
 }
 
 /// Rule B3: the workers of other hosts are not affected.
@@ -111,14 +115,14 @@ fn outstanding_workers_of_a_lost_host_are_unreachable() {
         bench.receive_from(0, millis, running(1, WorkState::Running));
         bench.tick(millis);
     }
-    assert_eq!(bench.books().unreachable, 0);
+    assert_eq!(bench.counts().unreachable, 0);
     bench.receive_from(0, 5002, running(1, WorkState::Running));
     bench.tick(5002);
-    let books = bench.books();
-    assert_eq!((books.ok, books.unreachable, books.outstanding), (1, 1, 1));
+    let counts = bench.counts();
+    assert_eq!((counts.ok, counts.unreachable, counts.outstanding), (1, 1, 1));
     // An answer after that changes nothing.
     bench.receive_from(1, 6000, answer(2, Status::Ok));
-    assert_eq!(bench.books(), books);
+    assert_eq!(bench.counts(), counts);
 }
 
 /// Rule A3: messages that date from a pause are ignored. Found by a seed of tests/simulation/broadcasts.
@@ -135,12 +139,12 @@ fn an_issuer_that_was_stopped_ignores_old_messages() {
         bench.receive_from(0, 60_000, condition(1, 6000, 6000));
     }
     bench.tick(60_001);
-    assert_eq!(bench.books().outstanding, 2);
+    assert_eq!(bench.counts().outstanding, 2);
     // The issuer has asked again, and these answers are new.
     bench.receive_from(0, 60_300, condition(1, 6000, 6000));
     bench.lose_host(1, 60_300);
-    let books = bench.books();
-    assert_eq!((books.hung, books.unreachable, books.outstanding), (1, 1, 0));
+    let counts = bench.counts();
+    assert_eq!((counts.hung, counts.unreachable, counts.outstanding), (1, 1, 0));
 }
 
 /// The `--batch` limit applies across all hosts. An unreachable host does not count towards it.
@@ -204,12 +208,12 @@ fn a_host_whose_workers_wait_for_their_turn_is_asked_for_signs_of_life() {
         }
         bench.receive_from(0, millis, running(1, WorkState::Running));
     }
-    assert_eq!(bench.books().unreachable, 0);
+    assert_eq!(bench.counts().unreachable, 0);
 }
 
 #[test]
 fn a_broadcast_to_a_private_pool_waits_for_no_other_host() {
-    for (pool, phase) in [(Some("default".to_owned()), Phase::Asking), (None, Phase::Rolling)] {
+    for (pool, phase) in [(Some("default".to_owned()), Phase::Asking), (None, Phase::Listing)] {
         let mut config = two_hosts();
         config.targets.pool = pool;
         let mut bench = Bench::new(config);

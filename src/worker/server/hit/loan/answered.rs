@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use zhit_core::lender::{Phase, Word};
+use zhit_core::lender::{LoanStateWord, Phase};
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::REQUEST_TIMES;
 use zhit_core::protocol::message::MethodWork;
@@ -73,7 +73,7 @@ pub(super) struct Reader {
 
 impl Reader {
     /// Creates a reader for a loan whose initial shared state is `word`.
-    pub(super) fn new(now: Moment, page: &SlotMemory, word: Word) -> Self {
+    pub(super) fn new(now: Moment, page: &SlotMemory, word: LoanStateWord) -> Self {
         Self {
             loan: word.loan,
             counted: 0,
@@ -124,7 +124,7 @@ impl Reader {
 
     /// The lines of new requests up to `answered`, in order.
     fn lines(&self, now: Moment, page: &SlotMemory, answered: u64) -> Vec<AnsweredRequest> {
-        let is_new = |Word { loan, request, phase }| {
+        let is_new = |LoanStateWord { loan, request, phase }| {
             loan == self.loan && phase == Phase::Idle && request > self.counted && request <= answered
         };
         let mut lines = Vec::new();
@@ -170,10 +170,10 @@ mod tests {
     const NOW: Moment = Moment::from_micros(2_000_000);
 
     /// A loan after these requests. Each took 30 µs.
-    fn served(requests: u64) -> (SlotMemory, Word, Reader) {
-        let (page, word) = (page(), Word::first(7));
+    fn served(requests: u64) -> (SlotMemory, LoanStateWord, Reader) {
+        let (page, word) = (page(), LoanStateWord::first(7));
         // An earlier loan.
-        finish(&page, Word::first(6), 1, [900_000, 900_500, 4, 4, 0]);
+        finish(&page, LoanStateWord::first(6), 1, [900_000, 900_500, 4, 4, 0]);
         let reader = Reader::new(LENT_AT, &page, word);
         for request in 1..=requests {
             let began = 1_000_000 + request * 100;

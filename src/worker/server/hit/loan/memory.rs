@@ -8,12 +8,12 @@ use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustix::fs::{MemfdFlags, SealFlags};
-use zhit_core::lender::{Activity, Phase, RequestTimes, Word};
+use zhit_core::lender::{Activity, LoanStateWord, Phase, RequestTimes};
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::limits::REQUEST_TIMES;
 use zhit_core::protocol::message::Progress;
 
-use crate::os::Words;
+use crate::os::MappedWords;
 use crate::worker::server::hit::calls::Calls;
 
 const PAGE_WORDS: usize = FAILURE + 64;
@@ -64,14 +64,14 @@ const FD_MIN: i32 = 4;
 
 /// The whole memory.
 #[derive(Debug)]
-pub struct Memory {
-    words: Words,
+pub struct LoanMemory {
+    words: MappedWords,
     pub(in crate::worker) calls: Calls,
     /// Number of loans so far.
     loans: AtomicU64,
 }
 
-impl Memory {
+impl LoanMemory {
     /// Memory for this many slots, and the descriptor that the server inherits.
     ///
     /// # Errors
@@ -84,7 +84,7 @@ impl Memory {
         rustix::fs::ftruncate(&file, bytes as u64)?;
         rustix::fs::fcntl_add_seals(&file, SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
         let file = File::from(file);
-        let words = Words::map(&file)?;
+        let words = MappedWords::map(&file)?;
         words.store(0, MARK);
         words.store(CALLS, (pages * size_of::<u64>()) as u64);
         let calls = Calls(words.part(pages, calls));
@@ -115,7 +115,7 @@ impl Memory {
     /// The latest request of a slot whose connection is lent, and whether it is running.
     pub fn request_of(&self, slot: u32) -> (u64, bool) {
         let load = |index| self.words.load(slot as usize * PAGE_WORDS + index);
-        let word = Word::from(load(WORD));
+        let word = LoanStateWord::from(load(WORD));
         // The slot may have ended the loan already, because the server has died.
         let was_running = word.phase == Phase::Over && load(BEGAN) > load(ENDED);
         (word.request, word.phase > Phase::Idle || was_running)
@@ -127,9 +127,9 @@ impl Memory {
     }
 
     /// Returns a slot's page, and the initial state word for a new loan.
-    pub(super) fn begin_loan(&self, slot: u32) -> (SlotMemory, Word) {
+    pub(super) fn begin_loan(&self, slot: u32) -> (SlotMemory, LoanStateWord) {
         let page = SlotMemory(self.words.part(slot as usize * PAGE_WORDS, PAGE_WORDS));
-        let word = Word::first(self.loans.fetch_add(1, Ordering::Relaxed) + 1);
+        let word = LoanStateWord::first(self.loans.fetch_add(1, Ordering::Relaxed) + 1);
         for index in BEGAN..=TOTAL {
             page.0.store(index, 0);
         }
@@ -142,20 +142,20 @@ impl Memory {
 
 /// The page of a slot. The server can write anything into it.
 #[derive(Debug)]
-pub(super) struct SlotMemory(Words);
+pub(super) struct SlotMemory(MappedWords);
 
 impl SlotMemory {
-    pub(super) fn word(&self) -> Word {
+    pub(super) fn word(&self) -> LoanStateWord {
         self.0.load(WORD).into()
     }
 
     /// Replaces the word, unless the thread changed it first.
-    pub(super) fn replace(&self, from: Word, to: Word) -> bool {
+    pub(super) fn replace(&self, from: LoanStateWord, to: LoanStateWord) -> bool {
         self.0.replace(WORD, from.into(), to.into())
     }
 
     /// Ends a loan whose state word is invalid, and returns that word.
-    pub(super) fn clear(&self) -> Word {
+    pub(super) fn clear(&self) -> LoanStateWord {
         let word = self.word();
         self.0.store(WORD, word.with(Phase::Over).into());
         word
@@ -195,16 +195,20 @@ impl SlotMemory {
 
     /// The entry for a recent request, if its state word `is_wanted`. It consists of that word, the start and end
     /// times, the bytes in and out, and the code. Returns `None` if the thread is still writing the entry.
-    pub(super) fn line(&self, place: usize, is_wanted: impl Fn(Word) -> bool) -> Option<(Word, [u64; LINE_WORDS - 1])> {
+    pub(super) fn line(
+        &self,
+        place: usize,
+        is_wanted: impl Fn(LoanStateWord) -> bool,
+    ) -> Option<(LoanStateWord, [u64; LINE_WORDS - 1])> {
         let first = REQUESTS + place * LINE_WORDS;
-        let word = Some(self.0.load(first)).filter(|word| is_wanted(Word::from(*word)))?;
+        let word = Some(self.0.load(first)).filter(|word| is_wanted(LoanStateWord::from(*word)))?;
         let line = [1, 2, 3, 4, 5].map(|index| self.0.load(first + index));
         // The thread writes the word first.
         (self.0.load(first) == word).then(|| (word.into(), line))
     }
 
     /// The progress of the current request, if the server has reported any.
-    pub(super) fn progress(&self, word: Word) -> Option<Progress> {
+    pub(super) fn progress(&self, word: LoanStateWord) -> Option<Progress> {
         let (done, total) = (self.0.load(DONE), self.0.load(TOTAL));
         if word.phase <= Phase::Idle || (done, total) == (0, 0) {
             return None;
@@ -214,9 +218,9 @@ impl SlotMemory {
     }
 
     /// The start of the failure message for this word's request; `None` if a later failure has overwritten it.
-    pub(super) fn failure(&self, word: Word) -> Option<String> {
+    pub(super) fn failure(&self, word: LoanStateWord) -> Option<String> {
         let stored = self.0.load(FAILURE);
-        let Word { loan, request, .. } = stored.into();
+        let LoanStateWord { loan, request, .. } = stored.into();
         if loan != word.loan || request != word.request {
             return None;
         }
@@ -251,10 +255,10 @@ pub(super) mod tests {
     }
 
     /// Lets the thread of this slot begin a request, and return the connection at once.
-    pub(in crate::worker::server::hit::loan) fn begin_and_give_back(memory: &Memory, request: u64, began: Moment) {
+    pub(in crate::worker::server::hit::loan) fn begin_and_give_back(memory: &LoanMemory, request: u64, began: Moment) {
         let page = memory.words.part(PAGE_WORDS, PAGE_WORDS);
         page.store(BEGAN, began.as_micros());
-        let word = Word {
+        let word = LoanStateWord {
             request,
             phase: Phase::Given,
             ..page.load(WORD).into()
@@ -263,10 +267,15 @@ pub(super) mod tests {
     }
 
     /// Writes a finished request as `zhit.h` does: when it began and ended, its bytes in and out, and its code.
-    pub(in crate::worker::server::hit::loan) fn finish(page: &SlotMemory, word: Word, request: u64, line: [u64; 5]) {
+    pub(in crate::worker::server::hit::loan) fn finish(
+        page: &SlotMemory,
+        word: LoanStateWord,
+        request: u64,
+        line: [u64; 5],
+    ) {
         const FINISHED: usize = 7;
         let (words, [.., bytes_in, bytes_out, code]) = (&page.0, line);
-        let word = Word {
+        let word = LoanStateWord {
             request,
             phase: Phase::Idle,
             ..word

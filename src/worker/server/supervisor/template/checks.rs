@@ -42,7 +42,11 @@ pub(super) fn descriptors(
     let all = Descriptor::all_of(pid).map_err(|error| unreadable(&error))?;
     let target_of = |number| Some(all.iter().find(|one| one.number == number)?.target.clone());
     let (listener, outputs) = (target_of(LISTENER), OUTPUTS.map(target_of));
-    let pipe = process.output.outlet.fd().and_then(|pipe| rustix::fs::fstat(pipe).ok());
+    let pipe = process
+        .output
+        .output_pipe
+        .fd()
+        .and_then(|pipe| rustix::fs::fstat(pipe).ok());
     let pipe = pipe.map(|pipe| PathBuf::from(format!("pipe:[{}]", pipe.st_ino)));
     let is_sandboxed = process.info.is_sandboxed;
     let mut replaced = Vec::new();

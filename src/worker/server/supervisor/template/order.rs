@@ -11,17 +11,17 @@ use rustix::process::Pid;
 use super::checks::Substitute;
 use super::loaded::Template;
 use crate::layout::Handler;
-use crate::os::Words;
+use crate::os::MappedWords;
 use crate::os::family::Family;
 use crate::os::spawn::{KEEPER_VARIABLE, LENDING_VARIABLE};
-use crate::sandbox::{Cell, Home, Role};
+use crate::sandbox::{Home, Role, SandboxEntry};
 use crate::worker::crashes::Program;
-use crate::worker::handler::Leader;
-use crate::worker::server::hit::loan::Memory;
+use crate::worker::handler::GroupLeader;
+use crate::worker::server::hit::loan::LoanMemory;
 use crate::worker::server::shared::Context;
 use crate::worker::server::supervisor::channel::Channel;
 use crate::worker::server::supervisor::output::ServerOutput;
-use crate::worker::server::supervisor::process::{Equipment, SupervisedProcess, command_of};
+use crate::worker::server::supervisor::process::{ServerResources, SupervisedProcess, command_of};
 
 /// The variable with the pid of the worker, which adopts the copy.
 const PARENT_VARIABLE: &str = "ZHIT_PARENT";
@@ -43,7 +43,7 @@ pub(in crate::worker::server::supervisor) struct ForkRequest {
     home: Option<Arc<Home>>,
     output: ServerOutput,
     program: Program,
-    memory: Option<Memory>,
+    memory: Option<LoanMemory>,
     kill_memory: Option<u64>,
 }
 
@@ -53,7 +53,7 @@ impl ForkRequest {
         context: &Context,
         template: &Template,
         program: &Handler,
-        equipment: Equipment,
+        resources: ServerResources,
     ) -> Result<Self, String> {
         let home = template.process.leader.home();
         if home.is_some_and(|home| !home.is_in_place()) {
@@ -62,35 +62,35 @@ impl ForkRequest {
         let made = command_of(
             context,
             program,
-            &equipment,
+            &resources,
             home.map_or(Role::Alone, |home| Role::CopyOf(home)),
         );
-        let (command, cell) = made.map_err(|why| format!("did not receive the fork request: {why}"))?;
-        Self::send_with(template, command, cell, equipment)
+        let (command, sandbox_entry) = made.map_err(|why| format!("did not receive the fork request: {why}"))?;
+        Self::send_with(template, command, sandbox_entry, resources)
             .map_err(|error| format!("did not receive the fork request: {error}"))
     }
 
     fn send_with(
         template: &Template,
         mut command: Command,
-        cell: Option<Cell>,
-        equipment: Equipment,
+        sandbox_entry: Option<SandboxEntry>,
+        resources: ServerResources,
     ) -> io::Result<Self> {
         let family = template.process.leader.family_of_copy(&mut command);
         command.env(PARENT_VARIABLE, std::process::id().to_string());
         let (link, their_link) = Channel::new()?;
-        let (output, their_output) = ServerOutput::new(equipment.has_plain_output)?;
-        let (memory, memory_file) = equipment.memory.unzip();
+        let (output, their_output) = ServerOutput::new(resources.has_plain_output)?;
+        let (memory, memory_file) = resources.memory.unzip();
         let mut numbered = Vec::new();
         for (descriptor, substitute) in &template.replaced {
             let file = match substitute {
-                Substitute::Listener => equipment.listener.try_clone(),
+                Substitute::Listener => resources.listener.try_clone(),
                 Substitute::Output => their_output.try_clone(),
                 // One of the template's threads has closed this descriptor since it was checked.
                 Substitute::Reopened if !descriptor.is_open() => continue,
                 Substitute::Reopened => descriptor.open_again(),
-                Substitute::Home => match &cell {
-                    Some(cell) => File::open(cell.home.path()).map(OwnedFd::from),
+                Substitute::Home => match &sandbox_entry {
+                    Some(sandbox_entry) => File::open(sandbox_entry.home.path()).map(OwnedFd::from),
                     None => continue,
                 },
             };
@@ -98,8 +98,8 @@ impl ForkRequest {
         }
         let named = [
             (LENDING_VARIABLE, memory_file.as_ref().map(|file| file.as_fd())),
-            (KEEPER_VARIABLE, cell.as_ref().and_then(Cell::keeper)),
-            (SANDBOX_ENTRY, cell.as_ref().and_then(Cell::ruleset)),
+            (KEEPER_VARIABLE, sandbox_entry.as_ref().and_then(SandboxEntry::keeper)),
+            (SANDBOX_ENTRY, sandbox_entry.as_ref().and_then(SandboxEntry::ruleset)),
         ];
         let mut message = Vec::new();
         for (name, value) in command.get_envs() {
@@ -126,11 +126,11 @@ impl ForkRequest {
             copy: None,
             is_adopted: false,
             family,
-            home: cell.map(|cell| cell.home),
+            home: sandbox_entry.map(|sandbox_entry| sandbox_entry.home),
             output,
             program: Program::of(&command),
             memory,
-            kill_memory: equipment.kill_memory,
+            kill_memory: resources.kill_memory,
         })
     }
 
@@ -153,10 +153,10 @@ impl ForkRequest {
         context: &Context,
         template: &Template,
         copy: Pid,
-        group_record: Words,
+        group_record: MappedWords,
     ) -> Result<SupervisedProcess, String> {
         let adopt = || {
-            let leader = Leader::adopt(copy, self.family, group_record, self.home)?;
+            let leader = GroupLeader::adopt(copy, self.family, group_record, self.home)?;
             self.program.protect_from_core_file(copy);
             let (output, memory) = (self.output, self.memory);
             let mut process = SupervisedProcess::of(context, leader, output, self.program, memory, self.kill_memory)?;
