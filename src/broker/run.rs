@@ -307,7 +307,7 @@ impl Loop {
             MessageSource::GroupUser(peer) => self.machine.on_group_message(now, peer, message, &mut self.actions),
             MessageSource::Public(peer, key) => {
                 self.machine
-                    .on_public_message(now, peer, key, message, &mut self.actions)
+                    .on_public_message(now, peer, key, message, &mut self.actions);
             }
             MessageSource::Host(host) => self.machine.on_host_message(now, &host, message, &mut self.actions),
         }

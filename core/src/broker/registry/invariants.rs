@@ -133,7 +133,7 @@ mod tests {
                 worker(registry).leased_at = Moment::from_micros(1);
             }),
             ("RegisteredWorker::listed", |registry| {
-                worker(registry).is_draining = true
+                worker(registry).is_draining = true;
             }),
         ];
         assert_noticed(half_busy, Registry::check_invariants, corruptions);

@@ -160,7 +160,7 @@ impl State {
             ServerEvent::NoTemplate(id) => self.on_no_template(id),
             ServerEvent::TemplateBroken { template, pid, why } => self.on_template_broken(template, pid, &why),
             ServerEvent::TemplateExited { template, how, report } => {
-                self.on_template_exited(template, how, report.as_deref())
+                self.on_template_exited(template, how, report.as_deref());
             }
         }
     }
