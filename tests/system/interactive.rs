@@ -171,9 +171,11 @@ pub(crate) fn trials() -> Vec<Test> {
         let test = named(name, &[session.1], move || answers_each_request(session));
         in_tier_of(session.1, test)
     });
-    let interrupts = INTERRUPTS.map(|(program, requests)| {
+    let interrupts = INTERRUPTS.map(|(program, [first, endless, last])| {
         let name = format!("interactive::{program}_survives_an_interrupt");
-        let test = named(name, &[program], move || survives_an_interrupt(program, requests));
+        let test = named(name, &[program], move || {
+            survives_an_interrupt(program, first, endless, last);
+        });
         in_tier_of(program, test)
     });
     let others = [
@@ -268,7 +270,7 @@ fn answers_each_request((program, tool, exchanges): Session) {
     host.stop();
 }
 
-fn survives_an_interrupt(program: &str, [first, endless, last]: [&str; 3]) {
+fn survives_an_interrupt(program: &str, first: &str, endless: &str, last: &str) {
     let init = if program == "bash" { "--init 'trap : INT'" } else { "" };
     let host = serving_with(
         program,

@@ -10,8 +10,8 @@ use zhit_core::protocol::{Moment, Status, ids};
 
 use super::host::Host;
 use super::issuer::Issuer;
-use super::network::{ISSUER, Network};
-use super::outage::Outage;
+use super::network::{HostPair, ISSUER, Network};
+use super::outage::{Outage, OutageSpans};
 use super::views::View;
 use super::worker::Worker;
 use super::world::{Clock, INTERVAL, LIVENESS, PATIENCE, index_of};
@@ -19,10 +19,16 @@ use super::world::{Clock, INTERVAL, LIVENESS, PATIENCE, index_of};
 /// Two thresholds for outages: how long a connection must work to count as repaired, and how long it must fail before
 /// the issuer may call it unreachable. The second is shorter than the patience, because the issuer counts from its last
 /// question, which can predate the outage.
-const SPANS: (Duration, Duration) = (Duration::from_millis(700), Duration::from_millis(1400));
+const SPANS: OutageSpans = OutageSpans {
+    repaired_after: Duration::from_millis(700),
+    long_after: Duration::from_millis(1400),
+};
 
 /// The same thresholds for seeds that lose messages.
-const SPANS_LOSSY: (Duration, Duration) = (Duration::from_millis(1500), Duration::from_millis(1000));
+const SPANS_LOSSY: OutageSpans = OutageSpans {
+    repaired_after: Duration::from_millis(1500),
+    long_after: Duration::from_millis(1000),
+};
 
 /// A process that was stopped for longer than this restarts its clocks, as in `src/broadcast/coordinator.rs`.
 const PAUSE_MAX: Duration = Duration::from_millis(INTERVAL.as_millis() as u64 + 250);
@@ -40,8 +46,8 @@ pub(crate) struct Checker {
     /// Outages between the issuer and the broker of each host.
     paths: Vec<Outage>,
     /// Outages between each pair of brokers.
-    links: BTreeMap<(usize, usize), Outage>,
-    pub(crate) views: BTreeMap<(usize, usize), View>,
+    links: BTreeMap<HostPair, Outage>,
+    pub(crate) views: BTreeMap<HostPair, View>,
     issuer_pause: (Moment, Duration),
     /// When the issuer was last unable to reach its relay.
     relay_faulty_at: Moment,
@@ -60,8 +66,8 @@ fn roster_of(coordinator: &Coordinator) -> Vec<(usize, ids::WorkerInstance)> {
 
 impl Checker {
     pub(crate) fn new(clock: Clock, hosts: usize, lossy: bool) -> Self {
-        let pairs = (0..hosts).flat_map(|a| (0..hosts).map(move |b| (a, b)));
-        let pairs: Vec<_> = pairs.filter(|(a, b)| a != b).collect();
+        let pairs = (0..hosts).flat_map(|caller| (0..hosts).map(move |server| HostPair { caller, server }));
+        let pairs: Vec<_> = pairs.filter(|pair| pair.caller != pair.server).collect();
         Self {
             clock,
             lossy,
@@ -77,7 +83,7 @@ impl Checker {
     }
 
     /// Returns the outage thresholds for this seed.
-    const fn spans(&self) -> (Duration, Duration) {
+    const fn spans(&self) -> OutageSpans {
         if self.lossy { SPANS_LOSSY } else { SPANS }
     }
 
@@ -96,15 +102,16 @@ impl Checker {
             let is_far = there == through || (net.is_sound(through, there) && host.serves());
             self.paths[there].update(clock.now, is_near && is_far, spans);
         }
-        for ((by, of), link) in &mut self.links {
-            link.update(clock.now, net.is_sound(*by, *of) && hosts[*of].serves(), spans);
+        for (pair, link) in &mut self.links {
+            let is_working = net.is_sound(pair.caller, pair.server) && hosts[pair.server].serves();
+            link.update(clock.now, is_working, spans);
         }
     }
 
     /// Records that a broker has started, and knows nothing about other hosts yet.
     pub(crate) fn broker_started(&mut self, now: Moment, host: usize) {
-        for ((by, _), link) in &mut self.links {
-            if *by == host {
+        for (pair, link) in &mut self.links {
+            if pair.caller == host {
                 link.restart();
             }
         }
@@ -114,7 +121,7 @@ impl Checker {
     /// Records that a broker has resumed after being stopped.
     pub(crate) fn broker_resumed(&mut self, now: Moment, host: usize, stopped_for: Duration) {
         if stopped_for > INTERVAL * 2 {
-            let mine = self.links.iter_mut().filter(|((by, _), _)| *by == host);
+            let mine = self.links.iter_mut().filter(|(pair, _)| pair.caller == host);
             mine.for_each(|(_, link)| link.restart());
         }
         self.resume_views(now, host, stopped_for);
@@ -247,7 +254,7 @@ impl Checker {
         let reported_by = reported_by.and_then(|(_, text)| text.split([' ', ',']).next());
         let reported_by = reported_by.and_then(index_of);
         match reported_by {
-            Some(by) => self.links[&(by, host)].was_long(now, within),
+            Some(caller) => self.links[&HostPair { caller, server: host }].was_long(now, within),
             None => self.paths[host].was_long(now, within),
         }
     }

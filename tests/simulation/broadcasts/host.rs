@@ -11,7 +11,7 @@ use zhit_core::protocol::{Message, Moment, Term};
 use zhit_core::state::WorkerState;
 
 use super::checker::Checker;
-use super::network::{Arrived, HostStatus, Network, number, peer};
+use super::network::{Arrived, HostPair, HostStatus, Network, number, peer};
 use super::worker::Worker;
 use super::world::{Clock, INTERVAL, LIVENESS, NAMES, PATIENCE, index_of};
 
@@ -243,7 +243,11 @@ impl Host {
                 });
             }
             Arrived::Called(_, host, message) => {
-                context.checker.on_broker_message(now, (self.place, host), &message);
+                let between = HostPair {
+                    caller: self.place,
+                    server: host,
+                };
+                context.checker.on_broker_message(now, between, &message);
                 self.with_broker(context, |machine, out| {
                     machine.on_host_message(now, NAMES[host], message, out);
                 });
@@ -264,7 +268,10 @@ impl Host {
                     let host = index_of(&host).expect("there is no host of this name");
                     let clock = context.clock;
                     clock.trace(|| format!("{}: {} {notice:?}", self.name(), NAMES[host]));
-                    let between = (self.place, host);
+                    let between = HostPair {
+                        caller: self.place,
+                        server: host,
+                    };
                     context.checker.check_notice(clock.now, context.net, between, &notice);
                 }
                 // The worker's process ended before its REGISTER arrived.

@@ -61,7 +61,7 @@ impl UnixSockets {
     }
 
     /// Sends a message on a host's Unix socket. `term` identifies the broker that sends or receives it.
-    pub(crate) fn send(&mut self, now: Moment, (host, term): (usize, u64), make: impl Fn() -> Arrived) {
+    pub(crate) fn send(&mut self, now: Moment, host: usize, term: u64, make: impl Fn() -> Arrived) {
         let lossy = self.loss > 0.0;
         let copies = if self.rng.chance(self.loss) {
             0

@@ -19,6 +19,15 @@ const SILENCE_MAX: Duration = Duration::from_millis(INTERVAL.as_millis() as u64 
 /// Identifies the issuer as the connecting end of a TCP connection. Brokers use their host's index instead.
 pub(crate) const ISSUER: usize = 99;
 
+/// The two ends of a TCP connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct HostPair {
+    /// The host whose broker connects, or [`ISSUER`].
+    pub(crate) caller: usize,
+    /// The host whose broker accepts the connection.
+    pub(crate) server: usize,
+}
+
 /// A message that has arrived, with its receiver.
 pub(crate) enum Arrived {
     /// To a broker through its Unix socket: host, connection and message.
@@ -63,7 +72,7 @@ pub(crate) struct Network {
     slowest_ms: u64,
     unix_sockets: UnixSockets,
     statuses: Vec<HostStatus>,
-    wires: BTreeMap<(usize, usize), Wire>,
+    wires: BTreeMap<HostPair, Wire>,
     connections: u64,
     /// The cuts between hosts, each in one direction.
     cuts: BTreeMap<(usize, usize), Cut>,
@@ -116,17 +125,17 @@ impl Network {
             to_server: Flow::default(),
             to_caller: Flow::default(),
         };
-        self.wires.insert((caller, server), wire);
+        self.wires.insert(HostPair { caller, server }, wire);
     }
 
     pub(crate) fn close(&mut self, caller: usize) {
-        self.wires.retain(|(by, _), _| *by != caller);
+        self.wires.retain(|ends, _| ends.caller != caller);
     }
 
     /// Sends a message on the Unix socket of a host.
     pub(crate) fn send_local(&mut self, host: usize, make: impl Fn() -> Arrived) {
         if let Some(term) = self.statuses[host].term {
-            self.unix_sockets.send(self.now, (host, term), make);
+            self.unix_sockets.send(self.now, host, term, make);
         }
     }
 
@@ -138,7 +147,7 @@ impl Network {
     /// Sends a message from a caller to a broker. Returns false if they are not connected.
     pub(crate) fn call(&mut self, caller: usize, server: usize, message: Message) -> bool {
         let slowest = self.slowest_ms;
-        let Some(wire) = self.wires.get_mut(&(caller, server)) else {
+        let Some(wire) = self.wires.get_mut(&HostPair { caller, server }) else {
             return false;
         };
         if wire.number.is_none() {
@@ -153,7 +162,7 @@ impl Network {
     pub(crate) fn answer(&mut self, server: usize, number: u64, message: Message) {
         let slowest = self.slowest_ms;
         let theirs = |wire: &&mut Wire| wire.number == Some(number);
-        let mut wires = self.wires.iter_mut().filter(|((_, to), _)| *to == server);
+        let mut wires = self.wires.iter_mut().filter(|(ends, _)| ends.server == server);
         if let Some(wire) = wires.find_map(|(_, wire)| Some(wire).filter(theirs)) {
             let at = self.now + wire.rng.millis(0..slowest);
             wire.to_caller.push(at, message);
@@ -178,7 +187,7 @@ impl Network {
 
     /// Whether messages pass between a caller and a broker in both directions.
     pub(crate) fn is_sound(&self, caller: usize, server: usize) -> bool {
-        let wire = self.wires.get(&(caller, server));
+        let wire = self.wires.get(&HostPair { caller, server });
         wire.is_some_and(|wire| wire.number.is_some()) && !self.is_cut(host_of(caller), server)
     }
 
@@ -190,7 +199,7 @@ impl Network {
     /// Whether a caller is connected to a broker.
     pub(crate) fn is_connected(&self, caller: usize, server: usize) -> bool {
         self.wires
-            .get(&(caller, server))
+            .get(&HostPair { caller, server })
             .is_some_and(|wire| wire.number.is_some())
     }
 
@@ -226,7 +235,8 @@ impl Network {
         status.stopped_since
     }
 
-    fn connect(&mut self, (caller, server): (usize, usize), wire: &mut Wire) {
+    fn connect(&mut self, ends: HostPair, wire: &mut Wire) {
+        let HostPair { caller, server } = ends;
         let stops = self.stopped_since(caller).or(self.stopped_since(server));
         let terms = self.term_of(caller).zip(self.term_of(server));
         let Some(terms) = terms.filter(|_| stops.is_none() && !self.is_cut(host_of(caller), server)) else {
@@ -240,7 +250,8 @@ impl Network {
         }
     }
 
-    fn is_broken(&self, (caller, server): (usize, usize), wire: &Wire) -> bool {
+    fn is_broken(&self, ends: HostPair, wire: &Wire) -> bool {
+        let HostPair { caller, server } = ends;
         if self.term_of(caller).zip(self.term_of(server)) != Some(wire.terms) {
             return true;
         }
@@ -251,7 +262,8 @@ impl Network {
         since.any(|since| self.now.since(since) >= SILENCE_MAX)
     }
 
-    fn break_off(&mut self, (caller, server): (usize, usize), wire: &mut Wire) {
+    fn break_off(&mut self, ends: HostPair, wire: &mut Wire) {
+        let HostPair { caller, server } = ends;
         let Some(number) = wire.number.take() else { return };
         wire.connect_at = self.now + wire.rng.millis(1..150);
         let (to_server, to_caller) = (std::mem::take(&mut wire.to_server), std::mem::take(&mut wire.to_caller));
@@ -271,7 +283,8 @@ impl Network {
         }
     }
 
-    fn carry(&self, (caller, server): (usize, usize), wire: &mut Wire, all: &mut Vec<Arrived>) {
+    fn carry(&self, ends: HostPair, wire: &mut Wire, all: &mut Vec<Arrived>) {
+        let HostPair { caller, server } = ends;
         let Some(number) = wire.number else { return };
         let place = host_of(caller);
         if !self.cuts.contains_key(&(place, server)) {

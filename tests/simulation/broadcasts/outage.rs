@@ -4,6 +4,14 @@ use std::time::Duration;
 
 use zhit_core::protocol::Moment;
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OutageSpans {
+    /// An outage ends once the connection has worked for this long.
+    pub(crate) repaired_after: Duration,
+    /// An outage counts as long once it has lasted this long.
+    pub(crate) long_after: Duration,
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Outage {
     /// When the outage began. `None` while the connection works.
@@ -15,16 +23,15 @@ pub(crate) struct Outage {
 }
 
 impl Outage {
-    /// Records whether the connection works now. An outage ends once the connection has worked for `repaired_after`,
-    /// and counts as long once it has lasted for `long_after`.
-    pub(crate) fn update(&mut self, now: Moment, is_working: bool, (repaired_after, long_after): (Duration, Duration)) {
+    /// Records whether the connection works now.
+    pub(crate) fn update(&mut self, now: Moment, is_working: bool, spans: OutageSpans) {
         if !is_working {
             self.began.get_or_insert(now);
             self.failed_at = now;
-        } else if now.since(self.failed_at) > repaired_after {
+        } else if now.since(self.failed_at) > spans.repaired_after {
             self.began = None;
         }
-        if self.began.is_some_and(|began| now.since(began) >= long_after) {
+        if self.began.is_some_and(|began| now.since(began) >= spans.long_after) {
             self.long_at = Some(now);
         }
     }

@@ -10,7 +10,7 @@ use zhit_core::protocol::{Message, Moment, Term};
 
 use super::checker::Checker;
 use super::host::Host;
-use super::network::{Network, peer};
+use super::network::{HostPair, Network, peer};
 use super::world::{INTERVAL, NAMES, STEP, index_of};
 
 /// The connection number of the client with which the checker asks brokers for hints.
@@ -41,7 +41,7 @@ pub(crate) struct View {
 
 impl Checker {
     fn views_of(&mut self, host: usize) -> impl Iterator<Item = &mut View> {
-        let mine = self.views.iter_mut().filter(move |((by, _), _)| *by == host);
+        let mine = self.views.iter_mut().filter(move |(pair, _)| pair.caller == host);
         mine.map(|(_, view)| view)
     }
 
@@ -63,8 +63,8 @@ impl Checker {
         }
     }
 
-    /// Records that a broker received a message from another host's broker. `between` is the receiver and the sender.
-    pub(crate) fn on_broker_message(&mut self, now: Moment, between: (usize, usize), message: &Message) {
+    /// Records that the calling broker received a message from the broker that it connected to.
+    pub(crate) fn on_broker_message(&mut self, now: Moment, between: HostPair, message: &Message) {
         let Some(view) = self.views.get_mut(&between) else {
             return;
         };
@@ -81,20 +81,23 @@ impl Checker {
             view.complained_at = Some(now);
         }
         if let (true, Message::News(news)) = (is_valid, message) {
-            let pool = news.pools.iter().find(|one| one.pool == NAMES[between.1]);
+            let pool = news.pools.iter().find(|one| one.pool == NAMES[between.server]);
             view.idle = pool.map_or(0, |pool| pool.idle);
         }
     }
 
     /// Checks what a broker reports about another host. It must never accept an older term after a newer one.
-    pub(crate) fn check_notice(&mut self, now: Moment, net: &Network, between: (usize, usize), notice: &Notice) {
+    pub(crate) fn check_notice(&mut self, now: Moment, net: &Network, between: HostPair, notice: &Notice) {
         // A host may reconnect while its report is in flight.
-        let reverse = self.views[&(between.1, between.0)];
+        let reverse = self.views[&HostPair {
+            caller: between.server,
+            server: between.caller,
+        }];
         let looks_up = reverse.is_up && now.since(reverse.joined_at) > MESSAGE_AGE_MAX;
         // A late message from a broken connection can make a host look up although the network is cut.
-        let is_heard = looks_up && !net.is_cut(between.0, between.1);
+        let is_heard = looks_up && !net.is_cut(between.caller, between.server);
         let view = self.views.get_mut(&between).expect("there is no such host");
-        let what = format!("{}: {} {notice:?}", NAMES[between.0], NAMES[between.1]);
+        let what = format!("{}: {} {notice:?}", NAMES[between.caller], NAMES[between.server]);
         match notice {
             Notice::Joined(Term(term)) | Notice::Replaced(Term(term)) => {
                 assert!(*term >= view.term, "{what}, after term {}", view.term);
@@ -127,7 +130,7 @@ impl Checker {
     /// Checks a message from another host that a broker forwards to a client or an issuer.
     pub(crate) fn check_relayed(&self, by: usize, relayed: &Relay) {
         let of = index_of(&relayed.host);
-        let view = of.and_then(|of| self.views.get(&(by, of)));
+        let view = of.and_then(|of| self.views.get(&HostPair { caller: by, server: of }));
         if let Some(view) = view.filter(|_| relayed.term != Term(0)) {
             let host = &relayed.host;
             assert!(
@@ -146,14 +149,14 @@ impl Checker {
         for host in hosts.iter_mut().filter(|host| host.serves()) {
             let by = host.place;
             let Some(machine) = &mut host.machine else { continue };
-            for ((_, of), view) in self.views.iter().filter(|((one, _), _)| *one == by) {
-                let hints = hints(now, machine, NAMES[*of]);
+            for (pair, view) in self.views.iter().filter(|(pair, _)| pair.caller == by) {
+                let hints = hints(now, machine, NAMES[pair.server]);
                 let silent = now.since(view.last_message_at.max(view.resumed_at));
                 let is_fresh = view.is_up && silent <= Self::silence_limit() + STEP * 2;
                 let what = format_args!("{} offers {hints:?}, silent for {silent:?}, {view:?}", NAMES[by]);
                 assert!(hints.is_empty() || is_fresh, "{what}");
                 let idle = hints.iter().map(|hint| hint.idle).sum::<u32>();
-                assert!(hints.iter().all(|hint| hint.host == NAMES[*of]), "{what}");
+                assert!(hints.iter().all(|hint| hint.host == NAMES[pair.server]), "{what}");
                 assert_eq!(idle, if view.is_up { view.idle } else { 0 }, "{what}");
             }
         }
@@ -163,13 +166,16 @@ impl Checker {
     pub(crate) fn is_mesh_settled(&self, hosts: &[Host]) -> bool {
         let serves = |place: usize| hosts[place].machine.is_some();
         let mut views = self.views.iter();
-        views.all(|((by, of), view)| !serves(*by) || view.is_up == serves(*of))
+        views.all(|(pair, view)| !serves(pair.caller) || view.is_up == serves(pair.server))
     }
 
     /// Describes all views, for the message of a failed check.
     pub(crate) fn describe_wrong_views(&self, hosts: &[Host]) -> String {
-        let views = self.views.iter().filter(|((by, _), _)| hosts[*by].machine.is_some());
-        let views = views.map(|((by, of), view)| format!("{}→{} {}", NAMES[*by], NAMES[*of], view.is_up));
+        let views = self
+            .views
+            .iter()
+            .filter(|(pair, _)| hosts[pair.caller].machine.is_some());
+        let views = views.map(|(pair, view)| format!("{}→{} {}", NAMES[pair.caller], NAMES[pair.server], view.is_up));
         views.collect::<Vec<_>>().join(", ")
     }
 

@@ -6,6 +6,7 @@ use zhit_core::protocol::Peer;
 use zhit_core::protocol::head::Encoded;
 use zhit_core::protocol::message::Message;
 
+use super::network::Link;
 use super::plan::{DirectOutage, Node};
 use super::trace::{hit_index, message_hash, message_text};
 use super::world::{Event, World, address_of, decode, frames_text, peer_of};
@@ -112,10 +113,11 @@ impl World {
         // Set the top bit to distinguish direct connections from connections to brokers.
         let number = connection | 0x8000_0000;
         let crossed = self.links.cross_wire(now, to_slot, &frames);
-        let arrival_times = crossed.map_or_else(
-            || self.links.arrival_times(now, (number, to_slot), None),
-            |at| [Some(at), None],
-        );
+        let link = Link {
+            address: number,
+            is_inbound: to_slot,
+        };
+        let arrival_times = crossed.map_or_else(|| self.links.arrival_times(now, link, None), |at| [Some(at), None]);
         for at in arrival_times.into_iter().flatten() {
             self.count_in_flight(&frames);
             let frames = frames.clone();

@@ -10,8 +10,14 @@ use zhit_core::protocol::head::Encoded;
 use super::plan::{Cut, Network, Node, Plan, Stall};
 use super::slow_links::Lane;
 
-/// One direction of a connection: its address at the broker, and whether messages go to the broker.
-pub(crate) type Link = (u32, bool);
+/// One direction of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Link {
+    /// The connection's address at the broker, or the number of a direct connection.
+    pub(crate) address: u32,
+    /// Whether messages go to the broker or, on a direct connection, to the slot.
+    pub(crate) is_inbound: bool,
+}
 
 #[derive(Debug)]
 pub(crate) struct Links {
@@ -59,7 +65,8 @@ impl Links {
 
     /// Returns the arrival times of a message that is sent now. It may arrive once, twice or never.
     pub(crate) fn arrival_times(&mut self, now: Moment, link: Link, client: Option<usize>) -> [Option<Moment>; 2] {
-        let stall = |stall: &&Stall| link.1 && client == Some(stall.client) && stall.from <= now && now < stall.until;
+        let stall =
+            |stall: &&Stall| link.is_inbound && client == Some(stall.client) && stall.from <= now && now < stall.until;
         if let Some(stall) = self.stalls.iter().find(stall).filter(|_| !self.is_healed) {
             return [Some(now + stall.delay), None];
         }

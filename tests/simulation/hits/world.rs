@@ -18,7 +18,7 @@ use super::callers::Listener;
 use super::credit::Credit;
 use super::direct::DirectConnection;
 use super::invariants::Books;
-use super::network::Links;
+use super::network::{Link, Links};
 use super::nodes::{Alarm, BrokerNode, ClientNode, SlotNode, WorkerNode};
 use super::plan::{Freeze, Node, PATIENCE, Plan, Process};
 use super::trace::{Trace, hit_index, message_hash, message_text};
@@ -628,7 +628,11 @@ impl World {
             return Ok(false);
         }
         let frames = message.encode();
-        self.transmit(node, (from, true), &frames, |frames| Event::ToBroker {
+        let link = Link {
+            address: from,
+            is_inbound: true,
+        };
+        self.transmit(node, link, &frames, |frames| Event::ToBroker {
             from,
             generation,
             frames,
@@ -642,25 +646,29 @@ impl World {
         let Some(node) = self.addresses.get(to as usize - 1).map(|(node, _)| *node) else {
             return;
         };
-        self.transmit(node, (to, false), frames, |frames| Event::ToPeer { to, frames });
+        let link = Link {
+            address: to,
+            is_inbound: false,
+        };
+        self.transmit(node, link, frames, |frames| Event::ToPeer { to, frames });
     }
 
     pub(crate) fn count_in_flight(&mut self, frames: &Encoded) {
         self.in_flight += u32::from(is_waited_for(frames));
     }
 
-    fn transmit(&mut self, node: Node, link: (u32, bool), frames: &Encoded, event: impl Fn(Encoded) -> Event) {
+    fn transmit(&mut self, node: Node, link: Link, frames: &Encoded, event: impl Fn(Encoded) -> Event) {
         let client = match node {
             Node::Client(index) => Some(index),
             _ => None,
         };
-        let crossed = client.and_then(|_| self.links.cross_wire(self.now, link.1, frames));
+        let crossed = client.and_then(|_| self.links.cross_wire(self.now, link.is_inbound, frames));
         let arrival_times = crossed.map_or_else(
             || self.links.arrival_times(self.now, link, client),
             |at| [Some(at), None],
         );
         if self.is_cut(node) || arrival_times[0].is_none() {
-            let direction = if link.1 { "from" } else { "to" };
+            let direction = if link.is_inbound { "from" } else { "to" };
             return self.note(|| format!("lost {direction} {node:?}: {}", frames_text(frames)));
         }
         for at in arrival_times.into_iter().flatten() {

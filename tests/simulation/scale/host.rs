@@ -177,19 +177,19 @@ impl OtherHosts {
             };
             host.free_at += SEND;
             let Some(worker) = worker_of(to) else {
-                self.answer(place, host, (to, message), hops + 1, sum);
+                self.answer(place, host, to, message, hops + 1, sum);
                 continue;
             };
             let bytes = sum.count_hop(&message);
             if place == self.counted_host {
                 self.broker_tally.send(bytes);
             }
-            replies.extend(self.send_to_worker(place, host, (worker, message, bytes), hops + 1, sum));
+            replies.extend(self.send_to_worker(place, host, worker, message, bytes, hops + 1, sum));
         }
         replies
     }
 
-    fn answer(&mut self, place: usize, host: &mut Host, (to, message): (Peer, Message), hops: u32, sum: &mut Totals) {
+    fn answer(&mut self, place: usize, host: &mut Host, to: Peer, message: Message, hops: u32, sum: &mut Totals) {
         let Some((_, message)) = self.broker.wrap_for_relay(to, message) else {
             return;
         };
@@ -215,7 +215,9 @@ impl OtherHosts {
         &mut self,
         place: usize,
         host: &mut Host,
-        (number, message, bytes): (u32, Message, u64),
+        number: u32,
+        message: Message,
+        bytes: u64,
         hops: u32,
         sum: &mut Totals,
     ) -> Vec<(Delivery, u32)> {

@@ -82,7 +82,8 @@ fn roster(workers: u32) -> Message {
 fn deliver_from_all(
     coordinator: &mut Coordinator,
     now: Moment,
-    (hosts, workers): (usize, u32),
+    hosts: usize,
+    workers: u32,
     message_of: impl Fn(u32) -> Message,
 ) -> Duration {
     let (mut actions, mut count) = (Vec::new(), 0);
@@ -126,7 +127,7 @@ pub(crate) fn measure(hosts: usize, workers: u32) -> IssuerCost {
             ..Answer::default()
         })
     };
-    let first_answers = deliver_from_all(&mut coordinator, now, (hosts, workers), first_answer);
+    let first_answers = deliver_from_all(&mut coordinator, now, hosts, workers, first_answer);
     cost.tick = timed(|| coordinator.on_tick(now, &mut actions)).0;
     now += INTERVAL / 4;
     cost.check = timed(|| coordinator.on_tick(now, &mut actions)).0;
@@ -142,7 +143,7 @@ pub(crate) fn measure(hosts: usize, workers: u32) -> IssuerCost {
         })
     };
     let before = resident();
-    let answers = deliver_from_all(&mut coordinator, now, (hosts, workers), answer);
+    let answers = deliver_from_all(&mut coordinator, now, hosts, workers, answer);
     cost.answers_bytes = resident().saturating_sub(before);
     cost.message = (first_answers + answers) / 2;
     assert_eq!(coordinator.counts().ok, hosts * workers as usize);
