@@ -592,7 +592,7 @@ impl Session {
         if let Phase::Asking(asking) = &mut self.phase
             && let Some(sent) = asking.sent
         {
-            let is_repeat = matches!(message, Message::Open(open) if open.forbids_new_lease());
+            let is_repeat = matches!(message, Message::Open(open) if open.is_repeat);
             if asking.step == Step::Opening && sent.attempt == message.head().attempt && !is_repeat {
                 // No broker knows the Hit, so the next OPEN counts as the first one.
                 asking.sent = None;

@@ -197,12 +197,6 @@ impl Open {
         !self.resume
     }
 
-    /// Whether a broker that does not hold the Hit must not lease a slot for this OPEN (rule E1). Clients up to 0.12.0
-    /// send repeats without this restriction.
-    pub const fn forbids_new_lease(&self) -> bool {
-        self.is_repeat
-    }
-
     /// Whether this counts as the original OPEN, which may carry the first request (rule N4). Unlike
     /// [`OpenKind::First`], this excludes a client that has started over, and it ignores the flags.
     pub fn is_original(&self) -> bool {

@@ -63,7 +63,7 @@ impl Leasing {
         if self.is_stopping {
             return shared.refuse_with(from, &open, RefusalReason::Leaving, Some(self.records(now)));
         }
-        if open.forbids_new_lease() && !is_off(Rule::E1) {
+        if open.is_repeat && !is_off(Rule::E1) {
             return self.withdraw_repeat(shared, from, &open);
         }
         self.lease_or_enqueue(shared, from, open);

@@ -52,7 +52,6 @@ fn every_combination_of_fields_has_its_kind() {
     for (open, kind) in all_opens() {
         assert_eq!(open.kind(), kind, "{open:?}");
         assert_eq!(open.may_start_hit(), matches!(kind, First | Repeat), "{open:?}");
-        assert_eq!(open.forbids_new_lease(), open.is_repeat, "{open:?}");
         assert!(!open.is_from_other_dir(DIR), "{open:?}");
         assert_eq!(open.is_from_other_dir(DirId([2; 16])), open.dir == DIR, "{open:?}");
     }
