@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tracing::{debug, warn};
-use zhit_core::broadcast::answers::expired;
+use zhit_core::broadcast::answers::{RunningBroadcast, expired};
 use zhit_core::protocol::ids::{BroadcastId, Peer, Side};
 use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, LAST_GRACE};
 use zhit_core::protocol::message::{Answer, Ask, Channel, WorkState};
@@ -261,8 +261,11 @@ impl BroadcastRunner {
     }
 
     /// The running broadcast, and the state of its handler.
-    pub(super) fn state(&self) -> Option<(BroadcastId, WorkState)> {
-        self.running.as_ref().map(|running| (running.id, running.state))
+    pub(super) fn state(&self) -> Option<RunningBroadcast> {
+        self.running.as_ref().map(|running| RunningBroadcast {
+            id: running.id,
+            state: running.state,
+        })
     }
 
     /// Adds the handler's events to `poll`.

@@ -44,6 +44,15 @@ impl Retention {
     };
 }
 
+/// The broadcast that a worker is running.
+#[derive(Clone, Copy, Debug)]
+pub struct RunningBroadcast {
+    /// The id that its issuer chose.
+    pub id: BroadcastId,
+    /// What its handler is doing.
+    pub state: WorkState,
+}
+
 /// An action for the control thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -303,17 +312,18 @@ impl Broadcasts {
         self.run_next(now, out);
     }
 
-    /// Handles the timers that are due. `state` identifies the running broadcast and what its handler is doing.
-    pub fn on_tick(&mut self, now: Moment, state: Option<(BroadcastId, WorkState)>, out: &mut Vec<Action>) {
+    /// Handles the timers that are due.
+    pub fn on_tick(&mut self, now: Moment, running: Option<RunningBroadcast>, out: &mut Vec<Action>) {
         // The handler enforces the deadline itself, so only its state shows that the command was told to stop.
-        if let Some((id, WorkState::Ending)) = state
-            && let Some(entry) = self.find(id)
+        if let Some(running) = running
+            && running.state == WorkState::Ending
+            && let Some(entry) = self.find(running.id)
             && let Some(stream) = &mut entry.stream
         {
             stream.on_stop();
         }
         // A broadcast can only be waiting while another one is running.
-        if state.is_some() {
+        if running.is_some() {
             self.expire(now, out);
         }
         for entry in self.entries.iter_mut().filter(|entry| entry.due_at <= now) {
@@ -323,8 +333,8 @@ impl Broadcasts {
             }
             entry.due_at = now + self.interval;
             out.push(Action::Send(Answer {
-                state: state.map_or(WorkState::Idle, |(running, state)| match state {
-                    _ if running == entry.answer.id => state,
+                state: running.map_or(WorkState::Idle, |RunningBroadcast { id, state }| match state {
+                    _ if id == entry.answer.id => state,
                     // Rule A2: if the running broadcast hangs, the waiting ones hang, too.
                     WorkState::Stopped | WorkState::Stalled => state,
                     _ => WorkState::Idle,
@@ -334,7 +344,7 @@ impl Broadcasts {
                     behind: if entry.has_started {
                         None
                     } else {
-                        state.map(|(running, _)| running)
+                        running.map(|running| running.id)
                     },
                     has_ended: false,
                 }),

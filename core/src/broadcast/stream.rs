@@ -7,7 +7,7 @@ mod sender;
 
 pub(super) use receiver::{Lines, Receiver};
 pub use sender::Limits;
-pub(super) use sender::Sender;
+pub(super) use sender::{OutgoingPart, Sender};
 
 /// The bytes per channel that may be in flight across all workers. Brokers forward this much within milliseconds.
 const WINDOW_BYTES: usize = 512 * 1024;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use support::rng::Rng;
 use zhit_core::broadcast::answers;
-use zhit_core::broadcast::answers::Broadcasts;
+use zhit_core::broadcast::answers::{Broadcasts, RunningBroadcast};
 use zhit_core::protocol::ids::{SlotId, WorkerInstance};
 use zhit_core::protocol::message::{Answer, Ask, Channel, PullOutput, Register, WorkState};
 use zhit_core::protocol::{Message, Moment, Status, Term};
@@ -273,7 +273,7 @@ impl Worker {
         } else {
             WorkState::Running
         };
-        let runs = self.jobs.first().map(|(job, _)| (job.id, state));
+        let runs = self.jobs.first().map(|(job, _)| RunningBroadcast { id: job.id, state });
         self.machine.on_tick(now, runs, out);
     }
 

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use super::{Action, Retention, refusal};
-use crate::broadcast::stream::{Limits, Sender};
+use crate::broadcast::stream::{Limits, OutgoingPart, Sender};
 use crate::protocol::ids::WorkerInstance;
-use crate::protocol::message::{Answer, Ask, Cancel, Part, Standing};
+use crate::protocol::message::{Answer, Ask, Cancel, Standing};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Moment, Status};
 
@@ -154,13 +152,15 @@ impl Entry {
         answer
     }
 
-    pub(super) fn send_part(&self, part: Option<(Part, Bytes)>, out: &mut Vec<Action>) {
-        let answer = part.map(|(part, body)| Answer {
-            part: Some(part),
+    pub(super) fn send_part(&self, part: Option<OutgoingPart>, out: &mut Vec<Action>) {
+        let Some(OutgoingPart { header, body }) = part else {
+            return;
+        };
+        out.push(Action::Send(self.address(Answer {
+            part: Some(header),
             body,
             ..Answer::default()
-        });
-        out.extend(answer.map(|answer| Action::Send(self.address(answer))));
+        })));
     }
 
     /// Stores the answer, and sends it unless streamed output must be delivered first.

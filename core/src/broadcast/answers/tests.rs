@@ -48,6 +48,10 @@ fn done(number: u8) -> Answer {
     }
 }
 
+fn running(number: u8, state: WorkState) -> RunningBroadcast {
+    RunningBroadcast { id: id(number), state }
+}
+
 /// The actions as text: `run TIMEOUT`, `running PATH STATE` or `answer PATH STATUS`.
 fn actions(out: &mut Vec<Action>) -> Vec<String> {
     let describe = |action| match action {
@@ -71,10 +75,10 @@ fn a_repeated_question_does_not_run_a_broadcast_again() {
     all.on_tick(at(0), None, &mut out);
     assert_eq!(actions(&mut out), ["run 500", "running 1 Idle"]);
     all.on_ask(at(10), ask(1, 2), &mut out);
-    all.on_tick(at(10), Some((id(1), WorkState::Running)), &mut out);
+    all.on_tick(at(10), Some(running(1, WorkState::Running)), &mut out);
     assert_eq!(actions(&mut out), ["running 2 Running"]);
     assert!(!all.is_idle());
-    all.on_tick(at(1010), Some((id(1), WorkState::Stopped)), &mut out);
+    all.on_tick(at(1010), Some(running(1, WorkState::Stopped)), &mut out);
     all.on_tick(at(1011), None, &mut out);
     assert_eq!(
         actions(&mut out),
@@ -173,7 +177,7 @@ fn a_broadcast_that_waits_for_a_hung_one_reports_the_hang() {
         (2000, WorkState::Stopped, "Stopped"),
         (3000, WorkState::Stalled, "Stalled"),
     ] {
-        all.on_tick(at(now), Some((id(1), state)), &mut out);
+        all.on_tick(at(now), Some(running(1, state)), &mut out);
         assert_eq!(
             actions(&mut out),
             [format!("running 1 {state:?}"), format!("running 2 {waits}")]

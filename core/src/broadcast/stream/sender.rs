@@ -32,6 +32,14 @@ impl Limits {
     };
 }
 
+/// The output that answers one pull.
+#[derive(Debug)]
+pub(in crate::broadcast) struct OutgoingPart {
+    pub(in crate::broadcast) header: Part,
+    /// The bytes from stdout, followed by those from stderr.
+    pub(in crate::broadcast) body: Bytes,
+}
+
 #[derive(Debug)]
 pub(in crate::broadcast) struct Sender {
     stdout: Buffer,
@@ -154,14 +162,17 @@ impl Sender {
 
     /// Returns the part to send now. A pull that was already served receives an empty part, since the original may just
     /// be slow. If the original was lost, the issuer accepts the empty part and pulls the same bytes again.
-    pub(in crate::broadcast) fn on_pull(&mut self, now: Moment, pull: Pull) -> Option<(Part, Bytes)> {
+    pub(in crate::broadcast) fn on_pull(&mut self, now: Moment, pull: Pull) -> Option<OutgoingPart> {
         self.pulled_at = now;
         if pull.number == self.pull.number && self.is_served {
-            let part = Part {
+            let header = Part {
                 number: pull.number,
                 stdout_bytes: 0,
             };
-            return Some((part, Bytes::new()));
+            return Some(OutgoingPart {
+                header,
+                body: Bytes::new(),
+            });
         }
         // The numbers wrap around, like the offsets.
         let is_outdated = pull.number.wrapping_sub(self.pull.number) > u32::MAX / 2;
@@ -175,7 +186,7 @@ impl Sender {
     }
 
     /// Returns new output if a pull is waiting for it.
-    pub(in crate::broadcast) fn next_part(&mut self) -> Option<(Part, Bytes)> {
+    pub(in crate::broadcast) fn next_part(&mut self) -> Option<OutgoingPart> {
         if self.is_served {
             return None;
         }
@@ -186,11 +197,14 @@ impl Sender {
             return None;
         }
         self.is_served = true;
-        let part = Part {
+        let header = Part {
             number: self.pull.number,
             stdout_bytes: stdout.len() as u32,
         };
-        Some((part, [stdout, stderr].concat().into()))
+        Some(OutgoingPart {
+            header,
+            body: [stdout, stderr].concat().into(),
+        })
     }
 }
 

@@ -16,10 +16,10 @@ fn read(millis: u64, sender: &mut Sender, receiver: &mut Receiver) -> [Vec<u8>; 
             room: share(1),
             ..receiver.pull()
         };
-        let Some((part, body)) = sender.on_pull(at(millis), pull) else {
+        let Some(part) = sender.on_pull(at(millis), pull) else {
             return read;
         };
-        for (all, (_, lines)) in read.iter_mut().zip(receiver.on_part(part, &body).unwrap()) {
+        for (all, (_, lines)) in read.iter_mut().zip(receiver.on_part(part.header, &part.body).unwrap()) {
             all.extend(lines);
         }
     }
@@ -34,7 +34,7 @@ fn a_part_splits_only_a_line_that_is_longer_than_its_room() {
             room,
             ..receiver.pull()
         };
-        assert_eq!(sender.on_pull(at(0), pull).unwrap().1, expected);
+        assert_eq!(sender.on_pull(at(0), pull).unwrap().body, expected);
     }
 }
 
