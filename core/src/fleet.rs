@@ -406,17 +406,15 @@ impl Fleet {
 
     /// What a Hit that begins on this server must show.
     pub fn proof_for(&self, id: ServerId) -> Proof {
-        let trial = match self.trial {
-            Some(trial) if self.renewed_as(id).is_some() => Some(trial),
-            _ => None,
+        let Some(trial) = self.trial else {
+            return Proof::passing_after(Duration::ZERO);
         };
-        let pass_after = match trial {
-            None => Duration::ZERO,
-            Some(_) if is_off(Rule::FirstSuccessPasses) => Duration::ZERO,
-            Some(trial) if trial.old == OldVersion::Servers && self.latest.policy.shrinking.is_some() => {
-                PASS_SOON_AFTER
-            }
-            Some(_) => PASS_AFTER,
+        let pass_after = if self.renewed_as(id).is_none() || is_off(Rule::FirstSuccessPasses) {
+            Duration::ZERO
+        } else if trial.old == OldVersion::Servers && self.latest.policy.shrinking.is_some() {
+            PASS_SOON_AFTER
+        } else {
+            PASS_AFTER
         };
         Proof::passing_after(pass_after)
     }

@@ -167,8 +167,7 @@ impl Fleet {
     /// When the next position may be ready to sleep, or `None` if all are asleep. A position that has stayed awake past
     /// its time is checked again after `pause`.
     fn next_idle_check(&self, now: Moment, pause: Duration) -> Option<Moment> {
-        let canary = self.fallback.is_some().then_some(&self.canary);
-        let all = self.positions.iter().chain(canary);
+        let all = self.positions.iter().chain(self.active_canary());
         let awake = all.filter(|position| !position.is_asleep);
         let checks = awake.map(|position| {
             if position.awake_until > now {
@@ -216,7 +215,7 @@ impl Fleet {
     pub fn demand(&self) -> Option<Demand> {
         let minimum = self.latest.policy.shrinking?.minimum;
         let asleep = self.count(|position| position.is_asleep) as u32;
-        let all = self.positions.iter().chain(self.fallback.map(|_| &self.canary));
+        let all = self.positions.iter().chain(self.active_canary());
         // A server on trial takes a single Hit.
         let of_canary = self.canary.open_hits() + self.canary.places().min(1);
         Some(Demand {

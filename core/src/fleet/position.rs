@@ -39,7 +39,7 @@ mod version;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub(super) use self::version::Obstacle;
+pub(super) use self::version::{Obstacle, ScopedTrial};
 use super::trial::{OldVersion, Trial};
 use super::{Action, Event, Policy, ServerId, Summary};
 use crate::protocol::Moment;
@@ -153,8 +153,7 @@ pub struct Position {
     /// The newest server that has taken over all new Hits or passed its trial. In a sleeping position, the newest
     /// server counts as such.
     served: Option<ServerId>,
-    /// The trial, which applies to the given server and all newer ones.
-    trial: Option<(ServerId, Trial)>,
+    trial: Option<ScopedTrial>,
     /// Set after a hang, and cleared once the server with this id or a newer one replies.
     doubted: Option<ServerId>,
     /// The version number and policy for the next server.
@@ -318,7 +317,8 @@ impl Position {
     }
 
     fn trial_of(&self, id: ServerId) -> Option<Trial> {
-        self.trial.filter(|(first, _)| id >= *first).map(|(_, trial)| trial)
+        let ScopedTrial { first, trial } = self.trial?;
+        (id >= first).then_some(trial)
     }
 
     /// Changes a server's state according to the table at the top of this file.

@@ -10,6 +10,7 @@
 //! reload, the other positions then follow one by one. If the fallback loses its template, the trial continues as in
 //! the second row.
 
+use super::position::ScopedTrial;
 use super::trial::{OldVersion, Trial};
 use super::{Action, Fleet, Policy, Position, ServerId};
 use crate::protocol::Moment;
@@ -45,7 +46,11 @@ impl Fleet {
             None
         };
         self.complete_fallback(now, out);
-        let old = self.fallback.map_or(OldVersion::Servers, |_| OldVersion::Template);
+        let old = if self.fallback.is_some() {
+            OldVersion::Template
+        } else {
+            OldVersion::Servers
+        };
         self.trial = has_predecessor.then(|| Trial::after(self.trial, old));
         self.begin_version(now, policy, StartAttempts::Unlimited, out);
         self.renewed = vec![None; self.positions.len()];
@@ -153,11 +158,16 @@ impl Fleet {
         first.filter(|first| id >= *first)
     }
 
+    /// The canary, which is in use only while there is a fallback version.
+    pub(super) fn active_canary(&self) -> Option<&Position> {
+        self.fallback.is_some().then_some(&self.canary)
+    }
+
     /// The positions that start servers of the latest version.
     pub(super) fn renewed_positions(&self) -> impl Iterator<Item = &Position> {
         let all = self.positions.iter().zip(&self.renewed);
         let renewed = all.filter_map(|(position, first)| first.and(Some(position)));
-        renewed.chain(self.fallback.map(|_| &self.canary))
+        renewed.chain(self.active_canary())
     }
 
     /// The positions in which a server of an older version gets the Hits.
@@ -214,9 +224,10 @@ impl Fleet {
         }
         self.judge();
         let trial = self.trial.filter(|trial| trial.old != OldVersion::Gone);
-        self.canary.follow_trial(now, self.candidate.zip(trial), out);
+        self.canary
+            .follow_trial(now, ScopedTrial::new(self.candidate, trial), out);
         for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
-            position.follow_trial(now, first.zip(trial), out);
+            position.follow_trial(now, ScopedTrial::new(*first, trial), out);
         }
     }
 

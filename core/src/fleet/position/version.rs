@@ -16,6 +16,24 @@ pub(in crate::fleet) enum Obstacle {
     Stall,
 }
 
+/// A trial, and the servers in one position to which it applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::fleet) struct ScopedTrial {
+    /// The trial applies to this server and all newer ones.
+    pub(super) first: ServerId,
+    pub(super) trial: Trial,
+}
+
+impl ScopedTrial {
+    /// Returns `None` if the position has no server of the new version, or if there is no trial.
+    pub(in crate::fleet) fn new(first: Option<ServerId>, trial: Option<Trial>) -> Option<Self> {
+        Some(Self {
+            first: first?,
+            trial: trial?,
+        })
+    }
+}
+
 impl Position {
     /// Creates the canary: an additional position with index 0 in a fleet of `count` positions.
     pub(in crate::fleet) fn canary(count: u64) -> Self {
@@ -92,14 +110,9 @@ impl Position {
     }
 
     /// Updates the state of the trial, and which servers it applies to.
-    pub(in crate::fleet) fn follow_trial(
-        &mut self,
-        now: Moment,
-        trial: Option<(ServerId, Trial)>,
-        out: &mut Vec<Action>,
-    ) {
+    pub(in crate::fleet) fn follow_trial(&mut self, now: Moment, trial: Option<ScopedTrial>, out: &mut Vec<Action>) {
         // If an old server started again, it could run the new program, without a trial.
-        let first = trial.map_or(0, |(first, _)| first);
+        let first = trial.map_or(0, |trial| trial.first);
         for id in self.ids(|id, state| id < first && matches!(state, State::Waiting { .. })) {
             self.step(now, id, Step::Replaced, out);
         }
@@ -107,7 +120,7 @@ impl Position {
         if before == trial {
             return;
         }
-        let Some((first, _)) = before else {
+        let Some(ScopedTrial { first, .. }) = before else {
             return;
         };
         for (_, server) in self.servers.range_mut(first..) {
