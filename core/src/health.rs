@@ -209,20 +209,21 @@ impl Health {
 
     fn reload_report(&self, handler_facts: &HandlerFacts) -> ReloadReport {
         let test = handler_facts.start_test.as_ref();
-        let (mut outcome, mut cause) = match test {
+        let (start_outcome, start_cause) = match test {
             Some(test) => test.outcome(),
             None => handler_facts.servers.renewal.clone(),
         };
-        let has_passed = outcome == Outcome::Done;
-        let mut refusal = handler_facts.held_back.as_deref();
-        // A test decides alone. Another start may have failed only because an old program had not exited yet.
-        if refusal.is_none() && has_passed && test.is_none() {
-            refusal = self.program.file_problem().or(self.program.start_failure());
-        }
-        if let Some(refusal) = refusal {
-            outcome = Outcome::Refused;
-            refusal.clone_into(&mut cause);
-        }
+        let has_passed = start_outcome == Outcome::Done;
+        let refusal = match handler_facts.held_back.as_deref() {
+            Some(reason) => Some(reason),
+            // A test decides alone. Another start may have failed only because an old program had not exited yet.
+            None if has_passed && test.is_none() => self.program.file_problem().or(self.program.start_failure()),
+            None => None,
+        };
+        let (outcome, cause) = match refusal {
+            Some(refusal) => (Outcome::Refused, refusal.to_owned()),
+            None => (start_outcome, start_cause),
+        };
         let skipped = test.and_then(StartTest::note);
         let shortages = self.shortages.notes().map(str::to_owned);
         ReloadReport {

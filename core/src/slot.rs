@@ -250,8 +250,9 @@ impl Slot {
         let key = message.head().hit;
         match message {
             Message::Registered(registered) => {
-                if self.registration.on_registered(now, registered) {
-                    self.report_end_at = self.report_end_at.map(|_| now);
+                let is_current_broker = self.registration.on_registered(now, registered);
+                if is_current_broker && self.report_end_at.is_some() {
+                    self.report_end_at = Some(now);
                 }
             }
             Message::Disconnect(reason) => self.registration.on_disconnect(now, reason),

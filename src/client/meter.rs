@@ -25,7 +25,8 @@ impl Meter {
         let (requests, size) = match input {
             Input::Arguments(all) => (Some(all.len() as u64), None),
             Input::Replay(record) => (Some(record.requests.len() as u64), None),
-            Input::Call(call) => (Some(1), call.arguments.has_stream.then(rest_of_file).flatten()),
+            Input::Call(call) if call.arguments.has_stream => (Some(1), rest_of_file()),
+            Input::Call(_) => (Some(1), None),
             Input::Lines => (None, rest_of_file()),
             Input::Stdin => (Some(1), rest_of_file()),
         };

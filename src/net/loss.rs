@@ -62,7 +62,7 @@ fn stuck_peer(line: &str) -> Option<IpAddr> {
     let number = |digits| u32::from_str_radix(digits, 16).ok();
     let is_stuck =
         timer == SENDS_AGAIN && number(unacknowledged)? >= BYTES_MIN && number(columns.next()?)? >= REPETITIONS_MIN;
-    is_stuck.then(|| parse_ip(ip)).flatten()
+    if is_stuck { parse_ip(ip) } else { None }
 }
 
 /// Parses an address. The kernel prints each group of four bytes as a number in the byte order of the machine.

@@ -186,7 +186,11 @@ pub(super) fn is_confined(pid: u32) -> bool {
     // A user may have set the same limit outside any sandbox. If this process has it, every handler inherits both the
     // limit and our filters, so only additional filters indicate a sandbox.
     let own = std::process::id();
-    let inherited = has_mark(own).then(|| count_filters(own)).flatten().unwrap_or(0);
+    let inherited = if has_mark(own) {
+        count_filters(own).unwrap_or(0)
+    } else {
+        0
+    };
     count_filters(pid).is_none_or(|filters| filters > inherited)
 }
 

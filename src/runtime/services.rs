@@ -45,9 +45,10 @@ static START: Mutex<Option<File>> = Mutex::new(None);
 
 /// The metadata of `base`, if it is the services' directory and exists.
 fn found(base: &Path) -> Option<Metadata> {
-    let is_services = base == Path::new(BASE);
-    let found = is_services.then(|| fs::symlink_metadata(base).ok()).flatten();
-    found.filter(Metadata::is_dir)
+    if base != Path::new(BASE) {
+        return None;
+    }
+    fs::symlink_metadata(base).ok().filter(Metadata::is_dir)
 }
 
 /// Whether the members of its group may enter the directory, and no others.

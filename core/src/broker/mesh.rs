@@ -247,7 +247,9 @@ impl Mesh {
     pub(super) fn restart_clocks(&mut self, now: Moment) {
         for link in self.links.values_mut() {
             link.record_message(now);
-            link.cannot_connect_since = link.cannot_connect_since.map(|_| now);
+            if link.cannot_connect_since.is_some() {
+                link.cannot_connect_since = Some(now);
+            }
         }
     }
 
@@ -462,7 +464,9 @@ impl Mesh {
     /// Tells brokers and listeners immediately that a pool has appeared or disappeared here, because the host may be
     /// gone in a moment (rule Q3).
     pub(super) fn announce(&mut self, shared: &mut Shared) {
-        self.news_at = self.news_at.map(|_| shared.now);
+        if self.news_at.is_some() {
+            self.news_at = Some(shared.now);
+        }
         let mut news = None;
         for listener in self.inbound_peers.watchers() {
             let news = news.get_or_insert_with(|| news_for_listeners(shared)).clone();

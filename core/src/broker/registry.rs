@@ -26,6 +26,11 @@ thread_local! {
 /// A slot of a worker, numbered from 1. Number 0 is the worker's control thread.
 pub(super) type SlotKey = (WorkerInstance, u32);
 
+/// Whether this key names a worker's control thread, which serves no Hits.
+pub(super) const fn is_control((instance, number): SlotKey) -> bool {
+    SlotId::new(instance.worker, number).is_control()
+}
+
 /// All slots of a worker.
 pub(super) const fn slots_of(worker: WorkerInstance) -> RangeInclusive<SlotKey> {
     (worker, 0)..=(worker, u32::MAX)

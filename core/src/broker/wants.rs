@@ -122,7 +122,11 @@ impl Wants {
         let idle = count_idle(Among::Healthy);
         let overdue =
             overdue.filter(|one| shared.registry.has_failing(pool) && brokers.iter().any(|(broker, _)| broker == one));
-        let failing = overdue.map_or(0, |_| count_idle(Among::All) - idle);
+        let failing = if overdue.is_some() {
+            count_idle(Among::All) - idle
+        } else {
+            0
+        };
         let mut free = idle.saturating_sub(promises.len());
         let share = free.div_ceil(brokers.len().max(1));
         while free > 0

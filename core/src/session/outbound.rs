@@ -148,7 +148,11 @@ impl Session {
             // If the last move led nowhere, the client stays in the queue until it repeats OPEN.
             moves: self.selector.has_others() && !(self.selector.is_misled && self.phase.step() == Some(Step::Opening)),
             spreads: self.selector.spreads(),
-            host: self.host().map_or_else(String::new, |_| config.hosts.here.clone()),
+            host: if self.host().is_some() {
+                config.hosts.here.clone()
+            } else {
+                String::new()
+            },
             wanted_host: self.wanted_host(),
             age_ms: milliseconds(now.since(sent_at)),
             waited_ms: milliseconds(now.since(began_at)),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::Leasing;
 use crate::broker::Shared;
 use crate::broker::ended_hits::{End, Outcome};
+use crate::broker::registry::is_control;
 use crate::protocol::head::{Command, Head};
 use crate::protocol::limits::TTL;
 use crate::protocol::message::{self, Closed, ClosedReason, Message};
@@ -14,7 +15,7 @@ impl Leasing {
     /// Handles a slot's message for a client of its Hit. Returns the client's connection, or `None` to drop the
     /// message.
     pub(in crate::broker) fn route_to_client(&mut self, shared: &mut Shared, from: Peer, head: Head) -> Option<Peer> {
-        let Some(slot) = shared.registry.key_of(from).filter(|(_, number)| *number > 0) else {
+        let Some(slot) = shared.registry.key_of(from).filter(|slot| !is_control(*slot)) else {
             shared.send(from, Message::Disconnect(message::Disconnect::NotRegistered));
             return None;
         };

@@ -184,7 +184,9 @@ impl Hit {
     fn on_holder(&mut self, now: Moment, message: &Message, out: &mut Vec<Action>) {
         match message {
             Message::KeepAlive(_) if self.has_holder() => {
-                self.holder_heard_at = self.holder_heard_at.map(|_| now);
+                if self.holder_heard_at.is_some() {
+                    self.holder_heard_at = Some(now);
+                }
                 self.client.heartbeat_due_at = None;
                 out.push(Action::Send(self.working(Attach::HOLDER)));
             }
@@ -393,7 +395,9 @@ impl Hit {
     /// Restarts all silence timers, because the slot could not receive messages (rule A4).
     pub fn restart_clocks(&mut self, now: Moment) {
         self.client.on_heard(now);
-        self.holder_heard_at = self.holder_heard_at.map(|_| now);
+        if self.holder_heard_at.is_some() {
+            self.holder_heard_at = Some(now);
+        }
     }
 
     /// Rule A3: if the slot's own thread was paused, extends the ttl by the length of the pause and leaves time for a

@@ -29,6 +29,12 @@ pub(in crate::worker) struct Client {
     pub(in crate::worker) process: ClientProcess,
 }
 
+impl Client {
+    const fn has_slot(&self) -> bool {
+        self.slot.number > 0
+    }
+}
+
 /// A client's process.
 #[derive(Clone, Debug, Default)]
 pub(in crate::worker) struct ClientProcess {
@@ -159,7 +165,7 @@ impl<'a> Line<'a> {
 
     /// Adds the Hit and its client.
     pub(super) fn of_client(self, client: &'a Client, user: &'a str, server_since: &'a str) -> Self {
-        let has_slot = client.slot.number > 0;
+        let has_slot = client.has_slot();
         Self {
             slot: has_slot.then_some(Shown(HostQualified(self.host, client.slot))),
             hit: has_slot.then_some(Shown(HostQualified(self.host, client.hit))),

@@ -58,7 +58,10 @@ impl Channel {
             received => received?.bytes,
         };
         // EOF has no sender.
-        match (length > 0).then(|| control.drain().next()).flatten() {
+        if length == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        match control.drain().next() {
             Some(RecvAncillaryMessage::ScmCredentials(sender)) => Ok(Some((
                 String::from_utf8_lossy(&bytes[..length]).into_owned(),
                 sender.pid,
