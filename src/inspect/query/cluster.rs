@@ -6,7 +6,7 @@ use zhit_core::protocol::message::PongWorker;
 use zhit_core::protocol::{SlotId, WorkerId};
 
 use super::inquirer::Inquirer;
-use super::inquiry::{Answer, Inquiry, Question, Recipient};
+use super::inquiry::{Answer, HostQuestion, Inquiry, Question};
 use crate::inspect::{PingOptions, Target};
 use crate::runtime::expects_broker;
 use crate::term::exit::Failure;
@@ -99,7 +99,7 @@ pub(crate) fn pool_of<'a>(hosts: &'a Inquiry, host: &str, worker: WorkerId) -> O
 /// The busy slots on these hosts that match the target and the pool, where given. A slot whose pool is unknown matches
 /// any pool. Older brokers do not report which slots are busy, so all slots of their busy workers are listed.
 /// Needed by: `zhit ping --hits` and `zhit top`, on hosts whose brokers do not list their busy slots.
-pub(crate) fn busy_slots(hosts: &Inquiry, target: Option<&Target>, pool: Option<&str>) -> Vec<Recipient> {
+pub(crate) fn busy_slots(hosts: &Inquiry, target: Option<&Target>, pool: Option<&str>) -> Vec<HostQuestion> {
     let mut recipients = Vec::new();
     for ((host, _), answer) in hosts.answers() {
         let slots: Vec<SlotId> = match answer {

@@ -29,7 +29,7 @@ pub(crate) enum Question {
 }
 
 /// A host, and the question addressed to it.
-pub(crate) type Recipient = (String, Question);
+pub(crate) type HostQuestion = (String, Question);
 
 /// The result of a question.
 #[derive(Clone, Debug)]
@@ -93,7 +93,7 @@ impl Answer {
 /// A set of questions, one per recipient, and the answers received so far.
 #[derive(Clone, Debug)]
 pub(crate) struct Inquiry {
-    all: BTreeMap<Recipient, Option<Answer>>,
+    all: BTreeMap<HostQuestion, Option<Answer>>,
     /// Who is ending a Hit. This is reported to the Hit's client.
     by: String,
     /// The message for [`Question::Order`].
@@ -103,7 +103,7 @@ pub(crate) struct Inquiry {
 }
 
 impl Inquiry {
-    pub(crate) fn new(all: impl IntoIterator<Item = Recipient>) -> Self {
+    pub(crate) fn new(all: impl IntoIterator<Item = HostQuestion>) -> Self {
         Self {
             all: all.into_iter().map(|recipient| (recipient, None)).collect(),
             by: String::new(),
@@ -297,12 +297,12 @@ impl Inquiry {
         self.all.values_mut().flatten()
     }
 
-    pub(crate) fn recipients(&self) -> impl Iterator<Item = &Recipient> {
+    pub(crate) fn recipients(&self) -> impl Iterator<Item = &HostQuestion> {
         self.all.keys()
     }
 
     /// All answers, sorted by recipient.
-    pub(crate) fn answers(&self) -> impl Iterator<Item = (&Recipient, &Answer)> {
+    pub(crate) fn answers(&self) -> impl Iterator<Item = (&HostQuestion, &Answer)> {
         self.all
             .iter()
             .filter_map(|(recipient, answer)| Some((recipient, answer.as_ref()?)))

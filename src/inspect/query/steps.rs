@@ -5,11 +5,11 @@ use std::mem::{Discriminant, discriminant};
 
 use tracing::{Level, debug, field};
 
-use super::inquiry::{Answer, Inquiry, Question, Recipient};
+use super::inquiry::{Answer, HostQuestion, Inquiry, Question};
 
 /// The kind of the last answer to each question, or `None` until there is one.
 #[derive(Default)]
-pub(super) struct InquirySteps(BTreeMap<Recipient, Option<Discriminant<Answer>>>);
+pub(super) struct InquirySteps(BTreeMap<HostQuestion, Option<Discriminant<Answer>>>);
 
 impl InquirySteps {
     pub(super) fn log_questions(&mut self, inquiry: &Inquiry) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use zhit_core::protocol::message::{State, WorkState};
 use zhit_core::protocol::{Moment, SlotId};
 
-use crate::inspect::query::inquiry::{Answer, Inquiry, Question, Recipient};
+use crate::inspect::query::inquiry::{Answer, HostQuestion, Inquiry, Question};
 use crate::inspect::query::slots::does_since;
 
 /// The maximum number of slots asked at a time. The connected broker has to forward each question and answer.
@@ -38,20 +38,20 @@ impl Request {
 
 /// The last answer of each busy slot, and when it was asked.
 #[derive(Debug, Default)]
-pub(super) struct Requests(BTreeMap<Recipient, (Moment, Option<State>)>);
+pub(super) struct Requests(BTreeMap<HostQuestion, (Moment, Option<State>)>);
 
 impl Requests {
     /// Chooses which of these busy slots to ask now, and forgets all others.
-    pub(super) fn choose(&mut self, now: Moment, busy: Vec<Recipient>) -> Vec<Recipient> {
-        let listed: BTreeSet<&Recipient> = busy.iter().collect();
+    pub(super) fn choose(&mut self, now: Moment, busy: Vec<HostQuestion>) -> Vec<HostQuestion> {
+        let listed: BTreeSet<&HostQuestion> = busy.iter().collect();
         self.0.retain(|slot, _| listed.contains(slot));
         let longest = self.longest(now).into_iter().filter(|request| !request.is_idle());
-        let longest: BTreeSet<Recipient> = longest
+        let longest: BTreeSet<HostQuestion> = longest
             .take(SHOWN)
             .map(|request| (request.host, Question::Slot(request.slot)))
             .collect();
         let mut slots = busy;
-        let asked_at = |slot: &Recipient| self.0.get(slot).map_or(Moment::ZERO, |(at, _)| *at);
+        let asked_at = |slot: &HostQuestion| self.0.get(slot).map_or(Moment::ZERO, |(at, _)| *at);
         slots.sort_by_key(|slot| (!longest.contains(slot), asked_at(slot)));
         slots.truncate(ASKED_MAX);
         slots
@@ -99,13 +99,13 @@ mod tests {
 
     use super::*;
 
-    fn slot(number: u32) -> Recipient {
+    fn slot(number: u32) -> HostQuestion {
         let slot = SlotId::new(WorkerId(1), number);
         ("alpha".to_owned(), Question::Slot(slot))
     }
 
     /// Slot 400 has the longest request, and slot 399 is idle.
-    fn answers(slots: &[Recipient]) -> Inquiry {
+    fn answers(slots: &[HostQuestion]) -> Inquiry {
         let mut inquiry = Inquiry::new(slots.iter().cloned());
         for (host, question) in slots {
             let Question::Slot(slot) = *question else {
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn all_busy_slots_are_asked_in_turns_and_the_longest_requests_each_time() {
         let mut requests = Requests::default();
-        let busy: Vec<Recipient> = (1..=400).map(slot).collect();
+        let busy: Vec<HostQuestion> = (1..=400).map(slot).collect();
         let mut rounds = 0;
         while requests.0.len() < 400 {
             rounds += 1;
