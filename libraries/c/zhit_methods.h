@@ -3646,7 +3646,7 @@ static inline void zhitm_return_above_int64_(zhit_call *call, uint64_t value) {
 }
 
 static inline void zhit_return_double(zhit_call *call, double value) {
-    int is_nan = (zhitm_bits_of_(value) & ~ZHITM_SIGN_) > ZHITM_INFINITY_; /* all NaNs become one, as in JSON */
+    int is_nan = (zhitm_bits_of_(value) & ~ZHITM_SIGN_) > ZHITM_INFINITY_; /* normalise NaNs, as in JSON */
     uint64_t bits = is_nan ? ZHITM_NAN_ : zhitm_bits_of_(value);
     if (!zhitm_put_cell_(call, ZHITM_DOUBLE_, &bits)) {
         zhitm_add_double_(zhitm_begin_result_(call), value);

@@ -3771,7 +3771,7 @@ public sealed class Zhit : System.IDisposable
             return isRaw ? System.Array.Find(All, dtype => dtype._array == type) : null;
         }
 
-        // Like OfArray, but includes types such as float[], which only a C server receives as raw buffers.
+        // Like OfArray, but includes types such as float[], which a Python class normally receives as lists.
         public static Dtype OfNumbers(System.Type type)
         {
             return System.BitConverter.IsLittleEndian && type.IsArray && type != typeof(bool[]) ? System.Array.Find(All, dtype => dtype._array == type) : null;
@@ -7298,7 +7298,8 @@ public sealed class Zhit : System.IDisposable
         {
             if (_transfer.Request.IsCutByCancel)
             {
-                _hit.Abort("the call was cancelled during its upload"); // A C frame must follow E, which would mark the upload as complete.
+                // A C frame may only follow E, which would mark the upload as complete.
+                _hit.Abort("the call was cancelled during its upload");
                 return;
             }
 

@@ -2526,7 +2526,7 @@ public final class Zhit implements Closeable {
         }
     }
 
-    /** Converts a value to the type that the caller wants. Throws ClassCastException if that would lose information. */
+    /** Converts a value to the type that the caller wants. Throws ClassCastException if the type cannot represent the value. */
     private static final class Converter {
         private static final Map<Class<?>, Class<?>> BOXES = Map.of(boolean.class, Boolean.class, byte.class, Byte.class, short.class, Short.class,
                 int.class, Integer.class, long.class, Long.class, float.class, Float.class, double.class, Double.class);

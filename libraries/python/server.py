@@ -1236,7 +1236,8 @@ class _ForkHooks:
     def fork_without_hooks(self) -> int:
         """Forks without running Python's fork hooks. The parent must exit at once, because `PyOS_AfterFork_Parent` is never called.
 
-        This calls the C functions behind `os.fork` directly, because filelock's audit hook refuses a fork that begins within another."""
+        This calls the C functions behind `os.fork` directly, because filelock's audit hook refuses a fork that begins within another.
+        It falls back to `os.fork` if those functions are unavailable."""
         saved = [hooks.copy() for hooks in self._lists]
         for hooks in self._lists:
             hooks.clear()
@@ -1337,7 +1338,7 @@ class _Descriptors:
     def replace(self, number: int, file: int) -> None:
         """Moves `file` to descriptor `number`. If a fork hook has closed or reopened that descriptor, it is left alone.
 
-        The listener and the outputs are always replaced, but only later, by `replace_standard`."""
+        zhit's own listener and output pipes are always replaced, but only later, by `replace_standard`."""
         if number < STANDARD_FILES and (new := _Descriptor.of(file)) and new.flags is None:
             self._own_files[number] = file
             return

@@ -188,7 +188,7 @@ impl<'a> SharedBrokers<'a> {
 
     /// Asks the broker of a host to report the end of a Hit. Returns whether the question was sent.
     pub(super) fn ask_about(&mut self, hit: HitKey, host: Option<&str>) -> bool {
-        // Use attach number 0, so that the broker does not treat this as a sign of life from a client.
+        // With `Attach::NONE`, the broker does not treat this as a sign of life from a client.
         let question = Message::KeepAlive(KeepAlive {
             hit,
             attach: Attach::NONE,

@@ -177,7 +177,8 @@ pub enum OpenKind {
 }
 
 impl Open {
-    /// How this OPEN relates to the earlier ones of its Hit.
+    /// How this OPEN relates to the earlier ones of its Hit. This is meaningful only before the broker rewrites the
+    /// OPEN for a slot, for example with [`forbid_start`](Self::forbid_start).
     pub fn kind(&self) -> OpenKind {
         if self.resume {
             if self.age_ms > 0 && self.dir == DirId::default() {

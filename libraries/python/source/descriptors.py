@@ -59,7 +59,7 @@ class _Descriptors:
     def replace(self, number: int, file: int) -> None:
         """Moves `file` to descriptor `number`. If a fork hook has closed or reopened that descriptor, it is left alone.
 
-        The listener and the outputs are always replaced, but only later, by `replace_standard`."""
+        zhit's own listener and output pipes are always replaced, but only later, by `replace_standard`."""
         if number < STANDARD_FILES and (new := _Descriptor.of(file)) and new.flags is None:
             self._own_files[number] = file
             return

@@ -258,7 +258,8 @@ class _ForkHooks:
     def fork_without_hooks(self) -> int:
         """Forks without running Python's fork hooks. The parent must exit at once, because `PyOS_AfterFork_Parent` is never called.
 
-        This calls the C functions behind `os.fork` directly, because filelock's audit hook refuses a fork that begins within another."""
+        This calls the C functions behind `os.fork` directly, because filelock's audit hook refuses a fork that begins within another.
+        It falls back to `os.fork` if those functions are unavailable."""
         saved = [hooks.copy() for hooks in self._lists]
         for hooks in self._lists:
             hooks.clear()

@@ -54,7 +54,7 @@ impl Leasing {
             // The slot declined an OPEN but then accepted a repeat of it, so no client will arrive.
             shared.abandon(slot, head.hit, head.attach, String::new());
         }
-        // A slot sends CLOSED to the holder first (attach number 0), and then to the attached client. The second one
+        // A slot sends CLOSED to the holder first (`Attach::HOLDER`), and then to the attached client. The second one
         // ends the lease.
         if head.command == Command::Closed && head.attach != Attach::HOLDER {
             if is_leased {

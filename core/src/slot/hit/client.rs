@@ -112,6 +112,7 @@ impl Hit {
             _ if self.is_over() => Ok(()),
             Message::Open(open) => self.on_open(now, route, open, out),
             Message::Attach(reattach) => self.on_attach(now, reattach, registration.silence_limit(), out),
+            // This also handles the broker's `Attach::ANY`, which has the same number.
             _ if attach == Attach::HOLDER => {
                 self.on_holder(now, message, out);
                 Ok(())

@@ -47,7 +47,7 @@ private sealed class Dtype
         return isRaw ? Array.Find(All, dtype => dtype._array == type) : null;
     }
 
-    // Like OfArray, but includes types such as float[], which only a C server receives as raw buffers.
+    // Like OfArray, but includes types such as float[], which a Python class normally receives as lists.
     public static Dtype OfNumbers(Type type)
     {
         return BitConverter.IsLittleEndian && type.IsArray && type != typeof(bool[]) ? Array.Find(All, dtype => dtype._array == type) : null;

@@ -193,7 +193,8 @@ private sealed class Exchange
     {
         if (_transfer.Request.IsCutByCancel)
         {
-            _hit.Abort("the call was cancelled during its upload"); // A C frame must follow E, which would mark the upload as complete.
+            // A C frame may only follow E, which would mark the upload as complete.
+            _hit.Abort("the call was cancelled during its upload");
             return;
         }
 
