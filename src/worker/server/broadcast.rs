@@ -242,8 +242,8 @@ impl ServerBroadcast {
     }
 }
 
-/// Whether `reply` is the ID of a process of this server, a space, and Base64 (`docs/calls.md`). The process can be a
-/// child, because a script may start the interpreter without `exec`.
+/// Whether `reply` is the ID of a process of this server, a space, and Base64 (`libraries/call-extensions.md`).
+/// The process can be a child, because a script may start the interpreter without `exec`.
 fn is_answer_of(leader: u32, reply: &[u8]) -> bool {
     let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
     let is_from = |pid: u32| {
