@@ -336,6 +336,7 @@ impl Slot {
             attempt: open.attempt,
             reason,
             serving: self.serving().map(|hit| hit.key),
+            reminders: Some(open.reminders),
         })));
     }
 

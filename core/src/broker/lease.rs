@@ -11,7 +11,7 @@ use super::owners::HitsPerOwner;
 use super::queue::PendingOpen;
 use super::registry::SlotKey;
 use crate::protocol::head::{Command, Head};
-use crate::protocol::message::{Closed, LastHit, Open};
+use crate::protocol::message::{Closed, Declined, LastHit, Open};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Attempt, HitId, HitKey, Moment, Peer};
@@ -58,7 +58,7 @@ pub(super) struct Lease {
     tenure: Tenure,
 }
 
-/// The state that distinguishes a lease from earlier and later leases of the same Hit (rules N2, N3 and N7).
+/// The state that distinguishes a lease from earlier and later leases of the same Hit (rules N2, N3, N7 and E5).
 #[derive(Clone, Debug, Default)]
 struct Tenure {
     /// The attach number under which the slot is serving the Hit, or has been asked to serve it.
@@ -71,6 +71,10 @@ struct Tenure {
     successor: Option<Box<PendingOpen>>,
     /// How the lease ended, as reported by the slot.
     end: Option<End>,
+    /// How many times the broker has repeated the unanswered OPEN.
+    reminders: u32,
+    /// Set once the broker has forwarded DATA to the slot, or OPENED from it.
+    is_in_use: bool,
 }
 
 impl Lease {
@@ -213,6 +217,24 @@ impl Lease {
         !matches!(self.state, State::Asked(_))
     }
 
+    /// Whether the client may have sent a request to this slot, which must then keep the lease (rule E5).
+    pub(super) const fn is_in_use(&self) -> bool {
+        self.tenure.is_in_use
+    }
+
+    pub(super) const fn reminders(&self) -> u32 {
+        self.tenure.reminders
+    }
+
+    /// Whether the slot may still accept a reminder that the broker sent after the declined OPEN (rule E5).
+    pub(super) fn may_accept_after(&self, declined: &Declined) -> bool {
+        match declined.reminders {
+            Some(answered) => answered != self.tenure.reminders && !is_off(Rule::E5),
+            // Needed by: workers up to 0.12.0, which do not say which OPEN they decline.
+            None => false,
+        }
+    }
+
     pub(super) const fn attempt(&self) -> Attempt {
         self.attempt
     }
@@ -280,6 +302,7 @@ impl Lease {
         self.open_sent_at = now;
         if let State::Asked(pending) = &mut self.state {
             pending.open.attempt = self.attempt;
+            self.tenure.reminders = self.tenure.reminders.wrapping_add(1);
             return pending.open.clone();
         }
         self.state = State::Rechecking;
@@ -298,6 +321,9 @@ impl Lease {
         if head.command == Command::Close {
             // The slot may never have received the caller's connection, in which case it makes no offer.
             self.listener = 0;
+        }
+        if head.command == Command::Data {
+            self.tenure.is_in_use = true;
         }
         match self.client {
             _ if head.attach == Attach::HOLDER => self.holder = Some(from),
@@ -329,6 +355,7 @@ impl Lease {
                 }
                 self.state = State::Leased;
                 self.tenure.attach = head.attach;
+                self.tenure.is_in_use = true;
                 if candidate.is_some() {
                     self.tenure.is_taken_over = true;
                     self.client = self.candidate.take();

@@ -160,6 +160,9 @@ pub struct Open {
     /// Clients up to 0.12.0 never set this.
     #[cbor(n(31), skip_if = "fields::is_default")]
     pub is_repeat: bool,
+    /// Set by the broker: how many times it has asked the slot again, because this lease was unanswered (rule E5).
+    #[cbor(n(32), skip_if = "fields::is_default")]
+    pub reminders: u32,
 }
 
 /// How an OPEN relates to the earlier ones of its Hit.
@@ -426,6 +429,9 @@ pub struct Declined {
     /// The Hit that the slot is serving instead.
     #[n(1)]
     pub serving: Option<HitKey>,
+    /// [`Open::reminders`] of the OPEN that this message answers. Always `None` up to release 0.12.0.
+    #[n(2)]
+    pub reminders: Option<u32>,
 }
 
 wire_enum! {

@@ -114,6 +114,8 @@ pub enum Rule {
     OldLeaseIgnored,
     /// A new broker revokes the lease of a Hit that its slot has served.
     E4,
+    /// A broker moves a declined Hit although its reminder is still on the way to the slot.
+    E5,
     /// A shared Hit ends when a client leaves it.
     H1,
     /// `--close` succeeds as soon as it has sent CLOSE.

@@ -133,6 +133,7 @@ impl Admission {
                 LeaseDecision::Postponed
             }
             Reserved::NoProgram => {
+                self.forget_postponed(open.hit);
                 slot.decline(now, &open, DeclineReason::NoProgram, out);
                 LeaseDecision::Declined
             }
@@ -142,10 +143,16 @@ impl Admission {
                     return LeaseDecision::Refused;
                 }
                 self.has_declined = true;
+                self.forget_postponed(open.hit);
                 slot.decline(now, &open, DeclineReason::Draining, out);
                 LeaseDecision::Declined
             }
         }
+    }
+
+    /// The slot must not accept an earlier OPEN of a lease that it has declined (rule E5).
+    fn forget_postponed(&mut self, declined: HitKey) {
+        self.postponed.take_if(|open| open.hit == declined);
     }
 
     /// Whether a lease is waiting for the connection to the server.

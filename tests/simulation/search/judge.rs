@@ -16,7 +16,7 @@ use crate::seeds::{BrokenPromise, Verdict, require};
 
 pub(super) const ONCE: &str = "no request runs twice";
 pub(super) const NEVER_RAN: &str = "a request that is reported as never run has not run";
-const ONE_SLOT: &str = "a Hit has one slot";
+pub(super) const ONE_SLOT: &str = "a Hit has one slot";
 pub(super) const NOT_REVOKED: &str = "the lease of a request that ran stays in the log";
 pub(super) const ENDS: &str = "every client, Hit and lease ends";
 pub(super) const IN_TIME: &str = "a client with deadlines ends in time";
@@ -194,10 +194,6 @@ pub(super) fn on_handler_lost(world: &mut World, worker: usize) {
 
 /// A slot that a client has given up may linger under an earlier attach number (rule N1), but never under the same.
 pub(super) fn on_leased(world: &mut World, worker: usize, attach: Attach) {
-    if world.judge.was_revoked && world.judge.has(&[Fault::KillServer]) {
-        // A slot that declined the lease for lack of a server can accept its repeat. It must never get a request.
-        return;
-    }
     for (index, other) in world.workers.iter().enumerate() {
         if index != worker
             && other.is_alive

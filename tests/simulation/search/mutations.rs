@@ -5,14 +5,14 @@ use zhit_core::protocol::mutation::{Rule, switch_off};
 
 use super::expect_no_failure;
 use super::explore::Search;
-use super::judge::{ENDS, IN_TIME, NEVER_RAN, NO_NEEDLESS_LOSS, NOT_EARLY, NOT_REVOKED, ONCE};
+use super::judge::{ENDS, IN_TIME, NEVER_RAN, NO_NEEDLESS_LOSS, NOT_EARLY, NOT_REVOKED, ONCE, ONE_SLOT};
 use super::plan::Fault::{
     KillBroker, KillBrokerAndDelayWorker, KillServer, KillWorker, LateMessages, PauseBroker, PauseClient,
     PauseClientBeforeTick, PauseWorker, Reboot, ReuseAddress, WrapLog,
 };
 use super::plan::Plan;
 use super::plan::Span::{Long, Short};
-use super::scenario::{DEADLINES, LONG, LONG_DIRECT, PINNED, PLAIN, QUEUED, REMOTE, REMOTE_WAIT};
+use super::scenario::{DEADLINES, LONG, LONG_DIRECT, PINNED, PLAIN, QUEUED, REMOTE, REMOTE_WAIT, WEB_STRANDED};
 use super::world::{Detail, Transition, World};
 
 fn needs(rule: Rule, promise: &str, search: &Search) {
@@ -36,6 +36,12 @@ fn a_pause_just_before_a_repeated_open_gets_no_second_slot() {
         ONCE,
         &Search::of_sequence(PINNED, &[Reboot, PauseClient(Long)]),
     );
+}
+
+#[test]
+fn a_declined_hit_does_not_move_while_its_slot_may_accept_a_reminder() {
+    let search = Search::of_sequence(WEB_STRANDED, &[KillBroker, PauseBroker(Short)]);
+    needs(Rule::E5, ONE_SLOT, &search);
 }
 
 #[test]

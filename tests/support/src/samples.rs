@@ -267,6 +267,7 @@ fn opening() -> Vec<Sample> {
         cluster: "shop".into(),
         spare_ms: Some(450),
         is_repeat: true,
+        reminders: 2,
         ..one_shot.clone()
     };
     vec![
@@ -301,6 +302,7 @@ fn answers() -> Vec<Sample> {
             attempt,
             reason,
             serving,
+            reminders: Some(2),
         })
     };
     let hints = vec![

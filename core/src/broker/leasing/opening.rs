@@ -194,6 +194,7 @@ impl Leasing {
             let open = Open {
                 term,
                 owner,
+                reminders: lease.reminders(),
                 needs_program: worker.is_some_and(|worker| !worker.lacks_program()) && !is_off(Rule::Q4),
                 ..open
             };
@@ -269,6 +270,9 @@ impl Leasing {
                 shared.send(client, End::with_unknown_requests(reason).closed(hit, attach, ""));
             }
             return self.end_lease(shared, hit, reason, declined.serving);
+        }
+        if lease.may_accept_after(declined) {
+            return;
         }
         let Some(pending) = self.leases.remove(hit).and_then(Lease::into_unanswered) else {
             return;

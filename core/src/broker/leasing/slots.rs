@@ -57,8 +57,10 @@ impl Leasing {
     /// Adds the lease of a Hit that a slot has reported.
     fn adopt_lease(&mut self, shared: &mut Shared, slot: SlotKey, last: &LastHit) {
         let hit = last.key;
-        if self.leases.get(hit).is_some_and(Lease::is_answered) {
-            // Another slot is serving the Hit, so this message is stale.
+        if let Some(lease) = self.leases.get(hit)
+            && (lease.is_answered() || lease.is_in_use())
+        {
+            // Another slot is serving the Hit. This message is stale, or its slot accepted a lease that had moved on.
             return;
         }
         if self.recovery.is_superseded(slot, last) {

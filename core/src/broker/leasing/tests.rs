@@ -15,6 +15,7 @@ use crate::protocol::{Attempt, Incarnation, SlotId, Term, WorkerId};
 use crate::state::{LeaseRecord, SlotState, WorkerState};
 
 mod causes;
+mod declines;
 mod holds;
 mod reconnections;
 mod waiting;
@@ -263,6 +264,7 @@ fn declined(attempt: u32, reason: DeclineReason, serving: Option<HitKey>) -> Mes
         attempt: Attempt(attempt),
         reason,
         serving,
+        reminders: None,
     })
 }
 

@@ -269,3 +269,15 @@ fn an_offered_hit_needs_a_program_that_can_start() {
     let hit = slot.on_client_came(*now, key(9), false, out).unwrap();
     assert!(hit.lease().needs_program);
 }
+
+/// Rule E5.
+#[test]
+fn declining_a_repeat_also_declines_the_postponed_lease() {
+    for reserved in [Reserved::No, Reserved::NoProgram] {
+        let mut case = Case::new(Reserved::Later);
+        assert_eq!(case.lease(), LeaseDecision::Postponed);
+        case.resources.reserved = reserved;
+        assert_eq!(case.lease(), LeaseDecision::Declined);
+        assert!(!case.admission.has_postponed());
+    }
+}
