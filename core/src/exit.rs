@@ -41,7 +41,7 @@ impl Exit {
         ("1", "a request failed"),
         (
             "2",
-            "wrong usage; an unusable layout, runtime directory or output; a failed start",
+            "wrong usage or layout, unusable directory or output, or a failed start",
         ),
         ("3", "a check found a problem, or a worker or host did not answer"),
         ("4", "no broker found"),
