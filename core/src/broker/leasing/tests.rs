@@ -6,7 +6,7 @@ use crate::broker::{Action, BrokerCounts, EarlierState, Machine, testing};
 use crate::key::PublicKey;
 use crate::permissions::{AccessRole, Principal};
 use crate::protocol::head::{Command, Head};
-use crate::protocol::limits::ENDED_KEYS_MAX;
+use crate::protocol::limits::{ENDED_KEYS_MAX, records_kept_for};
 use crate::protocol::message::{
     self, AckPoint, DeclineReason, Declined, Direction, Disconnect, LastHit, Packet, Register, Released, Withdraw,
 };
@@ -462,7 +462,9 @@ fn own_events() -> Vec<(&'static str, Event)> {
     vec![
         ("an interval passes", |b| b.advance_with_heartbeats(INTERVAL)),
         ("liveness intervals pass", |b| b.advance_with_heartbeats(INTERVAL * 4)),
-        ("two ttls pass", |b| b.advance_with_heartbeats(TTL * 2 + INTERVAL)),
+        ("the records expire", |b| {
+            b.advance_with_heartbeats(records_kept_for(TTL) + INTERVAL)
+        }),
         ("the broker must exit", |b| b.machine.stop_leasing(&mut b.out)),
     ]
 }
