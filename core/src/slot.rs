@@ -331,12 +331,18 @@ impl Slot {
             // The broker is about to learn of the Hit, so it needs the details too.
             self.register_again(now);
         }
+        // A draining slot accepts no reminder either, and may exit before it has answered them all (rule E5).
+        let reminders = if self.registration.is_draining() {
+            None
+        } else {
+            Some(open.reminders)
+        };
         out.push(Action::Send(Message::Declined(Declined {
             hit: open.hit,
             attempt: open.attempt,
             reason,
             serving: self.serving().map(|hit| hit.key),
-            reminders: Some(open.reminders),
+            reminders,
         })));
     }
 

@@ -73,7 +73,7 @@ struct Tenure {
     end: Option<End>,
     /// How many times the broker has repeated the unanswered OPEN.
     reminders: u32,
-    /// Set once the broker has forwarded DATA to the slot, or OPENED from it.
+    /// Set once the broker has forwarded DATA to the slot or OPENED from it, or if the slot reported a request.
     is_in_use: bool,
 }
 
@@ -115,6 +115,7 @@ impl Lease {
             listener: last.listener,
             tenure: Tenure {
                 attach: last.attach,
+                is_in_use: last.started > 0,
                 ..Tenure::default()
             },
         }
@@ -230,7 +231,7 @@ impl Lease {
     pub(super) fn may_accept_after(&self, declined: &Declined) -> bool {
         match declined.reminders {
             Some(answered) => answered != self.tenure.reminders && !is_off(Rule::E5),
-            // Needed by: workers up to 0.12.0, which do not say which OPEN they decline.
+            // The slot is leaving, or too old to say which OPEN it declines. Needed by: workers up to 0.12.0.
             None => false,
         }
     }

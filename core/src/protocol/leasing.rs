@@ -429,7 +429,8 @@ pub struct Declined {
     /// The Hit that the slot is serving instead.
     #[n(1)]
     pub serving: Option<HitKey>,
-    /// [`Open::reminders`] of the OPEN that this message answers. Always `None` up to release 0.12.0.
+    /// [`Open::reminders`] of the OPEN that this message answers. `None` if the slot will never accept a lease again,
+    /// and always up to release 0.12.0.
     #[n(2)]
     pub reminders: Option<u32>,
 }

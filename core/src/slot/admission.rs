@@ -110,6 +110,9 @@ impl Admission {
             if !resources.has_caller() {
                 resources.cancel_reservation();
             }
+            if slot.open_hit(open.hit).is_none() {
+                self.forget_postponed(open.hit);
+            }
             slot.on_message(now, Message::Open(open), out);
             return LeaseDecision::LeftToSlot;
         }

@@ -273,11 +273,35 @@ fn an_offered_hit_needs_a_program_that_can_start() {
 /// Rule E5.
 #[test]
 fn declining_a_repeat_also_declines_the_postponed_lease() {
-    for reserved in [Reserved::No, Reserved::NoProgram] {
+    let obstacles: [Setup; 3] = [
+        |case| case.resources.reserved = Reserved::No,
+        |case| case.resources.reserved = Reserved::NoProgram,
+        Case::serve_other_client,
+    ];
+    for obstruct in obstacles {
         let mut case = Case::new(Reserved::Later);
         assert_eq!(case.lease(), LeaseDecision::Postponed);
-        case.resources.reserved = reserved;
-        assert_eq!(case.lease(), LeaseDecision::Declined);
+        obstruct(&mut case);
+        case.lease();
+        assert!(case.done().contains("DECLINED"));
         assert!(!case.admission.has_postponed());
+    }
+}
+
+/// Rule E5.
+#[test]
+fn only_a_draining_slot_declines_all_reminders_at_once() {
+    for (is_draining, wanted) in [(false, Some(3)), (true, None)] {
+        let mut case = Case::new(Reserved::No);
+        case.open.reminders = 3;
+        if is_draining {
+            case.drain();
+        }
+        case.lease();
+        let answered = case.bench.out.iter().find_map(|action| match action {
+            Action::Send(Message::Declined(declined)) => Some(declined.reminders),
+            _ => None,
+        });
+        assert_eq!(answered, Some(wanted));
     }
 }
