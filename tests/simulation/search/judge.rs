@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, TTL, WAIT};
 use zhit_core::protocol::message::{ClosedReason, RefusalReason};
-use zhit_core::protocol::{Attach, Attempt, Message};
+use zhit_core::protocol::{Attach, Attempt, HitKey, Message};
 use zhit_core::session::{Lost, Outcome};
 use zhit_core::slot::CurrentHit;
 
@@ -193,11 +193,11 @@ pub(super) fn on_handler_lost(world: &mut World, worker: usize) {
 }
 
 /// A slot that a client has given up may linger under an earlier attach number (rule N1), but never under the same.
-pub(super) fn on_leased(world: &mut World, worker: usize, attach: Attach) {
+pub(super) fn on_leased(world: &mut World, worker: usize, hit: HitKey, attach: Attach) {
     for (index, other) in world.workers.iter().enumerate() {
         if index != worker
             && other.is_alive
-            && let Some(last) = other.record_of(HIT)
+            && let Some(last) = other.record_of(hit)
         {
             let is_over = last.over.is_some() || last.attach != attach;
             world.judge.record(require(is_over, ONE_SLOT, || {

@@ -351,8 +351,8 @@ fn record(world: &mut World, index: usize, step: Step) {
         Step::Attached(_) | Step::Lent | Step::NotLent => Transition::Did("the slot has recorded who has the Hit"),
     };
     if worker.recorded.is_some_and(is_subjects) {
-        if let Step::Leased { attach, .. } = step {
-            judge::on_leased(world, index, attach);
+        if let Step::Leased { key, attach, .. } = step {
+            judge::on_leased(world, index, key, attach);
         }
         world.pass(transition);
     }
