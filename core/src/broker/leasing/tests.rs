@@ -463,7 +463,7 @@ fn own_events() -> Vec<(&'static str, Event)> {
         ("an interval passes", |b| b.advance_with_heartbeats(INTERVAL)),
         ("liveness intervals pass", |b| b.advance_with_heartbeats(INTERVAL * 4)),
         ("the records expire", |b| {
-            b.advance_with_heartbeats(records_kept_for(TTL) + INTERVAL)
+            b.advance_with_heartbeats(records_kept_for(TTL) + INTERVAL);
         }),
         ("the broker must exit", |b| b.machine.stop_leasing(&mut b.out)),
     ]
