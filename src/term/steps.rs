@@ -1,7 +1,7 @@
 //! Shares stderr between the steps that `-v` shows and a short-lived command's other output.
 //!
 //! Steps can fill a pipe that nobody reads, which must not block the command. So once they are on, everything for
-//! stderr goes through the queue of the [log](super::log), which also keeps the lines in order.
+//! stderr goes through the queue of the [`log`], which also keeps the lines in order.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
