@@ -45,7 +45,7 @@ pub(super) trait Watched {
     fn is_closed(&self) -> bool;
 }
 
-/// What epoll currently watches for a descriptor.
+/// The events that epoll currently watches for a descriptor.
 #[derive(Clone, Copy)]
 struct EpollEntry {
     fd: RawFd,

@@ -44,7 +44,7 @@ pub(super) struct BroadcastRunner {
 
 type Output = Vec<(BroadcastId, Channel, Bytes)>;
 
-/// What limits the output of the running handler.
+/// The limit on the output of the running handler.
 #[derive(Clone, Copy)]
 pub(super) enum OutputLimit {
     /// The output must fit in one reply.

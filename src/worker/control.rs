@@ -222,7 +222,7 @@ impl Control {
         Ok(())
     }
 
-    /// What limits the running broadcast's output now.
+    /// The current limit on the running broadcast's output.
     fn output_limit(&self, now: Moment) -> OutputLimit {
         match self.broadcasts.output_room(now) {
             Some(room) => OutputLimit::Stream { room },

@@ -49,7 +49,7 @@ impl Retention {
 pub struct RunningBroadcast {
     /// The id that its issuer chose.
     pub id: BroadcastId,
-    /// What its handler is doing.
+    /// The state of its handler.
     pub state: WorkState,
 }
 

@@ -20,7 +20,7 @@ pub(super) struct OtherHosts {
     wanted: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// What WANT tells another host about the clients that wait here.
+/// The clients that wait here, as WANT describes them to another host.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WaitingClients {
     /// How long the first client has waited.

@@ -57,7 +57,7 @@ pub(super) struct AdvertisedSlots {
     pub(super) idle: u32,
 }
 
-/// What one worker adds to the counters of the same names in [`Pool`]: 0 or 1 each.
+/// One worker's share of the counters of the same names in [`Pool`]: 0 or 1 each.
 #[derive(Clone, Copy, Debug)]
 struct PoolShares {
     staying: u32,
@@ -66,7 +66,7 @@ struct PoolShares {
     failing: u32,
 }
 
-/// What a worker's state file says about one of its threads.
+/// One of a worker's threads, according to its state file.
 #[derive(Clone, Copy, Debug)]
 pub struct ThreadActivity {
     /// When the thread's event loop last ran.

@@ -100,7 +100,7 @@ pub struct UnreadData {
 /// The data that a client or slot holds in memory for its two streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BufferedData {
-    /// What it has received, but not read yet.
+    /// The data that it has received but not yet read.
     pub unread: UnreadData,
     /// The outgoing bytes that it keeps until the other side acknowledges them.
     pub unacknowledged_bytes: usize,
