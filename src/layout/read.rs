@@ -72,7 +72,16 @@ pub fn parse_checked(
         text: &renamed.text,
         suffixes: &renamed.suffixes,
     };
-    let (layouts, mut warnings) = parse_documents(corrected, check_more)?;
+    let (layouts, mut warnings) = match parse_documents(corrected, &check_more) {
+        Ok(parsed) => parsed,
+        // Releases up to 0.12.0 accepted this file because they misread it, so explain what has changed.
+        Err(error) if parse_documents(source, &check_more).is_ok() => {
+            return Err(format!(
+                "{error}; this file repeats an anchor, and *NAME means the nearest &NAME before it: give each anchor its own name"
+            ));
+        }
+        Err(error) => return Err(error),
+    };
     // Needed by: clusters in which hosts of releases up to 0.12.0 read the same file.
     let is_unchanged = parse_documents(source, |_| Ok(Vec::new())).is_ok_and(|(earlier, _)| earlier == layouts);
     if !is_unchanged {

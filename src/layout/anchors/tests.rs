@@ -130,3 +130,13 @@ fn only_a_changed_meaning_gets_a_warning() {
         );
     }
 }
+
+#[test]
+fn a_layout_that_was_valid_only_when_misread_blames_the_anchor() {
+    let recursive = "pools:\n  p: &b {handler: [cat]}\n  q: &b {<<: *b}\n  r: &c {handler: [cat]}";
+    let wrong_type = "x-1: [&n 1, &n many, &m 2]\npools: {p: {handler: [cat], slots: *n}}";
+    for entries in [recursive, wrong_type] {
+        let error = parse_stored("l", &format!("cluster: a\n{entries}")).unwrap_err();
+        assert!(error.ends_with("give each anchor its own name"), "{error}");
+    }
+}
