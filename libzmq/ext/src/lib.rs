@@ -2,6 +2,19 @@
 //!
 //! This crate contains all unsafe code between the program and libzmq.
 
+#[cfg(target_env = "gnu")]
+mod heap;
+
+/// Other C libraries have no `mallopt`, so their heaps keep the default settings.
+#[cfg(not(target_env = "gnu"))]
+mod heap {
+    /// Does nothing without glibc.
+    pub const fn share_one_heap() {}
+
+    /// Does nothing without glibc.
+    pub const fn return_free_memory() {}
+}
+
 use std::ffi::{c_int, c_void};
 use std::mem::{align_of, size_of};
 use std::os::fd::BorrowedFd;
@@ -9,6 +22,8 @@ use std::os::fd::BorrowedFd;
 use bytes::Bytes;
 use zmq::{Context, Error, Message, PollEvents, PollItem, Socket};
 use zmq_sys::{zmq_msg_t, zmq_pollitem_t};
+
+pub use heap::{return_free_memory, share_one_heap};
 
 /// Bodies up to this size are copied when they are sent, because a shared message needs two allocations.
 pub const SEND_COPY_BYTES_MAX: usize = 512;
@@ -18,24 +33,6 @@ pub const SEND_COPY_BYTES_MAX: usize = 512;
 /// This is the size of libzmq's receive buffer (`in_batch_size` in config.hpp). A smaller message may lie inside that
 /// buffer and would keep all of it allocated. A larger message always has its own memory.
 pub const RECV_COPY_BYTES_MAX: usize = 8192;
-
-/// The shared heap grows by this step. It is as much as a client needs for its whole run.
-const HEAP_STEP_BYTES: c_int = 384 * 1024;
-
-/// If more memory than this is free at the end of the heap, the C library returns it to the system.
-const HEAP_TRIM_BYTES: c_int = 16 * 1024 * 1024;
-
-/// The C library maps blocks from this size on separately. A lower threshold would map and unmap each chunk of a body,
-/// at a cost of 64 page faults. Because the value is set, the C library does not adapt it.
-const MAPPED_BYTES_MIN: c_int = 4 * 1024 * 1024;
-
-/// The trim threshold of a long-running process, which is as large as a Hit's two windows. With a lower one, a transfer
-/// would keep returning memory and faulting it in again.
-const LONG_LIFE_TRIM_BYTES: c_int = 8 * 1024 * 1024;
-
-/// The mapping threshold of a long-running process. A chunk of a body (256 KiB) is smaller, and a whole large body is
-/// larger.
-const LONG_LIFE_MAPPED_BYTES_MIN: c_int = 1024 * 1024;
 
 /// Length of a key in libzmq's text format, with the zero at its end.
 const Z85_BYTES: usize = 41;
@@ -50,38 +47,6 @@ pub fn context(sockets_max: u16) -> Context {
     let context = Context::new();
     zmq_sys::set_sockets_max(zmq_sys::ZMQ_MAX_SOCKETS_DFLT.cast_signed());
     context
-}
-
-/// Makes all threads of this process use one heap, which grows in large steps and never shrinks.
-///
-/// This is for processes that live for milliseconds. Otherwise the C library would create a heap for each thread that
-/// uses libzmq, and return memory that the process soon needs again. Call it before the first thread starts.
-pub fn share_one_heap() {
-    set_malloc(&[
-        (libc::M_ARENA_MAX, 1),
-        (libc::M_TOP_PAD, HEAP_STEP_BYTES),
-        (libc::M_TRIM_THRESHOLD, HEAP_TRIM_BYTES),
-        (libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN),
-    ]);
-}
-
-/// Makes this process return free memory to the system.
-///
-/// Otherwise the C library adapts to the largest block that was ever freed: after one body of 20 MB, it keeps up to 64
-/// MiB for each thread.
-pub fn return_free_memory() {
-    set_malloc(&[
-        (libc::M_TRIM_THRESHOLD, LONG_LIFE_TRIM_BYTES),
-        (libc::M_MMAP_THRESHOLD, LONG_LIFE_MAPPED_BYTES_MIN),
-    ]);
-}
-
-fn set_malloc(options: &[(c_int, c_int)]) {
-    for (parameter, value) in options {
-        // If this fails, the default stays, which is only slower.
-        // SAFETY: the function gets two numbers, and may be called at any time.
-        unsafe { libc::mallopt(*parameter, *value) };
-    }
 }
 
 /// Sends `bytes` as one frame. Copies them only if they are few.
