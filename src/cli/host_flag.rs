@@ -33,8 +33,9 @@ pub(super) fn hint(command: &Command, layout: &Layout) -> Option<String> {
     ))
 }
 
+/// A host without an address cannot be a target. Its entry names a machine that runs only clients, and no broker.
 fn is_other_machine(place: &PlaceInCluster, layout: &Layout) -> bool {
-    layout.hosts.contains_key(&place.host)
+    layout.hosts.get(&place.host).is_some_and(|host| host.address.is_some())
         && !runs_here(place, &place.dir)
         && usual_identity(place, layout).host != place.host
         && !has_key_of_host(place, layout)

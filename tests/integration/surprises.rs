@@ -41,6 +41,18 @@ fn a_host_flag_that_names_another_machine_gets_a_hint() {
     cluster.stop();
 }
 
+#[test]
+fn a_host_flag_that_names_a_machine_without_an_address_gets_no_hint() {
+    let mut cluster = Cluster::new(&["alpha"]).with_default_timing();
+    let layout = fs::read_to_string(&cluster.layout).unwrap();
+    fs::write(&cluster.layout, layout.replace("hosts:\n", "hosts:\n  web: {}\n")).unwrap();
+    cluster.hosts[0].start_worker(&[]);
+    cluster.hosts[0].wait_for_slots(1);
+    let web = Host::of_cluster("desk", &cluster.layout, None);
+    web.patient_client(&["--host", "web", "x"]).run().code(0).quiet();
+    cluster.stop();
+}
+
 #[test(wide("real time"))]
 fn a_long_broadcast_says_once_whom_it_is_waiting_for() {
     let mut host = Host::serving(1, &["--on-broadcast", "true"]);
