@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import copyreg
 import os
-from collections.abc import Sequence
-from types import AsyncGeneratorType, CoroutineType, GeneratorType
+from collections.abc import Generator, Sequence
+from types import AsyncGeneratorType, CoroutineType, GeneratorType, MethodDescriptorType
 from typing import Any
 
 from zhit._wire import classes, operations, strays, values
@@ -44,8 +45,15 @@ class Handles:
         That includes the instance itself, or else the second call in `a.add().add()` would run in the caller."""
         kind = type(value)
         if (is_kept := self._is_kept.get(kind)) is None:
-            is_kept = self._is_kept[kind] = kind is GeneratorType or self._is_listed(value)
+            is_kept = self._is_kept[kind] = self.is_generator(value) or self._is_listed(value)
         return is_kept or (value is self.instance and self.is_trusted and not (values.is_dataclass(kind) or values.is_named_tuple(kind)))
+
+    def is_generator(self, value: object) -> bool:
+        """Also recognizes Cython's generators, whose class differs between its releases, unless the user chose a handle or a pickle."""
+        if (kind := type(value)) is GeneratorType or kind.__name__ != "generator":
+            return kind is GeneratorType
+        is_compiled = type(vars(kind).get("send")) is MethodDescriptorType and "gi_running" in vars(kind)
+        return is_compiled and kind not in copyreg.dispatch_table and not self._is_listed(value)
 
     def _is_listed(self, value: object) -> bool:
         """Also matches classes by name, because an extension class may claim a module that does not exist."""
@@ -62,7 +70,7 @@ class Handles:
             raise LimitError(f"cannot keep more than {HANDLES} handles and generators for a page (HANDLES): drop each one after use")
         self.last += 1
         self._objects[self.last] = value
-        if type(value) is GeneratorType:
+        if self.is_generator(value):
             return {"$": "generator", "v": self.last}
         return {"$": "handle", "class": classes.name_of(type(value)), "v": self.last, **self.describe(value)}
 
@@ -114,8 +122,8 @@ class Handles:
         for number in numbers:
             self._objects.pop(number, None)
 
-    def generators(self) -> list[GeneratorType[Any, Any, Any]]:
-        return [item for item in self._objects.values() if type(item) is GeneratorType]
+    def generators(self) -> list[Generator[Any, Any, Any]]:
+        return [item for item in self._objects.values() if self.is_generator(item)]
 
 
 def refuse_async(value: Any) -> None:

@@ -277,7 +277,7 @@ class Session:
         try:
             try:
                 value = self._call(request)
-                if type(value) is GeneratorType and "pieces" in request.get("accept", ()):
+                if self._handles.is_generator(value) and "pieces" in request.get("accept", ()):
                     value = yield from as_pieces(value)
                 _exit_if_child()
                 if stream:
@@ -481,7 +481,7 @@ class Session:
         if self._handles.instance is None and not self._pickles and self._cls is self._factory:
             classes.check_method(self._cls, name, self._hooks)  # Reject a bad request before creating an instance.
         target = self._target(request)
-        if type(target) is GeneratorType and name != "close":
+        if name != "close" and (self._handles.is_generator(target) if "object" in request else type(target) is GeneratorType):
             raise AttributeError(f"cannot call {name:.100} of a generator: use next or close")
         if name in OPERATIONS and (self._pickles or name == "__bool__"):
             return functools.partial(OPERATIONS[name], target)
@@ -505,9 +505,9 @@ class Session:
             )
         return self._encode(value, "lookup")
 
-    def _next(self, generator: object) -> Packed:
-        if not isinstance(generator, GeneratorType):
-            raise ValueError("cannot get the next item: this object is not a generator")  # noqa: TRY004 - the message is invalid
+    def _next(self, generator: Any) -> Packed:
+        if not self._handles.is_generator(generator):
+            raise ValueError("cannot get the next item: this object is not a generator")
         self._namer.begin(f"next({generator.__name__})")
         try:
             item = next(generator)
