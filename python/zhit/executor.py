@@ -35,8 +35,6 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
-GRACE_SECONDS = 2  # With `timeout`, how long a server may take to exit before zhit kills it.
-
 _all_jobs: weakref.WeakSet[jobs.Jobs] = weakref.WeakSet()
 
 # As with `ProcessPoolExecutor`, jobs finish before the `atexit` handlers run, which may delete the jobs' files or read their results.
@@ -101,7 +99,6 @@ class Executor(concurrent.futures.Executor):
         main = _script_to_import(import_script)
         origin, owner = Origin(functions.Executor, main, checked_preload(preload)), (main and main.path) if pool else os.urandom(16).hex()
         origin.sender.has_handles, setup_args = False, (owner, initializer, tuple(initargs))
-        timeout, grace = (math.inf, None) if timeout is None else (timeout, GRACE_SECONDS)
         journals = serve_flags.journals(access_log, record_failed, record_raised)
         may_share = jobs.may_share_hits(max_hits, bool(record_failed), max_memory, kill_memory)
         rights = None
@@ -122,8 +119,7 @@ class Executor(concurrent.futures.Executor):
             rights=rights,
             min_processes=min_processes,
             shrink_after=shrink_after,
-            timeout=timeout,
-            grace=grace,
+            timeout=math.inf if timeout is None else timeout,
         )
         self.__place.lends_stdout = not (pool or sandbox)
         served = Served(origin.name, uses_pickle=True, handles=[])

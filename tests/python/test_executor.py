@@ -284,6 +284,14 @@ def test_a_timeout_fails_only_its_job(engine):
 
 
 @both
+def test_a_timeout_does_not_cut_exit_handlers_short():
+    code = "import atexit, os, time; atexit.register(os.mkdir, 'released'); atexit.register(time.sleep, 3)"
+    with zhit.Executor(1, timeout=PATIENCE) as executor:
+        executor.submit(exec, code, {}).result()
+    assert os.path.exists("released")
+
+
+@both
 def test_max_tasks_per_child_replaces_servers():
     with zhit.Executor(1, max_tasks_per_child=2) as executor:
         pids = [future.result() for future in [executor.submit(os.getpid) for _ in range(4)]]
