@@ -388,9 +388,9 @@ class Pool(Generic[P, T]):
     @overload
     def ask_all(self, method: str, /, *args: Any, **kwargs: Any) -> Answers[Any]: ...
     def ask_all(self, method: Any, /, *args: Any, **kwargs: Any) -> Answers[Any]:
-        """Runs a public classmethod in every server on every host: `pdfs.ask_all(Pdf.clear_cache)`.
+        """Runs a public classmethod in every server on every host: `pdfs.ask_all(Pdf.version)`.
 
-        The method runs on a separate thread, so it works even if all slots are busy. Call this from a machine that runs zhit."""
+        The method runs on a separate thread, alongside calls, so it must be thread-safe. Call this from a machine that runs zhit."""
         served, name = self._served, self._name_of(method)
 
         def request(key: str) -> bytes:
