@@ -10,6 +10,10 @@
 Below that, `zhit.Hit` and `zhit.AsyncHit` exchange bytes with one thread of any server, and `zhit.serve` is such a server.
 `python -m zhit` runs the program `zhit`."""
 
+from zhit._eager import keep_imports_eager as _keep_imports_eager
+
+_keep_imports_eager()
+
 import importlib
 import urllib.parse  # noqa: F401  # Needed by: programs for 0.7.0 that use it after a plain `import urllib`.
 from typing import TYPE_CHECKING
@@ -68,6 +72,7 @@ else:
     def __getattr__(name):
         if name not in _LATER:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        _keep_imports_eager()  # The application may have set its own filter since.
         value = globals()[name] = getattr(importlib.import_module(f"zhit.{_LATER[name]}"), name)
         return value
 

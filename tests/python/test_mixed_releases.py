@@ -220,6 +220,36 @@ def test_the_releases_understand_each_other(site, previous, release, name):
     equal(site.run(sys.executable, "-c", NAMES, env=using(page)), "")
 
 
+COPIED = """
+import dataclasses, enum, sys, typing, zhit
+T, MISSING = typing.TypeVar("T"), object()
+
+class Planet(enum.Enum):
+    EARTH = HOME = 6
+    def __init__(self, mass): self.mass = mass
+
+class Row(typing.TypedDict):
+    planet: Planet
+
+@dataclasses.dataclass
+class Box(typing.Generic[T]):
+    item: T
+
+def job(box: Box[Row], other=MISSING):
+    return box.item, other is MISSING, Planet.HOME.mass, typing.get_type_hints(Row)
+
+with zhit.Pool("apply:Apply", address=sys.argv[1], pickle=True) as pool:
+    assert pool.call("apply", job, Box(1)) == (1, True, 6, {"planet": Planet})
+"""
+
+
+@pytest.mark.parametrize("release", previous_and())
+def test_an_old_server_loads_all_parts_of_a_copy(site, previous):
+    site.write("apply.py", "class Apply:\n    def apply(self, function, *args): return function(*args)")
+    site.worker("--server", "--", sys.executable, "-m", "zhit.host", "--pickle", "apply:Apply", env=using(previous))
+    site.run(sys.executable, "-c", COPIED, site.listener("--wait", "60s"))
+
+
 def test_functions_keep_their_names_in_pickles(site):
     equal(site.run(sys.executable, "-c", NAMES), "")
 

@@ -44,6 +44,7 @@ class Origin:
         self.guard: Guard | None = None  # With a sandbox, the guard reads that exception instead of `load`.
         if self._script:
             self.sender.is_in_script = functools.partial(_is_in_script, main.defines if main else script.find, weakref.WeakKeyDictionary())
+            self.sender.is_name_in_script = functools.cache(functools.partial(self._script.defines, cls=None))
         if self._needs_copy():
             copies.prepare()
 

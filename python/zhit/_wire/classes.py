@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Sequence
 from types import FunctionType, MethodType
 from typing import Any
 
-from zhit._wire import factories
+from zhit._wire import factories, lazy
 from zhit._wire.factories import Target
 from zhit.client import _importing
 
@@ -32,6 +32,7 @@ _ON_DEMAND = {
 # The classes and functions that this process has sent or received as copies (copies.py). They need keys, as their names aren't unique.
 KEYS: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
 BY_KEY: weakref.WeakValueDictionary[str, Any] = weakref.WeakValueDictionary()
+SYMBOLS: dict[str, Any] = {}  # The same for sentinels and aliases (symbols.py), which don't support weak references.
 _preloaded: weakref.WeakSet[Target] = weakref.WeakSet()  # Only for these classes is `preload` a hook rather than an ordinary name.
 
 
@@ -50,6 +51,18 @@ def exact_name_of(cls: type) -> str:
 def find_class(name: str) -> type | None:
     """Returns the class, provided that its module is already imported or listed in `_ON_DEMAND`."""
     found = find(name)
+    return found if issubclass(type(found), type) else None
+
+
+def find_received_class(name: str) -> type | None:
+    """Like `find_class`, but for a value or exception that has arrived. A lazy import of this process counts as an import."""
+    found = find(name)
+    if found is None and lazy.PLACEHOLDER:
+        lazy.resolve(name.partition(":")[0])
+        found = find(name)
+    if type(found) is lazy.PLACEHOLDER:  # A package exports the class lazily.
+        with contextlib.suppress(Exception):
+            found = found.resolve()
     return found if issubclass(type(found), type) else None
 
 

@@ -8,18 +8,21 @@ from __future__ import annotations
 import abc
 import base64
 import contextlib
+import enum
 import functools
 import io
 import os
 import pickle
 import sys
+import typing
+from collections.abc import Callable
 from types import BuiltinMethodType, FunctionType, MethodType, ModuleType
 from typing import Any, Protocol
 
 from zhit._warning import warn_once
-from zhit._wire import classes
+from zhit._wire import classes, deferred, gaps, lazy, portable, symbols
 from zhit._wire.aliases import travels_in
-from zhit._wire.classes import BY_KEY, KEYS
+from zhit._wire.classes import BY_KEY, KEYS, SYMBOLS
 from zhit._wire.factories import Target
 from zhit.client import _importing
 
@@ -27,6 +30,15 @@ SCRIPT = ("__main__", "__mp_main__")  # A multiprocessing child knows the script
 METHODS = (MethodType, BuiltinMethodType)
 _GENERATORS = {"random": ("Random",), "numpy.random": ("RandomState", "Generator")}
 CACHE_WRAPPER = type(functools.lru_cache(len))
+_OF_PARAM_SPEC = {getattr(typing, f"ParamSpec{name.title()}", None): name for name in ("args", "kwargs")}
+
+
+class Extras(enum.Enum):
+    """Which of the parts that most code can run without, such as annotations, a copy contains. In order of preference."""
+
+    ALL = enum.auto()
+    COPYABLE = enum.auto()  # Slower, because each one is tried separately.
+    NONE = enum.auto()
 
 
 def prepare() -> None:
@@ -39,17 +51,30 @@ class Copy:
     """A snapshot of a class and everything it uses."""
 
     def __init__(self, cls: Target) -> None:
-        file = io.BytesIO()
-        pickler = pickler_class()(file, cls)
-        pickler.dump(cls)
+        pickler = dump(cls, lambda extras: pickler_class()(cls, extras))
         keyed = {KEYS.setdefault(item, os.urandom(8).hex()): item for item in pickler.copied}
         pickler.dump(keyed)
         BY_KEY.update(keyed)
-        self.keys, self.data = set(keyed), file.getvalue()
+        self.keys, self.data = set(keyed), pickler.file.getvalue()
         self.modules: set[str] = pickler.modules  # The modules that the receiver will import.
 
     def text(self) -> str:
         return base64.b64encode(self.data).decode()
+
+
+def dump(item: object, new_pickler: Callable[[Extras], Any]) -> Any:
+    """Pickles the item with as many extras as possible, and returns the pickler that succeeded."""
+    for extras in Extras.ALL, Extras.COPYABLE:
+        pickler = new_pickler(extras)
+        try:
+            pickler.dump(item)
+        except Exception:
+            if not pickler.has_extras:
+                raise
+        else:
+            return pickler
+    (pickler := new_pickler(Extras.NONE)).dump(item)
+    return pickler
 
 
 def for_pool(cls: Target) -> Copy:
@@ -93,6 +118,12 @@ def reduce(item: Any) -> Any:
     return (find, (key, classes.name_of(item), None)) if key else NotImplemented
 
 
+def reduce_symbol(symbol: Any) -> Any:
+    """Like `reduce`, for a sentinel, an alias or a type variable."""
+    key = symbols.key_of(symbol)
+    return (find, (key, f"{symbol.__module__}:{symbol.__name__}", None)) if key else NotImplemented
+
+
 def reduce_draw(method: Any) -> Any:
     """Pickles functions like `random.randint` by name.
 
@@ -118,10 +149,16 @@ def lacks_module(item: Any) -> bool:
     return item.__module__ in SCRIPT or "<locals>" in getattr(item, "__qualname__", "")
 
 
+def is_local(value: object) -> bool:
+    """Returns whether the value, or its class, belongs to a module that servers cannot import."""
+    name = getattr(value, "__module__", None)
+    return type(name) is str and (name in SCRIPT or ((module := sys.modules.get(name)) is not None and is_invented(module)))
+
+
 @travels_in("zhit.copies")
 def find(key: str, name: str, data: bytes | None) -> Any:
     """Resolves a key in a pickle. A server that ran the script finds its classes by name instead. Only 0.4.0 callers send `data`."""
-    if (item := BY_KEY.get(key)) is not None or (item := classes.find(name)) is not None:
+    if (item := BY_KEY.get(key, SYMBOLS.get(key))) is not None or (item := classes.find(name)) is not None:
         return item
     if data:
         return _load(data)
@@ -131,12 +168,20 @@ def find(key: str, name: str, data: bytes | None) -> Any:
 @functools.cache
 def pickler_class() -> Any:
     with _importing:
+        import dataclasses
+
         import cloudpickle
 
+    # dataclasses compares these by identity.
+    markers = {id(vars(dataclasses)[name]): name for name in ("MISSING", "KW_ONLY", "_HAS_DEFAULT_FACTORY") if name in vars(dataclasses)}
+
     class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
-        def __init__(self, file: io.BytesIO, cls: Target) -> None:
-            super().__init__(file, pickle.HIGHEST_PROTOCOL)
-            self._name = cls.__qualname__
+        def __init__(self, cls: Any, extras: Extras) -> None:
+            self.file = io.BytesIO()
+            super().__init__(self.file, pickle.HIGHEST_PROTOCOL)
+            self._root, self._name, self._extras = cls, label(cls), extras
+            self.has_extras = False
+            self._parameters: symbols.Parameters = {}
             self.copied: list[Any] = []
             self.modules: set[str] = set()
             module = sys.modules.get(cls.__module__)
@@ -144,10 +189,34 @@ def pickler_class() -> Any:
             if module and (module.__name__ == "__mp_main__" or (module.__name__ != "__main__" and is_invented(module))):
                 cloudpickle.register_pickle_by_value(module)
 
+        def can_copy(self, extra: object) -> bool:
+            self.has_extras = True
+            return self._extras is Extras.ALL or (self._extras is Extras.COPYABLE and self.is_picklable(extra))
+
+        def is_picklable(self, value: object) -> bool:
+            try:
+                self.for_trial().dump(value)
+            except Exception:  # noqa: BLE001 - each type raises its own errors
+                return False
+            return True
+
+        def for_trial(self) -> Any:
+            return Pickler(self._root, Extras.NONE)
+
+        def has_symbol(self, symbol: Any) -> bool:
+            """Returns whether the server finds the symbol by its name."""
+            return symbols.is_global(symbol) and not is_local(symbol)
+
         def reducer_override(self, value: Any) -> Any:
             kind = type(value)
+            if kind is FunctionType and value in portable.FUNCTIONS:
+                return portable.reduce(value)
+            if (reduced := self._reduce_special(value, kind)) is not NotImplemented:
+                return reduced
             if kind is functools.cached_property:  # It holds a lock, which cannot be pickled.
                 return _cached_property, (value.func, value.attrname)
+            if kind is functools.partialmethod:  # Since Python 3.14, its `__new__` has required arguments.
+                return object.__new__, (kind,), vars(value)
             if kind is CACHE_WRAPPER and lacks_module(value):  # pickle would send only its name.
                 return _cache_wrapper, (value.__wrapped__, value.cache_parameters())
             if kind in METHODS and (by_name := reduce_draw(value)) is not NotImplemented:
@@ -168,13 +237,50 @@ def pickler_class() -> Any:
                     self.copied.append(value)
                     if _has_slots(value):  # cloudpickle would put the slots in a `__dict__`, which the original lacks.
                         reduced[1][3]["__slots__"] = value.__slots__
-                    return self.by_value(value, reduced[0], reduced[1], reduced[2], reduced[5])
+                    return self.by_value(value, reduced[0], reduced[1], *self._completed(value, reduced[1], reduced[2], reduced[5]))
             return reduced
+
+        def _reduce_special(self, value: Any, kind: Any) -> Any:
+            """Reduces the objects that stand for a name, a type or an import."""
+            if id(value) in markers:
+                return getattr, (dataclasses, markers[id(value)])
+            if kind is symbols.Call:
+                return tuple(value)
+            if kind is lazy.Import or kind is lazy.PLACEHOLDER:
+                return (value if kind is lazy.Import else lazy.import_of(value)).reduce()
+            if kind in symbols.KINDS and not self.has_symbol(value):
+                return symbols.Copier(self._parameters, self.can_copy).reduce(value)
+            if kind is object and any(value is each for each in list(getattr(sys.modules.get("__main__"), "__dict__", {}).values())):
+                return symbols.with_key(value, object, ())
+            if kind in _OF_PARAM_SPEC:
+                return getattr, (value.__origin__, _OF_PARAM_SPEC[kind])
+            return deferred.reduce_reference(value, self.can_copy) if deferred.is_reference(kind) else NotImplemented
+
+        def _dynamic_function_reduce(self, function: FunctionType) -> Any:
+            is_deferred = deferred.has_deferred_annotations(function)
+            return super()._dynamic_function_reduce(gaps.without_annotations(function) if is_deferred else function)
+
+        def _completed(self, item: Any, arguments: tuple[Any, ...], state: Any, fill: Any) -> tuple[Any, Any]:
+            """Returns the state and its setter, with everything that cloudpickle has left out."""
+            attributes = state[1] if type(item) is FunctionType else state[0]
+            if deferred.has_deferred_annotations(item):
+                for name in "__annotations__", "__annotations_cache__", "__annotate_func__":
+                    attributes.pop(name, None)
+                attributes["__annotate__"] = deferred.annotate_of(item, self.can_copy, is_local)
+            if type(item) is FunctionType:
+                gaps.complete_function(item, attributes, self.can_copy)
+            elif isinstance(item, enum.EnumMeta):
+                return gaps.complete_enum(item, arguments[3], state, fill, self.can_copy)
+            return state, fill
 
         def by_value(self, item: Any, make: Any, arguments: tuple[Any, ...], state: Any, fill: Any) -> Any:
             return make, arguments, (fill, state), None, None, _fill_once
 
     return Pickler
+
+
+def label(item: Any) -> str:
+    return str(getattr(item, "__qualname__", None) or item.__name__)
 
 
 def _has_slots(item: Any) -> bool:

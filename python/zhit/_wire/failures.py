@@ -9,7 +9,7 @@ import traceback
 from typing import Any
 
 from zhit._wire import exception_parts, pickles
-from zhit._wire.classes import NATIVE, exact_name_of, find_class
+from zhit._wire.classes import NATIVE, exact_name_of, find_received_class
 from zhit._wire.keys import Description
 from zhit._wire.markers import Load
 from zhit._wire.messages import Packed, joined, pack, unpack
@@ -103,7 +103,7 @@ def rebuild(description: Any, load: Load | None = None) -> Exception:
     names = description["classes"]
     error: Exception | None = None
     for name in names:
-        cls = find_class(name)
+        cls = find_received_class(name)
         if cls in (Busy, Lost):  # These would be about a different Hit: one that the server itself opened.
             break
         if cls and issubclass(cls, Exception):  # A SystemExit in the server must not terminate the caller.

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from types import FunctionType
 from typing import Any, NamedTuple, NoReturn
 
-from zhit._wire import arrays, classes, copies, exception_parts, states, values
+from zhit._wire import arrays, classes, copies, deferred, exception_parts, lazy, states, symbols, values
 from zhit._wire.aliases import travels_in
 from zhit._wire.keys import Reply, Request
 from zhit._wire.markers import CannotReceive
@@ -265,6 +265,10 @@ class _Pickler(pickle.Pickler):
             return lambda pickler, definition: (pickler.sender or copies).reduce(definition)
         if kind is copies.CACHE_WRAPPER:
             return lambda pickler, function: pickler.sender.reduce(function) if pickler.sender else NotImplemented
+        if kind in symbols.KINDS:
+            return lambda pickler, symbol: (pickler.sender or copies).reduce_symbol(symbol)
+        if deferred.is_reference(kind):
+            return lambda _, reference: deferred.reduce_reference(reference, lambda _: False)
         if kind in copies.METHODS and self.sender:
             return lambda _, method: copies.reduce_draw(method)
         if issubclass(kind, enum.Enum):
@@ -536,6 +540,8 @@ class _Unpickler(pickle.Unpickler):
             return self.parts.__getitem__
         if module == "__mp_main__":  # This is what a multiprocessing child calls the script.
             module = "__main__"
+        if self.served is not None and lazy.PLACEHOLDER:
+            lazy.resolve(module)
         if self.served is not None and module not in sys.modules and (needed := _forbidden_import(module, self.served)):
             raise CannotReceive(f"cannot receive {module}.{name}: this process has not imported it; add `import {needed}`")
         try:

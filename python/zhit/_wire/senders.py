@@ -18,9 +18,10 @@ from collections.abc import Callable
 from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
-from zhit._wire import copies
+from zhit._wire import copies, gaps, symbols
 from zhit._wire.aliases import travels_in
 from zhit._wire.classes import BY_KEY, KEYS
+from zhit._wire.markers import CannotReceive
 
 KEPT_COPIES = 1024  # The maximum number of copies that a server caches. Evicted ones are loaded again when needed.
 KEPT_MODULES = 256  # The maximum number of caller modules whose globals a server keeps.
@@ -30,6 +31,7 @@ _FIXED = ""  # The stamp of a global that callers cannot replace.
 _MISSING = object()
 
 Globals = dict[str, Any]
+Bindings = list[tuple[Globals, str, str]]  # The globals that a copy depends on, as (namespace, name, stamp).
 
 
 class CannotCopy(TypeError):
@@ -39,7 +41,7 @@ class CannotCopy(TypeError):
 class _Copy(NamedTuple):
     version: str
     data: bytes
-    bindings: list[tuple[Globals, str, str]]  # The globals that the copy depends on, as (namespace, name, stamp).
+    bindings: Bindings
 
 
 class Sender:
@@ -47,6 +49,7 @@ class Sender:
 
     def __init__(self) -> None:
         self.is_in_script: Callable[[Any], bool] = lambda _: False  # Whether the servers get an item by running the script.
+        self.is_name_in_script: Callable[[str], bool] = lambda _: False  # The same for a global name.
         self.has_handles = True  # False for an `Executor`, which has no `handles` argument.
         self.keys: set[str] = set()  # The keys of the items that the servers already received with the copy of their class.
         self._copies: weakref.WeakKeyDictionary[Any, _Copy] = weakref.WeakKeyDictionary()
@@ -64,15 +67,30 @@ class Sender:
         )
         if is_imported or self.has_name(item):
             return NotImplemented
-        if self._pid != os.getpid():  # After a fork, the lock may still be held by one of the parent's threads.
-            self._lock, self._pid = threading.RLock(), os.getpid()
-        with self._lock:
+        with self._own_lock():
             if is_passing(item):
                 return _receive, (None, self._copy(item).data)
             copy = self._copies.get(item)
             if not copy or any(self.stamp(names, name) != stamp for names, name, stamp in copy.bindings):
                 copy = self._copies[item] = self._copy(item)
         return _receive, (copy.version, copy.data)
+
+    def reduce_symbol(self, symbol: Any) -> Any:
+        """Like `reduce`, for a sentinel, an alias or a type variable."""
+        if self.has_symbol(symbol):
+            return NotImplemented
+        with self._own_lock():
+            return _receive, (None, self._copy(symbol).data)
+
+    def _own_lock(self) -> threading.RLock:
+        if self._pid != os.getpid():  # After a fork, the lock may still be held by one of the parent's threads.
+            self._lock, self._pid = threading.RLock(), os.getpid()
+        return self._lock
+
+    def has_symbol(self, symbol: Any) -> bool:
+        if not symbols.is_global(symbol):
+            return False
+        return self.is_name_in_script(symbol.__name__) if symbol.__module__ in copies.SCRIPT else not copies.is_local(symbol)
 
     def has_name(self, item: Any) -> bool:
         if copies.lacks_module(item):
@@ -87,21 +105,31 @@ class Sender:
         return known[1]
 
     def _copy(self, item: Any) -> _Copy:
-        problem = f"cannot send {item.__qualname__}: the servers cannot import it, and"
+        problem = f"cannot send {copies.label(item)}: the servers cannot import it, and"
         try:
-            pickler = _pickler_class()(file := io.BytesIO(), item, self)
+            pickler_class = _pickler_class()
         except ImportError:
             raise CannotCopy(f"{problem} copying it needs cloudpickle; run `pip install cloudpickle`, or move it into a module") from None
+        bindings: Bindings = []
+
+        def new_pickler(extras: copies.Extras) -> Any:
+            bindings.clear()
+            return pickler_class(item, extras, self, bindings)
+
         try:
-            pickler.dump(item)
+            pickler = copies.dump(item, new_pickler)
             pickler.dump({KEYS[each]: each for each in pickler.copied})
         except Exception as error:
-            name = next((name for names, name, _ in reversed(pickler.bindings) if name in names and not _can_copy(names[name])), None)
+            used = [(name, names[name]) for names, name, _ in reversed(bindings) if name in names]
+            is_picklable = new_pickler(copies.Extras.NONE).is_picklable
+            name = next((name for name, value in used if not isinstance(value, (type, FunctionType)) and not is_picklable(value)), None)
+            has_option = not self.has_handles and item.__module__ in copies.SCRIPT
             raise CannotCopy(
                 f"{problem} cannot copy {f'the global {name}' if name else 'all that it uses'} ({error}); "
                 "create such objects in the server, or move the definition to the top level of a module"
+                + (", or keep it at the top level of your script and pass import_script=True" if has_option else "")
             ) from error
-        return _Copy(os.urandom(8).hex(), file.getvalue(), pickler.bindings)
+        return _Copy(os.urandom(8).hex(), pickler.file.getvalue(), bindings)
 
 
 def _is_named(item: Any) -> bool:
@@ -114,16 +142,6 @@ def _is_named(item: Any) -> bool:
 def is_passing(item: Any) -> bool:
     """Returns whether a function needs a fresh copy in every message, because its closure variables or defaults may have changed."""
     return type(item) is FunctionType and bool(item.__closure__ or item.__defaults__ or item.__kwdefaults__) and not _is_named(item)
-
-
-def _can_copy(value: object) -> bool:
-    import cloudpickle
-
-    try:
-        cloudpickle.dumps(None if isinstance(value, (type, FunctionType)) else value)
-    except Exception:  # noqa: BLE001 - each type raises its own errors
-        return False
-    return True
 
 
 class _Module(NamedTuple):
@@ -148,10 +166,15 @@ class _Process:
 @functools.cache
 def _pickler_class() -> Any:
     class Pickler(copies.pickler_class()):  # type: ignore[misc]
-        def __init__(self, file: io.BytesIO, item: Any, sender: Sender) -> None:
-            super().__init__(file, item)
-            self._sender = sender
-            self.bindings: list[tuple[Globals, str, str]] = []
+        def __init__(self, item: Any, extras: copies.Extras, sender: Sender, bindings: Bindings) -> None:
+            super().__init__(item, extras)
+            self._sender, self.bindings = sender, bindings
+
+        def for_trial(self) -> Any:
+            return Pickler(self._root, copies.Extras.NONE, self._sender, [])
+
+        def has_symbol(self, symbol: Any) -> bool:
+            return self._sender.has_symbol(symbol)
 
         def reducer_override(self, value: Any) -> Any:
             if type(value) is CodeType:  # cloudpickle may drop the file name, which tracebacks need.
@@ -172,18 +195,14 @@ def _pickler_class() -> Any:
             if type(item) is FunctionType:
                 module, used = _Module(item.__globals__), state[1]["__globals__"]
                 arguments, state = (item.__code__, module, *arguments[2:]), (state[0], {**state[1], "__globals__": {}})
-                for name in () if module.is_importable() else {*used, *_global_names(item.__code__)}:
+                # The caller may bind any of the code's names later. Attribute names slip in, but are harmless.
+                for name in () if module.is_importable() else {*used, *gaps.all_names(item.__code__)}:
                     self.bindings.append((module.names, name, stamp := self._sender.stamp(module.names, name)))
                     if name in used:
                         bindings[name] = stamp, used[name]
             return _find_or_make, (None if is_passing(item) else key, make, arguments), (fill, state, bindings), None, None, _fill
 
     return Pickler
-
-
-def _global_names(code: CodeType) -> set[str]:
-    """Returns every name that the code may use as a global, as the caller may bind it later. Attribute names slip in, but are harmless."""
-    return set(code.co_names).union(*(_global_names(part) for part in code.co_consts if type(part) is CodeType))
 
 
 # The server's side
@@ -233,7 +252,7 @@ def initialize(initializer: Callable[..., object], args: tuple[Any, ...]) -> Non
     initializer(*args)
     _fixed.update({_file_of(names): names for names in _modules.values()})
     if file := _file_of(script):
-        used = _global_names(initializer.__code__) if getattr(initializer, "__globals__", None) is script else ()
+        used = gaps.all_names(initializer.__code__) if getattr(initializer, "__globals__", None) is script else ()
         names = _fixed.setdefault(file, {})
         names.update({name: value for name, value in script.items() if name in used or before.get(name, _MISSING) is not value})
         script.update({name: value for name, value in names.items() if not name.startswith("__")})
@@ -254,7 +273,7 @@ def _keep(table: dict[str, Any], key: str, value: object, limit: int) -> None:
 
 def _by_script_names(definitions: list[Any]) -> dict[str, Any]:
     """Lets pickle find the script's classes in `__main__`, in case a job pickles their objects. Existing names there are left alone."""
-    named = {each.__qualname__: each for each in definitions if each.__module__ == "__main__" and each.__qualname__.isidentifier()}
+    named = {name: each for each in definitions if each.__module__ == "__main__" and (name := copies.label(each)).isidentifier()}
     if named:
         vars(sys.modules["__main__"]).setdefault("__getattr__", _script_attribute)
     return named
@@ -274,7 +293,13 @@ def _receive(version: str | None, data: bytes) -> Any:
     with _lock:
         if not (found := _kept.get(version or "")):
             unpickler = pickle.Unpickler(io.BytesIO(data))
-            item, keyed = unpickler.load(), unpickler.load()
+            try:
+                item, keyed = unpickler.load(), unpickler.load()
+            except Exception as error:
+                raise CannotReceive(
+                    f"cannot load the copy of a function or class: {type(error).__name__}: {error}; "
+                    "define it in a module that the servers can import, or pass import_script=True to an Executor"
+                ) from error
             for key, each in keyed.items():
                 KEYS.setdefault(each, key)
                 BY_KEY.setdefault(key, each)
