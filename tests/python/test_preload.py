@@ -692,7 +692,16 @@ def test_sqlite_keeps_the_directory_that_the_user_chose(here, monkeypatch, sourc
 def test_sqlite_follows_a_program_that_sets_its_own_temporary_directory(here, in_template, in_copy):
     scratch = str(here.write("scratch/file", "").parent.resolve())
     code = f"{SORT}SCRATCH = {scratch!r}\n{in_template}"
-    equal(in_copies(code, f"({in_copy}, sort())[1]", sandbox=zhit.Sandbox(write=[scratch])), [{scratch}])
+    [(directories, home)] = in_copies(code, f"({in_copy}, sort(), os.environ['HOME'])[1:]", sandbox=zhit.Sandbox(write=[scratch]))
+    # Each copy gets its own TMPDIR. Only an SQLite that remembers the template's can go on using that one.
+    is_replaced = "TMPDIR" in in_template and "SQLITE_TMPDIR" not in in_template and not sqlite_remembers(here, scratch)
+    equal(directories, {home if is_replaced else scratch})
+
+
+def sqlite_remembers(site, directory):
+    """Returns whether SQLite reads TMPDIR only when it loads, as 3.40 does. 3.54 reads it for each file."""
+    code = f"import os, sqlite3{SORT}os.environ['TMPDIR'] = '/var/tmp'\nprint(*sort())"
+    return site.run(sys.executable, "-c", code, env={"TMPDIR": directory}) == f"{directory}\n"
 
 
 @pytest.mark.parametrize("directory", [repr(READ_ONLY), "tempfile.mkdtemp()"])
