@@ -9,6 +9,8 @@ pub enum Point {
     Leased,
     /// A slot has recorded the start of a request, but not started the handler.
     Started,
+    /// A slot has consumed the first bytes of a caller's connection, which it had only copied until then.
+    Consumed,
     /// A handler has completed a reply, but the slot has not sent it.
     Answered,
     /// A worker has recorded the start of a broadcast, but not started the handler.

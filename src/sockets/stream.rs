@@ -15,6 +15,8 @@ use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown};
 use zhit_core::protocol::limits::CHUNK_BYTES_MAX;
 
+use crate::os::fault::{self, Point};
+
 /// Size of the first read. Most requests and replies fit into one memory page.
 const FIRST_READ_BYTES: usize = 4096;
 
@@ -106,6 +108,7 @@ impl Stream {
         }
         self.is_drained = count < FIRST_READ_BYTES;
         let removed = rustix::net::recv(&self.fd, &mut [0; FIRST_READ_BYTES][..count], RecvFlags::DONTWAIT);
+        fault::at(Point::Consumed);
         removed.is_ok_and(|(_, length)| length == count)
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use support::cluster::{LONG_SILENCE, short_silence};
 use support::host::{Host, Process, Start, eventually, try_signal};
-use support::site::{Client, listen, text};
+use support::site::{Client, Reply, listen, text};
 
 use zhit::os::{Stat, clock};
 
@@ -60,6 +60,28 @@ fn a_caller_whose_worker_dies_before_its_request_begins_gets_another_slot() {
     host.start_worker(&["--", "sh", "-c", LOGS_REQUEST]);
     assert_eq!(text(client.reply()), "page");
     assert_eq!(logged_requests(&host), ["1"]);
+    drop(client);
+    listener.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+/// The slot must mark the connection before it consumes a byte. Otherwise the listener would move the caller, and the
+/// next slot would run the rest of the request as if it were all of it.
+#[test]
+fn a_caller_whose_worker_dies_after_consuming_its_first_bytes_gets_no_other_slot() {
+    let (mut host, worker) = host_with_faulty_worker("Consumed", "stop");
+    let listener = listen(&host, "socket", &[]);
+    let mut client = Client::connect(&host.room().join("socket"));
+    assert!(client.write_raw(b"D\0\0\0\x06do not"));
+    eventually("a slot that is stopped at the point", || {
+        is_stopped(worker.pid()).then_some(())
+    });
+    client.send(b" delete");
+    let next = host.start_worker(&["--", "sh", "-c", LOGS_REQUEST]);
+    next.wait_for_stderr("serves pool");
+    worker.end_by(Signal::KILL);
+    assert_eq!(client.reply(), Reply::End);
+    assert!(logged_requests(&host).is_empty());
     drop(client);
     listener.end_by(Signal::TERM).code(0);
     host.stop();

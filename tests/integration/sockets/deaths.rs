@@ -72,6 +72,31 @@ fn a_request_that_a_dead_server_has_not_read_runs_on_the_next_one() {
     site.stop();
 }
 
+/// Unread bytes prove that nothing ran only if the request is one short frame. A server can act on the start of any
+/// other request before it crashes.
+#[test]
+fn a_request_that_a_dead_server_has_partly_read_runs_again_only_if_it_is_one_short_frame() {
+    let program = compile("cc", "tests/integration/sockets/partial.c", &[]);
+    let site = SocketHost::of(Host::serving(1, &["--server", "--", &program]), &[]);
+    let notes = site.host.room().join("notes");
+    let crash_after = |start: &[u8], rest: &[u8]| {
+        site.host.wait_for_slots(1);
+        fs::write(&notes, "").expect("an empty file");
+        let mut client = site.connect();
+        assert!(client.write_raw(start));
+        site.host.wait_for_file("notes");
+        client.write_raw(rest);
+        let reply = client.reply();
+        (reply, fs::read_to_string(&notes).expect("the notes").lines().count())
+    };
+    let (reply, starts) = crash_after(b"E\0\0\0\x02ab", b"");
+    assert_eq!((text(reply).as_str(), starts), ("ok", 2));
+    let (reply, starts) = crash_after(b"D\0\0\0\x01a", b"E\0\0\0\x01b");
+    let is_lost = matches!(&reply, Reply::Over(over) if (over.code, over.answered, over.maybe) == (6, 0, 1));
+    assert!(is_lost && starts == 1, "{reply:?} after {starts} starts");
+    site.stop();
+}
+
 /// The slot has already acknowledged the request, and its worker cannot start another server. Callers from other hosts
 /// are handled by the same code.
 #[test]
