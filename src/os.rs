@@ -5,6 +5,7 @@
 //! `exec`. Each block says why it is sound.
 
 mod about;
+mod access;
 mod archive;
 mod cgroup;
 pub mod clock;
@@ -42,6 +43,7 @@ pub mod watched;
 mod watched_thread;
 
 pub use about::{is_dumping_core, number_in_its_container, program_name, resident_bytes, user_name, user_of};
+pub use access::check_access;
 pub use archive::{Archive, ArchiveLimits, Inventory};
 pub use cgroup::kills_for_memory;
 pub use debugger::{Debugged, thread_named};
@@ -51,8 +53,8 @@ pub use group::give_to_group;
 pub use mapped::MappedWords;
 pub use pipe::PipeWidener;
 pub use process::{
-    Container, Life, Signalled, Stat, WatchedProcess, has_ended, is_running, moment_of, signal_process, start_ticks,
-    this_process, watch_child,
+    Container, KnownProcess, Life, Signalled, Stat, WatchedProcess, has_ended, is_running, moment_of, signal_process,
+    start_ticks, this_process, watch_child,
 };
 pub use random::random_key;
 pub use role_thread::RoleThread;

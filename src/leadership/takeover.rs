@@ -11,7 +11,7 @@ use zhit_core::protocol::limits::GRACE;
 
 use crate::net::{Interest, Poll};
 use crate::os::signals::Stop;
-use crate::os::{Waker, WatchedProcess, clock};
+use crate::os::{KnownProcess, Waker, clock};
 use crate::runtime::state::BrokerState;
 use crate::runtime::{HostLock, Role, RoleLock, RuntimeDir, RuntimeError};
 use crate::term::exit::{ExitError, Failure};
@@ -117,7 +117,7 @@ pub fn become_broker(
 /// Signals the broker with this pid. Returns `false` without signalling if that process is no longer the broker, or if
 /// there is not yet enough information to decide whether stopping it is allowed.
 fn end_broker(pid: u32, takeover: Takeover, dir: &RuntimeDir, lock: HostLock) -> Result<bool, Failure> {
-    let process = open_broker(pid);
+    let process = KnownProcess::find(pid);
     let who = Broker::of(pid, dir)?;
     // The pid may have been reused between the two calls, so check that the opened process is the broker.
     if lock.process_with(Role::BROKER)? != Some(pid) {
@@ -149,7 +149,7 @@ pub fn stop_broker(dir: &RuntimeDir, stop: &Stop) -> Result<(), Failure> {
     let Some(pid) = lock.process_with(Role::BROKER)? else {
         return Ok(());
     };
-    let process = open_broker(pid);
+    let process = KnownProcess::find(pid);
     if lock.process_with(Role::BROKER)? != Some(pid) {
         return Ok(());
     }
@@ -167,14 +167,6 @@ pub fn stop_broker(dir: &RuntimeDir, stop: &Stop) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-/// Opens the process that holds the broker's role.
-fn open_broker(pid: u32) -> io::Result<WatchedProcess> {
-    match pid {
-        0 => Err(io::Error::other("it runs in another container")),
-        pid => WatchedProcess::open(pid),
-    }
 }
 
 fn cannot_end(who: &Broker, error: &io::Error) -> String {

@@ -17,7 +17,7 @@ use super::spawn::start_broker;
 use super::watcher::{BrokerHang, Host, Watcher};
 use crate::layout::PlaceInCluster;
 use crate::os::fault::Point;
-use crate::os::{WatchedProcess, clock, fault};
+use crate::os::{KnownProcess, WatchedProcess, clock, fault};
 use crate::runtime::state::{BrokerFile, WorkerFile};
 use crate::runtime::{HostLock, Presence, Role, RoleLock, RuntimeDir, RuntimeError, Workers};
 
@@ -33,7 +33,7 @@ pub struct ThisHost {
     timing: Timing,
     me: Arc<Presence>,
     /// The broker's process, or why this worker can neither watch nor kill it. `None` if there is no broker.
-    broker: Option<io::Result<WatchedProcess>>,
+    broker: Option<io::Result<KnownProcess>>,
     /// Brokers started by this worker that are still running.
     started: Vec<WatchedProcess>,
 }
@@ -70,10 +70,11 @@ impl BrokerWatcher {
     }
 
     /// Descriptors that become readable when a process exits. When one does, call
-    /// [`on_process_end`](Self::on_process_end).
+    /// [`on_process_end`](Self::on_process_end). Without pidfds, they cover only the brokers that this worker started,
+    /// and the next check of the lock notices any other exit.
     pub fn process_descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        let broker = self.host.broker.iter().flatten();
-        broker.chain(&self.host.started).map(AsFd::as_fd)
+        let broker = self.host.broker.iter().flatten().filter_map(KnownProcess::end);
+        broker.chain(self.host.started.iter().map(AsFd::as_fd))
     }
 
     /// Finds out which processes have ended.
@@ -88,7 +89,7 @@ impl BrokerWatcher {
         let none_left = host.started.is_empty();
         let ended = host
             .broker
-            .take_if(|broker| broker.as_ref().is_ok_and(WatchedProcess::has_ended))
+            .take_if(|broker| broker.as_ref().is_ok_and(KnownProcess::has_ended))
             .and_then(|broker| Some(broker.ok()?.pid()));
         if let Some(pid) = ended {
             log_exit(&host.dir, pid);
@@ -130,10 +131,7 @@ impl Host for ThisHost {
         if let Some(Ok(last)) = &self.broker {
             log_exit(&self.dir, last.pid());
         }
-        self.broker = broker.map(|pid| match pid {
-            0 => Err(io::Error::other("it runs in another container")),
-            pid => WatchedProcess::open(pid),
-        });
+        self.broker = broker.map(KnownProcess::find);
     }
 
     fn broker_file(&self) -> Option<BrokerFile> {

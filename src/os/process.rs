@@ -298,8 +298,12 @@ impl WatchedProcess {
     /// Sends a signal. If the process has ended meanwhile, this still succeeds.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
         let mut sent = pidfd_send_signal(&self.end, signal);
-        if matches!(sent, Err(Errno::NOSYS | Errno::BADF)) {
-            // A child keeps its pid until this process reaps it.
+        // The descriptor is a pipe, or the kernel or a seccomp profile refuses the call. Until the process has ended,
+        // the pid is still its own.
+        if matches!(sent, Err(Errno::NOSYS | Errno::BADF | Errno::PERM)) {
+            if self.has_ended() {
+                return Ok(());
+            }
             sent = number(self.pid).map_or(Err(Errno::SRCH), |pid| kill_process(pid, signal));
         }
         match sent {
@@ -327,32 +331,61 @@ impl WatchedProcess {
     }
 }
 
-/// A process that was sent a signal.
+/// A process that is identified by its pid and start time. Unlike a [`WatchedProcess`], it needs no pidfd.
 #[derive(Debug)]
-pub struct Signalled {
+pub struct KnownProcess {
     pid: u32,
     start_ticks: u64,
     /// `None`: the kernel has no pidfds, no descriptor is free, or `/proc` hides the process.
-    process: Option<WatchedProcess>,
-    /// Why the kernel refused the signal.
-    pub refusal: Option<io::Error>,
+    watched: Option<WatchedProcess>,
 }
 
-impl Signalled {
+impl KnownProcess {
+    /// Identifies the process that currently has this pid. The kernel reports a process in another container as pid 0.
+    ///
+    /// # Errors
+    /// If the process does not exist or cannot be seen.
+    pub fn find(pid: u32) -> io::Result<Self> {
+        if pid == 0 {
+            return Err(io::Error::other(ELSEWHERE));
+        }
+        let (start_ticks, watched) = match WatchedProcess::open(pid) {
+            Ok(watched) => (watched.start_ticks, Some(watched)),
+            Err(error) if Errno::from_io_error(&error).is_some_and(lacks_pidfds) => {
+                (start_ticks(pid).ok_or_else(|| io::Error::other(HIDDEN))?, None)
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(Self {
+            pid,
+            start_ticks,
+            watched,
+        })
+    }
+
     /// The process id.
     pub const fn pid(&self) -> u32 {
         self.pid
     }
 
-    /// The pid and start time.
-    pub(crate) const fn id(&self) -> (u32, u64) {
-        (self.pid, self.start_ticks)
+    /// A descriptor that becomes readable when the process ends, if there is one.
+    pub fn end(&self) -> Option<BorrowedFd<'_>> {
+        self.watched.as_ref().map(AsFd::as_fd)
+    }
+
+    /// Sends a signal. If the process has ended meanwhile, this still succeeds.
+    pub fn signal(&self, signal: Signal) -> io::Result<()> {
+        if let Some(watched) = &self.watched {
+            return watched.signal(signal);
+        }
+        let signalled = signal_process(self.pid, self.start_ticks, signal);
+        signalled.and_then(|signalled| signalled.refusal).map_or(Ok(()), Err)
     }
 
     /// Waits up to `longest` for the process to exit, and returns whether it did.
     pub fn ends_within(&self, longest: Duration) -> bool {
-        if let Some(process) = &self.process {
-            return process.ends_within(longest);
+        if let Some(watched) = &self.watched {
+            return watched.ends_within(longest);
         }
         let until = clock::now() + longest;
         while is_running(self.pid, self.start_ticks) {
@@ -363,26 +396,58 @@ impl Signalled {
         }
         true
     }
+
+    /// Whether the process has ended.
+    pub fn has_ended(&self) -> bool {
+        self.ends_within(Duration::ZERO)
+    }
+}
+
+/// A process that was sent a signal.
+#[derive(Debug)]
+pub struct Signalled {
+    process: KnownProcess,
+    /// Why the kernel refused the signal.
+    pub refusal: Option<io::Error>,
+}
+
+impl Signalled {
+    /// The process id.
+    pub const fn pid(&self) -> u32 {
+        self.process.pid
+    }
+
+    /// The pid and start time.
+    pub(crate) const fn id(&self) -> (u32, u64) {
+        (self.process.pid, self.process.start_ticks)
+    }
+
+    /// Waits up to `longest` for the process to exit, and returns whether it did.
+    pub fn ends_within(&self, longest: Duration) -> bool {
+        self.process.ends_within(longest)
+    }
 }
 
 /// Signals the process with this pid and start time, even if it cannot be opened. Returns `None` if it has exited.
 pub fn signal_process(pid: u32, start_ticks: u64, signal: Signal) -> Option<Signalled> {
-    let (process, sent) = match WatchedProcess::open_started(pid, start_ticks) {
-        Ok(process) => {
-            let sent = process.signal(signal);
-            (Some(process), sent)
+    let (watched, sent) = match WatchedProcess::open_started(pid, start_ticks) {
+        Ok(watched) => {
+            let sent = watched.signal(signal);
+            (Some(watched), sent)
         }
         Err(_) if !is_running(pid, start_ticks) => return None,
-        Err(_) if has_number(pid, start_ticks) => {
-            let sent = number(pid).map_or(Ok(()), |pid| kill_process(pid, signal));
-            (None, sent.map_err(io::Error::from))
-        }
+        Err(_) if has_number(pid, start_ticks) => match kill_process(number(pid)?, signal) {
+            Err(Errno::SRCH) => return None,
+            sent => (None, sent.map_err(io::Error::from)),
+        },
         Err(error) => (None, Err(error)),
     };
     Some(Signalled {
-        pid,
-        start_ticks,
-        process,
+        process: KnownProcess {
+            pid,
+            start_ticks,
+            watched,
+        },
         refusal: sent.err(),
     })
 }
@@ -411,10 +476,14 @@ pub(crate) const ELSEWHERE: &str = "it runs in another container";
 /// If no descriptor is free.
 pub fn watch_child(pid: Pid) -> io::Result<OwnedFd> {
     match pidfd_open(pid, PidfdFlags::empty()) {
-        // Either the kernel or the container's seccomp profile is too old.
-        Err(Errno::NOSYS | Errno::PERM) => watch_by_thread(pid),
+        Err(errno) if lacks_pidfds(errno) => watch_by_thread(pid),
         opened => Ok(opened?),
     }
+}
+
+/// Whether this error of `pidfd_open(2)` means that the kernel or the container's seccomp profile is too old.
+const fn lacks_pidfds(errno: Errno) -> bool {
+    matches!(errno, Errno::NOSYS | Errno::PERM)
 }
 
 /// The fallback without `pidfd_open(2)`: a thread waits for the child.
@@ -444,6 +513,8 @@ impl AsFd for WatchedProcess {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::process::ExitStatusExt as _;
+
     use super::*;
 
     #[test]
@@ -506,16 +577,17 @@ mod tests {
         let (pid, started) = (child.id(), start_ticks(child.id()).unwrap());
         assert!(signal_process(pid, started + 1, Signal::KILL).is_none());
         assert!(has_number(pid, started) && !has_number(pid, started + 1));
-        let unopened = Signalled {
+        let unopened = |start_ticks| KnownProcess {
             pid,
-            start_ticks: started,
-            process: None,
-            refusal: None,
+            start_ticks,
+            watched: None,
         };
-        assert!(!unopened.ends_within(Duration::ZERO));
-        assert!(signal_process(pid, started, Signal::KILL).unwrap().refusal.is_none());
+        let (earlier, unopened) = (unopened(started - 1), unopened(started));
+        earlier.signal(Signal::KILL).unwrap();
+        assert!(earlier.has_ended() && !unopened.has_ended());
+        unopened.signal(Signal::TERM).unwrap();
         assert!(unopened.ends_within(Duration::from_secs(20)));
-        child.wait().unwrap();
+        assert_eq!(child.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
         assert!(!has_number(pid, started) && signal_process(pid, started, Signal::KILL).is_none());
     }
     #[test]

@@ -6,6 +6,7 @@
 use std::ffi::CString;
 use std::fs::{self, File};
 use std::io;
+use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, IntoRawFd as _, OwnedFd, RawFd};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -13,12 +14,12 @@ use std::process::Command;
 use std::sync::Once;
 
 use nix::libc;
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{Mode, OFlags, RawDir};
 use rustix::io::Errno;
 use rustix::net::sockopt::socket_acceptconn;
 use rustix::process::{
-    PTracer, Pid, Resource, Rlimit, Signal, chdir, getpid, getppid, set_parent_process_death_signal, set_ptracer,
-    setpgid, setrlimit, setsid,
+    PTracer, Pid, Resource, Rlimit, Signal, chdir, getpid, getppid, getrlimit, set_parent_process_death_signal,
+    set_ptracer, setpgid, setrlimit, setsid,
 };
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stdin};
 
@@ -33,6 +34,13 @@ const CONTROL_FD: libc::c_int = 3;
 
 /// The maximum number of sockets to accept from a service manager.
 const INHERITED_MAX: u32 = 64;
+
+/// The space for reading `/proc/self/fd`, enough for 170 entries at a time. It is on the child's small stack.
+const LISTING_BYTES: usize = 4096;
+
+/// How many descriptors to try one by one if they cannot be listed. The limit on open files can be a billion, which
+/// would take minutes.
+const UNLISTED_FILES_MAX: RawFd = 65_536;
 
 /// The first file descriptor after the three standard ones and the one for control lines.
 pub const FIRST_OTHER_FD: RawFd = 4;
@@ -148,8 +156,8 @@ pub fn start_leader(
         }
         restore_nohup();
         tie(parent, Signal::KILL)?;
-        restore_file_limit(file_limit);
         keep_no_files_from(FIRST_OTHER_FD);
+        restore_file_limit(file_limit);
         give_control(control.as_raw_fd())?;
         for fd in inherited.into_iter().flatten().chain(spawn_options.directory_fd) {
             // SAFETY: fcntl(2) takes numbers and touches no memory.
@@ -225,10 +233,10 @@ pub fn succeed_this_process(command: &mut Command, listener: OwnedFd) -> io::Res
                 -1 => return Err(io::Error::last_os_error()),
                 _ => libc::_exit(0),
             }
+            keep_no_files_from(FIRST_OTHER_FD);
             restore_file_limit(file_limit);
             restore_nohup();
             rustix::io::write(stdin(), &getpid().as_raw_pid().to_ne_bytes())?;
-            keep_no_files_from(FIRST_OTHER_FD);
             give_control(listener.as_raw_fd())
         });
     }
@@ -357,16 +365,42 @@ fn reserve_control_number() {
 /// Marks all descriptors from `first` upwards as close-on-exec. zhit already opens its own files that way, so this is
 /// for those left open by a parent process or a library. Otherwise a daemon started by a handler could hold a lock
 /// forever.
+///
+/// Call this before lowering the limit on open files, because it may need a descriptor itself.
 fn keep_no_files_from(first: RawFd) {
     // SAFETY: close_range(2) takes three numbers and touches no memory. With CLOEXEC it does not close anything yet, so
-    // the pipe for a failed exec stays open. Kernels before 5.11 refuse this flag, and then nothing
-    // happens.
-    unsafe {
+    // the pipe for a failed exec stays open.
+    let marked = unsafe {
         libc::syscall(
             libc::SYS_close_range,
             first,
             libc::c_uint::MAX,
             libc::CLOSE_RANGE_CLOEXEC,
-        );
+        )
+    };
+    // Kernels before 5.11 lack the call or its flag, and old seccomp profiles forbid it.
+    if marked != 0 && mark_listed_files(first).is_err() {
+        let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let end = RawFd::try_from(limit).unwrap_or(RawFd::MAX).min(UNLISTED_FILES_MAX);
+        (first..end).for_each(close_on_exec);
     }
+}
+
+/// Marks the descriptors from `first` upwards that `/proc` lists. This allocates nothing.
+fn mark_listed_files(first: RawFd) -> Result<(), Errno> {
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let mut space = [MaybeUninit::uninit(); LISTING_BYTES];
+    let mut listing = RawDir::new(rustix::fs::open(c"/proc/self/fd", flags, Mode::empty())?, &mut space);
+    while let Some(entry) = listing.next() {
+        let number = entry?.file_name().to_str().ok().and_then(|name| name.parse().ok());
+        if let Some(fd) = number.filter(|fd| *fd >= first) {
+            close_on_exec(fd);
+        }
+    }
+    Ok(())
+}
+
+fn close_on_exec(fd: RawFd) {
+    // SAFETY: fcntl(2) takes numbers and touches no memory. The kernel refuses a number that is not open.
+    unsafe { libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC) };
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use rustix::fs::{Access, AtFlags, CWD, FileType, Mode, OFlags, accessat, fstat, fstatfs, mkdirat, openat, statat};
+use rustix::fs::{Access, AtFlags, CWD, FileType, Mode, OFlags, fstat, fstatfs, mkdirat, openat, statat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 use zhit_core::protocol::ids::{SlotId, is_name};
@@ -17,7 +17,7 @@ use zhit_core::protocol::limits::SOCKET_PATH_BYTES_MAX;
 
 use super::RuntimeError;
 use crate::os::clock::pause;
-use crate::os::{clock, typed_path};
+use crate::os::{check_access, clock, typed_path};
 
 /// The longest name of a socket in the directory; see [`RuntimeDir::slot_socket`].
 const SOCKET_NAME_LONGEST: &str = "members/w99999.99999";
@@ -151,7 +151,7 @@ impl RuntimeDir {
         let found = (0..TRIES).find_map(|_| Self::find(place, true).transpose());
         let refused = |doing, errno: Errno| RuntimeError::Refused(doing, place.path().to_owned(), errno.into());
         let mut dir = found.unwrap_or_else(|| Err(refused("create", Errno::NOENT)))?;
-        accessat(&dir, ".", Access::WRITE_OK | Access::EXEC_OK, AtFlags::EACCESS)
+        check_access(dir.as_fd(), Path::new("."), Access::WRITE_OK | Access::EXEC_OK)
             .map_err(|errno| refused("write to", errno))?;
         for name in ["members", "scratch"] {
             dir.locked

@@ -15,13 +15,13 @@ use std::time::Duration;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use nix::unistd::{Gid, Group, Uid, User};
-use rustix::fs::{Access, AtFlags, CWD, OFlags, accessat};
+use rustix::fs::{Access, CWD, OFlags};
 use rustix::process::geteuid;
 
 use super::dir::{RuntimeDir, RuntimePath};
 use super::lock::{expects_broker, range};
 use super::{RuntimeError, dir, files};
-use crate::os::clock;
+use crate::os::{check_access, clock};
 use crate::term::shell;
 
 const BASE: &str = "/run/zhit";
@@ -62,7 +62,7 @@ fn is_ours(found: &Metadata) -> bool {
 }
 
 fn may_enter(base: &Path) -> bool {
-    accessat(CWD, base, Access::EXEC_OK, AtFlags::EACCESS).is_ok()
+    check_access(CWD, base, Access::EXEC_OK).is_ok()
 }
 
 /// Announces that this process is about to become a worker or a broker, so that its user's clients wait for it instead

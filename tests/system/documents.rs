@@ -8,7 +8,7 @@
 //! A script must print exactly what is shown. For examples whose output varies, see [`sessions`].
 
 mod output;
-mod sessions;
+pub(crate) mod sessions;
 
 use std::fs;
 use std::path::Path;

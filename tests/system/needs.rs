@@ -131,12 +131,12 @@ pub(crate) fn check(need: &str) -> Result<(), String> {
     Err(format!("needs {what}{}", cause.unwrap_or_default()))
 }
 
-/// Returns the reason if a need is not met. Accepts `root`, `containers`, `bridges`, `cgroups`, `core files` (written
-/// to the working directory), a C compiler flag, a program, or a file's absolute path.
+/// Returns the reason if a need is not met. Accepts `root`, `containers`, `bridges`, `cgroups`, `time namespaces`,
+/// `core files` (written to the working directory), a C compiler flag, a program, or a file's absolute path.
 fn missing(need: &str) -> Option<String> {
     // CI excuses a kernel that forbids these features, but not a missing program.
     let programs: &[&str] = match need {
-        "containers" => &["unshare"],
+        "containers" | "time namespaces" => &["unshare"],
         "cgroups" => &["findmnt"],
         "bridges" => &["unshare", "ip"],
         _ => &[],
@@ -152,6 +152,7 @@ fn missing(need: &str) -> Option<String> {
             .to_owned(),
         "core files" | "core-files" => "! grep -q '[|/%]' /proc/sys/kernel/core_pattern".to_owned(),
         "bridges" => "unshare --net ip link add br0 type bridge".to_owned(),
+        "time namespaces" => "unshare --user --map-root-user --time --boottime=1 --fork true".to_owned(),
         flag if flag.starts_with('-') => format!(
             "program=$(mktemp) && trap 'rm $program' EXIT && echo 'int main(void) {{ return 0; }}' | cc {flag} -x c - -o $program && $program"
         ),

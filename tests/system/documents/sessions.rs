@@ -41,7 +41,29 @@ pub(super) fn includes(block: &Block) -> bool {
 
 /// Creates a test for each session of a document, named after the heading above its first block.
 pub(super) fn trials(document: &str, text: &'static str) -> Vec<Test> {
+    let mut trials = Vec::new();
+    for (first, steps) in sessions(&blocks(text)) {
+        let name = format!("manual::{document}::{}", name_of(first.heading));
+        let mut trial = named(name, &[], move || run(&steps));
+        if first.has_mark(DEFAULT_TIER) {
+            trial = trial.default_tier();
+        }
+        trials.push(trial);
+    }
+    trials
+}
+
+/// Runs the session that begins below this heading of a document.
+pub(crate) fn run_below(heading: &str, text: &'static str) {
     let blocks = blocks(text);
+    let found = sessions(&blocks)
+        .into_iter()
+        .find(|(first, _)| first.heading == heading);
+    run(&found.expect("a session below the heading").1);
+}
+
+/// The first block and the steps of each session.
+fn sessions(blocks: &[Block]) -> Vec<(&Block, Vec<Step>)> {
     let mut sessions: Vec<(&Block, Vec<Step>)> = Vec::new();
     for (index, block) in blocks.iter().enumerate().filter(|(_, block)| includes(block)) {
         if block.has_mark(FIRST) {
@@ -54,16 +76,7 @@ pub(super) fn trials(document: &str, text: &'static str) -> Vec<Test> {
             shown: shown.map(|shown| shown.text.clone()).unwrap_or_default(),
         });
     }
-    let mut trials = Vec::new();
-    for (first, steps) in sessions {
-        let name = format!("manual::{document}::{}", name_of(first.heading));
-        let mut trial = named(name, &[], move || run(&steps));
-        if first.has_mark(DEFAULT_TIER) {
-            trial = trial.default_tier();
-        }
-        trials.push(trial);
-    }
-    trials
+    sessions
 }
 
 fn run(steps: &[Step]) {
