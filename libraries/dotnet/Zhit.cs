@@ -556,7 +556,8 @@ public sealed class Zhit : System.IDisposable
     {
         if (time.Text != null && time.Text.StartsWith("-", System.StringComparison.Ordinal))
         {
-            throw new System.ArgumentException("cannot use the option " + name + ": " + time.Text + " is negative; use null for no limit", name);
+            var advice = "use TimeSpan.MaxValue for the longest time";
+            throw new System.ArgumentException("cannot use the option " + name + ": " + time.Text + " is negative; " + advice, name);
         }
 
         return Option(name, time.IsLongest ? longest : time.Text);

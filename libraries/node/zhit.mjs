@@ -2135,7 +2135,9 @@ function encodeValue(name, value) {
   }
   if (DURATIONS.includes(name) && typeof value === "number") {
     if (Number.isFinite(value) && value >= 0) return `${Math.round(value)}ms`;
-    throw new RangeError(`cannot use ${value} for the option ${name}: write 0 or more milliseconds`);
+    const least = name === "wait" ? 0 : 1;
+    const advice = `write ${least} or more milliseconds, or "${name === "ttl" ? "24h" : "365d"}" for the longest time`;
+    throw new RangeError(`cannot use ${value} for the option ${name}: ${advice}`);
   }
   if (/[\r\n]/.test(String(value))) throw new TypeError(`cannot use the option ${name}: it contains a line break`);
   return value;

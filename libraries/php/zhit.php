@@ -1211,7 +1211,11 @@ final class Options
     {
         if (!is_string($value)) {
             if (!is_finite($value) || $value < 0) {
-                throw new InvalidArgumentException("cannot use $value for the option $name: write 0 or more seconds");
+                $least = $name === 'wait' ? '0' : '0.001';
+                $longest = $name === 'ttl' ? '24h' : '365d';
+                throw new InvalidArgumentException(
+                    "cannot use $value for the option $name: write $least or more seconds, or '$longest' for the longest time"
+                );
             }
             return sprintf('%.0Fms', $value * 1000);
         }

@@ -1383,7 +1383,9 @@ def _option(name: str, value: Any) -> str:
 
 
 def _milliseconds(name: str, value: float | timedelta) -> int:
-    problem = f"cannot use the option {name}={value!r}: write a number of seconds that is not negative, a timedelta, or text like '250ms'"
+    least = "above 0" if name in ("timeout", "ttl", "idle", "shrink_after") else "that is not negative"
+    advice = f"write a number of seconds {least}, a timedelta, or text like '250ms'; the longest is '{'24h' if name == 'ttl' else '365d'}'"
+    problem = f"cannot use the option {name}={value!r}: {advice}"
     try:
         seconds = value.total_seconds() if isinstance(value, timedelta) else float(value)
     except TypeError:

@@ -67,7 +67,11 @@ impl Options {
             match key.trim() {
                 "pool" => options.pool = Some(Name::read(value).map_err(refused)?),
                 "wait" => options.wait = Some(SpanOrZero::read(value).map_err(refused)?),
-                "timeout" => options.timeout = Some(Span::read(value).map_err(refused)?),
+                "timeout" => {
+                    // Callers try 0 or a huge number when they want no deadline.
+                    let refused = |why| refused(format!("{why}; for the longest deadline, write 365d"));
+                    options.timeout = Some(Span::read(value).map_err(refused)?);
+                }
                 "ttl" => options.ttl = Some(Span::read(value).map_err(refused)?),
                 "hit" => options.hit = Some(Box::new(text::value(value).parse().map_err(refused)?)),
                 "label" => value[..value.floor_char_boundary(LABEL_BYTES_MAX)].clone_into(&mut options.label),
@@ -205,6 +209,16 @@ mod tests {
         let mut rest = [0; 6];
         UnixStream::from(ours).read_exact(&mut rest).unwrap();
         assert_eq!(&rest, b"E\0\0\0\x01x");
+    }
+
+    #[test]
+    fn a_refused_timeout_names_one_that_works() {
+        for text in ["timeout=0ms", "timeout=1000y"] {
+            let why = Options::read(text).unwrap_err();
+            let (_, advised) = why.split_once("longest deadline, write ").unwrap();
+            let options = Options::read(&format!("timeout={advised}")).unwrap();
+            assert_eq!(options.timeout, Some(crate::layout::DURATION_MAX));
+        }
     }
 
     #[test]

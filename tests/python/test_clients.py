@@ -231,6 +231,8 @@ def test_wrong_arguments_are_named(address):
     for value in (-1, float("nan"), float("inf")):
         with raises(ValueError, "option wait"):
             zhit.Hit(address, wait=value)
+    with raises(ValueError, "above 0, a timedelta, or text like '250ms'; the longest is '365d'"):
+        zhit.Hit(address, timeout=float("inf"))
     with raises(TypeError, "option ttl"):
         zhit.AsyncHit(address, ttl=[1])
     with raises(ValueError, "HOST:PORT"):

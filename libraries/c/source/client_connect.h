@@ -77,7 +77,7 @@ static inline void zhit_clean_label_(char to[ZHIT_OPTION_MAX_ + 1], const char *
 }
 
 /** Returns what is wrong with the value of an option, or NULL. The listener checks the rest. */
-static inline const char *zhit_check_option_(const char *value, int is_time) {
+static inline const char *zhit_check_option_(const char *name, const char *value, int is_time) {
     if (strlen(value) > ZHIT_OPTION_MAX_) {
         return "it has more than 256 bytes";
     }
@@ -85,7 +85,9 @@ static inline const char *zhit_check_option_(const char *value, int is_time) {
         return "it contains a line break";
     }
     if (is_time && (*value == '-' || !value[strspn(value, "0123456789.")])) {
-        return "it must be a positive time with a unit; write 5s, 250ms or 2m";
+        return strcmp(name, "timeout") == 0
+                   ? "it must be a positive time with a unit; write 5s, 250ms or 2m, or 365d for the longest time"
+                   : "it must be a positive time with a unit; write 5s, 250ms or 2m";
     }
     return NULL;
 }
@@ -112,7 +114,7 @@ static inline int zhit_format_options_(char text[ZHIT_OPTIONS_SIZE_], const zhit
         if (!lines[i].value || !*lines[i].value) {
             continue;
         }
-        const char *mistake = zhit_check_option_(lines[i].value, lines[i].is_time);
+        const char *mistake = zhit_check_option_(lines[i].name, lines[i].value, lines[i].is_time);
         if (mistake) {
             return zhit_refuse_(error, EINVAL, "use the option", lines[i].name, mistake);
         }

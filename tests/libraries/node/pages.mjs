@@ -131,6 +131,8 @@ const cases = {
   async "wrong options are named"() {
     assert.throws(() => new Hit(address, { wait: -1 }), /option wait/);
     assert.throws(() => new Hit(address, { ttl: NaN }), /option ttl/);
+    assert.throws(() => new Hit(address, { timeout: Infinity }), /1 or more milliseconds, or "365d"/);
+    await Hit.with(address, { pool: "echo", timeout: "365d" }, (hit) => hit.ask("x"));
     assert.throws(() => new Hit(address, { deadline: 2 ** 31 }), /1 to 2147483647/);
     assert.throws(() => new Hit(address, { pool: "p".repeat(65537 - "pool=".length) }), /limit is 65536 bytes/);
     await new Hit(address, { pool: "p".repeat(65536 - "pool=".length) }).close();

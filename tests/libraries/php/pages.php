@@ -133,6 +133,8 @@ $cases = [
         $refuses = fn (string $text, ...$all) => thrown(LogicException::class, $text, fn () => new Hit(...$all));
         $refuses('option wait', $address, wait: -1);
         $refuses('option ttl', $address, ttl: NAN);
+        $refuses("0.001 or more seconds, or '365d'", $address, timeout: INF);
+        same((new Hit($address, pool: 'echo', timeout: '365d'))->ask('x'), 'x');
         $refuses('option deadline', $address, deadline: 0);
         $refuses('limit is 65536 bytes', $address, pool: str_repeat('p', 65537 - strlen('pool=')));
         new Hit($address, pool: str_repeat('p', 65536 - strlen('pool=')));

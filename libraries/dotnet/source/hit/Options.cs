@@ -13,7 +13,8 @@ private static string Option(string name, Duration time, string longest = Longes
 {
     if (time.Text != null && time.Text.StartsWith("-", StringComparison.Ordinal))
     {
-        throw new ArgumentException("cannot use the option " + name + ": " + time.Text + " is negative; use null for no limit", name);
+        var advice = "use TimeSpan.MaxValue for the longest time";
+        throw new ArgumentException("cannot use the option " + name + ": " + time.Text + " is negative; " + advice, name);
     }
 
     return Option(name, time.IsLongest ? longest : time.Text);

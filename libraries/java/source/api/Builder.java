@@ -206,7 +206,9 @@ public static final class Builder {
 
     private static Duration check(String name, Duration time) {
         if (time != null && time.isNegative()) {
-            throw new IllegalArgumentException("cannot use the option " + name + ": " + time + " is negative; use null for no limit");
+            String longest = name.equals("ttl") ? "Duration.ofHours(24)" : "Duration.ofDays(365)";
+            String advice = name.equals("deadline") ? "use null for no limit" : "use " + longest + " for the longest time";
+            throw new IllegalArgumentException("cannot use the option " + name + ": " + time + " is negative; " + advice);
         }
         return time;
     }
