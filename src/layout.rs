@@ -41,6 +41,7 @@ mod restart;
 mod reuse_doubts;
 mod scalars;
 mod settings;
+mod size;
 mod tracker;
 mod weight;
 
@@ -74,6 +75,7 @@ pub use settings::{
     Allowed, Change, FixedSettings, Key, Listing, OnBroadcast, ProgramSettings, RecordSettings, RecordedHits,
     Recording, Role, ServerSettings, Setting, Settings, Shape, Source, Syntax, WorkerSettings,
 };
+pub use size::PoolSize;
 pub use tracker::Tracker;
 
 use kind::{optional, value};

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 
 use zhit_core::protocol::{Timing, limits};
 
-use crate::layout::{FixedSettings, Handler, Key, Layout, PlaceInCluster, Pool, Settings, Source, reuse_doubts};
+use crate::layout::{
+    FixedSettings, Handler, Key, Layout, PlaceInCluster, Pool, PoolSize, ServerSettings, Settings, Source, reuse_doubts,
+};
 use crate::os::{descriptors_max, locate, memory};
 use crate::worker::{FixedOptions, ReloadableOptions, WorkerOptions, slots_max};
 
@@ -58,7 +60,7 @@ pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) 
     if flags.worker.adds_newline {
         settings.worker.check_newline(handler)?;
     }
-    handler.set_server_settings(settings.server)?;
+    handler.set_server_settings(with_capped_minimum(&settings))?;
     handler.set_lifecycle(&settings)?;
     if settings.server.kill_memory.is_some() && !memory::can_measure() {
         let text = "cannot limit the memory: /proc does not show processes' memory and children here, as in gVisor; \
@@ -69,6 +71,16 @@ pub(super) fn settings(flags: &Settings, keys: Settings, handler: &mut Handler) 
         return Err("--no-deadlines needs --server or --connect".to_owned());
     }
     Ok(settings)
+}
+
+/// With `auto`, a `min_processes` that suits a large host must not keep a worker from starting on a small one.
+fn with_capped_minimum(settings: &Settings) -> ServerSettings {
+    let mut server = settings.server;
+    if [server.processes, settings.worker.slots].contains(&Some(PoolSize::Auto)) {
+        let processes = server.processes.map_or(1, PoolSize::here);
+        server.min_processes = server.min_processes.map(|minimum| minimum.min(processes));
+    }
+    server
 }
 
 /// Merges flags and layout keys. If two settings are mutually exclusive, a flag for either one overrides both keys.
@@ -94,7 +106,7 @@ pub(super) fn worker_options(
     timing: Timing,
     layout: &Layout,
 ) -> Result<WorkerOptions, String> {
-    let slots = handler.server_settings().slots(settings.worker.slots)?;
+    let slots = handler.server_settings().slots(settings.worker.slots)?.here();
     let used_slots = slots.min(slots_max(&handler, descriptors_max()));
     settings.records.check(Source::Flags)?;
     let pool = layout.pools.get(&name);

@@ -10,8 +10,8 @@ use zhit_core::protocol::{SocketFraming, Timing};
 use super::flags::{HasSettings, ListenerArgs, SettingArgs, TimingArgs, of_started_server};
 use super::{resolve, texts, values, worker};
 use crate::layout::{
-    AnyFraming, Handler, Key, Kind as _, Layout, Listen, Name, PlaceInCluster, Role, ServerAddress, ServerSettings,
-    Setting, SpanOrZero,
+    AnyFraming, Handler, Key, Kind as _, Layout, Listen, Name, PlaceInCluster, PoolSize, Role, ServerAddress,
+    ServerSettings, Setting, SpanOrZero,
 };
 use crate::listener::ListenOptions;
 use crate::os::descriptors_max;
@@ -22,9 +22,6 @@ use crate::worker::WorkerOptions;
 /// another host.
 const LISTENER_FILES: usize = 32;
 const FILES_PER_CALLER: usize = 3;
-
-/// Default `--processes`.
-const PROCESSES: u32 = 1;
 
 const TIMEOUT_HELP: &str = "Deadline for each request on this socket [default: the layout's, or 30s]";
 const TIMEOUT_DETAILS: &str = "A caller may choose another. In a private pool, a --timeout that you set is also the default for zhit \
@@ -162,7 +159,10 @@ pub(super) fn options(
     let pool = listen.hit.pool.clone();
     let mut pool_keys = resolve::inherited_keys(layout.pools.get(&pool), &handler, names_handler, &place);
     if handler.is_started_server() {
-        pool_keys.server.processes.get_or_insert(PROCESSES);
+        // `--slots auto` rules out `--processes`, and a single process is the worker's default too.
+        if args.settings.values.worker.slots.or(pool_keys.worker.slots) != Some(PoolSize::Auto) {
+            pool_keys.server.processes.get_or_insert(PoolSize::ONE);
+        }
         // A keeper cannot pass --plain-output, because it must also work with releases that lack the flag.
         pool_keys.server.has_plain_output |= args.kept;
     }

@@ -303,6 +303,14 @@ mod tests {
         assert_eq!(advice("", "processes: 4"), [restart]);
         assert_eq!(advice("", "processes: 4, max_hits: 9"), [reload, restart]);
         assert_eq!(advice("", "processes: 1"), [reload]);
+        // The word counts, even on a host where it stands for the same number.
+        let cores = super::super::PoolSize::Auto.here();
+        assert_eq!(
+            advice(&format!("processes: {cores}"), "processes: auto"),
+            [format!(
+                "pool one: processes auto instead of {cores}; slots auto instead of {cores}: restart its workers"
+            )]
+        );
     }
 
     #[test]

@@ -21,7 +21,7 @@ use zhit_core::protocol::SocketFraming;
 use zhit_core::protocol::mesh::LayoutDigest;
 
 use super::{
-    Allowed, Builtin, Ends, Framing, Guest, Handler, Host, Layout, Listen, Pool, RecordedHits, Recording,
+    Allowed, Builtin, Ends, Framing, Guest, Handler, Host, Layout, Listen, Pool, PoolSize, RecordedHits, Recording,
     ServerAddress, ServerSettings, ServerSource,
 };
 use crate::net::Address;
@@ -153,10 +153,10 @@ fn pool(pool: &Pool) -> String {
         settings.records.crashes
     );
     format!(
-        "Pool {{ handler: {}, slots: {:?}, grace: {:?}, tags: {:?}, timeout: {:?}, kill_memory: {:?}, journals: {journals}, \
+        "Pool {{ handler: {}, slots: {}, grace: {:?}, tags: {:?}, timeout: {:?}, kill_memory: {:?}, journals: {journals}, \
          on_broadcast: {:?}, broadcast_to_server: {}, sandbox: {}, listen: {} }}",
         handler(&pool.handler),
-        settings.worker.slots,
+        optional(settings.worker.slots, pool_size),
         settings.worker.grace,
         pool.tags,
         pool.timeout,
@@ -166,6 +166,13 @@ fn pool(pool: &Pool) -> String {
         optional(settings.sandbox(), sandbox),
         optional(pool.listen.as_ref(), listen)
     )
+}
+
+fn pool_size(size: PoolSize) -> String {
+    match size {
+        PoolSize::Fixed(number) => number.to_string(),
+        PoolSize::Auto => "Auto".to_owned(),
+    }
 }
 
 fn handler(value: &Handler) -> String {
@@ -241,9 +248,9 @@ fn server_source(source: &ServerSource) -> String {
 
 fn server_settings(server_settings: &ServerSettings) -> String {
     format!(
-        "Upkeep {{ processes: {:?}, min_processes: {:?}, shrink_after: {:?}, max_hits: {:?}, max_memory: {:?}, kill_memory: {:?}, \
+        "Upkeep {{ processes: {}, min_processes: {:?}, shrink_after: {:?}, max_hits: {:?}, max_memory: {:?}, kill_memory: {:?}, \
          stops_first: {}, kill_after: {:?}, has_plain_output: {}, preloads: {} }}",
-        server_settings.processes,
+        optional(server_settings.processes, pool_size),
         server_settings.min_processes,
         server_settings.shrink_after,
         server_settings.max_hits,

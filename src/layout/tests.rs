@@ -60,7 +60,10 @@ fn the_examples_are_read() {
     let desk = read("desk");
     assert!(desk.hosts.is_empty(), "one host, whatever its name");
     let render = &desk.pools["render"].settings.worker;
-    assert_eq!((render.slots, render.grace), (Some(4), Some(Duration::from_secs(30))));
+    assert_eq!(
+        (render.slots, render.grace),
+        (Some(PoolSize::Fixed(4)), Some(Duration::from_secs(30)))
+    );
     assert!(matches!(
         &desk.pools["sessions"].handler,
         Handler::Coprocess { warm: 1, .. }
@@ -399,5 +402,5 @@ fn false_and_empty_lists_override_a_merged_key() {
     let overridden = settings("allow_network: false, allow_env: []");
     assert_eq!(overridden.sandbox(), Some(&Allowed::default()));
     assert_eq!(settings("sandbox: false").sandbox(), None);
-    assert_eq!(settings("slots: null").worker.slots, Some(2));
+    assert_eq!(settings("slots: null").worker.slots, Some(PoolSize::Fixed(2)));
 }

@@ -9,9 +9,10 @@ use zhit_core::key::PublicKey;
 use zhit_core::protocol::Timing;
 use zhit_core::text::human::{count, size};
 
-use crate::layout::{DEFAULT_POOL, FixedSettings, Handler, PlaceInCluster, WorkerStart};
+use crate::layout::{DEFAULT_POOL, FixedSettings, Handler, PlaceInCluster, PoolSize, WorkerStart};
 use crate::net::Remote;
 use crate::os::{descriptors_max, memory};
+use crate::term::log::FOREGROUND;
 
 /// Open files that a worker needs in addition to those of its slots.
 const WORKER_FILES: usize = 40;
@@ -116,7 +117,7 @@ impl WorkerOptions {
 impl FixedOptions {
     /// Number of server processes that serve at the same time.
     pub fn processes(&self) -> u32 {
-        self.settings.processes().min(self.slots)
+        self.settings.processes().here().min(self.slots)
     }
 
     /// The changes in `wanted` that need a restart, as text: "slots 4 (now 2)".
@@ -125,7 +126,23 @@ impl FixedOptions {
         let texts = differences
             .iter()
             .map(|one| format!("{} {} (now {})", one.name, one.next, one.now));
-        texts.collect::<Vec<_>>().join(", ")
+        let text = texts.collect::<Vec<_>>().join(", ");
+        if differences.iter().any(|one| matches!(one.name, "slots" | "processes")) {
+            format!("{text}; or start a second worker, which gets the new size")
+        } else {
+            text
+        }
+    }
+
+    /// Logs the number that `auto` stands for on this host, if the worker uses it.
+    pub(super) fn log_automatic_size(&self) {
+        let name = match (self.settings.processes(), self.settings.slots()) {
+            (PoolSize::Auto, _) => "processes",
+            (_, PoolSize::Auto) => "slots",
+            _ => return,
+        };
+        let cores = PoolSize::Auto.here();
+        info!(target: FOREGROUND, "{name} auto is {cores} here, one per available core");
     }
 
     fn start(&self) -> WorkerStart<'_> {
@@ -139,7 +156,7 @@ impl FixedOptions {
 
     /// Explains to the user why the worker has fewer slots than requested, if it has.
     pub fn trouble(&self) -> Option<String> {
-        let unused = self.settings.slots().saturating_sub(self.slots);
+        let unused = self.settings.slots().here().saturating_sub(self.slots);
         (unused > 0).then(|| format!(
             "cannot use {}: the worker may open only {} files; raise the limit (LimitNOFILE= or ulimit -n), and restart the worker",
             count(unused.into(), "slot"),

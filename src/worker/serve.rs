@@ -201,6 +201,7 @@ impl Entry {
         };
         let presence = Arc::new(Presence::enter(&dir, &info)?);
         pool_mates::join(&presence, &dir, &fixed.pool, &reloadable.handler);
+        fixed.log_automatic_size();
         reloadable.log_default_handler(&fixed.pool);
         reloadable.warn_of_memory_limit();
         reloadable.log_doubts(&[]);

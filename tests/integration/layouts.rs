@@ -286,6 +286,35 @@ fn start_detached_worker(host: &Host, layout: &Path) -> Process {
 }
 
 #[test]
+fn auto_counts_the_cores_that_a_worker_may_use() {
+    let host = Host::new();
+    let file = host.room().join("layout.yaml");
+    let write_processes = |processes: &str| {
+        let handler = format!("{{server: [{}], processes: {processes}}}", support::site::server());
+        fs::write(
+            &file,
+            format!("cluster: default\npools:\n  p: {{handler: {handler}}}\n"),
+        )
+        .expect("a layout");
+    };
+    write_processes("auto, min_processes: 1000");
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    let (_, allowed) = status.split_once("Cpus_allowed_list:\t").unwrap();
+    let core = allowed.split(['-', ',', '\n']).next().unwrap();
+    let zhit = [env!("CARGO_BIN_EXE_zhit"), "--layout", file.to_str().unwrap()];
+    let command = [&["-c", core, "setsid"], &zhit[..], &["worker", "--pool", "p"]].concat();
+    let mut worker = host.run_program("taskset", &command).start();
+    worker.wait_for_stderr("processes auto is 1 here");
+    host.wait_for_slots(1);
+
+    write_processes("1");
+    worker.signal(Signal::HUP);
+    worker.wait_for_stderr("processes 1 (now auto), slots 1 (now auto); or start a second worker");
+    worker.end_by(Signal::TERM).code(0);
+    host.stop();
+}
+
+#[test]
 fn a_reload_gives_new_hits_the_new_handler_and_lets_old_ones_finish() {
     let host = Host::new();
     let file = host.room().join("layout.yaml");

@@ -189,7 +189,7 @@ fn ping_shows_a_rollout_until_each_process_has_the_layout() {
         (ping(alpha)[0]["layout"]["outdated"] == json!(["broker", "w1", name])).then_some(())
     });
     let lines = format!(
-        "alpha/broker: done\nalpha/w1 (default): needs a restart: slots 3 (now 2)\nalpha/{name} (default): done\n"
+        "alpha/broker: done\nalpha/w1 (default): needs a restart: slots 3 (now 2); or start a second worker, which gets the new size\nalpha/{name} (default): done\n"
     );
     alpha.zhit(&["reload"]).run().code(0).wrote(&lines);
     assert_eq!([ask(alpha, &[]), ask(beta, &[])], ["alpha 2", "beta"]);

@@ -6,6 +6,7 @@ use zhit_core::protocol::SocketFraming;
 
 use super::*;
 use crate::layout::OnBroadcast;
+use crate::layout::PoolSize;
 use crate::layout::Recording;
 use crate::layout::ServerAddress;
 
@@ -63,10 +64,27 @@ fn serve_has_limits_and_one_process_by_default() {
             options.worker.fixed.slots,
             options.worker.reloadable.handler.server_settings().processes
         ),
-        (8, Some(1))
+        (8, Some(PoolSize::ONE))
     );
     assert!(options.is_private && options.worker.fixed.pool.starts_with("app.sock-"));
     assert_eq!(options.listen.pool, Some(options.worker.fixed.pool));
+    let cores = u32::try_from(std::thread::available_parallelism().unwrap().get()).unwrap();
+    for (flag, processes) in [("--slots", 1), ("--processes", cores)] {
+        let line = format!("zhit serve --listen s {flag} auto --min-processes 1024 -- ./app");
+        let Ok(Command::Serve(options)) = read(&line) else {
+            panic!("{line}");
+        };
+        let minimum = options.worker.reloadable.handler.server_settings().min_processes;
+        let fixed = &options.worker.fixed;
+        assert_eq!(
+            (
+                fixed.settings.slots().here(),
+                fixed.settings.processes().here(),
+                minimum
+            ),
+            (cores, processes, Some(processes))
+        );
+    }
     let options = serve("--pool raw --listen s");
     assert_eq!(seconds(&options.listen)[..2], [Some(7), Some(30)]);
     assert_eq!(

@@ -16,6 +16,7 @@ use crate::layout::kind::{Kind, read_key};
 use crate::layout::lifecycle::{ExitWait, HiddenText};
 use crate::layout::marks::EndText;
 use crate::layout::scalars::{Count, MemoryBytes, Time};
+use crate::layout::size::PoolSize;
 
 /// A flag without a value, and a key that is true or false.
 pub(super) fn switch(place: fn(&mut Settings) -> &mut bool) -> Box<dyn Field> {
@@ -65,7 +66,7 @@ pub enum Syntax {
 }
 
 /// A kind of value that a setting can have. The value must be a type of the standard library, because the digest hashes
-/// its `Debug` text.
+/// its `Debug` text, unless `digest.rs` spells it out.
 pub(super) trait SettingKind: Kind<Value: Clone + Debug + PartialEq> + 'static {
     const SYNTAX: Syntax = Syntax::Text;
 
@@ -227,6 +228,12 @@ impl<const LEAST: u32, const MOST: u32> SettingKind for Count<LEAST, MOST> {
 impl<const LEAST: u64, const MOST: u64, const OR_ZERO: bool> SettingKind for Time<LEAST, MOST, OR_ZERO> {
     fn describe(value: &Duration) -> String {
         humantime::format_duration(*value).to_string()
+    }
+}
+
+impl SettingKind for PoolSize {
+    fn describe(value: &Self) -> String {
+        value.to_string()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 
 use super::{Allowed, Change, GROUPS, RecordSettings, Settings};
-use crate::layout::Difference;
+use crate::layout::{Difference, PoolSize};
 
 /// The settings that are declared with [`Change::Restart`]. Settings that a reload applies cannot be read from this
 /// type.
@@ -16,19 +16,19 @@ impl FixedSettings {
         let mut settings = settings.clone();
         settings.normalize();
         settings.clear(|setting| setting.change == Change::Reload);
-        let processes = *settings.server.processes.get_or_insert(1);
+        let processes = *settings.server.processes.get_or_insert(PoolSize::ONE);
         settings.worker.slots.get_or_insert(processes);
         Self(settings)
     }
 
     /// The requested number of slots.
-    pub fn slots(&self) -> u32 {
-        self.0.worker.slots.unwrap_or(1)
+    pub fn slots(&self) -> PoolSize {
+        self.0.worker.slots.unwrap_or(PoolSize::ONE)
     }
 
     /// The requested number of server processes.
-    pub fn processes(&self) -> u32 {
-        self.0.server.processes.unwrap_or(1)
+    pub fn processes(&self) -> PoolSize {
+        self.0.server.processes.unwrap_or(PoolSize::ONE)
     }
 
     /// Whether servers have unlimited time (`--no-deadlines`).

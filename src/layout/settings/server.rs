@@ -8,12 +8,13 @@ use super::declaration::{Change, Group, Key, Listing, Role, Setting};
 use super::field::{switch, value};
 use crate::layout::handler::SLOTS_MAX;
 use crate::layout::scalars::{AtLeastOne, Count, MemoryBytes, Span, SpanOrZero};
+use crate::layout::size::PoolSize;
 
 /// How many processes of a server a worker keeps, when it replaces them, and how it passes on their output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ServerSettings {
     /// The number of processes. `None` means a single process that is never dedicated to one Hit.
-    pub processes: Option<u32>,
+    pub processes: Option<PoolSize>,
     /// The number of processes that keep running, while the rest start on demand. With `None`, all keep running.
     pub min_processes: Option<u32>,
     /// An on-demand process is stopped after this long without a Hit.
@@ -44,13 +45,14 @@ const GROUP: Group = Group {
 pub(super) fn declarations() -> Vec<Setting> {
     vec![
         GROUP
-            .setting("processes", Change::Restart, value::<Count<1, SLOTS_MAX>>("N", |all| &mut all.server.processes))
+            .setting("processes", Change::Restart, value::<PoolSize>("N", |all| &mut all.server.processes))
             .shown_default(1.to_string())
             .listing(Listing::Short)
             .help("Keep N processes of CMD, with one slot each by default")
             .details(
                 "Each process gets its index in $ZHIT_PROCESS and its slot count in $ZHIT_SLOTS. With one slot per process, a \
-                 crash or hang affects only one Hit.",
+                 crash or hang affects only one Hit. Write auto for one process per core; it cannot be combined with --slots, and \
+                 caps --min-processes.",
             ),
         GROUP
             .setting("min_processes", Change::Reload, value::<Count<0, SLOTS_MAX>>("N", |all| &mut all.server.min_processes))
@@ -128,27 +130,35 @@ impl ServerSettings {
     ///
     /// # Errors
     /// If the processes cannot share them equally, the minimum exceeds them, or `kill_after` or `shrink_after` would
-    /// have no effect.
-    pub fn slots(&self, slots: Option<u32>) -> Result<u32, String> {
-        let processes = self.processes.unwrap_or(1);
-        let slots = slots.unwrap_or(processes);
-        if !slots.is_multiple_of(processes) {
-            let next = slots.next_multiple_of(processes).min(SLOTS_MAX / processes * processes);
+    /// have no effect. No error depends on this host's cores.
+    pub fn slots(&self, slots: Option<PoolSize>) -> Result<PoolSize, String> {
+        if let (Some(processes), Some(slots)) = (self.processes, slots)
+            && [processes, slots].contains(&PoolSize::Auto)
+        {
+            let other = if processes == PoolSize::Auto {
+                "slots"
+            } else {
+                "processes"
+            };
             return Err(format!(
-                "cannot divide {} among {processes} processes: slots is the total; write {next}, or remove slots",
-                count(slots.into(), "slot")
+                "cannot combine processes {processes} with slots {slots}: auto sets the size of the whole worker; remove --{other} \
+                 ({other} in the layout)"
             ));
+        }
+        let processes = self.processes.unwrap_or(PoolSize::ONE);
+        let slots = slots.unwrap_or(processes);
+        if let (PoolSize::Fixed(processes), PoolSize::Fixed(slots)) = (processes, slots) {
+            self.check_numbers(processes, slots)?;
         }
         if self.kill_after.is_some() && self.processes != Some(slots) {
+            let instead = if slots == PoolSize::Auto {
+                " instead of slots"
+            } else {
+                ""
+            };
             return Err(format!(
-                "cannot kill a process after a deadline, because it may serve other Hits; set processes to {slots}, or remove \
+                "cannot kill a process after a deadline, because it may serve other Hits; set processes to {slots}{instead}, or remove \
                  --kill-after (kill_after in the layout)"
-            ));
-        }
-        if let Some(minimum) = self.min_processes.filter(|minimum| *minimum > processes) {
-            return Err(format!(
-                "cannot keep {minimum} processes, because the pool has at most {processes}; raise --processes, or lower \
-                 --min-processes (min_processes in the layout)"
             ));
         }
         if self.shrink_after.is_some() && self.min_processes.is_none() {
@@ -159,5 +169,22 @@ impl ServerSettings {
             );
         }
         Ok(slots)
+    }
+
+    fn check_numbers(&self, processes: u32, slots: u32) -> Result<(), String> {
+        if !slots.is_multiple_of(processes) {
+            let next = slots.next_multiple_of(processes).min(SLOTS_MAX / processes * processes);
+            return Err(format!(
+                "cannot divide {} among {processes} processes: slots is the total; write {next}, or remove slots",
+                count(slots.into(), "slot")
+            ));
+        }
+        if let Some(minimum) = self.min_processes.filter(|minimum| *minimum > processes) {
+            return Err(format!(
+                "cannot keep {minimum} processes, because the pool has at most {processes}; raise --processes, or lower \
+                 --min-processes (min_processes in the layout)"
+            ));
+        }
+        Ok(())
     }
 }

@@ -7,14 +7,15 @@ use super::Source;
 use super::declaration::{Change, Group, Key, Listing, Role, Setting};
 use super::field::{switch, value};
 use crate::layout::commands::ShellText;
-use crate::layout::handler::{Handler, SLOTS_MAX};
-use crate::layout::scalars::{Count, SpanOrZero};
+use crate::layout::handler::Handler;
+use crate::layout::scalars::SpanOrZero;
+use crate::layout::size::PoolSize;
 
 /// The settings that apply whatever the handler is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WorkerSettings {
     /// Number of slots of each worker.
-    pub slots: Option<u32>,
+    pub slots: Option<PoolSize>,
     /// Time for running Hits to finish after SIGTERM, and for a handler between SIGTERM and SIGKILL.
     pub grace: Option<Duration>,
     /// Whether programs that start for each request or broadcast get a final newline.
@@ -37,9 +38,10 @@ const GROUP: Group = Group {
 pub(super) fn declarations() -> Vec<Setting> {
     vec![
         GROUP
-            .setting("slots", Change::Restart, value::<Count<1, SLOTS_MAX>>("N", |all| &mut all.worker.slots))
+            .setting("slots", Change::Restart, value::<PoolSize>("N", |all| &mut all.worker.slots))
             .listing(Listing::Short)
-            .help("Number of Hits to serve at the same time [default: the layout's, or 1]"),
+            .help("Number of Hits to serve at the same time [default: the layout's, or 1]")
+            .details("Write auto for one slot per core that the worker's CPU affinity and cgroup quota allow when it starts."),
         GROUP
             .setting("grace", Change::Reload, value::<SpanOrZero>("TIME", |all| &mut all.worker.grace))
             .help("Time for running Hits to finish after SIGTERM [default: the layout's, or 10s]")

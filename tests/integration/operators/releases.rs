@@ -338,7 +338,7 @@ fn a_resource_shortage_is_reported_but_does_not_stop_the_rollout() {
         alpha,
         &[],
         0,
-        "needs a restart: slots 3 (now 2); the program was not tested",
+        "needs a restart: slots 3 (now 2); or start a second worker, which gets the new size; the program was not tested",
     );
     fs::remove_file(&scratch).unwrap();
     fs::rename(aside, scratch).unwrap();

@@ -21,7 +21,7 @@ use super::info::ProcessInfo;
 use super::readiness::Readiness;
 use super::state::State;
 use super::{Context, Exited, Launch, Origin, ServerEvent, Servers, SupervisorView, Task};
-use crate::layout::{Handler, ServerSettings};
+use crate::layout::{Handler, PoolSize, ServerSettings};
 use crate::os::Waker;
 use crate::runtime::state::{WorkerFile, WorkerInfo};
 use crate::sockets::Stream;
@@ -93,7 +93,7 @@ impl World {
         let mut rng = Rng::new(seed);
         let processes = rng.pick(&[(1, None), (1, Some(2)), (2, Some(SLOTS))]);
         let server_settings = ServerSettings {
-            processes,
+            processes: processes.map(PoolSize::Fixed),
             max_hits: rng.pick(&[(2, None), (1, Some(1)), (1, Some(3))]),
             min_processes: processes.and(rng.pick(&[(3, None), (1, Some(0)), (1, Some(1))])),
             stops_first: rng.chance(20.0),
@@ -111,7 +111,7 @@ impl World {
             pool: "pool".to_owned(),
             host: "host".to_owned(),
             slots: SLOTS,
-            processes: server_settings.processes.unwrap_or(1),
+            processes: server_settings.processes.map_or(1, PoolSize::here),
             timing: Timing::default(),
             client_wait: None,
             has_no_deadlines: false,
