@@ -5,6 +5,7 @@ demand, so a job that never looks at an annotation cannot fail because of it."""
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import io
 import pickle
@@ -27,14 +28,13 @@ def annotate_of(item: Any, can_copy: CanCopy, is_local: Callable[[object], bool]
     library, own = _annotationlib(), item.__annotate__
     annotate = _without_lazy_imports(own, item)
     try:
-        texts = _texts(annotate, item)
         if annotate is own:
             values = library.get_annotations(item, format=library.Format.FORWARDREF)
         else:
             values = library.call_annotate_function(annotate, library.Format.FORWARDREF, owner=item)
     except Exception as error:  # noqa: BLE001 - an annotation may be any expression
         return functools.partial(portable.annotate, {"": _part("error", f"the annotations of {item.__qualname__} raised {error!r}", "")})
-    parts = {}
+    parts, texts = {}, _texts(annotate, item)
     for name, value in values.items():
         text = texts[name] if name in texts else library.type_repr(value)
         # Needed by: programs written for 0.13.0, whose servers did not have to import the modules in a class's annotations.
@@ -108,10 +108,8 @@ def _cells_of(reference: Any) -> dict[str, object]:
     """Returns the variables of enclosing functions that the reference can see."""
     cells, found = reference.__cell__, {}
     for name, cell in (cells if type(cells) is dict else {reference.__forward_arg__: cells} if cells else {}).items():
-        try:
+        with contextlib.suppress(ValueError):  # It may have no value yet.
             found[name] = cell.cell_contents
-        except ValueError:  # It has no value yet.
-            continue
     return found
 
 
@@ -132,7 +130,8 @@ def _texts(annotate: Any, owner: Any) -> dict[str, str]:
     is_fixed = type(owner) is FunctionType and type(annotate) is FunctionType and annotate.__module__ == owner.__module__
     texts = _texts_by_code(annotate.__code__) if is_fixed else {}
     if not texts:
-        texts.update(library.call_annotate_function(annotate, library.Format.STRING, owner=owner))
+        with contextlib.suppress(Exception):  # Python cannot recover the text of every expression.
+            texts.update(library.call_annotate_function(annotate, library.Format.STRING, owner=owner))
     return texts
 
 

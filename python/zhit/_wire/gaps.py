@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
-from zhit._wire import lazy, portable
+from zhit._wire import lazy, portable, symbols
 from zhit._wire.deferred import CanCopy
 
 CODES_KEPT = 256  # The maximum number of functions whose analysis is cached. A closure is copied anew for each job.
@@ -60,19 +60,24 @@ def _used_by_classes(code: CodeType) -> frozenset[str]:
 
 
 def _submodules(code: CodeType, used: dict[str, Any]) -> Iterator[object]:
-    """Yields the submodules that the code may reach as attributes of its globals. Those that are still lazy stay so."""
+    """Yields imports of the submodules that the code may reach as attributes of its globals. Those that are still lazy stay so.
+
+    cloudpickle finds only the loaded ones that the outermost code names."""
     for value in used.values():
         if is_lazy := type(value) is lazy.PLACEHOLDER:
             waiting = [lazy.import_of(value).bound()]
         else:
             waiting = [value.__name__] if type(value) is ModuleType and "__path__" in vars(value) else []
         while waiting:
-            package, declared = waiting.pop(), lazy.declared()
-            for name in sorted(f"{package}.{attribute}" for attribute in all_names(code)):
-                module = sys.modules.get(name)
-                if module is not None or any(f"{each}.".startswith(f"{name}.") for each in declared):
-                    waiting.append(name)
-                    yield lazy.Import(name) if is_lazy or module is None else module
+            prefix = f"{waiting.pop()}."
+            declared = {name.removeprefix(prefix).partition(".")[0] for name in lazy.declared() if name.startswith(prefix)}
+            for attribute in sorted(all_names(code)):
+                if (is_loaded := prefix + attribute in sys.modules) or attribute in declared:
+                    waiting.append(name := prefix + attribute)
+                    if is_lazy or not is_loaded:
+                        yield lazy.Import(name)
+                    elif not set(name.split(".")[1:]).issubset(code.co_names):
+                        yield symbols.Call(portable.try_import, (name,))
 
 
 def complete_enum(cls: Any, members: dict[str, object], state: Any, fill: Any, can_copy: CanCopy) -> tuple[Any, Any]:

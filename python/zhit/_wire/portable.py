@@ -40,6 +40,12 @@ def run(source: str, names: dict[str, Any]) -> Any:
     return names["result"]
 
 
+def try_import(module: str) -> None:
+    """The code may only happen to use an attribute with this module's name."""
+    with __import__("contextlib").suppress(Exception):
+        __import__(module)
+
+
 def remember(key: str, symbol: object, limit: int) -> Any:
     """Returns the first symbol that arrived with this key. A 0.13.0 server lacks the table."""
     symbols = vars(__import__("sys").modules["zhit.copies"]).setdefault("SYMBOLS", {})
@@ -67,4 +73,4 @@ def fill_enum(cls: Any, parts: tuple[Any, Any, dict[str, dict[str, object]]]) ->
         vars(cls[name]).update(own)
 
 
-FUNCTIONS = {evaluate, annotate, run, remember, update, new_member, fill_enum}
+FUNCTIONS = {evaluate, annotate, run, try_import, remember, update, new_member, fill_enum}

@@ -16,7 +16,7 @@ import threading
 import weakref
 from collections.abc import Callable
 from types import CodeType, FunctionType
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from zhit._wire import copies, gaps, symbols
 from zhit._wire.aliases import travels_in
@@ -174,7 +174,8 @@ def _pickler_class() -> Any:
             return Pickler(self._root, copies.Extras.NONE, self._sender, [])
 
         def has_symbol(self, symbol: Any) -> bool:
-            return self._sender.has_symbol(symbol)
+            # Needed by: programs written for 0.13.0 whose servers stop running the script before it defines the type variable.
+            return bool(super().has_symbol(symbol)) if type(symbol) is TypeVar else self._sender.has_symbol(symbol)
 
         def reducer_override(self, value: Any) -> Any:
             if type(value) is CodeType:  # cloudpickle may drop the file name, which tracebacks need.

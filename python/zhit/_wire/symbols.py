@@ -17,6 +17,7 @@ from zhit._wire.classes import SYMBOLS
 
 KEPT = 10_000  # The maximum number of symbols with a key in one process. The least recently copied one loses its key.
 
+_TOKEN = os.urandom(8).hex()
 _STARS = {"TypeVar": "", "TypeVarTuple": "*", "ParamSpec": "**"}
 _CLASSES = (getattr(builtins, "sentinel", None), *(getattr(typing, name, None) for name in (*_STARS, "TypeAliasType", "NewType")))
 KINDS = frozenset(kind for kind in _CLASSES if isinstance(kind, type))
@@ -45,7 +46,9 @@ def key_of(symbol: object) -> str | None:
 
 def with_key(symbol: object, function: Any, arguments: tuple[Any, ...]) -> tuple[Any, ...]:
     """Returns a reduce tuple that gives the same object each time the server loads it."""
-    portable.remember(key := key_of(symbol) or os.urandom(8).hex(), symbol, KEPT)
+    # Threads must agree on a new key, and a forked child keeps the keys of its parent.
+    key = key_of(symbol) or f"{_TOKEN}:{os.getpid()}:{id(symbol)}:{getattr(symbol, '__name__', '')}"
+    portable.remember(key, symbol, KEPT)
     return portable.remember, (key, Call(function, arguments), KEPT)
 
 
