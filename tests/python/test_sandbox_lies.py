@@ -2,6 +2,7 @@
 
 import array
 import base64
+import collections
 import contextlib
 import copy
 import dataclasses
@@ -24,7 +25,7 @@ import zhit
 from pools import User
 from support import PATIENCE, equal, raises
 from zhit._caller.remotes import Remote
-from zhit._wire import arrays, guards, notes
+from zhit._wire import arrays, guards, messages, notes
 
 LIES = 900
 
@@ -166,6 +167,17 @@ VALUES = [
     marker("npscalar", 0, dtype="|S64", shape=[]),
     *(marker("ndarray", 1, dtype=dtype, shape=[length]) for dtype in ("|V0", "<M8[ns/0]", "|O") for length in (-1, 0)),
 ]
+TEXTS = b"RED\0" * 8
+DOUBLES = {"type": "double", "cells": 0}
+COLUMNS = [
+    DOUBLES,
+    {"row": "tuple", "v": [{"type": "int64", "cells": 0, "nulls": 3}, {"values": [VALUES[10], *range(7)]}]},
+    {"row": "dict", "names": ["a", "b"], "v": [{"type": "text", "cells": 2}, {"row": "list", "v": [{"type": "bool", "cells": 3}]}]},
+    {"row": "dataclass", "class": NAMES[2], "names": ["width"], "v": [{"type": "text", "cells": 2, "marker": "enum", "class": NAMES[3]}]},
+    *({"row": kind, "class": NAMES[0], "names": ["args"], "v": [DOUBLES]} for kind in ("dataclass", "namedtuple")),
+    *({"type": "text", "cells": 2, "marker": name} for name in ("date", "decimal", "pickle")),
+]
+TABLES = [marker("table", column, rows=8, first=None) for column in COLUMNS]
 ERRORS = [
     error(NAMES[0], "builtins:ValueError", args=[1], attributes={"add_note": 1, "__notes__": ["a"]}, pickles={"__self__": [1]}),
     error("builtins:SyntaxError", attributes={"filename": "bait.py", "lineno": 1, "print_file_and_line": None, "msg": "text"}),
@@ -207,13 +219,13 @@ def changed(part, rng):
 
 
 def lie(rng):
-    reply = {"error": rng.choice(ERRORS)} if rng.random() < 0.3 else {"value": rng.choice(VALUES)}
-    reply.update(rng.sample(sorted(OTHER_KEYS.items()), rng.randrange(3)), pickle=True, buffers=[len(BUFFER), 0])
-    messages = [*rng.sample(NOTES, rng.choice([0, 0, 1])), reply]
+    reply = {"error": rng.choice(ERRORS)} if rng.random() < 0.3 else {"value": rng.choice(rng.choice([VALUES, VALUES, TABLES]))}
+    reply.update(rng.sample(sorted(OTHER_KEYS.items()), rng.randrange(3)), pickle=True, buffers=[len(BUFFER), 0, len(TEXTS), 8])
+    lines = [*rng.sample(NOTES, rng.choice([0, 0, 1])), reply]
     for _ in range(rng.randrange(3)):
-        at = rng.randrange(len(messages))
-        messages[at] = changed(messages[at], rng)
-    data = b"".join(map(line, messages)) + BUFFER
+        at = rng.randrange(len(lines))
+        lines[at] = changed(lines[at], rng)
+    data = b"".join(map(line, lines)) + BUFFER + TEXTS + bytes(range(8))
     depth, at = rng.choice([90, 300, 100_000]), rng.randrange(len(data))
     deep = b"[" * depth + b"]" * depth
     others = [data[:at] or b"x", data[:at] + rng.randbytes(1) + data[at:], b'{"value":%b}\n' % deep, b'{"note":%b}\n' % deep + data]
@@ -284,6 +296,115 @@ def test_generated_lies_harm_only_their_pages(pool, caplog, monkeypatch, mode):
     equal((pool.call("pid"), in_open(pool, None)), (pid, 7))
 
 
+def table_reply(table, **keys):
+    return line({"value": table, "buffers": [len(BUFFER), 0, len(TEXTS), 8], **keys}) + BUFFER + TEXTS + bytes(range(8))
+
+
+def decoded(guard, reply):
+    """Reads a reply as a caller does, but without a server."""
+    (counted := guard.new_notes()).feed(reply)
+    message, buffers = guard.read(counted.reply(counted))
+    guard.decode(message, buffers, lambda _: 0, counted)
+    return message.get("value")
+
+
+@pytest.mark.modes("program", "python39", "python314")
+@pytest.mark.parametrize("seed", range(4))
+def test_damaged_tables_raise_only_the_usual_errors(monkeypatch, seed):
+    rng, guard, outcomes = random.Random(seed), guards.Guard([Size, Color], 4 << 20), collections.Counter()
+    guards._zones()
+    equal(decoded(guard, table_reply(TABLES[3])), [None, *[Size(Color.RED)] * 8])
+    monkeypatch.setitem(globals(), "is_watching", True)
+    for _ in range(2500):
+        table = copy.deepcopy(rng.choice(TABLES))
+        if rng.random() < 0.3:
+            table["v"] = {"row": "list", "v": [table["v"], rng.choice([*COLUMNS, {"values": [rng.choice(TABLES)] * 8}])]}
+        for _ in range(rng.randrange(3)):
+            table = changed(table, rng)
+        reply = bytearray(table_reply(table))
+        if rng.random() < 0.3:
+            reply[rng.randrange(len(reply))] = rng.randrange(256)
+        try:
+            check_types(outcome := decoded(guard, bytes(reply)))
+        except (TypeError, ValueError) as failure:
+            outcome = failure
+        outcomes[type(outcome).__name__] += 1
+        equal((reply, touched), (reply, []))
+    assert min(outcomes[name] for name in ("list", "TypeError", "ValueError", "LimitError")) > 10, outcomes
+
+
+def test_a_table_is_refused_where_nobody_asked_for_it(pool):
+    with raises(ValueError, "it is unknown"):
+        guards.Guard([], 4 << 20).unpack(table_reply(TABLES[0]))
+    with raises(KeyError) as caught:
+        in_page(pool, table_reply(None, error=error("builtins:KeyError", args=[TABLES[0]])))
+    equal(caught[0].args, (None,))
+
+
+def nested(column, depth, kind, **keys):
+    for _ in range(depth):
+        column = {"row": kind, **keys, "v": [column]}
+    return column
+
+
+BOOLS = {"type": "bool", "cells": 0}
+# Each has a column, and the bytes of one row.
+GREEDY = {
+    "lists": (nested(BOOLS, 50, "list"), b"\1"),
+    "tuples": (nested(BOOLS, 50, "tuple"), b"\1"),
+    "dicts": (nested(BOOLS, 50, "dict", names=[""]), b"\1"),
+    "dataclasses": (nested(BOOLS, 50, "dataclass", names=["width"], **{"class": NAMES[2]}), b"\1"),
+    "long keys": (nested(BOOLS, 1, "dict", names=["x" * 10_000]), b"\1"),
+    "numbers": ({"type": "int64", "cells": 0}, b"\1" * 8),
+    "text": ({"type": "text", "cells": 0}, "😀\0".encode()),
+    "decimals": ({"type": "text", "cells": 0, "marker": "decimal"}, b"1\0"),
+}
+
+
+def peak_of(guard, reply):
+    """Returns the memory that decoding takes, and whether the reply was accepted."""
+    tracemalloc.start()
+    try:
+        decoded(guard, reply)
+        return tracemalloc.get_traced_memory()[1], True
+    except ValueError:
+        return tracemalloc.get_traced_memory()[1], False
+    finally:
+        tracemalloc.stop()
+
+
+@pytest.mark.modes("program", "python39", "python314")
+@pytest.mark.parametrize("name", GREEDY)
+def test_a_table_takes_no_more_memory_than_plain_json(name):
+    guard, (column, row) = guards.Guard([Size], limit := 1 << 19), GREEDY[name]
+    most, fits = peak_of(guard, b'{"value":"%b%b"}\n' % (b"x" * (limit - 100), "😀".encode()))
+    for rows in itertools.accumulate(itertools.repeat(2), lambda rows, _: rows * 3 // 2, initial=30):
+        if not fits:
+            break
+        peak, fits = peak_of(guard, line({"value": marker("table", column, rows=rows, first=0), "buffers": [rows * len(row)]}) + row * rows)
+        assert peak <= most, (rows, peak, most)
+    assert 50 < rows < (200 if name == "long keys" else limit // 12), rows
+
+
+def test_tables_share_the_limit_of_their_reply_or_chunk(pool):
+    def tables(count):
+        sent = [marker("table", {"type": "bool", "cells": number}, rows=80_000, first=0) for number in range(count)]
+        return line({"value": sent, "buffers": [80_000] * count}) + bytes(80_000 * count)
+
+    equal(len(in_page(pool, tables(1))[0]), 80_001)
+    with raises(ValueError, "max_reply"):
+        in_page(pool, tables(2))
+    outer = line({"value": [[marker("bytes", 0), marker("bytes", 1)], [0, 1]], "buffers": [len(tables(1))] * 2})
+    with raises(ValueError, "max_reply"):
+        list(pool.map("say", [None, outer + tables(1) * 2], chunksize=2))
+
+
+def test_tables_hold_no_more_than_a_line_even_without_a_guard():
+    reply = line({"value": marker("table", nested(BOOLS, 1, "dict", names=["x" * 1000]), rows=100_000, first=0), "buffers": [100_000]})
+    with raises(ValueError, "LINE_BYTES"):
+        messages.decode(*messages.read(reply + bytes(100_000)), takes_tables=True)
+
+
 def test_a_reply_takes_memory_only_as_it_arrives(pool):
     tracemalloc.start()
     with raises(ValueError, "shorter than its buffers"):
@@ -342,6 +463,13 @@ def test_the_time_for_markers_grows_with_max_reply(slow_clock, mebibytes, second
     equal(guard.unpack(line({"value": [marker("tuple", [])] * count})), {"value": [()] * count})
     with raises(ValueError, f"more than {seconds} s of CPU time"):
         guard.unpack(line({"value": [marker("tuple", [])] * (count + 1)}))
+
+
+@pytest.mark.parametrize("column", [nested(BOOLS, 1, "dataclass", names=["width"], **{"class": NAMES[2]}), GREEDY["decimals"][0]], ids=str)
+def test_each_row_that_may_be_slow_has_the_time_limit(slow_clock, column):
+    reply = line({"value": marker("table", column, rows=30, first=0), "buffers": [size := 30 if "row" in column else 60]})
+    with raises(ValueError, "CPU time"):
+        decoded(guards.Guard([Size], 4 << 20), reply + (b"1\0" * 30)[:size])
 
 
 def test_each_comparison_of_keys_has_the_time_limit(pool, slow_clock):

@@ -27,7 +27,7 @@ from zhit._wire.messages import INSTANCE, NATIVE_FORMS, Packed, Reader, decode, 
 from zhit._wire.notes import Notes
 from zhit._wire.senders import Sender
 from zhit._wire.values import Encoder, Marker, Upload, are_plain
-from zhit.client import Busy, Failed, Hit, Lost, Progress
+from zhit.client import AsyncHit, Busy, Failed, Hit, Lost, Progress
 from zhit.server import CANCELLED
 
 if TYPE_CHECKING:
@@ -93,13 +93,14 @@ class _Caller:
         self._opened: Reply = {}  # The reply to `open`.
         self.takes_more = False  # Whether the last reply said that the Hit accepts another job.
         self._may_have_run = False  # Set when a request is sent, and cleared by a reply without the `ran` key.
+        self._form: Request = {"markers": True} if served.guard and served.uses_pickle else {}  # The keys that choose a result's encoding.
+        if isinstance(link, (Hit, AsyncHit)) if served.guard else not served.uses_pickle:  # `in_process` must not apply `max_reply`.
+            self._form["tables"] = served.guard.tables_from(served.wants_records) if served.guard else 0
 
     def _opening(self, key: str) -> Request:
         if not self.served.uses_pickle:
-            return {"do": "open"}
-        message: Request = {"do": "open", "key": key}
-        if self._guard:
-            message["markers"] = True
+            return {"do": "open", **self._form}
+        message: Request = {"do": "open", "key": key, **self._form}
         if self.served.handles:
             message["handles"] = self.served.handles
         if not (self.served.listed or self.is_async):
@@ -108,10 +109,8 @@ class _Caller:
 
     def _job(self, key: str, method: str) -> Request:
         if not self.served.uses_pickle:
-            return {"method": method, "last": True}
-        return (
-            {"method": method, "last": True, "key": key, "markers": True} if self._guard else {"method": method, "last": True, "key": key}
-        )
+            return {"method": method, "last": True, **self._form}
+        return {"method": method, "last": True, "key": key, **self._form}
 
     def _instance(self, reply: Reply) -> Any:
         if self.served.uses_pickle and "pickle" not in reply:
@@ -163,9 +162,9 @@ class _Caller:
         try:
             is_native, resolve = self.served.is_classless, functools.partial(self._receive, received)
             if guard:
-                guard.decode(reply, buffers, resolve if request and "last" not in request else None)
+                guard.decode(reply, buffers, resolve if request and "last" not in request else None, notes)
             else:
-                decode(reply, buffers, resolve, self.served.load, is_native, is_native)
+                decode(reply, buffers, resolve, self.served.load, is_native, is_native, not self.served.uses_pickle)
         except TypeError as error:
             raise self.served.unreceived(error) from None
         self.hides_method = "hides" in reply

@@ -48,6 +48,10 @@ class Handles:
             is_kept = self._is_kept[kind] = self.is_generator(value) or self._is_listed(value)
         return is_kept or (value is self.instance and self.is_trusted and not (values.is_dataclass(kind) or values.is_named_tuple(kind)))
 
+    def affects(self, alike: Sequence[object]) -> bool:
+        """Returns whether any of these values, which have the same type, needs to go through `refer_in`."""
+        return self.keeps(alike[0]) or id(self.instance) in map(id, alike)
+
     def is_generator(self, value: object) -> bool:
         """Also recognizes Cython's generators, whose class differs between its releases, unless the user chose a handle or a pickle."""
         if (kind := type(value)) is GeneratorType or kind.__name__ != "generator":

@@ -11,10 +11,10 @@ from _operator import _compare_digest  # Same as `hmac.compare_digest`, but with
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from operator import length_hint
 from types import GeneratorType, MemberDescriptorType
-from typing import Any, Literal, Union
+from typing import Any, Literal, Optional, Union
 
 from zhit import _warning
-from zhit._serve import annotated, breakpoints, chunks, forwarding, functions, naming, refusals, traces
+from zhit._serve import annotated, breakpoints, chunks, forwarding, functions, naming, refusals, tables, traces
 from zhit._serve.ending import Sigint
 from zhit._serve.files import Files, Watched
 from zhit._serve.handles import Handles, change_attribute, refuse_async
@@ -39,6 +39,7 @@ _METHOD_HAS_RUN, _JOB_HAS_RUN = ". The method has run", ". The job has run"
 
 # Where a result came from. Only "call" and "lookup" may create handles. "scalars" means a scalar from `_run_job`, or a whole chunk.
 Source = Literal["call", "lookup", "job", "scalars"]
+Tabulate = Callable[[object, Optional[Refer]], tuple[Any, Encoder]]
 Parts = Iterator[Union[bytes, memoryview]]  # A streamed reply: the method runs while the parts are being sent.
 Steps = Generator[Packed, None, None]  # A streamed reply as whole pieces, then the final message. Notes may be sent in between.
 
@@ -64,6 +65,7 @@ class Session:
         "_next_job",
         "_pickles",
         "_plain_head",
+        "_tables_from",
         "_watched",
     )
 
@@ -90,6 +92,7 @@ class Session:
         self._plain_head = b""  # The prefix of an executor's later jobs. Set once the executor has sent the key.
         self._has_plain_results = True  # Cleared by the first non-plain result, because failed attempts at the fast path cost time.
         self._form = _JSON  # How results are encoded.
+        self._tables_from: int | None = None  # The caller's key `tables`.
         self._handles = Handles(self._cls)
         self._watched: list[Watched] | None = None  # Created lazily, since a list would slow the cycle search after every Hit.
 
@@ -147,6 +150,8 @@ class Session:
                 self._plain_head = b"" if "markers" in request else plain.job_head(self._key, True)
             self._pickles = self._handles.is_trusted = True
             self._form = _MARKERS if "markers" in request else _PICKLE
+        if type(request.get("tables")) is int and self._form != _PICKLE:
+            self._tables_from = request["tables"]
         if buffers is not None:
             plain_arrays = "accept" in request and bool(buffers) and _takes_plain_arrays(request)
             decode(request, buffers, self._handles.resolve, pickles.load if self._pickles else None, plain_arrays)
@@ -517,23 +522,27 @@ class Session:
 
     def _encode(self, value: object, source: Source, reply: Reply | None = None) -> Packed:
         """Encodes any result as a reply. `reply` may already contain other keys."""
-        reply = reply or {}
+        reply, tabulate = reply or {}, None if self._tables_from is None else self._tabulate
         if source == "scalars":
-            return _pack_result(reply, value, refuse_async, self._form, _JOB_HAS_RUN)
+            return _pack_result(reply, value, refuse_async, self._form, _JOB_HAS_RUN, tabulate)
         if source == "job" and self._cls is functions.Executor:
             if self._plain_head and self._has_plain_results and (short := plain.pack(plain.RESULT, value)):
                 return short
             self._has_plain_results = False
-            return _pack_result(reply, value, None, self._form, _JOB_HAS_RUN)
+            return _pack_result(reply, value, None, self._form, _JOB_HAS_RUN, tabulate)
         if source == "job":
-            return self._safe_from_close(_pack_result(reply, value, self._handles.refuse, self._form, _METHOD_HAS_RUN))
+            return self._safe_from_close(_pack_result(reply, value, self._handles.refuse, self._form, _METHOD_HAS_RUN, tabulate))
         before = self._handles.last
         refer = functools.partial(self._handles.refer_in, reply, value)
         try:
-            return _pack_result(reply, value, refer, self._form, _METHOD_HAS_RUN if source == "call" else "")
+            return _pack_result(reply, value, refer, self._form, _METHOD_HAS_RUN if source == "call" else "", tabulate)
         except BaseException:
             self._handles.release(list(range(before + 1, self._handles.last + 1)))  # The caller will never see these handles.
             raise
+
+    def _tabulate(self, value: object, refer: Refer | None) -> tuple[Any, Encoder]:
+        """Replies inside a chunk must not grow: their lengths count towards `max_reply` together with its other results."""
+        return tables.encode(value, refer, self._handles, self._tables_from or 0, not self._has_begun_chunk)
 
 
 def _invoke(method: Callable[..., Any], args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
@@ -570,13 +579,16 @@ def _parts(steps: Steps) -> Parts:
             yield from [step] if isinstance(step, bytes) else step
 
 
-def _pack_result(reply: Reply, value: object, refer: Refer | None, form: str, note: str) -> Packed:
+def _pack_result(reply: Reply, value: object, refer: Refer | None, form: str, note: str, tabulate: Tabulate | None = None) -> Packed:
     if are_plain((value,)):
         reply["value"] = value
         return pack(reply)
     refuse_async(value)
     try:
-        return pickles.pack_result(reply, value, refer, form == _PICKLE)
+        if not tabulate:
+            return pickles.pack_result(reply, value, refer, form == _PICKLE)
+        reply["value"], encoder = tabulate(value, refer)
+        return pack(reply, encoder.buffers)
     except (TypeError, ValueError) as error:
         raise _with_advice(error, form, note) from error.__cause__
 

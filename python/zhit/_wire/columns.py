@@ -9,7 +9,7 @@ from itertools import repeat
 from typing import Any
 
 _FORMATS = {"int64": "q", "double": "d", "bool": "?"}
-_WRONG_SIZE = "the size of a column does not match its rows"
+WRONG_SIZE = "the size of a column does not match its rows"
 
 Take = Callable[[object], io.BytesIO]  # Returns the buffer with this index.
 
@@ -29,20 +29,23 @@ def _values(rows: int, column: dict[str, Any], take: Take, decode: Callable[[Any
     values: Sequence[Any]
     if "values" in column:
         if type(column["values"]) is not list or len(column["values"]) != rows:
-            raise ValueError(_WRONG_SIZE)
+            raise ValueError(WRONG_SIZE)
         values = decode(column["values"])
     else:
-        values = _cells(rows, column["type"], take(column["cells"]).getvalue())
-    if "nulls" in column:
-        return [None if is_null else value for value, is_null in zip(values, _cells(rows, "bool", take(column["nulls"]).getvalue()))]
-    return values
+        values = read_cells(rows, column["type"], take(column["cells"]).getvalue())
+    return with_nulls(values, column, take)
 
 
-def _cells(rows: int, kind: str, cells: bytes) -> Sequence[Any]:
+def with_nulls(values: Sequence[Any], column: dict[str, Any], take: Take) -> Sequence[Any]:
+    nulls = read_cells(len(values), "bool", take(column["nulls"]).getvalue()) if "nulls" in column else None
+    return values if nulls is None else [None if is_null else value for value, is_null in zip(values, nulls)]
+
+
+def read_cells(rows: int, kind: str, cells: bytes) -> Sequence[Any]:
     if kind == "text":
         if cells.count(0) != rows or any(cells[-1:]):
-            raise ValueError(_WRONG_SIZE)
+            raise ValueError(WRONG_SIZE)
         return cells.decode().split("\0")[:-1]
     if len(cells) != rows * struct.calcsize(_FORMATS[kind]):
-        raise ValueError(_WRONG_SIZE)
+        raise ValueError(WRONG_SIZE)
     return struct.unpack(f"<{rows}{_FORMATS[kind]}", cells)

@@ -25,9 +25,11 @@ from zhit._wire import arrays, classes, failures, messages, notes, operations
 from zhit._wire.keys import Description, Fields, Reply
 from zhit._wire.markers import CannotReceive, Decoder, Resolve
 from zhit._wire.messages import Buffers, Reader
-from zhit._wire.values import COLLECTIONS, LimitError, Marker
+from zhit._wire.values import COLLECTIONS, VALUE_BYTES, LimitError, Marker
 
-VALUE_BYTES = 32  # The bytes charged for each comma and opening bracket in JSON, because Python objects are larger than their text.
+# A reply that arrives in one read counts only by its length, whereas a table always counts by its values. So if `max_reply` could be
+# too small for those, we ask for tables only in long replies. The factor covers the error in the server's estimate.
+LONG_REPLY = 2 * client.PIECE
 LEAST_SECONDS = 1  # The base CPU time allowed for decoding the markers of one reply, or of all replies in a chunk.
 BYTES_PER_SECOND = 2 << 20  # The CPU budget grows by one second per this many bytes of `max_reply`.
 MOST_SECONDS = 30  # The cap on the CPU budget, however large `max_reply` is.
@@ -59,11 +61,12 @@ _OF_MARKERS = ("dataclasses", "decimal", "fractions", "pathlib", "uuid", "zonein
 class _Budget:
     """The CPU time left for a reply. Only time inside `with` counts, because log handlers run between those blocks."""
 
-    __slots__ = ("_ends_at", "_left", "_seconds")
+    __slots__ = ("_ends_at", "_left", "_seconds", "size")
 
     def __init__(self, limit: int) -> None:
         self._seconds = self._left = min(LEAST_SECONDS + limit / BYTES_PER_SECOND, MOST_SECONDS)
         self._ends_at = 0.0
+        self.size: LimitedNotes | None = None  # What is left of `max_reply` for tables. Without it, they are refused.
 
     def __enter__(self) -> None:
         self._ends_at = time.thread_time() + self._left
@@ -119,11 +122,17 @@ class Guard:
                 reply["strays"] = [name for name in reply["strays"] if name in self._classes]
         return reply, buffers
 
-    def decode(self, reply: Reply, buffers: Buffers, resolve: Resolve | None) -> None:
+    def tables_from(self, has_notes: bool) -> int:
+        """Returns the request's key `tables`. Notes use up an unknown part of the limit."""
+        return LONG_REPLY if has_notes or self.limit < VALUE_BYTES // 2 * LONG_REPLY else 0
+
+    def decode(self, reply: Reply, buffers: Buffers, resolve: Resolve | None, size: Any = None) -> None:
+        """`size` is the `LimitedNotes` that received the reply. The replies inside a chunk have none, and share that of their budget."""
         if buffers is not None:
             budget = self._budget()
+            size = size or budget.size
             with budget:
-                messages.decode_with(_Decoder(self, budget, buffers, resolve, "error" in reply), reply, buffers)
+                messages.decode_with(_Decoder(self, budget, size, buffers, resolve, "error" in reply), reply, buffers, bool(size))
         reports: Any = reply.get("files", [])
         if type(reports) is not list or not all(type(report) is dict and self._is_report(report) for report in reports):
             raise invalid("files")
@@ -149,7 +158,8 @@ class Guard:
             raise invalid("chunk")
         positions = [number for number, item in enumerate(value[0]) if type(item) is bytes]
         replies = sorted({number for number in value[1] if type(number) is int}.intersection(positions))
-        self.new_notes().count(sum(len(value[0][number]) + _weight(value[0][number].partition(b"\n")[0]) for number in replies))
+        size = self._budget().size = self.new_notes()
+        size.count(sum(len(value[0][number]) + _weight(value[0][number].partition(b"\n")[0]) for number in replies))
         return value[0], replies
 
     def exception(self, description: Any) -> Exception:
@@ -227,12 +237,14 @@ def _has_valid_span(cls: type, attributes: Fields) -> bool:
 
 
 class _Decoder(Decoder):
-    __slots__ = ("_array_bytes", "_budget", "_equal_hashes", "_guard")
+    __slots__ = ("_array_bytes", "_budget", "_equal_hashes", "_guard", "_size")
 
-    def __init__(self, guard: Guard, budget: _Budget, buffers: list[io.BytesIO], resolve: Resolve | None, is_error: bool) -> None:
+    def __init__(
+        self, guard: Guard, budget: _Budget, size: Any, buffers: list[io.BytesIO], resolve: Resolve | None, is_error: bool
+    ) -> None:
         """Handles are not allowed in an exception, because printing it would call the server."""
         super().__init__(buffers, None if is_error else resolve, None)
-        self._guard, self._budget = guard, budget
+        self._guard, self._budget, self._size = guard, budget, size
         self._array_bytes = ERROR_ARRAY_BYTES if is_error else sys.maxsize  # The remaining allowance for arrays.
         self._equal_hashes = 1  # The highest collision count inside the keys that are being decoded.
 
@@ -255,6 +267,16 @@ class _Decoder(Decoder):
             items = self.decode([item for _, item in content])
             return dict(zip(self._keys([key for key, _ in content]), items))
         return super()._rebuild(name, content, marker)
+
+    def _spend(self, text: int, weight: int) -> None:
+        self._budget.check()
+        if weight:
+            try:
+                self._size.count(weight)
+            except LimitError as error:
+                self.problem = self.problem or error  # The same error as for a plain list, without the marker's name.
+                raise
+            super()._spend(text, weight)
 
     def _keys(self, keys: list[Any]) -> Iterator[Any]:
         """Yields the keys, limiting collisions. It also checks the time, as distinct hashes can still crowd one part of a hash table."""

@@ -38,6 +38,7 @@ class Request(TypedDict, total=False):
     more: bool
     key: str
     markers: bool
+    tables: int
     accept: Sequence[str]
     annotations: bool
     ask_exit: bool

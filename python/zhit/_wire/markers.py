@@ -10,9 +10,9 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from zhit._wire import arrays, columns
+from zhit._wire import arrays, columns, tables
 from zhit._wire.classes import find_class
-from zhit._wire.values import COLLECTIONS, FRACTION_BITS, PURE_PATHS, TIMES, Marker, fields_of, is_attribute
+from zhit._wire.values import COLLECTIONS, FRACTION_BITS, PURE_PATHS, TIMES, Marker, check_line, fields_of, is_attribute
 from zhit.client import _importing
 
 Resolve = Callable[[Marker], Any]  # Returns the object for the marker of a handle or generator.
@@ -28,13 +28,14 @@ class CannotReceive(TypeError):
 class Decoder:
     """Rebuilds the values of one message. Without `load`, it refuses pickles. With `plain_arrays`, it prefers `array.array` to numpy."""
 
-    __slots__ = ("_buffers", "_load", "_plain_arrays", "_resolve", "_takes_columns", "problem")
+    __slots__ = ("_buffers", "_load", "_plain_arrays", "_resolve", "_table_text", "_takes_columns", "problem", "takes_tables")
 
     def __init__(
         self, buffers: list[io.BytesIO], resolve: Resolve | None, load: Load | None, plain_arrays: bool = False, takes_columns: bool = False
     ) -> None:
         self._buffers, self._resolve, self._load = dict(enumerate(buffers)), resolve, load
         self._plain_arrays, self._takes_columns = plain_arrays, takes_columns
+        self.takes_tables, self._table_text = False, 0
         self.problem: Exception | None = None  # The error from the first marker that failed. Failed markers decode to None.
 
     def decode(self, part: Any) -> Any:
@@ -83,11 +84,18 @@ class Decoder:
             return self._resolve(marker)
         if name == "columns" and self._takes_columns:
             return columns.rebuild(_expect(marker["rows"], int), _expect(content, list), self._take, self.decode)
+        if name == "table" and self.takes_tables:
+            return tables.Table(marker["rows"], self._take, self.decode, self._spend).read(marker["first"], content)
         if name in ("enum", "dataclass", "namedtuple"):
             return self._instance(name, content, _expect(marker["class"], str), marker.get("attributes", {}))
         if name in TIMES:
             return _with_zone(TIMES[name].fromisoformat(content), marker)
         return _simple(name, content, marker)
+
+    def _spend(self, text: int, weight: int) -> None:
+        """Limits a message's tables to what its line could have held as plain lists."""
+        self._table_text += text
+        check_line("read", self._table_text)
 
     def _take(self, index: object) -> io.BytesIO:
         """Hands out each buffer only once. Otherwise, a short message could exhaust memory with copies."""

@@ -111,6 +111,7 @@ def decode(
     load: Load | None = None,
     plain_arrays: bool = False,
     takes_columns: bool = False,
+    takes_tables: bool = False,
 ) -> Any:
     """Replaces markers with their values. In an error reply, parts that fail to decode are dropped instead of raising."""
     if buffers is None:
@@ -119,7 +120,7 @@ def decode(
         if load and len(buffers) == 1 and message.get(key := "pickled" if "pickled" in message else "value") == _ONE_PICKLE:
             message[key] = load([buffers.pop().getvalue()])
         else:
-            decode_with(Decoder(buffers, resolve, load, plain_arrays, takes_columns), message, buffers)
+            decode_with(Decoder(buffers, resolve, load, plain_arrays, takes_columns), message, buffers, takes_tables)
     except CannotReceive as error:
         raise TypeError(str(error)) from None
     except RecursionError:
@@ -129,7 +130,8 @@ def decode(
     return message
 
 
-def decode_with(decoder: Decoder, message: Any, buffers: list[io.BytesIO]) -> None:
+def decode_with(decoder: Decoder, message: Any, buffers: list[io.BytesIO], takes_tables: bool) -> None:
+    decoder.takes_tables = takes_tables and "error" not in message
     buffers.clear()  # This lets the decoder free each buffer once it has been used.
     decoder.decode(message)
     if decoder.problem and "error" not in message:

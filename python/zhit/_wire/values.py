@@ -26,6 +26,7 @@ DEPTH = 100  # The maximum nesting depth of a value.
 FRACTION_BITS = 1 << 17  # The limit for a fraction's shorter part. Reducing a fraction takes time quadratic in its length.
 EXACT_INTEGER = (1 << 53) - 1  # JavaScript would round larger integers.
 LONG_TEXT = 1 << 14  # Longer strings are sent as buffers, which need no escaping.
+VALUE_BYTES = 32  # What each comma and opening bracket counts towards `max_reply`, because Python objects are larger than their text.
 PLAIN_VALUES = 100  # This many short strings can never exceed LINE_BYTES.
 
 Marker = dict[str, Any]
@@ -150,6 +151,8 @@ class Encoder:
         self._count(2 * len(items) + 1)
         return [self.encode(item, room) for item in items]
 
+    _list = _items  # A subclass may send lists in another form.
+
     def _fields(self, pairs: Iterable[tuple[str, object]], room: int) -> dict[str, Any]:
         fields = {self._text(name): self.encode(item, room) for name, item in pairs}
         self._count(3 * len(fields) + 1)
@@ -157,7 +160,7 @@ class Encoder:
 
     def _convert(self, value: Any, kind: type, room: int) -> Any:
         if kind is list:
-            return self._items(value, room)
+            return self._list(value, room)
         if kind is dict:
             if all(type(key) is str for key in value) and "$" not in value:
                 return self._fields(value.items(), room)
@@ -190,7 +193,7 @@ class Encoder:
 
     def _simple(self, value: Any, kind: type) -> Marker | None:
         if kind in (datetime.date, datetime.time, datetime.datetime):
-            return {"$": _NAMES[kind], "v": self._text(value.isoformat()), **_zone_of(value)}
+            return {"$": _NAMES[kind], "v": self._text(value.isoformat()), **zone_of(value)}
         if kind is datetime.timedelta:
             return {"$": "timedelta", "v": [value.days, value.seconds, value.microseconds]}
         if kind is complex:
@@ -315,7 +318,7 @@ def _findable_name(kind: type) -> str:
     return name
 
 
-def _zone_of(value: Any) -> Marker:
+def zone_of(value: Any) -> Marker:
     zone, keys = getattr(value, "tzinfo", None), {"fold": 1} if getattr(value, "fold", 0) else {}
     if zone is None:
         return keys
