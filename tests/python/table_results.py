@@ -9,6 +9,7 @@ import decimal
 import enum
 import functools
 import hashlib
+import os
 import random
 import sys
 import uuid
@@ -82,6 +83,7 @@ class Kept:
 
 
 TYPES = [Pair, Noted, Color, Mode, Item, Slotted, Compact, Checked]
+ZONES = list(filter(os.path.isdir, zoneinfo.TZPATH))  # conda's Python has its own, which a sandbox does not allow by default.
 NOON = datetime.datetime.fromisoformat("2020-10-25T02:30")
 ODD = [
     *(None, True, 7, 1 << 53, 1 << 63, -(1 << 63), -0.0, float("nan"), float("-inf"), "", "a\0b", "\ud800", '"[,😀\n', "x" * 17_000),

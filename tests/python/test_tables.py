@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import collections
 import dataclasses
 import datetime
@@ -25,7 +26,7 @@ pytestmark = pytest.mark.modes("program", "python39", "python314")
 
 REFERENCE = "04009ba6"  # 0.13.0
 CURRENT = ROOT / "python"
-SANDBOX = "zhit.Pool(Maker, sandbox=zhit.Sandbox(types=TYPES))"
+SANDBOX = "zhit.Pool(Maker, sandbox=zhit.Sandbox(types=TYPES, read=ZONES))"
 # The caller has imported its package by the time that its servers find the other one in the same place.
 SWAPPED = f"""
 import os
@@ -163,6 +164,11 @@ def test_each_page_of_a_document_is_a_table() -> None:
     equal(reply_with(pages).count(b'"table"'), 400)
 
 
+async def awaited(pool: zhit.Pool, code: str) -> object:
+    async with pool.open() as rows:
+        return await rows.get(code)
+
+
 @pytest.mark.parametrize("options", [{"sandbox": True}, {"pickle": False}, {"sandbox": True, "pickle": False}], ids=str)
 def test_callers_ask_for_tables(here: Site, monkeypatch: pytest.MonkeyPatch, options: dict[str, Any]) -> None:
     here.write("rows.py", ROWS)
@@ -171,8 +177,8 @@ def test_callers_ask_for_tables(here: Site, monkeypatch: pytest.MonkeyPatch, opt
     with zhit.Pool("rows:Rows", **options) as pool:
         with pool.open() as rows:
             results = [rows.get(code), next(rows.get(f"(each for each in [{code}])"))]
-        results += [pool.call("get", code), *pool.map("get", [code] * 2, chunksize=2)]
-    equal((results, len(counts)), ([eval(code)] * 5, 5))
+        results += [pool.call("get", code), asyncio.run(awaited(pool, code)), *pool.map("get", [code] * 2, chunksize=2)]
+    equal((results, len(counts)), ([eval(code)] * 6, 6))
 
 
 def test_short_replies_fit_a_small_limit(here: Site, caplog: pytest.LogCaptureFixture) -> None:
