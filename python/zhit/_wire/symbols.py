@@ -92,7 +92,7 @@ class Copier:
         return f"{text} = {self._deferred(parameter, 'default', parts)}" if _has_default(parameter) else text
 
     def _deferred(self, symbol: Any, attribute: str, parts: dict[str, deferred.Part]) -> str:
-        parts[key := f"{symbol.__name__}.{attribute}"] = deferred.attribute_of(symbol, attribute, self._can_copy)
+        parts[(key := f"{symbol.__name__}.{attribute}")] = deferred.attribute_of(symbol, attribute, self._can_copy)
         return f"__parts__[{key!r}]()"
 
 
