@@ -1213,9 +1213,8 @@ final class Options
             if (!is_finite($value) || $value < 0) {
                 $least = $name === 'wait' ? '0' : '0.001';
                 $longest = $name === 'ttl' ? '24h' : '365d';
-                throw new InvalidArgumentException(
-                    "cannot use $value for the option $name: write $least or more seconds, or '$longest' for the longest time"
-                );
+                $advice = "write $least or more seconds, or '$longest' for the longest time";
+                throw new InvalidArgumentException("cannot use $value for the option $name: $advice");
             }
             return sprintf('%.0Fms', $value * 1000);
         }
