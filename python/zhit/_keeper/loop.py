@@ -21,6 +21,7 @@ from zhit._keeper import failed_starts, folders
 from zhit._keeper.life import END_SECONDS, GRACE_SECONDS, INTERRUPT_SECONDS, Action, Event, Life, State
 from zhit._keeper.output import Output
 from zhit._keeper.peers import PIECE_BYTES, SEND_SECONDS, SERVER_SOCKET, USER_SOCKET, Peer, is_listening, pid_of
+from zhit._keeper.processes import Process
 from zhit._keeper.servers import SandboxedServer, Server
 from zhit._keeper.service import Service
 from zhit._keeper.sharing import Basis
@@ -29,7 +30,7 @@ from zhit._warning import Rules
 if TYPE_CHECKING:
     from zhit._keeper.protocol import FailedStart, FromServer, FromUser, Join, Plan, Serves, ToUser
 
-CHECK_SECONDS = 0.5  # How often to check whether `zhit serve` has exited when no event arrives.
+CHECK_SECONDS = 0.5  # How often to check whether `zhit serve` or a user has exited when no event arrives.
 SECRET_BYTES = 16  # The length of the key that a caller needs to use pickle.
 
 
@@ -44,7 +45,7 @@ class User(Peer["FromUser", "ToUser"]):
         self.is_spare = False  # Whether the user deleted its Pool and created another for the same class.
         self.has_joined = self.has_forked = False
         self.pid = pid_of(connection)
-        self.process = _descriptor_of(self.pid)  # Detects the user's exit even if a child keeps the connection open.
+        self.process = Process(self.pid)
 
     def tell(self, line: ToUser) -> None:
         with contextlib.suppress(OSError):
@@ -75,6 +76,7 @@ class Keeper:
         self._failure: FailedStart | None = None
         self._skipped: int | None = None  # The first line of the script that a server skipped.
         self._stdout: int | None = None  # If set, the servers' stdout goes here instead of to `_output`.
+        self._users_checked_at = 0.0
         self._user_socket = user_socket
         self._accept_at(user_socket, self._on_user)
         self._server_socket = _listen(os.path.join(folder, SERVER_SOCKET))
@@ -93,6 +95,7 @@ class Keeper:
                 if self._events.get_map().get(key.fd) is key:
                     key.data()
             self._check_exit()
+            self._check_users()
             self._perform(self._life.on_tick(time.monotonic()))
             self._tell_warnings()
         for server in list(self._servers):  # The servers die with `zhit serve`.
@@ -277,8 +280,8 @@ class Keeper:
         user = User(connection)
         self._users.append(user)
         self._watch(connection, lambda: self._read_user(user))
-        if user.process is not None:
-            self._watch(user.process, lambda: self._on_death(user))
+        if user.process.descriptor is not None:
+            self._watch(user.process.descriptor, lambda: self._on_death(user))
 
     def _read_user(self, user: User) -> None:
         if (lines := user.receive(takes_file=True)) is None:
@@ -357,6 +360,13 @@ class Keeper:
             is_ready = self._life.state is State.READY
             user.tell({"serves": serves, "ready": is_ready, "warning": self._basis.warning(user.plan), "skipped": self._skipped})
 
+    def _check_users(self) -> None:
+        if (now := time.monotonic()) >= self._users_checked_at + CHECK_SECONDS:
+            self._users_checked_at = now
+            for user in list(self._users):
+                if user in self._users and user.process.has_exited():
+                    self._on_death(user)
+
     def _on_death(self, user: User) -> None:
         user.socket.setblocking(False)
         with contextlib.suppress(BlockingIOError):
@@ -392,9 +402,9 @@ class Keeper:
     def _forget(self, user: User, keeps_output: bool = False) -> User:
         self._users.remove(user)
         self._events.unregister(user.socket)
-        if user.process is not None:
-            self._events.unregister(user.process)
-            os.close(user.process)
+        if user.process.descriptor is not None:
+            self._events.unregister(user.process.descriptor)
+            os.close(user.process.descriptor)
         if not keeps_output:
             self._direct_output()
         return user
@@ -414,13 +424,6 @@ def _listen(path: str) -> socket.socket:
     listener.listen(socket.SOMAXCONN)
     os.rename(unfinished, path)
     return listener
-
-
-def _descriptor_of(pid: int) -> int | None:
-    try:
-        return os.pidfd_open(pid)
-    except (OSError, AttributeError):  # Linux before 5.3.
-        return None
 
 
 def main() -> None:
