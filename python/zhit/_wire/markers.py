@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any
 
 from zhit._wire import arrays, columns, tables
-from zhit._wire.classes import find_class
+from zhit._wire.classes import find_received_class
 from zhit._wire.values import COLLECTIONS, FRACTION_BITS, PURE_PATHS, TIMES, Marker, check_line, fields_of, is_attribute
 from zhit.client import _importing
 
@@ -121,7 +121,7 @@ class Decoder:
 
     def _instance(self, name: str, content: Any, class_name: str, attributes: Any) -> Any:
         """Rebuilds an enum member, dataclass or named tuple without running the class's constructor."""
-        cls: Any = find_class(class_name)
+        cls: Any = find_received_class(class_name)
         if cls is None:
             raise CannotReceive(f"cannot receive the {name} {class_name:.200}: the receiver has not imported it; import its module there")
         if name == "enum" and issubclass(cls, enum.Enum):
