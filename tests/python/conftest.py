@@ -1,5 +1,6 @@
 """The fixtures and marks of these tests. README.md describes them."""
 
+import importlib.util
 import os
 import sys
 import traceback
@@ -46,7 +47,7 @@ def pytest_runtest_setup(item):
     for need in (need for mark in item.iter_markers("needs") for need in mark.args):
         if need == "bridges" and not has("ip"):  # CI excuses a kernel without bridges, but not a missing program.
             pytest.skip("needs ip")
-        if not has(need):
+        if not (importlib.util.find_spec(need.removeprefix("module ")) if need.startswith("module ") else has(need)):
             pytest.skip(f"needs {need}")
 
 

@@ -1,5 +1,6 @@
 """Runs the cases that need another interpreter, or a patched one. One child pytest runs all selected cases of a mode."""
 
+import importlib.util
 import json
 import os
 import subprocess
@@ -29,6 +30,8 @@ def interpreter(mode):
 
 def run(mode, names):
     """Returns the outcome, the text and the seconds of each case."""
+    if mode in PATCHES and not importlib.util.find_spec(mode):
+        return dict.fromkeys(names, ("skipped", f"needs module {mode}", 0))
     if not (python := interpreter(mode)):
         return dict.fromkeys(names, ("skipped", f"needs Python {VERSIONS[mode]}, which .ci/install installs", 0))
     start = PATCHES.get(mode, "") + "import pytest; raise SystemExit(pytest.main())"

@@ -57,6 +57,7 @@ def application(environ, start_response):
     return [pool.call("same", b"page ") + pool.submit("same", b"job").result()]
 """
 
+pytestmark = pytest.mark.needs("module gevent")
 with_both_kinds_of_servers = pytest.mark.modes("program", "children")
 
 

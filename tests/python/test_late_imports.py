@@ -117,7 +117,7 @@ def run(site, source, *words, **more):
 def test_an_executor_and_its_server_import_nothing_slow(site):
     source = "import json, zhit, lib\nwith zhit.Executor(1) as executor: print(json.dumps([executor.submit(lib.modules).result(), lib.modules()]))"
     # Since Python 3.14, every NamedTuple imports annotationlib, which imports ast.
-    bare = set(site.run(sys.executable, "-c", "import sys, typing; typing.NamedTuple('A', [('a', int)]); print(*sys.modules)").split())
+    bare = set(site.run(sys.executable, "-c", "import sys, typing\nclass A(typing.NamedTuple): a: int\nprint(*sys.modules)").split())
     server, page = (set(names) - bare for names in json.loads(run(site, source)))
     equal(page & {*SLOW - {"shutil"}, "zhit._children", "zhit._serve.session", "zhit._wire.guards", "zhit._caller.logs"}, set())
     equal(server & {*SLOW, "ast", "hashlib", "zhit._caller", "zhit._launch", "zhit._load.script"}, set())

@@ -449,6 +449,7 @@ def test_a_timed_handler_may_keep_its_own_schedule(here):
     equal(Path("lines").read_text(), "0\n1\n")
 
 
+@pytest.mark.needs("module gevent")
 def test_a_template_under_gevent_notices_a_child_that_exits_at_once(site):
     code = "import gevent.monkey; gevent.monkey.patch_all(socket=False, thread=False, select=False)\n"
     code += "os.register_at_fork(after_in_parent=lambda: os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT))"
