@@ -26,7 +26,8 @@ jobs:
       matrix:
         stage: ${{ fromJSON(inputs.stages || '["lints", "tests", "wide", "extras"]') }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    # The release tier repeats the Python suite on four more Pythons.
+    timeout-minutes: ${{ matrix.stage == 'release-tests' && 240 || 90 }}
     container:
       # .ci/install uses Debian's package names. The release is pinned, because each new clippy adds lints, and warnings are errors here.
       image: rust:1.95-bookworm

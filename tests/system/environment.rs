@@ -17,12 +17,17 @@ pub(crate) fn enter() -> Result<(), String> {
 
 /// Enters the small environment of the oldest supported Python.
 pub(crate) fn enter_oldest() -> Result<(), String> {
+    enter_installed("3.9", &["--small"])
+}
+
+/// Enters an environment of a Python that `.ci/install` installs. `options` are those of `tests/environment`.
+pub(crate) fn enter_installed(version: &str, options: &[&str]) -> Result<(), String> {
     let cache = env::var_os("XDG_CACHE_HOME").filter(|path| !path.is_empty());
     let cache = cache.map_or_else(|| env::home_dir().unwrap_or_default().join(".cache"), PathBuf::from);
-    let mut python = Command::new(cache.join("zhit/python-3.9/bin/python3.9"));
+    let mut python = Command::new(cache.join(format!("zhit/python-{version}/bin/python3")));
     restart_in(
-        python.args([SCRIPT, "--small"]),
-        "Python 3.9, which .ci/install installs",
+        python.arg(SCRIPT).args(options),
+        &format!("Python {version}, which .ci/install installs"),
     )
 }
 

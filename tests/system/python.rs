@@ -2,6 +2,9 @@
 //!
 //! The cases in `test_NAME.py` form the test `wide::python::NAME`, except for those marked `pytest.mark.release`, which
 //! form `release::python::NAME`. Each of the [`MODES`] is one more release test, which covers all files.
+//!
+//! The [`PYTHONS`] run each file again, as in `release::python314t::NAME`. The newest one runs the [`MAIN_FILES`] in the
+//! wide tier.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -11,12 +14,32 @@ use std::process::{Command, Stdio};
 use harness::Test;
 
 use crate::libraries::entries;
-use crate::{ignorable, needs};
+use crate::{environment, ignorable, needs};
 
 const TOP: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The modes of tests/python/conftest.py that repeat cases on another platform or Python.
 const MODES: [&str; 5] = ["children", "gevent", "eventlet", "python39", "python314"];
+
+/// The Pythons that `.ci/install` installs. The `t` stands for the free-threaded build.
+const PYTHONS: [&str; 4] = ["3.9", "3.14", "3.14t", NEWEST_PYTHON];
+const NEWEST_PYTHON: &str = "3.15";
+
+/// The main tests of scripts, pools, jobs and values. On the newest Python, they may take five minutes in all.
+const MAIN_FILES: [&str; 12] = [
+    "annotations",
+    "arguments",
+    "classes",
+    "copies",
+    "definitions",
+    "executor",
+    "executor_scripts",
+    "jobs",
+    "late_imports",
+    "lazy_imports",
+    "pool_life",
+    "values",
+];
 
 /// pytest's exit code if no case has been selected.
 const NO_CASES: i32 = 5;
@@ -57,10 +80,28 @@ fn trials_of(file: &Path) -> Vec<Test> {
         let marks = format!("release and not ({})", MODES.join(" or "));
         trials.push(trial(name, file, marks).release("repetitions of Python tests"));
     }
+    trials.extend(PYTHONS.into_iter().flat_map(|version| trials_on(version, name, file)));
     if source.lines().any(|line| line == "# alone") {
         return trials.into_iter().map(Test::alone).collect();
     }
     trials
+}
+
+fn trials_on(version: &'static str, name: &str, file: &Path) -> Vec<Test> {
+    let trial = |marks: &str| {
+        // These two modes choose their own interpreter.
+        let (file, marks) = (file.to_owned(), format!("{marks}not (python39 or python314)"));
+        ignorable(&format!("python{}::{name}", version.replace('.', "")), move || {
+            environment::enter_installed(version, &[])?;
+            run(&file, &marks)
+        })
+    };
+    let group = "other Python versions";
+    if version == NEWEST_PYTHON && MAIN_FILES.contains(&name) {
+        vec![trial("not release and "), trial("release and ").release(group)]
+    } else {
+        vec![trial("").release(group)]
+    }
 }
 
 fn trial(name: &str, path: &Path, marks: String) -> Test {
