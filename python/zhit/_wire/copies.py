@@ -237,7 +237,10 @@ def pickler_class() -> Any:
                     self.copied.append(value)
                     if _has_slots(value):  # cloudpickle would put the slots in a `__dict__`, which the original lacks.
                         reduced[1][3]["__slots__"] = value.__slots__
-                    return self.by_value(value, reduced[0], reduced[1], *self._completed(value, reduced[1], reduced[2], reduced[5]))
+                    arguments = reduced[1]
+                    if kind.__name__ == "_TypedDictMeta":  # It adds the base `dict` itself, which cloudpickle passes before Python 3.12.
+                        arguments = (*arguments[:2], tuple(base for base in arguments[2] if base is not dict), *arguments[3:])
+                    return self.by_value(value, reduced[0], arguments, *self._completed(value, arguments, reduced[2], reduced[5]))
             return reduced
 
         def _reduce_special(self, value: Any, kind: Any) -> Any:
