@@ -117,6 +117,8 @@ pub enum Event {
 pub struct Policy {
     /// The maximum number of concurrent Hits per process.
     pub slots: u32,
+    /// How many more Hits all processes could take than the worker has slots, because those do not divide evenly.
+    pub surplus: u32,
     /// After this many Hits, a server is replaced.
     pub max_hits: Option<u32>,
     /// The old server ends before the new one starts (`--stop-first`).
@@ -401,7 +403,22 @@ impl Fleet {
             return false;
         }
         let mut all = self.positions.iter().zip(&self.renewed);
-        !all.any(|(position, first)| position.has_room_before(first.unwrap_or(ServerId::MAX)))
+        let has_old_room = all.any(|(position, first)| position.has_room_before(first.unwrap_or(ServerId::MAX)));
+        !has_old_room && self.has_free_slot()
+    }
+
+    /// Whether a slot of the worker has no Hit. The slots of the position that `--stop-first` has stopped do not count,
+    /// because the user has accepted that a trial takes it out of service.
+    fn has_free_slot(&self) -> bool {
+        let policy = self.latest.policy;
+        // A position exceeds its places while its old and new servers both have Hits.
+        let free = |position: &Position| i64::from(policy.slots) - i64::from(position.open_hits());
+        let free_in_all: i64 = self.positions.iter().map(free).sum();
+        let free_in_stopped = match self.turn {
+            Some((index, _)) if policy.stops_first => free(&self.positions[index]),
+            _ => 0,
+        };
+        free_in_all > i64::from(policy.surplus) && free_in_all > free_in_stopped
     }
 
     /// What a Hit that begins on this server must show.

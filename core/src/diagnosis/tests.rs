@@ -56,6 +56,7 @@ impl Bench {
     fn renew(&mut self, stops_first: bool) {
         let policy = Policy {
             slots: 2,
+            surplus: 0,
             max_hits: None,
             stops_first,
             belongs_to_hit: false,

@@ -20,6 +20,7 @@ const PRELOAD: Preload = Preload {
 
 const POLICY: Policy = Policy {
     slots: 4,
+    surplus: 0,
     max_hits: None,
     stops_first: false,
     belongs_to_hit: false,

@@ -111,7 +111,7 @@ fn a_trial_blocks_the_pool_only_while_no_old_server_has_room_and_none_can_be_for
             preload,
             ..POLICY
         };
-        let mut world = World::new(0, 2);
+        let mut world = World::new(0, 3);
         for _ in 0..2 {
             world.reload(Release::Good, policy);
             world.run(3000);
@@ -122,7 +122,8 @@ fn a_trial_blocks_the_pool_only_while_no_old_server_has_room_and_none_can_be_for
         let tried = fleet.claim(now, None, out).unwrap();
         assert!(fleet.renewed_as(tried).is_some());
         let busy = fleet.claim(now, None, out).unwrap();
-        for _ in 0..3 {
+        // The third slot uses up the other two old servers.
+        for _ in 0..6 {
             assert!(!fleet.is_blocked_by_trial());
             let retiring = fleet.claim(now, None, out).unwrap();
             fleet.on(now, retiring, Event::Released, out);
@@ -130,5 +131,65 @@ fn a_trial_blocks_the_pool_only_while_no_old_server_has_room_and_none_can_be_for
         assert_eq!(fleet.is_blocked_by_trial(), preload.is_none());
         fleet.on(now, busy, Event::Released, out);
         assert!(!fleet.is_blocked_by_trial());
+    }
+}
+
+/// A fleet whose new version is on trial, and has its first Hit.
+fn on_trial(processes: u32, worker_slots: u32, stops_first: bool) -> World {
+    let slots = worker_slots.div_ceil(processes);
+    let policy = Policy {
+        slots,
+        surplus: slots * processes - worker_slots,
+        stops_first,
+        belongs_to_hit: slots == 1,
+        ..POLICY
+    };
+    let mut world = World::new(0, processes);
+    for _ in 0..2 {
+        world.reload(Release::Good, policy);
+        world.run(3000);
+    }
+    let tried = world.fleet.claim(at(world.now), None, &mut Vec::new()).unwrap();
+    assert!(world.fleet.renewed_as(tried).is_some());
+    world
+}
+
+#[test]
+fn a_trial_does_not_block_a_pool_whose_old_servers_are_merely_busy() {
+    for stops_first in [false, true] {
+        for (processes, worker_slots) in [(2, 2), (2, 3), (2, 4), (2, 6), (3, 4), (3, 5), (3, 7)] {
+            let mut world = on_trial(processes, worker_slots, stops_first);
+            for hits in 1..=worker_slots {
+                let case =
+                    format!("{hits} of {worker_slots} slots in {processes} processes, stops first: {stops_first}");
+                assert!(!world.fleet.is_blocked_by_trial(), "{case}");
+                world.fleet.claim(at(world.now), None, &mut Vec::new());
+            }
+        }
+    }
+}
+
+#[test]
+fn a_retired_old_server_blocks_the_pool_only_while_the_worker_has_a_free_slot() {
+    // Whether the pool stops first, its processes and slots, and whether a slot is left once the old servers are full.
+    let cases = [
+        (false, 2, 3, false),
+        (false, 2, 4, true),
+        (false, 3, 5, false),
+        (false, 3, 6, true),
+        (true, 3, 3, true),
+        (true, 3, 5, true),
+        (true, 4, 5, false),
+    ];
+    for case @ (stops_first, processes, worker_slots, has_free_slot) in cases {
+        let mut world = on_trial(processes, worker_slots, stops_first);
+        let (now, fleet, out) = (at(world.now), &mut world.fleet, &mut Vec::new());
+        let last = fleet.summaries().last().unwrap().id;
+        fleet.on(now, last, Event::Retired, out);
+        while fleet.vacant(None).is_some() {
+            assert!(!fleet.is_blocked_by_trial(), "{case:?}");
+            fleet.claim(now, None, out);
+        }
+        assert_eq!(fleet.is_blocked_by_trial(), has_free_slot, "{case:?}");
     }
 }

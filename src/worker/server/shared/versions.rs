@@ -49,6 +49,7 @@ impl Servers {
         let slots = self.context.slots.div_ceil(self.context.processes);
         Policy {
             slots,
+            surplus: slots * self.context.processes - self.context.slots,
             max_hits: server_settings.max_hits,
             stops_first: server_settings.stops_first,
             belongs_to_hit: server_settings.processes.is_some() && slots == 1,
