@@ -95,8 +95,26 @@ impl Shared {
             here,
             is_healthy_elsewhere: self.is_new() || self.other_hosts.have_healthy(pool),
             heeds_waits: !self.registry.has_refused(pool),
-            is_beside_broken: knows_healthy && self.registry.has_broken(pool),
+            is_beside_broken: knows_healthy && self.registry.broken_worker(pool).is_some(),
         }
+    }
+
+    /// Explains why a queued client does not get the slots of a broken worker. Empty if the pool has none.
+    pub(super) fn describe_broken(&self, pool: &str) -> String {
+        if !self.hold(pool).is_beside_broken {
+            return String::new();
+        }
+        let Some(broken) = self.registry.broken_worker(pool) else {
+            return String::new();
+        };
+        let cause = match broken.exit_code {
+            Some(code) => format!("its program exits with code {code}"),
+            None => "its disk is full".to_owned(),
+        };
+        format!(
+            "worker {}/{} is avoided because {cause}; once that is fixed, run zhit reload, or wait longer (--wait 2s)",
+            self.config.host, broken.id
+        )
     }
 
     /// Whether a failing worker, on any host, may have a slot that this pool's queue does not get yet.

@@ -138,6 +138,8 @@ impl Leasing {
             busy,
             trouble: if slots == 0 {
                 shared.trouble_for(&pending.open)
+            } else if busy < slots {
+                shared.describe_broken(pool)
             } else {
                 String::new()
             },

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::{Pool, RegisteredWorker, Registry};
-use crate::protocol::Moment;
 use crate::protocol::message::{ServerState, Setback};
 use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::{Moment, WorkerId};
 
 /// Which workers' slots a client may be given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +14,13 @@ pub(in crate::broker) enum Among {
     Healthy,
     /// Failing workers that have gone their whole pause without a Hit.
     Due,
+}
+
+/// A worker that is [broken](RegisteredWorker::is_broken).
+pub(in crate::broker) struct BrokenWorker {
+    pub(in crate::broker) id: WorkerId,
+    /// 126 or 127, or `None` if its disk is full.
+    pub(in crate::broker) exit_code: Option<u8>,
 }
 
 impl RegisteredWorker {
@@ -70,10 +77,14 @@ impl Registry {
         failing.any(|worker| worker.pool == pool && worker.is_able() && worker.processes.setback.is_none())
     }
 
-    /// Whether a worker of this pool that could get Hits is [broken](RegisteredWorker::is_broken).
-    pub(in crate::broker) fn has_broken(&self, pool: &str) -> bool {
-        let mut broken = self.workers.values().filter(|worker| worker.is_broken());
-        broken.any(|worker| worker.pool == pool && worker.is_able())
+    /// A worker of this pool that could get Hits, but is [broken](RegisteredWorker::is_broken).
+    pub(in crate::broker) fn broken_worker(&self, pool: &str) -> Option<BrokenWorker> {
+        let mut broken = self.workers.iter().filter(|(_, worker)| worker.is_broken());
+        let (id, worker) = broken.find(|(_, worker)| worker.pool == pool && worker.is_able())?;
+        Some(BrokenWorker {
+            id: id.worker,
+            exit_code: worker.processes.cannot_run_code,
+        })
     }
 
     /// Whether a healthy worker of this pool is waiting for its next server to start.

@@ -406,3 +406,31 @@ fn each_missing_rule_is_noticed() {
         assert!(result.is_err(), "no test notices {rule:?}");
     }
 }
+
+#[test]
+fn a_client_that_is_held_beside_a_broken_worker_learns_its_name_and_the_remedy() {
+    let cases: [(&[Local], &str); 3] = [
+        (
+            &[Local::Busy, Local::NotFound],
+            "worker alpha/w2 is avoided because its program exits with code 127",
+        ),
+        (
+            &[Local::Busy, Local::Full],
+            "worker alpha/w2 is avoided because its disk is full",
+        ),
+        (MIXED, ""),
+    ];
+    for (workers, cause) in cases {
+        let mut scene = Scene::new(workers, Beta::Absent, Caller::Local);
+        scene.deliver(Open {
+            queue: true,
+            spare_ms: Some(100),
+            ..open(1, 1)
+        });
+        let Some(Action::Send(_, Message::Placement(placement))) = scene.bench.out.pop() else {
+            panic!("the client is not queued beside {workers:?}");
+        };
+        assert_eq!(placement.trouble.split(';').next(), Some(cause));
+        assert_eq!(placement.trouble.contains("zhit reload"), !cause.is_empty());
+    }
+}
