@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::protocol::limits::{
-    BROKER_REPLACED_WITHIN, FIRST_CREDIT_BYTES, INTERVAL, LIVENESS, PATIENCE, TTL, WINDOW_BYTES,
+    BROKER_REPLACED_WITHIN, FIRST_CREDIT_BYTES, INTERVAL, LIVENESS, PATIENCE, TTL, WAIT, WINDOW_BYTES,
 };
 use crate::protocol::message::{
     Close, CloseReason, Message, Opened, ProcessIdentity, RefusalReason, Stall, WorkState, Working,
@@ -66,7 +66,7 @@ pub struct Config {
     pub trace: TraceId,
     /// Identifies a listener's TCP client, such as `web1 at 10.0.0.5`. Empty for other clients.
     pub origin: String,
-    /// How long to wait for a slot. `None` waits indefinitely, or for [`WAIT`](crate::protocol::limits::WAIT) if there
+    /// How long to wait for a slot. `None` waits indefinitely, or for [`WAIT`] if there
     /// is no broker or the pool has no worker.
     pub wait: Option<Duration>,
     /// How long to wait while the pool has no running server and one is waking up. `wait` restarts afterwards. If
@@ -102,6 +102,9 @@ pub struct Config {
     pub counts_from_one: bool,
     /// Whether the user sends just one request, so that messages need not mention later ones.
     pub has_one_request: bool,
+    /// Makes the client behave like one of release 0.13.0, which lacks rules E6 and E7. Only the simulators set this,
+    /// to test the rules that protect such clients.
+    pub imitates_0_13: bool,
 }
 
 impl Default for Config {
@@ -127,6 +130,7 @@ impl Default for Config {
             server_speaks_first: false,
             counts_from_one: false,
             has_one_request: false,
+            imitates_0_13: false,
         }
     }
 }
@@ -218,7 +222,7 @@ impl Config {
 /// |---|---|---|
 /// | the driver, in `src/driver.rs` | around step 2.4 | for other hosts `wants_hosts`, `on_hosts`, `on_route`, `on_unreachable` and `take_farewell`; for the direct route `direct_endpoint` and `on_direct_*` |
 /// | a listener | before step 2 | `on_serving`; `on_backlog` if the caller waits in the backlog; `add_earlier_wait` if it comes back from a slot |
-/// | | when the Hit `is_open` | `handover`, to pass the connection and drop the session; or else `raise_reply_credit` |
+/// | | when the Hit `is_open` | `handover`, to pass the connection and drop the session; or else `raise_reply_credit`, and `on_key_sent` if the Hit lasts |
 /// | a slot that serves a caller | instead of step 1 | `in_slot_thread`; after a loan, `resume_request` |
 ///
 /// Methods that take `&self` are queries and may be called at any time.
@@ -253,6 +257,8 @@ pub struct Session {
     trouble: String,
     /// Whether the last broker reported that no server is running and one is waking up.
     is_waking: bool,
+    /// The time limit that ended a wait without `--wait`, for the error message.
+    patience: Duration,
 }
 
 impl Session {
@@ -281,6 +287,7 @@ impl Session {
             config,
             trouble: String::new(),
             is_waking: false,
+            patience: WAIT,
         }
     }
 
@@ -470,7 +477,7 @@ impl Session {
 
     /// Whether a slot may have started a request of this client since its last reply.
     fn may_have_run(&self) -> bool {
-        self.opened.is_some() || self.sent().is_some_and(|sent| sent.may_have_run)
+        self.opened.is_some() || self.sent().is_some_and(|sent| sent.may_have_run())
     }
 
     /// The client's OPEN, if a broker may have it, and no slot has answered.
@@ -486,6 +493,14 @@ impl Session {
     /// Whether the user sees the Hit's own request numbers, which earlier clients may have advanced.
     const fn continues_numbering(&self) -> bool {
         !self.is_opener() && !self.config.counts_from_one
+    }
+
+    /// Records that the user has the Hit's key. The key names the host, so from now on the Hit can only move to another
+    /// slot there (rule N9). Unlike `--on`, this gives no access to a drained host or a failing worker.
+    pub fn on_key_sent(&mut self) {
+        if !is_off(Rule::N9) {
+            self.selector.stay();
+        }
     }
 
     /// Records that the user did not receive the Hit's key. If this client opened the Hit, no other client can continue
@@ -537,7 +552,7 @@ impl Session {
         } else {
             hosts.into_iter().cloned().collect()
         };
-        if self.selector.set_serving(serving) && self.wait_reason().is_some() {
+        if self.selector.set_serving(serving) && self.wait_reason().is_some() && !self.withholds_request() {
             self.leave_host(now);
         }
     }
@@ -567,6 +582,9 @@ impl Session {
     /// Records that the slot sent a message.
     fn on_slot_message(&mut self, now: Moment) {
         self.silent_lease = None;
+        if let Some(hit) = self.phase.open_hit_mut() {
+            hit.refusal = None;
+        }
         self.restart_silence(now);
     }
 
@@ -598,7 +616,7 @@ impl Session {
                 asking.sent = None;
                 self.attempt.0 -= 1;
                 self.exchange.requests.rewind();
-            } else if asking.step == Step::Withdrawing && !sent.may_have_run {
+            } else if asking.step == Step::Withdrawing && !sent.may_have_run() {
                 // The broker exited and its queue is gone, so no request can run.
                 asking.why = NoSlot::Refused(RefusalReason::Leaving);
                 return self.end_without_slot();
@@ -723,7 +741,7 @@ impl Session {
             Phase::Asking(asking) if asking.sent.is_some() => match asking.step {
                 Step::Waiting if silent >= silence_max => self.on_route_lost(now),
                 // A broker answers OPEN immediately.
-                Step::Opening if silent >= self.answer_within() => self.leave_host(now),
+                Step::Opening if silent >= self.answer_within() && !self.withholds_request() => self.leave_host(now),
                 _ => {}
             },
             Phase::Open(hit) if !hit.is_resuming => {
@@ -734,7 +752,8 @@ impl Session {
                 }
             }
             Phase::Open(_) | Phase::Holder if silent >= self.config.silence_before_loss() => {
-                self.lose(Lost::Silence(self.config.silence_before_loss()));
+                let refusal = self.phase.open_hit().and_then(|hit| hit.refusal);
+                self.lose(refusal.map_or(Lost::Silence(self.config.silence_before_loss()), Lost::Refused));
             }
             _ => {}
         }
@@ -763,6 +782,7 @@ impl Session {
     fn stop_waiting(&mut self, now: Moment) {
         let is_opener = self.is_opener();
         let Phase::Asking(asking) = &mut self.phase else { return };
+        self.patience = asking.patience(&self.config);
         if asking.sent.is_none() && asking.why == NoSlot::Unknown {
             self.end(Outcome::NoBroker);
         } else if asking.sent.is_some() && is_opener && !is_off(Rule::O6) {

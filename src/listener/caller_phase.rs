@@ -569,6 +569,7 @@ impl Waiting {
         {
             shared.lasting_hits.add(now, session, guest);
         }
+        self.driver.session.on_key_sent();
         true
     }
 

@@ -3,6 +3,7 @@
 
 mod broker;
 mod client;
+mod excuses;
 mod explore;
 mod faults;
 mod judge;
@@ -22,11 +23,14 @@ use explore::{Coverage, Search};
 use plan::Plan;
 use world::{Detail, World};
 
-/// The bound for each scenario and each number of faults. It keeps the release tier at about ten minutes.
-const RUNS_PER_LEVEL_MAX: usize = 32_000;
-
-/// With up to this many faults, all plans must fit within the bound.
+/// With up to this many faults, the search runs all plans.
 const COMPLETE_DEPTH: usize = 2;
+
+/// A scenario may have this many plans with one number of faults. More would make the wide tier too slow.
+const COMPLETE_RUNS_MAX: usize = 50_000;
+
+/// The size of each scenario's sample with more faults. It keeps the release tier at about a quarter of an hour.
+const SAMPLED_RUNS: usize = 32_000;
 
 /// Runs a plan with a trace, and panics if it breaks a promise.
 fn replay(plan: &Plan) {
@@ -48,15 +52,15 @@ fn expect_no_failure(search: &Search) -> Coverage {
     })
 }
 
-/// Searches all scenarios on two threads. The bound may cut off only the levels beyond [`COMPLETE_DEPTH`].
+/// Searches all scenarios on two threads.
 fn search_all(depth: usize) {
     let next = AtomicUsize::new(0);
     let work = || {
         while let Some(&scenario) = scenario::ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let coverage = expect_no_failure(&Search::of_all_faults(scenario, depth, RUNS_PER_LEVEL_MAX));
+            let coverage = expect_no_failure(&Search::of_all_faults(scenario, depth));
             println!("{}: {coverage:?}", scenario.name);
-            let left_out: usize = coverage.left_out.iter().take(COMPLETE_DEPTH + 1).sum();
-            assert_eq!(left_out, 0, "the scenario {} has outgrown the bound", scenario.name);
+            let fits = coverage.runs.iter().all(|runs| *runs <= COMPLETE_RUNS_MAX);
+            assert!(fits, "the scenario {} has outgrown the bound", scenario.name);
         }
     };
     std::thread::scope(|scope| {

@@ -223,6 +223,10 @@ fn refusal(guest: &Principal, open: &Open, leasing: &Leasing, registry: &Registr
     if !guest.may_use(pool) || !guest.may_use(&open.pool) {
         return Some(RefusalReason::Forbidden);
     }
+    if !open.may_start_hit() {
+        // This OPEN cannot add a Hit. If its Hit has ended, the answer must say so.
+        return None;
+    }
     let hits_max = guest.hits_max? as usize;
     let is_counted = leasing.owner_of(open.hit) == Some(&guest.name);
     let others = leasing.count_of(&guest.name) - usize::from(is_counted);

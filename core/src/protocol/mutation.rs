@@ -90,6 +90,12 @@ pub enum Rule {
     WaitsWhenDone,
     /// A broker forwards OPENED although it has told the slot to end the unused Hit.
     N7,
+    /// A client without `--wait` soon gives up after it has lost a host that had its OPEN.
+    N8,
+    /// N8: the time that such a client has left does not restart when it starts over.
+    StartOverKeepsClock,
+    /// A lasting Hit moves to another host although its caller has the key.
+    N9,
     /// N4: a broker that was paused forgets ended Hits before it reads the messages that arrived meanwhile.
     ForgetsInPause,
     /// A broker leases a slot for a repeated OPEN whose Hit it does not hold.
@@ -116,6 +122,12 @@ pub enum Rule {
     E4,
     /// A broker moves a declined Hit although its reminder is still on the way to the slot.
     E5,
+    /// The first OPEN carries the request to any host.
+    E6,
+    /// E6: a client that has withheld its request leaves a host that does not answer within an interval.
+    LeavesSlowHost,
+    /// A client keeps its attach number after a repeat is refused, although its first OPEN may still arrive.
+    E7,
     /// A shared Hit ends when a client leaves it.
     H1,
     /// `--close` succeeds as soon as it has sent CLOSE.

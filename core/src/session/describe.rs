@@ -6,7 +6,7 @@ use std::path::Path;
 use super::{Leave, Ledger, Lost, NoSlot, Outcome, Session};
 use crate::Exit;
 use crate::frame::Busy;
-use crate::protocol::limits::{SEQ_UNKNOWN, WAIT};
+use crate::protocol::limits::SEQ_UNKNOWN;
 use crate::protocol::message::{Closed, ClosedReason, RefusalReason, Stall};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::text::human::count;
@@ -155,7 +155,7 @@ pub fn requests(first: u64, last: u64, what: &str) -> Option<String> {
 fn within(session: &Session) -> String {
     match session.config.wait {
         Some(_) => "within --wait".to_owned(),
-        None => format!("within {}", humantime::format_duration(WAIT)),
+        None => format!("within {}", humantime::format_duration(session.patience)),
     }
 }
 
@@ -204,6 +204,10 @@ fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display, zhit: &str) ->
         }
         NoSlot::Queued { .. } if session.is_waking => format!(
             "no server of pool {pool} has woken within --wait; wait longer (--wait 1m), or keep one running with --min-processes 1"
+        ),
+        NoSlot::Queued { .. } if session.has_trouble() => format!(
+            "no healthy slot of pool {pool} became free within --wait: {}",
+            one_line(&session.trouble)
         ),
         NoSlot::Queued { slots, busy, .. } if busy < slots => {
             let free = slots - busy;
@@ -276,6 +280,7 @@ fn lost(why: &Lost, zhit: &str) -> String {
         Lost::Closed(reason, note) => format!("{} ({})", closed(*reason), one_line(note)),
         Lost::TooSlow(stall) => stall.describe().to_owned(),
         Lost::Silence(ttl) => format!("no broker answered for {} s", ttl.as_secs_f32()),
+        Lost::Refused(reason) => format!("its broker refused to resume it, because {}", reason.describe()),
         Lost::Unconfirmed => {
             format!("no broker has confirmed whether a slot serves it; run {zhit} ping to see the brokers")
         }

@@ -73,6 +73,23 @@ impl HostSelector {
         }
     }
 
+    /// Rules out all hosts but the chosen one.
+    pub(super) fn stay(&mut self) {
+        let mut hosts = std::mem::take(&mut self.hosts);
+        hosts.only = Some(self.chosen.clone());
+        *self = Self::new(hosts);
+    }
+
+    /// Whether the client must use the chosen host, even if others serve the pool.
+    pub(super) const fn has_only_one(&self) -> bool {
+        self.hosts.only.is_some()
+    }
+
+    /// Whether the chosen host has refused the client because it has no worker for the pool.
+    pub(super) fn has_no_worker(&self) -> bool {
+        self.tried.get(&self.chosen) == Some(&Some(RefusalReason::NoWorker))
+    }
+
     /// The chosen host, or `None` for the client's own.
     pub(super) fn other_host(&self) -> Option<&str> {
         (self.chosen != self.hosts.here).then_some(self.chosen.as_str())

@@ -7,7 +7,7 @@ use super::direct::Direct;
 use super::evidence::{self, Evidence};
 use super::exchange::Exchange;
 use super::host_selector::Next;
-use super::phase::{Asking, OpenHit, Phase, SilentLease, Step};
+use super::phase::{Asking, FirstRequest, OpenHit, Phase, SilentLease, Step};
 use super::start_over::{self, Decision, Situation, Stage};
 use super::{Lost, NoSlot, Outbox, Outcome, Session, describe};
 use crate::protocol::limits::{DIRECT_AFTER, LAST_BYTES_WITHIN, SEQ_UNKNOWN};
@@ -315,22 +315,31 @@ impl Session {
             self.trouble.clone_from(&placement.trouble);
             self.is_waking = placement.is_waking;
         }
-        if self.is_open() {
-            self.silent_since = now;
+        if let Some(hit) = self.phase.open_hit_mut() {
+            if hit.is_resuming {
+                hit.refusal = placement.refusal;
+            }
+            // A refusal does not show that the Hit still exists.
+            if placement.refusal.is_none() {
+                self.silent_since = now;
+            }
         }
         let Phase::Asking(asking) = &mut self.phase else { return };
         asking.on_waking(now, self.is_waking);
         let is_newest = placement.attempt == self.attempt;
         if let Some(reason) = placement.refusal {
             if let Some(sent) = &mut asking.sent
-                && sent.may_have_run
+                && !sent.is_first_answered
                 && evidence::is_first_hand(sent, placement)
             {
-                sent.may_have_run = false;
-                if !is_newest {
-                    // The client may now leave this host, but its broker has only just begun to answer.
+                sent.is_first_answered = true;
+                if sent.request != FirstRequest::WithClient && !is_newest {
+                    // The broker has only just begun to answer, so give it time to answer the repeats, too.
                     asking.last_hope_at = now;
                     self.silent_since = now;
+                }
+                if sent.may_have_run() {
+                    sent.request = FirstRequest::WithClient;
                 }
             }
             // Only a refusal of the newest attempt means that nothing is leased (rule O6).
@@ -343,7 +352,8 @@ impl Session {
             asking.note(now, NoSlot::Queued { ahead, slots, busy }, false);
             if let Some(sent) = asking.sent.as_mut().filter(|sent| sent.attempt <= placement.attempt) {
                 // Only the first OPEN carried the request, although a later attempt may have been given a slot by now.
-                sent.may_have_run = false;
+                sent.request = FirstRequest::WithClient;
+                sent.is_first_answered = true;
                 if is_newest && asking.step != Step::Withdrawing {
                     sent.attempt = placement.attempt;
                     sent.since = now;
@@ -364,7 +374,7 @@ impl Session {
         let Some(sent) = asking.sent else { return };
         // The hints name hosts that serve the pool. They are no reason to wait for the one host of `--on` if it is
         // gone.
-        let is_only_host_gone = self.config.hosts.only.is_some()
+        let is_only_host_gone = self.selector.has_only_one()
             && placement.records == Some(Records::OfOtherHost)
             && !is_off(Rule::StrangerGivesHope);
         asking.note(
@@ -372,7 +382,7 @@ impl Session {
             NoSlot::Refused(reason),
             !placement.hints.is_empty() && !is_only_host_gone,
         );
-        if sent.may_have_run && !matches!(reason, Leaving | Withdrawn) && !is_off(Rule::N4) {
+        if sent.may_have_run() && !matches!(reason, Leaving | Withdrawn) && !is_off(Rule::N4) {
             // Rule N4: the first OPEN may still arrive with the request, and find a slot that has become idle. A broker
             // also refuses a guest without looking up whether that OPEN has had a slot.
             asking.refusal = Some(Box::new(placement.clone()));
@@ -381,7 +391,7 @@ impl Session {
             }
             return out.push(self.withdrawal());
         }
-        if sent.may_have_run {
+        if sent.may_have_run() {
             match evidence::weigh(now, &sent, placement.records, &self.config) {
                 Evidence::Proof => {}
                 Evidence::Inconclusive => return,
@@ -397,6 +407,11 @@ impl Session {
         asking.sent = None;
         if asking.step == Step::Withdrawing {
             return self.end_without_slot();
+        }
+        if !sent.is_first_answered && !self.config.imitates_0_13 && !is_off(Rule::E7) {
+            // The first OPEN may still arrive, after the broker has forgotten this refusal. The slot that it gets must
+            // not pass for the one that has run the client's requests in the meantime.
+            self.attach.0 = self.attach.0.saturating_add(1);
         }
         let pending = asking.refusal.take();
         let earlier = if reason == Withdrawn { pending } else { None };

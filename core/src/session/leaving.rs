@@ -1,7 +1,7 @@
 //! How a client gives up a host or a slot before anything has run, and asks for another (rules O3, O6 and N1).
 
 use super::host_selector::Next;
-use super::phase::{Phase, Step};
+use super::phase::{FirstRequest, Phase, Step};
 use super::{Farewell, NoSlot, Outbox, Session};
 use crate::protocol::message::{AckPoint, Close, CloseReason, Message, RefusalReason};
 use crate::protocol::mutation::{Rule, is_off};
@@ -19,13 +19,22 @@ impl Session {
         self.farewell.take()
     }
 
+    /// Whether the client is waiting for a slot on another host before it sends its request (rule E6). It leaves that
+    /// host only if the connection breaks.
+    pub(super) fn withholds_request(&self) -> bool {
+        self.sent().is_some_and(|sent| sent.request == FirstRequest::Withheld)
+    }
+
     /// Moves on to another host because this one does not answer. The client stays if there is no other host, or if
     /// this one may be running a request (rule O6).
     pub(super) fn leave_host(&mut self, now: Moment) {
         if !self.selector.has_others() || !self.may_start_over() || self.ledger().maybe > 0 {
             return;
         }
-        let next = if self.is_open() || self.sent().is_some() {
+        let has_hit = self.is_open() || self.sent().is_some();
+        let had_no_worker =
+            matches!(self.wait_reason(), Some(NoSlot::Queued { slots: 0, .. })) || self.selector.has_no_worker();
+        let next = if has_hit {
             let messages = [self.withdrawal().1, self.close(CloseReason::Abandoned).1];
             self.farewell = Some((self.host().map(str::to_owned), messages));
             if !is_off(Rule::N1) {
@@ -37,6 +46,9 @@ impl Session {
             self.selector.on_unreachable(self.key)
         };
         self.start_again(now, next);
+        if let Phase::Asking(asking) = &mut self.phase {
+            asking.has_lost_host |= has_hit && !had_no_worker;
+        }
     }
 
     /// Frees a slot that may still wait for this client under an earlier attach number, because the farewell was lost.
@@ -70,6 +82,10 @@ impl Session {
             // The broker has not found a slot.
             Phase::Asking(asking) => {
                 asking.why = NoSlot::Refused(RefusalReason::Busy);
+                if !is_off(Rule::StartOverKeepsClock) {
+                    // Rule N8: the pool had a slot, and an outage may have used up the time since the last such news.
+                    asking.last_hope_at = now;
+                }
                 self.selector.on_lost(self.key)
             }
             _ => {

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::phase::{Phase, SentOpens, Step};
+use super::exchange::Exchange;
+use super::phase::{FirstRequest, Phase, SentOpens, Step};
 use super::{Leave, Lost, NoSlot, Outbox, Outcome, Session};
 use crate::protocol::limits::SETTLE_WITHIN;
 use crate::protocol::message::{
@@ -74,7 +75,7 @@ impl Session {
         };
         self.send_at = now + pause;
         if let Some(sent) = self.sent()
-            && sent.may_have_run
+            && sent.may_have_run()
             && now.since(sent.confirmed_at) >= self.config.remembered_for()
             && !is_off(Rule::O5)
         {
@@ -83,27 +84,8 @@ impl Session {
         if self.phase.step() != Some(Step::Waiting) {
             self.attempt.0 = self.attempt.0.saturating_add(1);
         }
-        let is_direct_only = self.is_direct_only();
         let is_repeat = self.sent().is_some();
-        let mut packet = None;
-        if let Phase::Asking(asking) = &mut self.phase
-            && asking.sent.is_none()
-        {
-            // The first OPEN carries the first request, unless the broker has just reached a limit. After starting
-            // over, the client may have written more than the next slot accepts at once.
-            let is_first = is_opener && self.attach == Attach::FIRST;
-            if is_first && !is_direct_only && !asking.why.is_limit_reached() {
-                packet = self.exchange.requests.next_packet(now, self.exchange.replies.ack());
-            }
-            asking.sent = Some(SentOpens {
-                attempt: self.attempt,
-                since: now,
-                confirmed_at: now,
-                may_have_run: packet.is_some(),
-                is_leased: false,
-            });
-            self.silent_since = now;
-        }
+        let packet = if is_repeat { None } else { self.begin_asking(now) };
         let message = if is_opener {
             Message::Open(Open {
                 is_repeat,
@@ -126,6 +108,44 @@ impl Session {
         out.push((Route::Broker, message));
     }
 
+    /// Records that the client is about to send its first OPEN or ATTACH to this host. Returns the bytes that go with
+    /// it.
+    fn begin_asking(&mut self, now: Moment) -> Option<Packet> {
+        // After starting over, the client may have written more than the next slot accepts at once.
+        let is_first = self.is_opener() && self.attach == Attach::FIRST;
+        let may_use_broker = !self.is_direct_only();
+        // Rule E6: the proofs of rule E2 compare the client's clock with the broker's.
+        let shares_clock = self.host().is_none() || self.config.imitates_0_13 || is_off(Rule::E6);
+        let Phase::Asking(asking) = &mut self.phase else {
+            return None;
+        };
+        // A broker that has just reached a limit would probably drop the request.
+        let is_ready = is_first && may_use_broker && !asking.why.is_limit_reached();
+        let Exchange { requests, replies, .. } = &mut self.exchange;
+        let packet = if is_ready && shares_clock {
+            requests.next_packet(now, replies.ack())
+        } else {
+            None
+        };
+        let request = if packet.is_some() {
+            FirstRequest::InOpen
+        } else if is_ready && !shares_clock && requests.has_unsent() && !is_off(Rule::LeavesSlowHost) {
+            FirstRequest::Withheld
+        } else {
+            FirstRequest::WithClient
+        };
+        asking.sent = Some(SentOpens {
+            attempt: self.attempt,
+            since: now,
+            confirmed_at: now,
+            request,
+            is_first_answered: false,
+            is_leased: false,
+        });
+        self.silent_since = now;
+        packet
+    }
+
     fn open_message(&mut self, now: Moment, packet: Option<Packet>) -> Open {
         let config = &self.config;
         let (began_at, sent_at) = match &self.phase {
@@ -135,7 +155,7 @@ impl Session {
         let lease = self.opened.as_ref().map(|opened| (opened.term, opened.dir));
         let (term, dir) = lease.unwrap_or_default();
         // Rule N6: a new broker may have no record of such an old lease, and must not lease a second slot.
-        let is_old = |sent: SentOpens| sent.may_have_run && now.since(sent.since) >= config.remembered_for();
+        let is_old = |sent: SentOpens| sent.may_have_run() && now.since(sent.since) >= config.remembered_for();
         Open {
             hit: self.key,
             attach: self.attach,
@@ -195,7 +215,7 @@ impl Session {
         // A new broker answers only after the silence limit, when the slots have registered.
         let patience = match self.host() {
             // The host may be unplugged, and the user has waited long enough.
-            Some(_) if !self.may_have_run() => self.answer_within(),
+            Some(_) if !self.may_have_run() && !self.withholds_request() => self.answer_within(),
             _ => self.config.silence_max() * 2,
         };
         if now.since(self.silent_since) >= patience {
@@ -217,7 +237,7 @@ impl Session {
             Message::Withdraw(Withdraw {
                 hit: self.key,
                 attempt: self.attempt,
-                needs_proof: self.sent().is_some_and(|sent| sent.may_have_run),
+                needs_proof: self.sent().is_some_and(|sent| sent.may_have_run()),
                 wanted_host: self.wanted_host(),
             }),
         )

@@ -72,6 +72,8 @@ pub enum Lost {
     TooSlow(Stall),
     /// Slot and broker were silent for this long.
     Silence(Duration),
+    /// The slot was silent for the ttl, and its broker refused to resume the Hit.
+    Refused(RefusalReason),
     /// No broker confirmed whether a slot was leased for an OPEN.
     Unconfirmed,
     /// `--close` sent CLOSE but received no confirmation that the Hit ended.

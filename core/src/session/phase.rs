@@ -18,6 +18,7 @@ use super::direct::Direct;
 use super::{Config, Ledger, NoSlot, Outcome};
 use crate::protocol::limits::WAIT;
 use crate::protocol::message::{Closed, Placement, Records, RefusalReason, Working};
+use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::{Attempt, Moment, WorkerId};
 
 /// The phase of a client's Hit.
@@ -55,6 +56,8 @@ pub(super) struct Asking {
     pub(super) is_waking: bool,
     /// When the client learned that the pool was no longer waking up.
     pub(super) woken_at: Moment,
+    /// Set once the client has left a host that had its OPEN, until it joins the queue of a pool with slots (rule N8).
+    pub(super) has_lost_host: bool,
 }
 
 /// What a client without a slot does.
@@ -79,11 +82,30 @@ pub(super) struct SentOpens {
     pub(super) since: Moment,
     /// When the client sent the first OPEN, or the broker last reported a lease at a silent worker (rule N6).
     pub(super) confirmed_at: Moment,
-    /// Whether the first OPEN carried a request that a slot may have received. A broker drops the request when it
-    /// queues or refuses that OPEN. While this is true, the client must not ask another host (rule O6).
-    pub(super) may_have_run: bool,
+    pub(super) request: FirstRequest,
+    /// Whether the broker has queued or refused the first OPEN. Until then, that OPEN may still be on its way (rule
+    /// E7).
+    pub(super) is_first_answered: bool,
     /// Whether the broker's last answer was that the Hit has a slot.
     pub(super) is_leased: bool,
+}
+
+/// What the first OPEN did with the client's first request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FirstRequest {
+    /// The OPEN had none to carry, or the broker dropped it when it queued or refused that OPEN.
+    WithClient,
+    /// A slot may have received it, so the client must not ask another host (rule O6).
+    InOpen,
+    /// The OPEN left it out only because it went to another host (rule E6). The client is as patient with that host as
+    /// if it had the request, because otherwise it would never get a slot over a slow link.
+    Withheld,
+}
+
+impl SentOpens {
+    pub(super) fn may_have_run(&self) -> bool {
+        self.request == FirstRequest::InOpen
+    }
 }
 
 /// A lease whose worker is silent, according to its broker (rule N6).
@@ -103,6 +125,8 @@ pub(super) struct OpenHit {
     pub(super) waited: Option<Duration>,
     /// Set while the slot or the broker is not answering. The client repeats OPEN or ATTACH until the slot answers.
     pub(super) is_resuming: bool,
+    /// Why the broker has refused to resume the Hit, if it has since the slot's last message.
+    pub(super) refusal: Option<RefusalReason>,
     /// When the slot last sent a message.
     pub(super) last_message_at: Moment,
     /// The slot's latest report.
@@ -178,6 +202,9 @@ impl Asking {
             _ => false,
         };
         self.was_queued |= matches!(why, NoSlot::Queued { .. });
+        if matches!(why, NoSlot::Queued { slots: 1.., .. }) {
+            self.has_lost_host = false;
+        }
         if !says_less {
             self.why = why;
         }
@@ -213,12 +240,21 @@ impl Asking {
                 Some(_) => self.began_at.max(self.woken_at) + longest,
                 None => self.began_at + longest,
             },
-            // A broker that has the OPEN and stays silent may be hung, in which case the workers will replace it.
-            None if self.sent.is_some() && !self.why.has_no_slots() => {
-                self.last_hope_at + config.broker_replaced_within()
-            }
-            None => self.last_hope_at + WAIT,
+            None => self.last_hope_at + self.patience(config),
         })
+    }
+
+    /// How long a client without `--wait` continues after the last news of a slot.
+    pub(super) fn patience(&self, config: &Config) -> Duration {
+        // A broker that has the OPEN and stays silent may be hung, in which case the workers will replace it.
+        let may_be_replaced = self.sent.is_some() && !self.why.has_no_slots();
+        // Rule N8: the network may come back, and the other brokers cannot tell an outage from a death either.
+        let may_come_back = self.has_lost_host && !is_off(Rule::N8);
+        if may_be_replaced || may_come_back {
+            config.broker_replaced_within()
+        } else {
+            WAIT
+        }
     }
 }
 

@@ -175,7 +175,10 @@ fn a_late_farewell_does_not_end_the_request_of_a_client_that_has_returned() {
 fn a_queued_client_that_misses_its_slot_gets_another_one() {
     let site = ProxiedHost::new("cat", "invoice");
     let id = site.occupy_slot();
-    let client = site.web.patient_client(&["--on", "alpha", "invoice"]).start();
+    let client = site
+        .web
+        .patient_client(&["--on", "alpha", "--label", "invoice", "x"])
+        .start();
     let mut first = site.catch();
     first.deliver();
     site.alpha()
@@ -184,7 +187,24 @@ fn a_queued_client_that_misses_its_slot_gets_another_one() {
     site.alpha().client(&["--close", &id, "--wait", NEVER]).run().code(0);
     site.wait_until_idle();
     site.reopen();
-    client.wait().code(0).wrote("invoice\n");
+    client.wait().code(0).wrote("x\n");
+    site.cluster.stop();
+}
+
+/// Rule E6: whatever the clocks say, an OPEN to another host cannot run a request, because it carries none.
+#[test]
+fn an_open_that_arrives_after_its_hit_has_no_request_to_run() {
+    let site = ProxiedHost::new("tee -a $ROOM/ran", "invoice");
+    let client = site.web.patient_client(&["--label", "invoice", "order-1"]).start();
+    let mut first = site.catch();
+    first.client.shutdown(Shutdown::Both).unwrap();
+    site.reopen();
+    client.wait().code(0).wrote("order-1\n");
+    assert!(!String::from_utf8_lossy(&first.bytes).contains("order-1"));
+    first.deliver();
+    first.close();
+    site.wait_until_idle();
+    assert_eq!(fs::read_to_string(site.alpha().room().join("ran")).unwrap(), "order-1");
     site.cluster.stop();
 }
 

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use zhit_core::broker::{Action, Config, EarlierState, Machine};
+use zhit_core::key::PublicKey;
+use zhit_core::permissions::{AccessRole, Principal};
 use zhit_core::protocol::head::Command;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, PATIENCE, TTL};
 use zhit_core::protocol::{DirId, Message, Moment, Term};
@@ -19,6 +21,18 @@ pub(super) const HOST_NAMES: [&str; 2] = ["alpha", "beta"];
 
 /// How long a broker needs to read a dead worker's last messages and kill its handlers.
 const CLEARING_TAKES: Duration = ms(12);
+
+const GUEST_KEY: [u8; 32] = [7; 32];
+
+fn guest() -> Principal {
+    Principal {
+        name: "web".to_owned(),
+        role: AccessRole::Client,
+        is_shared: false,
+        pools: vec![worker::POOL.to_owned()],
+        hits_max: Some(1),
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Host {
@@ -101,13 +115,16 @@ pub(super) fn start(world: &mut World, index: usize) {
     if world.scenario.is_remote() {
         machine.set_other_hosts(now, [1; 16], [HOST_NAMES[1 - index].to_owned()]);
     }
+    let mut out = Vec::new();
+    if world.scenario.has_guest {
+        machine.set_access([(PublicKey::from(GUEST_KEY), guest())].into(), &mut out);
+    }
     let earlier = EarlierState {
         leases: &host.log,
         known_since: host.known_since,
         workers: &workers,
         complete: true,
     };
-    let mut out = Vec::new();
     machine.recover(now, &earlier, &mut out);
     // The first broker is old, and has just pruned. This keeps the files of dead workers for as long as possible.
     let prune_after = if term == Term(1) { TTL } else { INTERVAL };
@@ -188,7 +205,8 @@ fn on_message(world: &mut World, host: usize, delivery: Delivery, out: &mut Vec<
             out.insert(0, Action::Send(to, message));
         }
     } else if is_public {
-        machine.on_public_message(now, peer, None, message, out);
+        let is_guest = world.scenario.has_guest && matches!(delivery.from, Node::Client(_));
+        machine.on_public_message(now, peer, is_guest.then(|| PublicKey::from(GUEST_KEY)), message, out);
     } else {
         machine.on_message(now, peer, message, out);
     }

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use zhit_core::protocol::limits::{BROKER_ABSENCE_MAX, WAIT};
 use zhit_core::protocol::route::Route;
 use zhit_core::protocol::{HitKey, Message, Moment};
-use zhit_core::session::{Config, Hosts, Outbox, Session};
+use zhit_core::session::{Config, Hosts, Leave, Outbox, Session};
 
 use super::broker::HOST_NAMES;
 use super::judge;
 use super::network::{Event, Node};
-use super::scenario::{Cluster, Scenario, Writes};
+use super::scenario::{Cluster, Release, SLOW_UPLOAD, Scenario, Writes};
 use super::worker::{self, POOL};
 use super::world::{Transition, World, ms};
 
@@ -40,6 +40,14 @@ pub(super) const fn is_subjects(hit: HitKey) -> bool {
     hit.as_bytes()[0] == HIT.as_bytes()[0]
 }
 
+/// The key of a session.
+#[derive(Clone, Copy)]
+pub(super) struct Key {
+    /// The host that it names.
+    pub(super) host: usize,
+    sent_at: Moment,
+}
+
 pub(super) struct Client {
     pub(super) session: Session,
     /// How long its first request runs.
@@ -55,6 +63,10 @@ pub(super) struct Client {
     /// The host that the client has dialled.
     host: Option<usize>,
     lacks_broker_since: Option<Moment>,
+    /// For how long its machine's clock has stood still.
+    clock_lag: Duration,
+    /// Set once a session's caller has its key.
+    pub(super) key: Option<Key>,
 }
 
 impl Client {
@@ -62,6 +74,9 @@ impl Client {
         let mut config = config(scenario);
         if scenario.cluster == Cluster::Pinned {
             config.hosts.only = Some(HOST_NAMES[0].to_owned());
+        }
+        if scenario.writes == Writes::AfterKey {
+            config.leave = Leave::Keep;
         }
         Self::new(starts_at, SUBJECT, config, scenario.work)
     }
@@ -86,7 +101,19 @@ impl Client {
             outbox: Outbox::new(),
             host: None,
             lacks_broker_since: None,
+            clock_lag: Duration::ZERO,
+            key: None,
         }
+    }
+
+    /// What the client's clock shows at this moment.
+    fn clock(&self, now: Moment) -> Moment {
+        now.before(self.clock_lag)
+    }
+
+    pub(super) fn stop_clock_for(&mut self, span: Duration) {
+        self.clock_lag += span;
+        self.next_tick = self.next_tick.map(|due| due + span);
     }
 
     pub(super) fn is_under_way(&self, now: Moment) -> bool {
@@ -103,13 +130,28 @@ impl Client {
         Some(Node::Slot(worker::index_of(slot.worker)))
     }
 
+    /// Gives a session's caller its key as soon as there is a slot.
+    fn send_key(&mut self, now: Moment) {
+        if self.session.config.leave == Leave::Keep && self.session.is_open() && self.key.is_none() {
+            self.session.on_key_sent();
+            self.key = Some(Key {
+                host: self.target_host(),
+                sent_at: now,
+            });
+        }
+    }
+
     /// Reads the replies, and writes the next request when the last one is answered.
     fn exchange(&mut self, now: Moment, index: usize, scenario: &Scenario) {
         let session = &mut self.session;
         while let Some(piece) = session.next_reply() {
             session.consumed(piece.bytes.len() as u64, piece.end.is_some());
         }
-        let is_due = session.is_open() || scenario.writes == Writes::WithOpen;
+        let is_due = match scenario.writes {
+            Writes::WithOpen => true,
+            Writes::AfterKey if index == SUBJECT => self.key.is_some_and(|key| now.since(key.sent_at) >= SLOW_UPLOAD),
+            Writes::AfterOpened | Writes::AfterKey => session.is_open(),
+        };
         if is_due && session.room().is_some() && !session.is_outstanding() {
             self.written += 1;
             session.write(now, Bytes::from(vec![index as u8, self.written]), true);
@@ -125,7 +167,7 @@ pub(super) fn config(scenario: &Scenario) -> Config {
         Hosts {
             here: "web".to_owned(),
             others: HOST_NAMES.map(str::to_owned).to_vec(),
-            may_join: true,
+            may_join: scenario.cluster != Cluster::Listed,
             only: None,
         }
     } else {
@@ -140,6 +182,7 @@ pub(super) fn config(scenario: &Scenario) -> Config {
         timeout: scenario.timeout,
         routing: scenario.routing,
         hosts,
+        imitates_0_13: scenario.release == Release::V0_13,
         ..Config::default()
     }
 }
@@ -154,8 +197,8 @@ fn address_of(scenario: &Scenario, name: Option<&str>) -> Option<usize> {
 }
 
 pub(super) fn on_event(world: &mut World, index: usize, event: Event) {
-    let now = world.net.now;
     let client = &mut world.clients[index];
+    let now = client.clock(world.net.now);
     let was_queued = client.session.was_queued();
     let next_turn = match event {
         Event::Tick => None,
@@ -171,7 +214,7 @@ pub(super) fn on_event(world: &mut World, index: usize, event: Event) {
                 _ => Route::Broker,
             };
             if index == SUBJECT {
-                world.judge.on_client_read(&delivery.message);
+                world.judge.on_client_read(world.net.now, &delivery.message);
             }
             client
                 .session
@@ -191,7 +234,8 @@ pub(super) fn on_event(world: &mut World, index: usize, event: Event) {
     }
     send_outbox(world, index);
     let client = &mut world.clients[index];
-    client.next_tick = next_turn.or_else(|| client.session.next_deadline());
+    let due = next_turn.or_else(|| client.session.next_deadline());
+    client.next_tick = due.map(|due| due + client.clock_lag);
     if client.session.outcome().is_some() && client.outbox.is_empty() {
         client.has_exited = true;
         client.next_tick = None;
@@ -201,8 +245,9 @@ pub(super) fn on_event(world: &mut World, index: usize, event: Event) {
 }
 
 fn turn(world: &mut World, index: usize) {
-    let now = world.net.now;
     let client = &mut world.clients[index];
+    let now = client.clock(world.net.now);
+    client.send_key(now);
     client.exchange(now, index, &world.scenario);
     client.session.on_tick(now, &mut client.outbox);
     if client.session.direct_endpoint().is_some()
@@ -258,14 +303,14 @@ fn follow_host(world: &mut World, index: usize) {
 }
 
 fn send(world: &mut World, index: usize, route: Route, message: &Message) {
-    let now = world.net.now;
+    let now = world.clients[index].clock(world.net.now);
     let to = match route {
         Route::Broker => world.clients[index].host.map(Node::Broker),
         Route::Direct => world.clients[index].slot(),
     };
     let is_sent = to.is_some_and(|to| world.send(Node::Client(index), to, message.clone()));
     if index == SUBJECT && to.is_some() {
-        world.judge.on_client_sent(message);
+        world.judge.on_client_sent(message, is_sent);
     }
     let client = &mut world.clients[index];
     if !is_sent {

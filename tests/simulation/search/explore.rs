@@ -7,6 +7,7 @@ use support::rng::Rng;
 use super::plan::{Fault, Plan, Strike};
 use super::scenario::Scenario;
 use super::world::{Detail, Transition, World};
+use super::{COMPLETE_DEPTH, SAMPLED_RUNS};
 use crate::seeds::BrokenPromise;
 
 #[derive(Debug)]
@@ -20,7 +21,7 @@ pub(super) struct Failure {
 pub(super) struct Coverage {
     /// The number of runs with no fault, one fault, and so on.
     pub(super) runs: Vec<usize>,
-    /// Likewise, the plans that were left out to stay within the bound.
+    /// Likewise, the plans that were left out of a sample.
     pub(super) left_out: Vec<usize>,
 }
 
@@ -33,18 +34,19 @@ pub(super) struct Search {
     aims: Vec<Transition>,
     /// Whether to skip a transition whose situation has been seen.
     prunes: bool,
-    runs_per_level_max: usize,
+    /// Levels with more faults than this are sampled.
+    complete_depth: usize,
 }
 
 impl Search {
-    /// Tries every fault in every new situation. A level with too many plans is sampled.
-    pub(super) fn of_all_faults(scenario: Scenario, depth: usize, runs_per_level_max: usize) -> Self {
+    /// Tries every fault in every new situation. The levels beyond [`COMPLETE_DEPTH`] are sampled.
+    pub(super) fn of_all_faults(scenario: Scenario, depth: usize) -> Self {
         Self {
             scenario,
             levels: vec![Fault::all_for(&scenario); depth],
             aims: Vec::new(),
             prunes: depth > 1,
-            runs_per_level_max,
+            complete_depth: COMPLETE_DEPTH,
         }
     }
 
@@ -55,7 +57,7 @@ impl Search {
             levels: faults.iter().map(|fault| vec![*fault]).collect(),
             aims: Vec::new(),
             prunes: false,
-            runs_per_level_max: usize::MAX,
+            complete_depth: faults.len(),
         }
     }
 
@@ -71,10 +73,11 @@ impl Search {
         let mut seen = HashSet::new();
         let mut plans = vec![Plan::without_faults(self.scenario)];
         for depth in 0..=self.levels.len() {
-            coverage
-                .left_out
-                .push(plans.len().saturating_sub(self.runs_per_level_max));
-            sample(&mut plans, self.runs_per_level_max);
+            let planned = plans.len();
+            if depth > self.complete_depth {
+                sample(&mut plans, SAMPLED_RUNS);
+            }
+            coverage.left_out.push(planned - plans.len());
             coverage.runs.push(plans.len());
             let (detail, next_faults) = match self.levels.get(depth) {
                 Some(faults) => (Detail::Situations, &faults[..]),

@@ -13,7 +13,9 @@ const CLIENT: Node = Node::Client(SUBJECT);
 
 const RECONNECT_AFTER: Duration = ms(100);
 
-const REBOOT_TAKES: Duration = ms(2000);
+pub(super) const REBOOT_TAKES: Duration = ms(2000);
+
+pub(super) const LATE_WORKER_RETURNS_AFTER: Duration = ms(1500);
 
 /// Even the busiest broker needs this long to fill its lease log.
 const LOG_COVERS_MIN: Duration = ms(3000);
@@ -47,6 +49,7 @@ pub(super) fn strike(world: &mut World, fault: Fault) {
         Fault::WrapLog => world.hosts[host].forget_leases_before(now.before(LOG_COVERS_MIN)),
         Fault::PauseClient(span) => world.net.pause(CLIENT, span.duration()),
         Fault::PauseClientBeforeTick(span) => pause_before_tick(world, CLIENT, span),
+        Fault::PauseMachine => pause_machine(world),
         Fault::Reconnect => cut_client(world, RECONNECT_AFTER),
         Fault::Outage(span) => cut_client(world, span.duration()),
         Fault::LateMessages(span) => {
@@ -96,6 +99,16 @@ fn pause_before_tick(world: &mut World, node: Node, span: Span) {
     world.net.pause(node, span.duration());
 }
 
+fn pause_machine(world: &mut World) {
+    let span = Span::Long.duration();
+    // The client's process may be paused already.
+    let added = (world.net.now + span).since(world.net.runs_from(CLIENT));
+    world.clients[SUBJECT].stop_clock_for(added);
+    world.net.pause(CLIENT, span);
+    world.net.disconnect(CLIENT);
+    world.net.reconnect_after(CLIENT, span + RECONNECT_AFTER);
+}
+
 fn cut_client(world: &mut World, span: Duration) {
     world.net.lose_messages_of(CLIENT);
     world.net.disconnect(CLIENT);
@@ -108,7 +121,11 @@ fn kill_broker(world: &mut World, host: usize, late_worker: Option<usize>) {
         .net
         .schedule(ms(10), Node::Supervisor, Event::StartBroker { host });
     for index in broker::workers_with_file(world, host) {
-        let delay = if Some(index) == late_worker { ms(1500) } else { ms(30) };
+        let delay = if Some(index) == late_worker {
+            LATE_WORKER_RETURNS_AFTER
+        } else {
+            ms(30)
+        };
         world.net.reconnect_after(Node::Control(index), delay);
         world.net.reconnect_after(Node::Slot(index), delay);
     }

@@ -1,22 +1,22 @@
-//! Checks the promises against what the handlers really ran.
+//! Checks the promises against what the handlers really ran. A Hit may fail only with an [`Excuse`].
 
-use std::time::Duration;
-
-use zhit_core::protocol::limits::{INTERVAL, LIVENESS, TTL, WAIT};
+use zhit_core::protocol::limits::{INTERVAL, TTL, WAIT};
 use zhit_core::protocol::message::{ClosedReason, RefusalReason};
-use zhit_core::protocol::{Attach, Attempt, HitKey, Message};
+use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Moment};
 use zhit_core::session::{Lost, Outcome};
 use zhit_core::slot::CurrentHit;
 
 use super::client::{HIT, SUBJECT};
+use super::excuses::{Excuse, Harm, SILENCE_MAX, first_of};
 use super::plan::Fault;
-use super::scenario::{Cluster, Scenario};
+use super::scenario::Cluster;
 use super::world::World;
 use crate::seeds::{BrokenPromise, Verdict, require};
 
 pub(super) const ONCE: &str = "no request runs twice";
 pub(super) const NEVER_RAN: &str = "a request that is reported as never run has not run";
 pub(super) const ONE_SLOT: &str = "a Hit has one slot";
+pub(super) const KEY_HOLDS: &str = "a session runs on the host that its key names";
 pub(super) const NOT_REVOKED: &str = "the lease of a request that ran stays in the log";
 pub(super) const ENDS: &str = "every client, Hit and lease ends";
 pub(super) const IN_TIME: &str = "a client with deadlines ends in time";
@@ -33,6 +33,18 @@ enum Request {
     InData,
 }
 
+/// What the client knows about its chance of a slot, as far as it can tell from its messages.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum News {
+    /// No broker has its OPEN.
+    #[default]
+    NotAccepted,
+    /// A broker may have its OPEN.
+    Asked,
+    /// The last broker that answered had no worker for the pool.
+    NoWorker,
+}
+
 #[derive(Default)]
 pub(super) struct Judge {
     pub(super) faults: Vec<Fault>,
@@ -41,6 +53,12 @@ pub(super) struct Judge {
     has_lost_handler: bool,
     /// Whether a broker has taken back a lease of the Hit.
     was_revoked: bool,
+    news: News,
+    /// Set once the client has stopped waiting. Later news did not influence that decision.
+    has_withdrawn: bool,
+    /// When the client last read a message.
+    heard_at: Moment,
+    ended_at: Moment,
     broken: Option<BrokenPromise>,
 }
 
@@ -55,7 +73,11 @@ impl Judge {
         }
     }
 
-    pub(super) fn on_client_sent(&mut self, message: &Message) {
+    pub(super) fn on_client_sent(&mut self, message: &Message, is_sent: bool) {
+        self.has_withdrawn |= matches!(message, Message::Withdraw(_));
+        if is_sent && matches!(message, Message::Open(_)) && self.news == News::NotAccepted {
+            self.news = News::Asked;
+        }
         match message {
             Message::Open(open) if !open.packet.segments.is_empty() => self.request = Request::InOpen(open.attempt),
             Message::Data(data) if !data.packet.segments.is_empty() => self.request = Request::InData,
@@ -63,125 +85,30 @@ impl Judge {
         }
     }
 
-    pub(super) fn on_client_read(&mut self, message: &Message) {
+    fn on_news(&mut self, now: Moment, message: &Message) {
+        self.heard_at = now;
+        self.news = match message {
+            Message::Placement(placement) => match placement.refusal {
+                Some(RefusalReason::Withdrawn) if self.news == News::NoWorker => News::NoWorker,
+                Some(RefusalReason::NoWorker) => News::NoWorker,
+                Some(_) => News::NotAccepted,
+                None if placement.ahead.is_some() && placement.slots == 0 => News::NoWorker,
+                None => News::Asked,
+            },
+            Message::Closed(_) => News::NotAccepted,
+            _ => News::Asked,
+        };
+    }
+
+    pub(super) fn on_client_read(&mut self, now: Moment, message: &Message) {
+        if !self.has_withdrawn {
+            self.on_news(now, message);
+        }
         let Message::Placement(placement) = message else { return };
         let is_refused = !matches!(placement.refusal, None | Some(RefusalReason::Withdrawn));
         if self.request == Request::InOpen(placement.attempt) && (is_refused || placement.ahead.is_some()) {
             self.request = Request::WithClient;
         }
-    }
-
-    /// For how long the faults may have kept the client and its broker apart.
-    fn separation(&self) -> Duration {
-        self.client_pauses() + self.broker_silence()
-    }
-
-    fn client_pauses(&self) -> Duration {
-        let spans = self.faults.iter().map(|fault| match fault {
-            Fault::PauseClient(span) | Fault::PauseClientBeforeTick(span) => span.duration() + INTERVAL,
-            _ => Duration::ZERO,
-        });
-        spans.sum()
-    }
-
-    /// For how long a client that is awake may have heard nothing from its broker.
-    fn broker_silence(&self) -> Duration {
-        let spans = self.faults.iter().map(|fault| match fault {
-            Fault::PauseBroker(span) | Fault::Outage(span) | Fault::Stall(span) => span.duration() + INTERVAL,
-            _ => Duration::ZERO,
-        });
-        spans.sum()
-    }
-
-    fn worker_pauses(&self) -> Duration {
-        let spans = self.faults.iter().map(|fault| match fault {
-            Fault::PauseWorker(span) => span.duration() + INTERVAL,
-            _ => Duration::ZERO,
-        });
-        spans.sum()
-    }
-
-    /// Rule N6: for how long a paused worker may have kept a new broker from answering the client.
-    fn unregistered_for(&self) -> Duration {
-        let mut pauses = Duration::ZERO;
-        let mut has_new_broker = false;
-        for fault in &self.faults {
-            match fault {
-                Fault::PauseWorker(span) => pauses += span.duration() + INTERVAL,
-                Fault::KillBroker | Fault::KillBrokerAndDelayWorker => has_new_broker = true,
-                Fault::KillWorker | Fault::KillWorkerAndItsMessages if !has_new_broker => pauses = Duration::ZERO,
-                _ => {}
-            }
-        }
-        if has_new_broker { pauses } else { Duration::ZERO }
-    }
-
-    /// Rule A3: a broker needs the silence limit to report a paused worker, and starts over after each of its pauses.
-    fn unreported_for(&self) -> Duration {
-        if self.worker_pauses().is_zero() {
-            return Duration::ZERO;
-        }
-        let broker_pauses = self
-            .faults
-            .iter()
-            .filter(|fault| matches!(fault, Fault::PauseBroker(_)));
-        INTERVAL * LIVENESS * (1 + broker_pauses.count() as u32)
-    }
-
-    fn has(&self, faults: &[Fault]) -> bool {
-        faults.iter().any(|fault| self.faults.contains(fault))
-    }
-
-    /// Whether the faults explain a Hit that is lost or misses its deadline.
-    fn excuses_loss(&self, scenario: &Scenario) -> bool {
-        let has_new_broker = self.has(&[Fault::KillBroker, Fault::KillBrokerAndDelayWorker]);
-        let has_lost_records = self.has(&[Fault::Reboot, Fault::ReuseAddress])
-            || (has_new_broker && self.has(&[Fault::WrapLog, Fault::OtherHits]));
-        let silence = if scenario.wait.is_some() || scenario.timeout.is_some() {
-            self.separation() + self.worker_pauses()
-        } else {
-            self.separation() + self.unregistered_for() + self.unreported_for()
-        };
-        let patience = match scenario.wait {
-            Some(wait) => wait + INTERVAL * LIVENESS * 2,
-            None => TTL,
-        };
-        // Rule N6: after a ttl at a paused worker, the client depends on the one message that reports the move.
-        let has_reconnected = self
-            .faults
-            .iter()
-            .any(|fault| matches!(fault, Fault::Reconnect | Fault::Outage(_) | Fault::LateMessages(_)));
-        let has_missed_move = self.was_revoked && self.worker_pauses() >= TTL && (has_new_broker || has_reconnected);
-        self.has_lost_handler || has_lost_records || has_missed_move || silence >= patience
-    }
-
-    /// Whether the scenario or the faults explain a client that gets no slot.
-    fn excuses_refusal(&self, scenario: &Scenario) -> bool {
-        let lost_hosts = self
-            .faults
-            .iter()
-            .filter(|fault| matches!(fault, Fault::Reboot | Fault::ReuseAddress));
-        let has_lost_its_host = scenario.cluster == Cluster::Pinned && self.has(&[Fault::ReuseAddress]);
-        // A client that has had no answer for `WAIT` gives up as soon as a second fault leaves it without a broker.
-        let has_found_no_broker = self.broker_silence() >= WAIT && self.faults.len() > 1;
-        let has_no_host = lost_hosts.count() > 1 || has_lost_its_host || has_found_no_broker;
-        let has_waited = match scenario.wait {
-            // Even the faults that delay a client by only a second or two add up.
-            Some(wait) => {
-                let delay = self.separation() + self.worker_pauses();
-                scenario.busy_for > Some(wait)
-                    || delay > wait
-                    || self.faults.len() > 1
-                    || self.has(&[Fault::ReuseAddress])
-            }
-            // A client's own pause never ends its wait (rule A3).
-            None => self
-                .faults
-                .iter()
-                .any(|fault| matches!(fault, Fault::Outage(span) if span.duration() >= WAIT)),
-        };
-        // Three faults can use up a client's patience in many ways. It is then enough that "nothing ran" is true.
-        self.faults.len() > 2 || has_no_host || has_waited || self.broker_silence() + self.unregistered_for() >= TTL
     }
 }
 
@@ -227,6 +154,11 @@ pub(super) fn on_run(world: &mut World, client: usize, request: u8, worker: usiz
         .judge
         .record(require(runs.len() == usize::from(request), ONCE, detail));
     world.judge.record(require(runs[0] == worker, ONE_SLOT, detail));
+    if let Some(key) = world.clients[client].key {
+        let host = world.workers[worker].host;
+        let detail = || format!("it ran on host {host}, but its key names host {}", key.host);
+        world.judge.record(require(host == key.host, KEY_HOLDS, detail));
+    }
 }
 
 pub(super) fn on_exit(world: &mut World, index: usize) {
@@ -239,6 +171,7 @@ pub(super) fn on_exit(world: &mut World, index: usize) {
     if index != SUBJECT {
         return;
     }
+    world.judge.ended_at = world.net.now;
     // `Unknown` claims nothing about the Hit.
     let is_reported_over =
         matches!(outcome, Outcome::Lost(Lost::Closed(reason, _)) if *reason != ClosedReason::Unknown);
@@ -259,9 +192,9 @@ pub(super) fn on_exit(world: &mut World, index: usize) {
     if let (Some(wait), Some(timeout)) = (scenario.wait, scenario.timeout) {
         // The client waits, withdraws, and gives each request one interval more than its deadline.
         let allowed = wait
-            + INTERVAL * LIVENESS * 2
+            + SILENCE_MAX * 2
             + (timeout + INTERVAL) * u32::from(scenario.requests)
-            + world.judge.client_pauses();
+            + Harm::of(&world.judge.faults).client_pauses;
         let taken = world.net.now.since(client.starts_at);
         world
             .judge
@@ -288,18 +221,75 @@ pub(super) fn check_outcomes(world: &World) -> Verdict {
     let outcome = client.session.outcome().unwrap();
     let is_explained = match outcome {
         Outcome::Done => client.runs.len() == usize::from(world.scenario.requests),
-        // A client waits only a few seconds for a pool without a worker.
-        Outcome::NoSlot(why)
-            if why.is_without_worker() && world.judge.worker_pauses() + world.judge.broker_silence() >= WAIT =>
-        {
-            true
-        }
-        Outcome::NoSlot(_) | Outcome::NoBroker => world.judge.excuses_refusal(&world.scenario),
-        // Rule O3: a Hit whose slot ends gets another one only within the client's wait.
-        Outcome::Lost(_) if client.session.ledger().maybe == 0 && world.judge.excuses_refusal(&world.scenario) => true,
-        // A client that has only waited, for however long, knows that nothing ran.
-        _ if world.judge.request == Request::WithClient => false,
-        _ => world.judge.excuses_loss(&world.scenario),
+        Outcome::NoSlot(_) | Outcome::NoBroker => excuse_for_refusal(world).is_some(),
+        _ => excuse_for_loss(world, outcome).is_some(),
     };
     require(is_explained, NO_NEEDLESS_LOSS, || format!("{outcome:?}"))
+}
+
+/// Whether the client has waited for as long as it wanted to, and the faults or other Hits can have taken that long.
+fn has_wait_ended(world: &World, harm: &Harm) -> bool {
+    let waited = world.judge.ended_at.since(world.subject().starts_at);
+    let delay = world.scenario.busy_for.unwrap_or_default() + harm.delay();
+    world.scenario.wait.is_some_and(|wait| waited.min(delay) >= wait)
+}
+
+fn excuse_for_refusal(world: &World) -> Option<Excuse> {
+    let World { judge, scenario, .. } = world;
+    let harm = Harm::of(&judge.faults);
+    let has_lost_its_host = scenario.cluster == Cluster::Pinned || world.subject().key.is_some();
+    if has_lost_its_host && judge.faults.contains(&Fault::ReuseAddress) {
+        return Some(Excuse::HostLost);
+    }
+    if scenario.wait.is_some() {
+        return has_wait_ended(world, &harm).then_some(Excuse::WaitEnded);
+    }
+    // The client's own pauses never end its wait (rule A3).
+    let delay = harm.delay() - harm.client_pauses;
+    if harm.lost_hosts > 1 && judge.faults.contains(&Fault::ReuseAddress) {
+        return Some(Excuse::HostLost);
+    }
+    let has_found_nothing = match judge.news {
+        News::NoWorker => harm.has_struck_worker(),
+        News::Asked => false,
+        News::NotAccepted => judge.ended_at.since(judge.heard_at) >= WAIT,
+    };
+    if has_found_nothing && delay >= WAIT {
+        return Some(Excuse::NothingFound);
+    }
+    (harm.broker_silence + harm.unregistered_for + harm.recoveries >= TTL).then_some(Excuse::BrokerSilent)
+}
+
+fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
+    let World { judge, scenario, .. } = world;
+    let harm = Harm::of(&judge.faults);
+    let has_run_nothing = world.subject().session.ledger().maybe == 0;
+    if judge.request == Request::WithClient && !has_run_nothing {
+        // A client that has only waited, for however long, knows that nothing ran.
+        return None;
+    }
+    let separation = harm.client_pauses + harm.broker_silence;
+    let stall = separation + harm.worker_pauses;
+    // A client that withdraws its OPEN gives the broker two silence limits to answer.
+    let has_given_up_withdrawal = matches!(outcome, Outcome::Lost(Lost::Unconfirmed))
+        && scenario.wait.is_some_and(|wait| stall >= wait + SILENCE_MAX * 2);
+    let is_late = *outcome == Outcome::Deadline && scenario.timeout.is_some_and(|timeout| stall >= timeout);
+    // Rule N6: after a ttl at a paused worker, the client depends on the one message that reports the move.
+    let has_missed_move =
+        judge.was_revoked && harm.worker_pauses >= TTL && (harm.has_new_broker || harm.has_reconnected);
+    first_of([
+        (Excuse::HandlerDied, judge.has_lost_handler),
+        (Excuse::HostLost, harm.lost_hosts > 0),
+        (Excuse::RecordsOverwritten, harm.has_overwritten_records),
+        (Excuse::TtlPassed, separation >= TTL),
+        (Excuse::Deadline, is_late),
+        // Rule O3: a Hit whose slot ends gets another one only within the client's wait.
+        (Excuse::WaitEnded, has_run_nothing && has_wait_ended(world, &harm)),
+        (Excuse::WithdrawalUnconfirmed, has_given_up_withdrawal),
+        (
+            Excuse::WorkerUnaccounted,
+            separation + harm.unregistered_for + harm.unreported_for >= TTL,
+        ),
+        (Excuse::MoveMissed, has_missed_move),
+    ])
 }

@@ -5,14 +5,17 @@ use zhit_core::protocol::mutation::{Rule, switch_off};
 
 use super::expect_no_failure;
 use super::explore::Search;
-use super::judge::{ENDS, IN_TIME, NEVER_RAN, NO_NEEDLESS_LOSS, NOT_EARLY, NOT_REVOKED, ONCE, ONE_SLOT};
+use super::judge::{ENDS, IN_TIME, KEY_HOLDS, NEVER_RAN, NO_NEEDLESS_LOSS, NOT_EARLY, NOT_REVOKED, ONCE, ONE_SLOT};
 use super::plan::Fault::{
-    KillBroker, KillBrokerAndDelayWorker, KillServer, KillWorker, LateMessages, PauseBroker, PauseClient,
-    PauseClientBeforeTick, PauseWorker, Reboot, ReuseAddress, WrapLog,
+    KillBroker, KillBrokerAndDelayWorker, KillServer, KillWorker, LateMessages, Outage, PauseBroker, PauseClient,
+    PauseClientBeforeTick, PauseMachine, PauseWorker, Reboot, ReuseAddress, WrapLog,
 };
 use super::plan::Plan;
 use super::plan::Span::{Long, Short};
-use super::scenario::{DEADLINES, LONG, LONG_DIRECT, PINNED, PLAIN, QUEUED, REMOTE, REMOTE_WAIT, WEB_STRANDED};
+use super::scenario::{
+    DEADLINES, GUEST, LISTED, LONG, LONG_DIRECT, OLD_PINNED, OLD_REMOTE, OLD_REMOTE_WAIT, PINNED, PLAIN, QUEUED,
+    RELAYED, REMOTE, SESSION, WEB_STRANDED,
+};
 use super::world::{Detail, Transition, World};
 
 fn needs(rule: Rule, promise: &str, search: &Search) {
@@ -34,7 +37,7 @@ fn a_pause_just_before_a_repeated_open_gets_no_second_slot() {
     needs(
         Rule::E1,
         ONCE,
-        &Search::of_sequence(PINNED, &[Reboot, PauseClient(Long)]),
+        &Search::of_sequence(OLD_PINNED, &[Reboot, PauseClient(Long)]),
     );
 }
 
@@ -52,17 +55,15 @@ fn the_withdrawal_of_a_forgotten_hit_proves_nothing() {
 
 #[test]
 fn a_withdrawal_after_a_reboot_proves_nothing() {
-    let search = Search::of_sequence(REMOTE_WAIT, &[Reboot, PauseClientBeforeTick(Short)]);
+    let search = Search::of_sequence(OLD_REMOTE_WAIT, &[Reboot, PauseClientBeforeTick(Short)]);
     needs(Rule::LostRecordsCount, NEVER_RAN, &search);
 }
 
 #[test]
 fn a_withdrawal_at_another_host_proves_nothing() {
-    needs(
-        Rule::StrangerConfirms,
-        NEVER_RAN,
-        &Search::of_sequence(REMOTE_WAIT, &[ReuseAddress]),
-    );
+    let search = Search::of_sequence(OLD_REMOTE_WAIT, &[ReuseAddress]);
+    let aims = [Transition::Reads("broker", Command::Opened)];
+    needs(Rule::StrangerConfirms, NEVER_RAN, &search.aimed_at(&aims));
 }
 
 #[test]
@@ -70,7 +71,7 @@ fn another_hosts_refusal_of_a_repeat_proves_nothing() {
     needs(
         Rule::StrangerRefuses,
         ONCE,
-        &Search::of_sequence(REMOTE, &[ReuseAddress]),
+        &Search::of_sequence(OLD_REMOTE, &[ReuseAddress]),
     );
 }
 
@@ -111,7 +112,7 @@ fn recovery_does_not_revoke_a_hit_that_ran() {
 
 #[test]
 fn a_paused_broker_reads_a_late_open_before_it_forgets() {
-    let search = Search::of_sequence(PINNED, &[LateMessages(Short), PauseBroker(Long)]);
+    let search = Search::of_sequence(OLD_PINNED, &[LateMessages(Short), PauseBroker(Long)]);
     needs(Rule::ForgetsInPause, NEVER_RAN, &search);
 }
 
@@ -125,7 +126,53 @@ fn a_client_with_a_deadline_and_all_its_replies_does_not_wait_for_a_paused_worke
     needs(Rule::WaitsWhenDone, IN_TIME, &search.aimed_at(&aims));
 }
 
+#[test]
+fn a_client_whose_clock_stood_still_does_not_run_its_request_again() {
+    needs(Rule::E6, ONCE, &Search::of_sequence(REMOTE, &[PauseMachine]));
+}
+
+#[test]
+fn an_address_that_is_reused_unnoticed_gets_no_second_run() {
+    needs(Rule::E6, ONCE, &Search::of_sequence(LISTED, &[ReuseAddress]));
+}
+
+#[test]
+fn an_open_that_outlasts_every_record_runs_nothing() {
+    // The first slot would remember the Hit, and decline it.
+    let search = Search::of_sequence(PINNED, &[LateMessages(Long), KillWorker]);
+    needs(Rule::E6, ONCE, &search);
+}
+
+#[test]
+fn the_slot_of_such_an_open_does_not_speak_for_the_one_that_ran_the_request() {
+    let search = Search::of_sequence(GUEST, &[LateMessages(Long), PauseMachine, KillWorker]);
+    let aims = [Transition::Reads("broker", Command::Open), Transition::SLOT_STARTED];
+    needs(Rule::E7, NEVER_RAN, &search.aimed_at(&aims));
+}
+
+#[test]
+fn a_session_stays_on_the_host_of_its_key() {
+    needs(Rule::N9, KEY_HOLDS, &Search::of_sequence(SESSION, &[Outage(Short)]));
+}
+
 // Reporting a loss is always safe, so the following tests guard against too much caution.
+
+#[test]
+fn a_short_outage_ends_no_wait() {
+    for scenario in [REMOTE, RELAYED] {
+        needs(
+            Rule::N8,
+            NO_NEEDLESS_LOSS,
+            &Search::of_sequence(scenario, &[Outage(Short)]),
+        );
+    }
+}
+
+#[test]
+fn a_client_that_starts_over_after_a_short_outage_has_time_to_ask() {
+    let search = Search::of_sequence(PINNED, &[Outage(Short)]);
+    needs(Rule::StartOverKeepsClock, NO_NEEDLESS_LOSS, &search);
+}
 
 #[test]
 fn a_hit_that_has_not_begun_survives_its_worker() {
@@ -134,7 +181,7 @@ fn a_hit_that_has_not_begun_survives_its_worker() {
 
 #[test]
 fn a_client_that_stayed_awake_at_a_stopped_worker_moves_on_when_it_dies() {
-    let search = Search::of_sequence(REMOTE, &[PauseWorker(Long), KillWorker]);
+    let search = Search::of_sequence(OLD_REMOTE, &[PauseWorker(Long), KillWorker]);
     needs(Rule::HeldLeaseUnproven, NO_NEEDLESS_LOSS, &search);
 }
 
@@ -154,7 +201,7 @@ fn a_client_whose_first_open_reached_another_host_moves_on() {
     needs(
         Rule::FirstRefusalUnproven,
         NO_NEEDLESS_LOSS,
-        &Search::of_sequence(REMOTE, &[ReuseAddress]),
+        &Search::of_sequence(OLD_REMOTE, &[ReuseAddress]),
     );
 }
 

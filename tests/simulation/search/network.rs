@@ -10,10 +10,6 @@ pub(super) const START: Moment = Moment::from_micros(1_000_000_000);
 
 pub(super) const LATENCY: Duration = Duration::from_micros(100);
 
-/// Rule N4 relies on the transport's heartbeats, which close an abandoned connection before an OPEN with a request can
-/// outlast the broker's memory. No other message needs such a bound.
-const ABANDONED_OPEN_ARRIVES_WITHIN: Duration = Duration::from_secs(6);
-
 /// A process, or a thread with its own connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Node {
@@ -63,10 +59,6 @@ pub(super) struct Delivery {
 }
 
 impl Delivery {
-    fn is_open_with_request(&self) -> bool {
-        matches!(&self.message, Message::Open(open) if !open.packet.segments.is_empty())
-    }
-
     /// The name under which the recipient knows the connection.
     pub(super) fn peer(&self) -> Peer {
         Peer::from_routing_id(&self.connection.to_be_bytes()).unwrap()
@@ -260,11 +252,6 @@ impl Network {
         }
         self.events
             .retain(|_, (to, event)| *to != node || !matches!(event, Event::Message(_)));
-        let latest = self.now + ABANDONED_OPEN_ARRIVES_WITHIN;
-        self.reschedule(
-            |delivery| delivery.from == node && delivery.is_open_with_request(),
-            |due| due.min(latest),
-        );
     }
 
     /// Drops the unread messages that this node has sent.
@@ -283,16 +270,12 @@ impl Network {
     /// Makes the chosen unread messages wait for at least this long.
     pub(super) fn delay(&mut self, is_chosen: impl Fn(&Delivery) -> bool, span: Duration) {
         let until = self.now + span;
-        self.reschedule(is_chosen, |due| due.max(until));
-    }
-
-    fn reschedule(&mut self, is_chosen: impl Fn(&Delivery) -> bool, change: impl Fn(Moment) -> Moment) {
         let chosen = self.events.extract_if(
             ..,
             |_, (_, event)| matches!(event, Event::Message(one) if is_chosen(one)),
         );
         for ((due, number), event) in chosen.collect::<Vec<_>>() {
-            self.events.insert((change(due), number), event);
+            self.events.insert((due.max(until), number), event);
         }
     }
 

@@ -47,6 +47,9 @@ pub(super) enum Fault {
     PauseClient(Span),
     /// The client looks at the clock first when it wakes up.
     PauseClientBeforeTick(Span),
+    /// The client's virtual machine is paused for long, so its clock stands still and its connections break. What it has
+    /// sent still arrives.
+    PauseMachine,
     /// Other Hits use the idle slots, which overwrites their records.
     OtherHits,
     /// A busy broker overwrites all but the last seconds of its lease log.
@@ -81,7 +84,7 @@ impl Fault {
             all.push(Self::KillServer);
         }
         if scenario.is_remote() {
-            all.extend([Self::Reconnect, Self::Reboot, Self::ReuseAddress]);
+            all.extend([Self::Reconnect, Self::Reboot, Self::ReuseAddress, Self::PauseMachine]);
         }
         for span in [Span::Short, Span::Long] {
             all.extend([
@@ -152,8 +155,9 @@ impl FromStr for Plan {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut words = text.split_whitespace();
         let name = words.next().unwrap_or_default();
-        let Some(scenario) = scenario::ALL.into_iter().find(|scenario| scenario.name == name) else {
-            let names = scenario::ALL.map(|scenario| scenario.name);
+        let known = || scenario::ALL.into_iter().chain(scenario::OF_0_13);
+        let Some(scenario) = known().find(|scenario| scenario.name == name) else {
+            let names: Vec<&str> = known().map(|scenario| scenario.name).collect();
             return Err(format!("there is no scenario {name:?}; choose from {names:?}"));
         };
         let faults = Fault::all_for(&scenario);

@@ -13,7 +13,9 @@ pub(super) enum Cluster {
     Local,
     /// On a machine without a broker, beside two hosts that DNS lists.
     Remote,
-    /// Likewise, but with `--on` for the first host.
+    /// Likewise, but the layout lists the hosts, so the client cannot tell if another host takes over an address.
+    Listed,
+    /// Like `Remote`, but with `--on` for the first host.
     Pinned,
 }
 
@@ -24,6 +26,15 @@ pub(super) enum Writes {
     WithOpen,
     /// When it has a slot, like a listener that relays its caller.
     AfterOpened,
+    /// Like a session's caller, which gets its key with the slot, and then takes [`SLOW_UPLOAD`] to begin.
+    AfterKey,
+}
+
+/// Which release a client imitates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Release {
+    Current,
+    V0_13,
 }
 
 /// One Hit and its surroundings.
@@ -33,6 +44,9 @@ pub(super) struct Scenario {
     pub(super) cluster: Cluster,
     pub(super) routing: Routing,
     pub(super) writes: Writes,
+    pub(super) release: Release,
+    /// Whether all clients share a guest's key, which may have one Hit on each host.
+    pub(super) has_guest: bool,
     pub(super) requests: u8,
     /// How long the first request runs.
     pub(super) work: Duration,
@@ -48,6 +62,9 @@ pub(super) struct Scenario {
 
 pub(super) const SHORT_WORK: Duration = Duration::from_millis(5);
 
+/// Longer than a short outage.
+pub(super) const SLOW_UPLOAD: Duration = Duration::from_secs(7);
+
 /// Longer than a lease counts as recent.
 const LONG_WORK: Duration = Duration::from_secs(35);
 
@@ -61,6 +78,8 @@ pub(super) const PLAIN: Scenario = Scenario {
     cluster: Cluster::Local,
     routing: Routing::Auto,
     writes: Writes::WithOpen,
+    release: Release::Current,
+    has_guest: false,
     requests: 1,
     work: SHORT_WORK,
     wait: None,
@@ -133,6 +152,35 @@ pub(super) const PINNED: Scenario = Scenario {
     cluster: Cluster::Pinned,
     ..PLAIN
 };
+
+pub(super) const LISTED: Scenario = Scenario {
+    name: "listed",
+    cluster: Cluster::Listed,
+    ..PLAIN
+};
+
+pub(super) const SESSION: Scenario = Scenario {
+    name: "session",
+    routing: Routing::Broker,
+    writes: Writes::AfterKey,
+    ..REMOTE
+};
+
+/// Another Hit has used up the guest's limit at first.
+pub(super) const GUEST: Scenario = Scenario {
+    name: "guest",
+    has_guest: true,
+    busy_for: BRIEFLY,
+    ..PINNED
+};
+
+pub(super) const OLD_REMOTE: Scenario = REMOTE.of_0_13("remote-0.13");
+pub(super) const OLD_REMOTE_WAIT: Scenario = REMOTE_WAIT.of_0_13("remote-wait-0.13");
+pub(super) const OLD_PINNED: Scenario = PINNED.of_0_13("pinned-0.13");
+
+/// These clients send their request to another host with OPEN, so some faults break their promises. They only test the
+/// rules that protect them from the other faults.
+pub(super) const OF_0_13: [Scenario; 3] = [OLD_REMOTE, OLD_REMOTE_WAIT, OLD_PINNED];
 
 const SERVED: Setup = Setup {
     lends: false,
@@ -212,7 +260,7 @@ pub(super) const WEB_FULL: Scenario = Scenario {
     ..WEB
 };
 
-pub(super) const ALL: [Scenario; 17] = [
+pub(super) const ALL: [Scenario; 20] = [
     PLAIN,
     DEADLINES,
     QUEUED,
@@ -223,6 +271,9 @@ pub(super) const ALL: [Scenario; 17] = [
     REMOTE_WAIT,
     RELAYED,
     PINNED,
+    LISTED,
+    SESSION,
+    GUEST,
     WEB,
     WEB_OFFER,
     WEB_LENT,
@@ -233,6 +284,14 @@ pub(super) const ALL: [Scenario; 17] = [
 ];
 
 impl Scenario {
+    const fn of_0_13(self, name: &'static str) -> Self {
+        Self {
+            name,
+            release: Release::V0_13,
+            ..self
+        }
+    }
+
     pub(super) fn is_remote(&self) -> bool {
         self.cluster != Cluster::Local
     }

@@ -345,7 +345,7 @@ fn record(world: &mut World, index: usize, step: Step) {
             worker.recorded = Some(key);
             Transition::SLOT_LEASED
         }
-        Step::Started(_) => Transition::Did("the slot has recorded a start"),
+        Step::Started(_) => Transition::SLOT_STARTED,
         Step::Answered(_) => Transition::Did("the slot has recorded a reply"),
         Step::Ended(_) => Transition::Did("the slot has recorded the end"),
         Step::Attached(_) | Step::Lent | Step::NotLent => Transition::Did("the slot has recorded who has the Hit"),

@@ -47,6 +47,7 @@ impl Transition {
     pub(super) const TTL_PASSED: Self = Self::Did("another ttl has passed");
     pub(super) const PREVIOUS_FAULT: Self = Self::Did("the previous fault");
     pub(super) const SLOT_LEASED: Self = Self::Did("the slot has recorded its lease");
+    pub(super) const SLOT_STARTED: Self = Self::Did("the slot has recorded a start");
 }
 
 impl fmt::Display for Transition {

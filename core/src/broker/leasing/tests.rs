@@ -1399,6 +1399,28 @@ fn a_new_broker_keeps_the_limit_of_a_guests_hits() {
     assert!(sent.len() == 1 && sent[0].starts_with("PLACEMENT (Limit)"), "{sent:?}");
 }
 
+#[test]
+fn a_guest_at_its_limit_learns_that_its_hit_has_ended_and_gets_no_slot_for_it() {
+    // With an age, no slot has answered the client yet (rule N6).
+    for age_ms in [0, 20_000] {
+        let mut bench = Bench::new();
+        let web_key = bench.admit("web", AccessRole::Client, Some(1));
+        bench.register("slot", 1, None);
+        bench.register("idle", 2, None);
+        bench.receive_open("other", web_key, open(2, 1));
+        bench.sent();
+        let resume = Open {
+            resume: true,
+            age_ms,
+            ..open(1, 2)
+        };
+        bench.receive_open("client", web_key, resume);
+        let sent = bench.sent();
+        assert!(sent.len() == 1 && sent[0].starts_with("CLOSED (Unknown)"), "{sent:?}");
+        assert_eq!(bench.state(), "Unknown");
+    }
+}
+
 /// A refused client tries other hosts, so a Hit that has a slot must end in another way.
 #[test]
 fn revoking_a_guest_refuses_only_its_waiting_clients() {

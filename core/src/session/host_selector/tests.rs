@@ -1,4 +1,5 @@
 mod other_hosts;
+mod outages;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use zhit_core::protocol::limits::{INTERVAL, TTL, WAIT};
+use zhit_core::protocol::limits::{TTL, WAIT};
 
 use super::caller::{Answer, REQUEST_WITHIN};
+use crate::search::excuses::{Excuse, Harm, first_of};
 use crate::search::judge::{NEVER_RAN, NO_NEEDLESS_LOSS};
-use crate::search::plan::Fault;
 use crate::search::world::World;
 use crate::seeds::{Verdict, require};
 
@@ -53,72 +53,53 @@ pub(super) fn on_worker_lost(world: &mut World, worker: usize) {
     evidence.has_lost_holder |= evidence.begun_in_slot == Some(worker);
 }
 
-/// For how long each kind of process may have been silent.
-#[derive(Default)]
-struct Pauses {
-    listener: Duration,
-    broker: Duration,
-    worker: Duration,
-    server: Duration,
-}
-
-impl Pauses {
-    fn of(faults: &[Fault]) -> Self {
-        let mut pauses = Self::default();
-        for fault in faults {
-            let (total, span) = match fault {
-                Fault::PauseClient(span) | Fault::PauseClientBeforeTick(span) => (&mut pauses.listener, span),
-                Fault::PauseBroker(span) => (&mut pauses.broker, span),
-                Fault::PauseWorker(span) => (&mut pauses.worker, span),
-                Fault::PauseServer(span) => (&mut pauses.server, span),
-                _ => continue,
-            };
-            *total += span.duration() + INTERVAL;
-        }
-        pauses
+fn excuse_for_refusal(world: &World, harm: &Harm) -> Option<Excuse> {
+    if let Some(wait) = world.scenario.wait {
+        let delay = world.scenario.busy_for.unwrap_or_default() + harm.delay();
+        return (delay >= wait).then_some(Excuse::WaitEnded);
     }
+    // The listener's own pauses never end a wait (rule A3).
+    let delay = harm.delay() - harm.client_pauses;
+    first_of([
+        (Excuse::BrokerSilent, harm.broker_silence >= TTL),
+        (Excuse::NothingFound, harm.has_struck_worker() && delay >= WAIT),
+    ])
 }
 
-fn excuses_refusal(world: &World, pauses: &Pauses) -> bool {
-    match world.scenario.wait {
-        Some(wait) => world.scenario.busy_for > Some(wait) || pauses.listener + pauses.broker + pauses.worker > wait,
-        // A caller waits only a few seconds for a pool that seems to have no worker.
-        None => pauses.broker >= TTL || (pauses.broker + pauses.worker >= WAIT && world.judge.faults.len() > 1),
-    }
-}
-
-fn excuses_loss(world: &World, pauses: &Pauses) -> bool {
+fn excuse_for_loss(world: &World, harm: &Harm) -> Option<Excuse> {
     let evidence = &world.web.evidence;
     let cannot_move = world.web.listener.is_dead && evidence.may_need_move;
     // Only a relayed request depends on the listener and the broker.
     let separation = if evidence.was_relayed {
-        pauses.listener + pauses.broker
+        harm.client_pauses + harm.broker_silence
     } else {
         Duration::ZERO
     };
-    let taken = world.scenario.work + pauses.worker + pauses.server + separation;
+    let taken = world.scenario.work + harm.worker_pauses + harm.server_pauses + separation;
     let is_late = world.scenario.timeout.is_some_and(|timeout| taken >= timeout);
     // The limit for an incomplete request also ends a loan whose server sleeps while it reads.
     let has_slept_in_read = world.web.setup.lends
         && evidence.begun_in_server.is_some()
         && world.subject().runs.is_empty()
-        && pauses.server >= REQUEST_WITHIN;
-    evidence.has_lost_holder
-        || cannot_move
-        || is_late
-        || has_slept_in_read
-        || (evidence.was_relayed && excuses_relay(world, pauses))
-}
-
-fn excuses_relay(world: &World, pauses: &Pauses) -> bool {
-    let faults = &world.judge.faults;
-    let has_new_broker = faults.contains(&Fault::KillBroker) || faults.contains(&Fault::KillBrokerAndDelayWorker);
-    // Rule N6: a paused worker keeps a new broker from answering.
-    let unregistered_for = if has_new_broker { pauses.worker } else { Duration::ZERO };
-    let has_lost_records = has_new_broker && faults.contains(&Fault::OtherHits);
+        && harm.server_pauses >= REQUEST_WITHIN;
+    let excuse = first_of([
+        (Excuse::HandlerDied, evidence.has_lost_holder),
+        (Excuse::ListenerDied, cannot_move),
+        (Excuse::Deadline, is_late),
+        (Excuse::SlowRequest, has_slept_in_read),
+    ]);
+    if excuse.is_some() || !evidence.was_relayed {
+        return excuse;
+    }
     // The slot has died after it answered the listener, but before it answered the broker (rule O3).
-    let has_missed_move = world.web.evidence.revoked_leases > 0 && faults.len() > 1;
-    has_lost_records || has_missed_move || pauses.listener + pauses.broker + unregistered_for >= TTL
+    let has_second_fault = harm.has_new_broker || harm.lost_workers > 1 || !(separation + harm.worker_pauses).is_zero();
+    let has_missed_move = evidence.revoked_leases > 0 && harm.lost_workers > 0 && has_second_fault;
+    first_of([
+        (Excuse::RecordsOverwritten, harm.has_overwritten_records),
+        (Excuse::TtlPassed, separation >= TTL),
+        (Excuse::WorkerUnaccounted, separation + harm.unregistered_for >= TTL),
+        (Excuse::MoveMissed, has_missed_move),
+    ])
 }
 
 /// Call this once nothing can start the request any more.
@@ -127,15 +108,14 @@ pub(in crate::search) fn check_answer(world: &World) -> Verdict {
     let has_run = !world.subject().runs.is_empty();
     let admits_run = matches!(answer, Answer::Reply | Answer::MayHaveRun);
     require(admits_run || !has_run, NEVER_RAN, || format!("{answer:?}"))?;
-    let pauses = Pauses::of(&world.judge.faults);
-    let is_explained = match answer {
-        Answer::Reply => has_run,
-        Answer::Busy => excuses_refusal(world, &pauses),
+    let harm = Harm::of(&world.judge.faults);
+    let excuse = match answer {
+        Answer::Reply => return require(has_run, NO_NEEDLESS_LOSS, || "a reply without a run".to_owned()),
+        Answer::Busy => excuse_for_refusal(world, &harm),
         // The slot has stopped waiting for a paused listener, and cannot hand the connection back to a dead one.
-        Answer::NothingRan if world.web.listener.is_dead && !pauses.listener.is_zero() => true,
-        Answer::NothingRan => excuses_refusal(world, &pauses) || excuses_loss(world, &pauses),
-        Answer::MayHaveRun => excuses_loss(world, &pauses),
-        Answer::NoRequest => false,
+        Answer::NothingRan if world.web.listener.is_dead && !harm.client_pauses.is_zero() => Some(Excuse::ListenerDied),
+        Answer::NothingRan | Answer::MayHaveRun => excuse_for_loss(world, &harm),
+        Answer::NoRequest => None,
     };
-    require(is_explained, NO_NEEDLESS_LOSS, || format!("{answer:?}"))
+    require(excuse.is_some(), NO_NEEDLESS_LOSS, || format!("{answer:?}"))
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use crate::protocol::message::{
     AckPoint, Closed, ClosedReason, Hint, Message, Open, Opened, Placement, Records, RefusalReason,
 };
@@ -20,7 +22,7 @@ fn bench() -> Bench {
     Bench::new(|now| Session::open(now, key(), Config { hosts, ..config() }))
 }
 
-fn refused(attempt: u32, reason: RefusalReason, hints: &[(&str, u32)]) -> Message {
+pub(super) fn refused(attempt: u32, reason: RefusalReason, hints: &[(&str, u32)]) -> Message {
     let hint = |(host, idle): &(&str, u32)| Hint {
         host: (*host).to_owned(),
         idle: *idle,
@@ -35,13 +37,22 @@ fn refused(attempt: u32, reason: RefusalReason, hints: &[(&str, u32)]) -> Messag
 }
 
 /// The last OPEN that the client has sent.
-fn open(bench: &mut Bench) -> Open {
+pub(super) fn open(bench: &mut Bench) -> Open {
     let sent = std::mem::take(&mut bench.out);
     let opens = sent.into_iter().filter_map(|(_, message)| match message {
         Message::Open(open) => Some(open),
         _ => None,
     });
     opens.last().expect("an OPEN")
+}
+
+/// The bytes that the client sends once a slot has answered.
+fn body_after_opened(bench: &mut Bench) -> Bytes {
+    bench.receive(Message::Opened(bench.opened()));
+    match bench.out.pop() {
+        Some((_, Message::Data(data))) => data.packet.body,
+        other => panic!("expected DATA, but found {other:?}"),
+    }
 }
 
 /// All hosts are full for a long time.
@@ -73,7 +84,8 @@ fn without_wait_a_client_asks_all_hosts_again_and_again() {
     }
 }
 
-/// Rule O6: only a refusal sends the client to another host. That host gets the first request, too.
+/// Rule O6: only a refusal sends the client to another host. That host gets the first request after OPENED (rule
+/// E6).
 #[test]
 fn a_refused_client_sends_its_request_to_an_idle_host() {
     let mut bench = bench();
@@ -92,12 +104,11 @@ fn a_refused_client_sends_its_request_to_an_idle_host() {
         (second.attempt, second.age_ms, second.dir),
         (Attempt(2), 0, DirId::default())
     );
-    assert_eq!(second.packet.body, first.packet.body);
+    assert!(second.packet.body.is_empty());
     // A repeated refusal from alpha does not count.
     bench.receive(refused(1, RefusalReason::Busy, &[("gamma", 1)]));
     assert_eq!(bench.hit.host(), Some("beta"));
-    bench.receive(Message::Opened(bench.opened()));
-    assert!(bench.hit.is_open());
+    assert_eq!(body_after_opened(&mut bench), first.packet.body);
 }
 
 /// The client asks all hosts in turns, until its time is over.
@@ -140,7 +151,7 @@ fn if_all_hosts_are_full_a_client_queues_at_its_own() {
     );
 }
 
-/// If a message could not be sent, no host has the Hit. After a message was sent, the client stays with that host.
+/// If a message could not be sent, no host has the Hit. After a request was sent, the client stays with that host.
 #[test]
 fn a_client_leaves_a_host_without_a_broker_only_if_it_has_sent_nothing() {
     let mut bench = bench();
@@ -154,8 +165,8 @@ fn a_client_leaves_a_host_without_a_broker_only_if_it_has_sent_nothing() {
     bench.hit.on_unreachable(bench.now, &mut bench.out);
     let host = bench.hit.host().map(str::to_owned);
     assert!(host.is_some());
-    let asked = open(&mut bench);
-    assert_eq!((asked.attempt, asked.packet.body.len()), (Attempt(1), 4));
+    assert_eq!(open(&mut bench).attempt, Attempt(1));
+    assert_eq!(body_after_opened(&mut bench).len(), 4);
     // This host may run the request, so the client asks no other one.
     for _ in 0..30 {
         bench.step(INTERVAL / 10);
@@ -258,7 +269,7 @@ fn a_queued_client_moves_to_a_host_with_an_idle_slot() {
     let next = open(&mut bench);
     assert!(!next.queue);
     assert_eq!(
-        next.packet.body.len(),
+        body_after_opened(&mut bench).len(),
         4,
         "the first request again, because no host has it"
     );

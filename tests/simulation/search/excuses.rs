@@ -1,0 +1,149 @@
+//! The only reasons for which the judges let a Hit fail, each with the sentence of the manual that allows it.
+//!
+//! A judge is a second manual. If a run fails without one of these excuses, either fix the product, or state the limit
+//! in the manual and quote it here.
+
+use std::time::Duration;
+
+use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
+
+use super::faults::{LATE_WORKER_RETURNS_AFTER, REBOOT_TAKES};
+use super::plan::{Fault, Span};
+
+pub(super) const SILENCE_MAX: Duration = INTERVAL.saturating_mul(LIVENESS);
+
+macro_rules! excuses {
+    ($($name:ident: $page:literal, $sentence:literal;)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(super) enum Excuse { $($name),+ }
+
+        /// Each excuse, a page in `docs/`, and the sentence on that page.
+        const SENTENCES: &[(Excuse, &str, &str)] = &[$((Excuse::$name, $page, $sentence)),+];
+    };
+}
+
+excuses! {
+    WaitEnded: "time-limits.md", "`--wait` | a caller waits for a slot";
+    NothingFound: "time-limits.md", "It gives up after 5 s if the pool has no worker, or if no broker has accepted it.";
+    BrokerSilent: "time-limits.md", "until its broker has been silent or unreachable for 15 s";
+    Deadline: "time-limits.md", "`--timeout` | a request may take, including its upload and download";
+    SlowRequest: "time-limits.md", "TCP callers also have [fixed limits]";
+    TtlPassed: "time-limits.md", "a Hit survives without heartbeats from its client or listener";
+    HandlerDied: "guarantees.md", "a server crashes | Its running Hits are lost.";
+    HostLost: "guarantees.md", "a host dies | Its Hits are lost";
+    RecordsOverwritten: "guarantees.md", "A new broker relies on records that later Hits overwrite.";
+    WithdrawalUnconfirmed: "guarantees.md",
+        "When `--wait` ends, a silent broker or worker has 6 s to confirm that the request never started.";
+    WorkerUnaccounted: "guarantees.md",
+        "A client waits for a suspended worker only while a broker reports that the worker has its Hit.";
+    MoveMissed: "guarantees.md",
+        "If a worker dies just as it accepts a Hit, or after a TTL of suspension, a second fault can hide that \
+         nothing ran.";
+    ListenerDied: "guarantees.md", "Connections already passed to a slot survive, but cannot move to another.";
+}
+
+/// The first excuse whose condition holds.
+pub(super) fn first_of<const N: usize>(candidates: [(Excuse, bool); N]) -> Option<Excuse> {
+    candidates
+        .into_iter()
+        .find_map(|(excuse, holds)| holds.then_some(excuse))
+}
+
+/// The most that the faults of a run can have done. Each span includes the interval until the next heartbeat or repeat.
+#[derive(Default)]
+pub(super) struct Harm {
+    /// Also those of a listener.
+    pub(super) client_pauses: Duration,
+    /// For how long a client that is awake has heard nothing from its broker.
+    pub(super) broker_silence: Duration,
+    pub(super) worker_pauses: Duration,
+    pub(super) server_pauses: Duration,
+    /// The time that it takes to replace the processes and connections that were lost.
+    pub(super) recoveries: Duration,
+    /// Rule N6: for how long a paused worker has kept a new broker from answering the client.
+    pub(super) unregistered_for: Duration,
+    /// Rule A3: a broker needs the silence limit to report a paused worker, and starts over after each of its pauses.
+    pub(super) unreported_for: Duration,
+    pub(super) lost_hosts: u32,
+    pub(super) lost_workers: u32,
+    pub(super) has_new_broker: bool,
+    pub(super) has_reconnected: bool,
+    /// Whether a new broker may lack the records of the Hit.
+    pub(super) has_overwritten_records: bool,
+}
+
+impl Harm {
+    pub(super) fn of(faults: &[Fault]) -> Self {
+        let mut harm = Self::default();
+        for fault in faults {
+            harm.add(*fault);
+        }
+        if !harm.has_new_broker {
+            harm.unregistered_for = Duration::ZERO;
+        }
+        if !harm.worker_pauses.is_zero() {
+            let broker_pauses = faults.iter().filter(|fault| matches!(fault, Fault::PauseBroker(_)));
+            harm.unreported_for = SILENCE_MAX * (1 + broker_pauses.count() as u32);
+        }
+        let overwrites = faults.contains(&Fault::WrapLog) || faults.contains(&Fault::OtherHits);
+        harm.has_overwritten_records = harm.has_new_broker && overwrites;
+        harm
+    }
+
+    fn add(&mut self, fault: Fault) {
+        let lasting = |span: Span| span.duration() + INTERVAL;
+        match fault {
+            Fault::PauseClient(span) | Fault::PauseClientBeforeTick(span) => self.client_pauses += lasting(span),
+            Fault::PauseMachine => self.client_pauses += lasting(Span::Long),
+            Fault::PauseBroker(span) | Fault::Stall(span) => self.broker_silence += lasting(span),
+            Fault::Outage(span) => {
+                self.broker_silence += lasting(span);
+                self.has_reconnected = true;
+            }
+            Fault::Reconnect | Fault::LateMessages(_) => {
+                self.recoveries += INTERVAL;
+                self.has_reconnected = true;
+            }
+            Fault::PauseWorker(span) => {
+                self.worker_pauses += lasting(span);
+                self.unregistered_for += lasting(span);
+            }
+            Fault::PauseServer(span) => self.server_pauses += lasting(span),
+            Fault::KillBroker => {
+                self.recoveries += INTERVAL;
+                self.has_new_broker = true;
+            }
+            Fault::KillBrokerAndDelayWorker => {
+                self.recoveries += LATE_WORKER_RETURNS_AFTER + INTERVAL;
+                self.has_new_broker = true;
+            }
+            Fault::KillWorker | Fault::KillWorkerAndItsMessages => {
+                self.recoveries += INTERVAL;
+                self.lost_workers += 1;
+                if !self.has_new_broker {
+                    // A later broker does not wait for a dead worker.
+                    self.unregistered_for = Duration::ZERO;
+                }
+            }
+            Fault::TerminateWorker | Fault::KillServer => {
+                self.recoveries += INTERVAL;
+                self.lost_workers += 1;
+            }
+            Fault::Reboot | Fault::ReuseAddress => {
+                self.recoveries += REBOOT_TAKES + INTERVAL;
+                self.lost_hosts += 1;
+            }
+            Fault::KillListener | Fault::OtherHits | Fault::WrapLog => {}
+        }
+    }
+
+    /// For how long the faults can have kept the client from getting a slot.
+    pub(super) fn delay(&self) -> Duration {
+        self.client_pauses + self.broker_silence + self.worker_pauses + self.recoveries
+    }
+
+    /// Whether a pool can have been without a worker, as far as its broker knew.
+    pub(super) const fn has_struck_worker(&self) -> bool {
+        self.lost_workers + self.lost_hosts > 0 || self.has_new_broker
+    }
+}
