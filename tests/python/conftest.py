@@ -25,7 +25,13 @@ def pytest_configure(config):
     os.environ["ZHIT"] = os.environ.get("ZHIT") or str(ROOT / "target/debug/zhit")
     if os.sep in os.environ["ZHIT"]:
         os.environ["ZHIT"] = os.path.abspath(os.environ["ZHIT"])
-    for mark in "modes(*names): run in each mode", "needs(*programs): skip without them", "release: the tier", *MODES:
+    marks = (
+        "modes(*names): run in each mode",
+        "needs(*programs): skip without them",
+        "since(*version): the oldest Python",
+        "release: the tier",
+    )
+    for mark in *marks, *MODES:
         config.addinivalue_line("markers", mark)
     config.pluginmanager.register(elsewhere.Reporter() if elsewhere.IS_CHILD else elsewhere.Runner())
 
@@ -39,6 +45,12 @@ def pytest_generate_tests(metafunc):
             tier = [pytest.mark.release] if name in repeated else []
             cases.append(pytest.param(name, marks=[getattr(pytest.mark, name), *tier]))
         metafunc.parametrize("mode", cases, indirect=True, scope="module")
+
+
+def pytest_collection_modifyitems(config, items):
+    too_new = [item for item in items if any(sys.version_info < mark.args for mark in item.iter_markers("since"))]
+    config.hook.pytest_deselected(items=too_new)
+    items[:] = [item for item in items if item not in too_new]
 
 
 def pytest_runtest_setup(item):

@@ -5,8 +5,8 @@ import sys
 import pytest
 from support import equal
 
-deferred = pytest.mark.skipif(sys.version_info < (3, 14), reason="this Python lacks deferred annotations")
-lazy = pytest.mark.skipif(sys.version_info < (3, 15), reason="this Python lacks lazy imports")
+deferred = pytest.mark.since(3, 14)
+lazy = pytest.mark.since(3, 15)
 
 SECRETS = """
 import dataclasses, types, typing
