@@ -127,6 +127,28 @@ fn netstring_and_u32_carry_any_bytes_and_lines_refuse_a_newline() {
 }
 
 #[test]
+fn a_request_is_refused_as_soon_as_it_is_too_long() {
+    const REFUSAL: &str = "longer than 1048576 bytes";
+    for framing in [
+        "--framing=lines",
+        "--framing=netstring",
+        "--framing=u32",
+        "--request-end={mark}",
+    ] {
+        let host = Host::with_script(1, &[framing], "exec tee -a $ROOM/seen");
+        let sh = |script: &str| host.run_program("sh", &["-c", script]).run();
+        sh("yes | zhit client --wait 2m").code(1).says(REFUSAL);
+        let lines = sh("(echo a; yes | tr -d '\\n' | head -c 9000000; echo; echo b) | zhit client --wait 2m --lines");
+        assert_eq!(lines.code(1).says(REFUSAL).text().replace('\n', ""), "ab", "{framing}");
+        let shared = sh("zhit client --wait 2m --hold -- sh -c 'yes | zhit client || zhit client c'");
+        assert_eq!(shared.code(0).says(REFUSAL).text().trim_end(), "c", "{framing}");
+        let seen = std::fs::read(host.room().join("seen")).unwrap();
+        assert!(seen.len() < 1000, "{framing}: the program read {} bytes", seen.len());
+        host.stop();
+    }
+}
+
+#[test]
 fn unrequested_output_ends_the_hit_and_is_part_of_the_error() {
     let host = host_with_framing(
         1,

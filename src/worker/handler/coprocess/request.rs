@@ -22,7 +22,7 @@ fn has_inner_carriage_return(request: &[u8]) -> bool {
 }
 
 impl Coprocess {
-    /// Frames the arriving request once it is complete, or fails it at its deadline.
+    /// Frames the arriving request once it is complete. Fails it at its deadline, or as soon as it is too long.
     pub(super) fn frame_request(&mut self, now: Moment) {
         let Phase::Receiving(request) = &mut self.phase else {
             return;
@@ -32,7 +32,7 @@ impl Coprocess {
             let note = format!("the deadline of {limit} passed before the whole request arrived");
             return self.reply(now, (Status::Deadline, note));
         }
-        if !request.is_complete {
+        if !request.is_complete && request.body.is_some() {
             return;
         }
         let seq = request.seq;
