@@ -143,11 +143,15 @@ impl Source {
         let NextRequest::StopAfter(failed) = self.pace.next_request() else {
             return None;
         };
-        let unsent = if self.stdin == Stdin::Done {
-            let count = self.parts.iter().filter(|(_, is_last)| *is_last).count();
-            describe::requests(failed + 1, failed + count as u64, "never ran")?
-        } else {
-            format!("request {} and later never ran", failed + 1)
+        let next = failed + 1;
+        let complete = self.parts.iter().filter(|(_, is_last)| *is_last).count() as u64;
+        let begun = complete + u64::from(self.parts.back().is_some_and(|(_, is_last)| !is_last));
+        let unsent = match (self.stdin, begun) {
+            (Stdin::Done, _) => describe::requests(next, failed + complete, "never ran")?,
+            // Only reading on would show whether stdin has more lines, and that could take forever.
+            (Stdin::Lines, 0) => "stopped reading stdin".to_owned(),
+            (Stdin::Lines, 1) => format!("stopped reading stdin, and request {next} never ran"),
+            _ => format!("request {next} and later never ran"),
         };
         self.parts.clear();
         self.stdin = Stdin::Done;

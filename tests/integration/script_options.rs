@@ -1,6 +1,7 @@
 //! The options for unattended scripts: `client --fail-fast`, `broadcast --quiet` and `--no-names`, and `ping --pool`.
 
 use std::fs;
+use std::io::Write as _;
 
 use rustix::process::Signal;
 use support::cluster::Cluster;
@@ -55,6 +56,22 @@ fn fail_fast_sends_nothing_after_a_failure() {
     }
     host.patient_client(&["bad", "b"]).run().code(1);
     assert_eq!(take_log(&host), "bad b");
+    host.stop();
+}
+
+#[test]
+fn fail_fast_mentions_only_the_lines_that_it_has_seen() {
+    let host = Host::with_script(1, &[], LOGGER);
+    for (input, unsent) in [
+        ("bad\n", "stopped reading stdin"),
+        ("bad\nb\n", "stopped reading stdin, and request 2 never ran"),
+        ("bad\nb\nc", "request 2 and later never ran"),
+    ] {
+        let mut client = host.patient_client(&["--fail-fast", "--lines"]).hold_stdin().start();
+        client.stdin.as_mut().unwrap().write_all(input.as_bytes()).unwrap();
+        let message = format!("zhit: client: {unsent}, because request 1 failed (--fail-fast)\n");
+        client.wait().code(1).says(&message);
+    }
     host.stop();
 }
 
