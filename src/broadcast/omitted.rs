@@ -22,7 +22,7 @@ pub(super) fn notes(all: &Coordinator, folder: &NameFolder, is_quiet: bool) -> V
     let of_pool = of_pool.unwrap_or_default();
     // If no worker matches at all, the error and the summary line already report that.
     let mut empty: Vec<String> = Vec::new();
-    if all.counts().expected > 0 {
+    if all.counts_without_excused().expected > 0 {
         empty.extend(all.empty_hosts().cloned());
     }
     let mut mentioned = empty.clone();
@@ -60,6 +60,16 @@ pub(super) fn notes(all: &Coordinator, folder: &NameFolder, is_quiet: bool) -> V
     notes
 }
 
+/// Explains why a broadcast found no worker to ask.
+pub(super) fn nobody(all: &Coordinator, folder: &NameFolder) -> String {
+    let silent: Vec<String> = all.silent_hosts().cloned().collect();
+    match &all.config().targets.pool {
+        _ if !silent.is_empty() => format!("found no matching worker, and cannot reach {}", folder.fold(&silent)),
+        Some(pool) => format!("no worker matches in pool {pool}; to ask all pools, use --all"),
+        None => "no worker matches".to_owned(),
+    }
+}
+
 /// Whether the pattern selects this host without a wildcard.
 fn names_host(glob: &Glob, host: &str) -> bool {
     let spelled = glob.text().split('/').next().unwrap_or_default();
@@ -70,11 +80,10 @@ fn names_host(glob: &Glob, host: &str) -> bool {
 /// by other notes.
 fn missing(all: &Coordinator, empty: &[String], late: &[String]) -> Vec<String> {
     let globs = &all.config().targets.globs;
-    // While a host is pending, the list of workers is not final and has no entry for that host.
-    let silent: Vec<&String> = all.silent_hosts().collect();
-    if globs.is_empty() || all.unlisted() > 0 || (all.recipients().is_empty() && !silent.is_empty()) {
+    if globs.is_empty() || all.unlisted() > 0 {
         return Vec::new();
     }
+    let silent: Vec<&String> = all.silent_hosts().collect();
     let mut by_host: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for name in all.recipients().iter().map(Recipient::name).chain(late.iter().cloned()) {
         let host = name.split('/').next().unwrap_or_default();

@@ -1,6 +1,7 @@
 //! The options of `zhit broadcast`, without clap.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use zhit_core::broadcast::coordinator::Config;
 use zhit_core::protocol::Timing;
@@ -50,6 +51,8 @@ pub struct BroadcastOptions {
     pub is_outside: bool,
     /// The socket that `--pool` names. Its private pool becomes the target before the command runs.
     pub socket: Option<PathBuf>,
+    /// How long to let the user cancel before anything is sent, after a warning about the command line.
+    pub time_to_cancel: Option<Duration>,
     /// Succeed even if no worker matches.
     pub allow_none: bool,
     /// The error to report if no worker serves the pool. Set only if the layout does not list the pool.

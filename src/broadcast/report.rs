@@ -69,6 +69,7 @@ impl Report<'_> {
         let counts = all.counts();
         let took = now.since(all.began_at());
         let without_command = recipients.iter().filter(|recipient| recipient.lacks_command).count();
+        let outstanding = recipients.iter().filter(|recipient| recipient.verdict.is_none());
         match self.format {
             ReportFormat::Json => {
                 let whole = json!({
@@ -86,14 +87,18 @@ impl Report<'_> {
                 self.groups(recipients, &mut text.out);
                 text.err += &self.folded_failures(recipients.iter());
             }
-            ReportFormat::Text | ReportFormat::Jsonl => {}
+            ReportFormat::Jsonl => {
+                for recipient in outstanding.clone() {
+                    text.out.extend(json::line(&object(now, recipient)).into_bytes());
+                }
+            }
+            ReportFormat::Text => {}
         }
         if self.folded || self.format != ReportFormat::Text {
             text.err += &folded_warnings(recipients, self.folder);
         }
         text.err += &self.newline_hint(recipients);
-        let waiting = recipients.iter().filter(|recipient| recipient.verdict.is_none());
-        let waiting: Vec<String> = waiting.map(Recipient::name).collect();
+        let waiting: Vec<String> = outstanding.map(Recipient::name).collect();
         if !waiting.is_empty() {
             let _ = writeln!(text.err, "outstanding: {}", self.folder.fold(&waiting));
         }
@@ -126,7 +131,7 @@ impl Report<'_> {
                 "{workers} had no command, and did not run the request{advice}"
             );
         }
-        if !self.is_quiet || counts.ok < counts.expected || all.timed_out() {
+        if !self.is_quiet || counts.ok < all.counts_without_excused().expected || all.timed_out() {
             let _ = writeln!(text.err, "{} in {seconds}.{hundredths:02}s", self.balance(counts));
         }
     }
@@ -159,9 +164,9 @@ impl Report<'_> {
         (Output::Stdout, out)
     }
 
-    /// The failure description that is printed after a worker's name, or `None` if the worker has not failed.
+    /// The failure description that is printed after a worker's name, or `None` if there is nothing to report.
     fn failure(&self, recipient: &Recipient) -> Option<String> {
-        if matches!(recipient.verdict, None | Some(BroadcastVerdict::Ok)) {
+        if matches!(recipient.verdict, None | Some(BroadcastVerdict::Ok)) || (self.is_quiet && recipient.is_excused) {
             return None;
         }
         let (word, evidence) = describe(recipient.verdict.as_ref());
@@ -171,11 +176,11 @@ impl Report<'_> {
     }
 
     /// Formats a single hint about all workers that may not have seen the request. Those that succeeded count only on a
-    /// terminal.
+    /// terminal, and not with `--quiet`.
     fn newline_hint(&self, recipients: &[Recipient]) -> String {
         let needs_hint = |recipient: &&Recipient| match recipient.verdict {
             None => false,
-            Some(BroadcastVerdict::Ok) => self.err.is_terminal(),
+            Some(BroadcastVerdict::Ok) => self.err.is_terminal() && !self.is_quiet,
             Some(_) => self.format == ReportFormat::Text,
         };
         let silent = recipients.iter().filter(|recipient| recipient.may_have_missed_request);
@@ -326,7 +331,7 @@ const fn status(recipient: &Recipient) -> Option<Status> {
 /// Returns the exit code for the worst result (rule B5). If `largest` is set and all failures came from handlers,
 /// returns the largest of their exit codes instead.
 pub(super) fn exit(all: &Coordinator, largest: bool) -> Exit {
-    let counts = all.counts();
+    let counts = all.counts_without_excused();
     if all.timed_out() {
         Exit::Deadline
     } else if counts.unsuccessful() > counts.failed || counts.outstanding > 0 {

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::io::{Read as _, Write as _};
+use std::time::Duration;
 
 use bytes::Bytes;
 use zhit_core::Exit;
@@ -19,7 +20,7 @@ use zhit_core::text::human::count;
 use super::backlog::Backlog;
 use super::report::{self, Report, ReportText};
 use super::steps::{BroadcastSteps, log_verdict};
-use super::unfinished::{Blockers, awaited, still_running, unread_output};
+use super::unfinished::{Blockers, awaited, countdown, still_running, unread_output};
 use super::{BroadcastOptions, ReportFormat, doubts, omitted};
 use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE};
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
@@ -39,6 +40,9 @@ pub fn run(mut options: BroadcastOptions, context: &Context, home: &RuntimePath,
         options.config.hosts.retain(|host| *host != options.place.host);
     }
     let options = &options;
+    if let Some(time) = options.time_to_cancel {
+        offer_to_cancel(time, stop)?;
+    }
     let log_failed = |error| {
         let path = options.joblog.as_deref().unwrap_or("".as_ref());
         format!("cannot write the job log {}: {error}", path.display())
@@ -57,6 +61,27 @@ pub fn run(mut options: BroadcastOptions, context: &Context, home: &RuntimePath,
         joblog.write_all(log.as_bytes()).map_err(log_failed)?;
     }
     ended
+}
+
+/// Waits for this long, and fails if a signal arrives meanwhile.
+fn offer_to_cancel(time: Duration, stop: &Stop) -> Result<(), Failure> {
+    let waker = Waker::new()?;
+    stop.register(&waker);
+    let until = clock::now() + time;
+    let time = humantime::format_duration(time);
+    note(&format_args!("broadcast: starting in {time}; press Ctrl-C to cancel"));
+    while stop.stage() == 0 {
+        let left = until.since(clock::now());
+        if left.is_zero() {
+            return Ok(());
+        }
+        let mut poll = Poll::new();
+        poll.fd(&waker, Interest::READ);
+        poll.wait(Some(left))?;
+        waker.drain();
+    }
+    let text = "cancelled; no worker was asked".to_owned();
+    Err(ExitError::with(Exit::of_signal(stop.signal()), text))
 }
 
 /// Returns the request, which is either the argument or all of stdin. A signal interrupts the wait for stdin.
@@ -211,7 +236,8 @@ impl<'a> BroadcastLoop<'a> {
             }
             self.receive()?;
             self.watch_relay()?;
-            if !self.coordinator.has_reached_broker() {
+            let may_reach_nobody = self.options.config.skips_unreachable && self.options.allow_none;
+            if !self.coordinator.has_reached_broker() && !may_reach_nobody {
                 self.fail_if_no_broker()?;
             }
             self.coordinator.on_tick(clock::now(), &mut self.actions);
@@ -238,7 +264,7 @@ impl<'a> BroadcastLoop<'a> {
             // Both signals may have arrived in one turn.
             self.coordinator.cancel(clock::now(), &mut self.actions);
         }
-        self.coordinator.end();
+        self.coordinator.end(clock::now(), &mut self.actions);
         self.coordinator.flush_output(&mut self.actions);
         self.coordinator.confirm_answers(&mut self.actions);
         self.perform()?;
@@ -398,7 +424,9 @@ impl<'a> BroadcastLoop<'a> {
             return;
         }
         let is_plain_text = self.options.format == ReportFormat::Text && self.options.config.mode != Mode::Stream;
-        if self.bar.is_note() && is_plain_text && self.coordinator.phase() != Phase::Closed {
+        if !self.bar.is_note() {
+            self.bar.wait_for(|| countdown(now, &self.coordinator));
+        } else if is_plain_text && self.coordinator.phase() != Phase::Closed {
             self.bar
                 .wait_for(|| Some(awaited(&self.coordinator, self.report.folder)));
         }
@@ -485,9 +513,10 @@ impl<'a> BroadcastLoop<'a> {
         if self.stop.stage() > 0 {
             return Exit::of_signal(self.stop.signal());
         }
-        if all.counts().expected == 0 && all.timed_out() {
+        let expected = all.counts_without_excused().expected;
+        if all.timed_out() && (expected == 0 || all.has_pending_host()) {
             note(&"no worker was asked: the timeout expired before all hosts had listed their workers");
-        } else if let (0, Some(why)) = (all.counts().expected, &self.options.unlisted_pool) {
+        } else if let (0, Some(why)) = (expected, &self.options.unlisted_pool) {
             error(&format_args!("broadcast: {why}"));
             return Exit::Usage;
         } else if let (Some(found), Some(wanted)) = (all.too_few(), all.config().expect) {
@@ -497,13 +526,10 @@ impl<'a> BroadcastLoop<'a> {
                 shell::zhit()
             ));
             return Exit::Incomplete;
-        } else if all.counts().expected == 0 && !self.options.allow_none {
-            let pool = self.options.config.targets.pool.as_ref();
-            let pool = pool.map_or_else(String::new, |pool| {
-                format!(" in pool {pool}; to ask all pools, use --all")
-            });
+        } else if expected == 0 && !self.options.allow_none {
             error(&format_args!(
-                "broadcast: no worker matches{pool}; to see all workers, run {} ping; to allow this, use --allow-none",
+                "broadcast: {}; to see all workers, run {} ping; to allow this, use --allow-none",
+                omitted::nobody(all, self.report.folder),
                 shell::zhit()
             ));
             return Exit::Incomplete;

@@ -7,6 +7,7 @@ use zhit_core::broadcast::coordinator::{Coordinator, Phase};
 use zhit_core::broadcast::member::Recipient;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::ids::BroadcastId;
+use zhit_core::text::human::span;
 
 use crate::term::{NameFolder, shell};
 
@@ -53,11 +54,26 @@ pub(super) fn awaited(all: &Coordinator, folder: &NameFolder) -> String {
         .iter()
         .filter(|recipient| recipient.first_asked_at.is_some() && recipient.verdict.is_none());
     let names: Vec<String> = awaited.map(Recipient::name).collect();
-    if names.is_empty() {
-        "waiting for the hosts to list their workers".to_owned()
-    } else {
+    if !names.is_empty() {
         format!("waiting for {}", folder.fold(&names))
+    } else if all.batch_wait().is_some() {
+        "waiting for --batch-wait".to_owned()
+    } else {
+        "waiting for the hosts to list their workers".to_owned()
     }
+}
+
+/// The text of the progress bar while the broadcast is waiting for nothing but `--batch-wait`.
+pub(super) fn countdown(now: Moment, all: &Coordinator) -> Option<String> {
+    let (next, at) = all.batch_wait()?;
+    let counts = all.counts();
+    Some(format!(
+        "{} of {}  waiting {} before {} (--batch-wait)",
+        counts.settled(),
+        counts.expected,
+        span(at.since(now)),
+        next.name()
+    ))
 }
 
 /// The lines for stderr about workers that were asked but never finished: after a timeout or a signal, or because they

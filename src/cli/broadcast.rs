@@ -13,13 +13,14 @@ use zhit_core::protocol::ids::BroadcastId;
 use zhit_core::text::{one_line, quoted};
 
 use super::flags::{JsonArgs, TimingArgs};
+use super::host_flag::time_to_cancel;
 use super::hosts::{is_guest, is_outside, local_socket, other_hosts, unknown_host};
 use super::settings::default_pool;
 use super::texts;
 use super::values::{batch, choice, pool_or_socket};
 use crate::broadcast::{BroadcastOptions, ReportFormat};
-use crate::layout::{AtLeastOne, BROADCAST_VARIABLE, Kind as _, Layout, PlaceInCluster, Span, names};
-use crate::term::{Progress, shell};
+use crate::layout::{AtLeastOne, BROADCAST_VARIABLE, Kind as _, Layout, PlaceInCluster, Span, SpanOrZero, names};
+use crate::term::{Progress, Screen, shell};
 
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
@@ -54,8 +55,9 @@ pub(super) struct BroadcastArgs {
     except: Vec<String>,
     /// List the workers that would be asked, and run nothing
     ///
-    /// zhit reads no request and writes no --joblog. The exit code is 3 if a host is unreachable or too few workers
-    /// match. With --fold, the list is a single pattern for --to. In JSON, each worker is "skipped".
+    /// zhit reads no request and writes no --joblog. The exit code is 3 if too few workers match, or if a host is
+    /// unreachable and you didn't pass --skip-unreachable. With --fold, the list is a single pattern for --to. In JSON,
+    /// each worker is "skipped".
     #[arg(long, conflicts_with = "cancel")]
     dry_run: bool,
     /// Run nothing and exit with code 3 if fewer than N workers match
@@ -70,18 +72,33 @@ pub(super) struct BroadcastArgs {
     /// Print lines as they are written, with no output limit; Ctrl-C then cancels the broadcast
     #[arg(long)]
     stream: bool,
-    /// Cancel the broadcast with this id, which zhit ping shows
+    /// Cancel the broadcast with this id (see zhit ping)
     ///
     /// Workers drop the broadcast if it is queued, or stop its command if it is running. Without --pool, this applies
     /// to every pool.
-    #[arg(long, value_name = "ID", value_parser = id, conflicts_with_all = ["request", "stream", "batch", "stop_after", "expect"])]
+    #[arg(long, value_name = "ID", value_parser = id, conflicts_with_all = ["request", "stream", "batch", "batch_wait", "stop_after", "expect"])]
     cancel: Option<BroadcastId>,
     /// Ask this many workers at a time, such as 4 or 25%
     #[arg(long, value_name = "BATCH", value_parser = batch)]
     batch: Option<Batch>,
+    /// Pause between one worker and the next in a batch
+    ///
+    /// After each worker's result, its place in the batch stays empty for this long. zhit doesn't wait after the last
+    /// worker, or once --stop-after is reached. The time counts towards --timeout.
+    #[arg(long, value_name = "TIME", value_parser = SpanOrZero::read, requires = "batch")]
+    batch_wait: Option<Duration>,
     /// Stop after N workers have failed or not answered, and skip the others
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read)]
     stop_after: Option<u32>,
+    /// Don't fail because a host is down at the start
+    ///
+    /// A host that never lists its workers is still reported as unreachable, but affects neither the exit code nor
+    /// --stop-after, and --quiet omits its line. A host that is lost later still fails the broadcast, and so does
+    /// reaching no worker at all, unless you pass --allow-none.
+    ///
+    /// A network partition or a refused key then looks like success, so add --expect.
+    #[arg(long)]
+    skip_unreachable: bool,
     /// Succeed even if no worker matches
     #[arg(long)]
     allow_none: bool,
@@ -194,19 +211,11 @@ pub(super) fn options(
         except_tagged: except.tagged.unwrap_or_default(),
         ..targets((!all).then_some(pool), &args.to, &place.host, layout)?
     };
-    let others = layout.hosts.keys().filter(|host| **host != place.host);
-    let known_hosts: Vec<String> = std::iter::once(&place.host).chain(others).cloned().collect();
-    let mut hosts = known_hosts.clone();
+    let mut hosts = askable_hosts(&place, socket.is_some(), layout);
     hosts.retain(|host| targets.may_match_host(host));
-    if socket.is_some() {
-        hosts.retain(|host| *host == place.host);
-    } else if is_guest(&place, layout) {
-        // A guest's machine runs none of the cluster's workers.
-        hosts.retain(|host| *host != place.host);
-    }
-    Ok(BroadcastOptions {
+    let mut options = BroadcastOptions {
         others: other_hosts(&place, layout),
-        known_hosts,
+        known_hosts: known_hosts(&place, layout),
         is_outside: is_outside(&place, layout),
         socket,
         timing,
@@ -217,7 +226,9 @@ pub(super) fn options(
             interval: timing.interval,
             timeout: args.timeout,
             batch: args.batch,
+            batch_wait: args.batch_wait.unwrap_or_default(),
             stop_after: args.stop_after,
+            skips_unreachable: args.skip_unreachable,
             expect: args.expect,
             is_strict: args.strict,
             mode,
@@ -226,6 +237,7 @@ pub(super) fn options(
         },
         request: args.request.map(OsString::into_vec),
         place,
+        time_to_cancel: None,
         allow_none: args.allow_none,
         unlisted_pool,
         largest_code: args.largest,
@@ -238,7 +250,29 @@ pub(super) fn options(
             chosen => chosen,
         },
         joblog: if args.dry_run { None } else { args.joblog },
-    })
+    };
+    if stdin_is_terminal && Screen::stderr().is_terminal() {
+        options.time_to_cancel = time_to_cancel(&options, layout);
+    }
+    Ok(options)
+}
+
+/// This host, followed by the other hosts of the layout.
+fn known_hosts(place: &PlaceInCluster, layout: &Layout) -> Vec<String> {
+    let others = layout.hosts.keys().filter(|host| **host != place.host);
+    std::iter::once(&place.host).chain(others).cloned().collect()
+}
+
+/// The hosts on which the pool can have workers.
+fn askable_hosts(place: &PlaceInCluster, is_private: bool, layout: &Layout) -> Vec<String> {
+    let mut hosts = known_hosts(place, layout);
+    if is_private {
+        hosts.retain(|host| *host == place.host);
+    } else if is_guest(place, layout) {
+        // A guest's machine runs none of the cluster's workers.
+        hosts.retain(|host| *host != place.host);
+    }
+    hosts
 }
 
 /// Refuses the exclusions of Ansible (`!db*`) and pdsh (`-db1`) in `--to`. They match no host, so they would exclude

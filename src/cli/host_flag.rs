@@ -1,11 +1,17 @@
 //! Notices a `--host` that was probably meant to choose the target, as in psql. In zhit, it names this machine.
 
+use std::time::Duration;
+
 use super::Command;
 use super::log::shows_warnings;
+use crate::broadcast::BroadcastOptions;
 use crate::client::HitUse;
 use crate::inspect::Task;
 use crate::layout::{self, Layout, PlaceInCluster};
 use crate::runtime::{Identity, RuntimePath, expects_broker};
+
+/// Long enough to read a warning and press Ctrl-C.
+const TIME_TO_CANCEL: Duration = Duration::from_secs(5);
 
 /// The hint for a command on which the user typed `--host`, if it names another machine and there is no other target.
 pub(super) fn hint(command: &Command, layout: &Layout) -> Option<String> {
@@ -33,6 +39,23 @@ pub(super) fn hint(command: &Command, layout: &Layout) -> Option<String> {
     ))
 }
 
+/// Whether the user's `--host` may have been meant as the target of a broadcast that goes to all hosts.
+pub(super) fn may_mean_target(options: &BroadcastOptions, layout: &Layout) -> bool {
+    let place = &options.place;
+    let asks_others = options.config.hosts.iter().any(|host| *host != place.host);
+    let targets = &options.config.targets;
+    let has_target = !targets.globs.is_empty() || targets.tagged.is_some();
+    place.is_given && asks_others && !has_target && !is_own_host(place, layout)
+}
+
+/// How long such a broadcast waits after its warning. Call this only if somebody is at the terminal to cancel it.
+pub(super) fn time_to_cancel(options: &BroadcastOptions, layout: &Layout) -> Option<Duration> {
+    let is_mistake = options.config.mode.sends_request()
+        && may_mean_target(options, layout)
+        && is_other_machine(&options.place, layout);
+    is_mistake.then_some(TIME_TO_CANCEL)
+}
+
 /// A host without an address cannot be a target. Its entry names a machine that runs only clients, and no broker.
 fn is_other_machine(place: &PlaceInCluster, layout: &Layout) -> bool {
     layout.hosts.get(&place.host).is_some_and(|host| host.address.is_some())
@@ -53,7 +76,7 @@ fn has_key_of_host(place: &PlaceInCluster, layout: &Layout) -> bool {
 
 /// Whether `--host` refers to this machine. That is the case if the flag repeats the name that zhit would pick anyway,
 /// or if it is needed to find the local broker.
-pub(super) fn is_own_host(place: &PlaceInCluster, layout: &Layout) -> bool {
+fn is_own_host(place: &PlaceInCluster, layout: &Layout) -> bool {
     let usual = usual_identity(place, layout);
     usual.host == place.host || (runs_here(place, &place.dir) && !runs_here(place, &usual.dir))
 }

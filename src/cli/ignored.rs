@@ -15,7 +15,7 @@ use zhit_core::protocol::route::Routing;
 
 use super::Command;
 use super::find::{APART, DEFAULT};
-use super::host_flag::is_own_host;
+use super::host_flag::may_mean_target;
 use super::roles::KeygenOptions;
 use super::settings::{configured_timing, default_pool};
 use super::verbose::would_garble_screen;
@@ -224,9 +224,7 @@ impl Rules<'_> {
             let text = "cannot skip workers that are asked at the same time; add --batch, such as --batch 1";
             self.warn("stop-after", || text.to_owned());
         }
-        let asks_others = config.hosts.iter().any(|host| *host != place.host);
-        let has_target = self.explicit.flags.contains_key("to");
-        if self.explicit.flags.contains_key("host") && asks_others && !has_target && !is_own_host(place, self.layout) {
+        if self.explicit.has("host") && may_mean_target(options, self.layout) {
             let host = &place.host;
             self.warn("host", || {
                 format!(

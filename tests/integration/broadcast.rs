@@ -1,6 +1,8 @@
 //! Broadcasts on one host. If a worker does not answer, `zhit broadcast` reports which one and why.
 
+mod accounting;
 mod long_commands;
+mod unattended;
 
 use std::fs;
 

@@ -139,6 +139,7 @@ fn a_silent_success_is_mentioned_once_and_only_on_a_terminal() {
         let shown = on_terminal(&host, words);
         assert_eq!(shown.matches("--add-newline").count(), 1, "{shown}");
     }
+    assert_eq!(on_terminal(&host, "broadcast --quiet all"), "");
     let broadcast = host.zhit(&["broadcast", "all"]).run().code(0);
     assert!(
         broadcast.stderr.starts_with("expected 1 = 1 ok"),

@@ -1,6 +1,7 @@
 //! The messages that explain a surprise: a mistaken `--host`, a long broadcast, a foreign deadline, a skipped reload.
 
 use std::fs;
+use std::io::Write as _;
 
 use rustix::process::Signal;
 use support::cluster::Cluster;
@@ -50,6 +51,47 @@ fn a_host_flag_that_names_a_machine_without_an_address_gets_no_hint() {
     cluster.hosts[0].wait_for_slots(1);
     let web = Host::of_cluster("desk", &cluster.layout, None);
     web.patient_client(&["--host", "web", "x"]).run().code(0).quiet();
+    cluster.stop();
+}
+
+#[test(wide("real time"))]
+fn a_typed_broadcast_with_a_mistaken_host_flag_can_be_cancelled() {
+    const OFFER: &str = "press Ctrl-C to cancel";
+    let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
+    for host in &mut cluster.hosts {
+        host.start_worker(&["--on-broadcast", "cat >>$ROOM/ran"]);
+        host.wait_for_slots(1);
+    }
+    let alpha = &cluster.hosts[0];
+    let typed = |words: &str| {
+        let command = format!("exec zhit broadcast --patience {NEVER} {words}");
+        let script = alpha.run_program("script", &["-qec", &command, "/dev/null"]);
+        script.hold_stdin().start()
+    };
+    let mut mistake = typed("--host beta a");
+    mistake.wait_for_line(OFFER);
+    mistake.stdin.as_mut().unwrap().write_all(b"\x03").unwrap();
+    let shown = mistake.wait().code(130).text();
+    assert!(
+        shown.contains("use --to beta") && shown.contains("no worker was asked"),
+        "{shown}"
+    );
+    // The timeout begins after the wait.
+    let shown = typed("--host beta --timeout 4s b").wait().code(0).text();
+    assert!(shown.contains(OFFER), "{shown}");
+    for words in [
+        "--host beta --dry-run",
+        "--host beta --cancel 0123456789abcdef0123456789abcdef",
+        "--host beta --to beta c",
+        "--host beta d </dev/null",
+        "--host beta e 2>$ROOM/stderr",
+        "--host laptop f",
+    ] {
+        let shown = typed(words).wait().code(0).text();
+        assert!(!shown.contains(OFFER), "{words}: {shown}");
+    }
+    assert!(!alpha.wait_for_file("stderr").contains(OFFER));
+    assert_eq!(fs::read_to_string(alpha.room().join("ran")).unwrap(), "bdef");
     cluster.stop();
 }
 

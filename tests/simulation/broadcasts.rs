@@ -3,6 +3,7 @@
 //!
 //! The brokers, the workers and the issuer are zhit's real state machines.
 
+mod batches;
 mod checker;
 mod faults;
 mod host;

@@ -5,11 +5,12 @@
 //! workers through the next broker, and none of them runs the request twice (rule B2). If a host cannot list its
 //! workers, the host itself goes on the list. The counts always add up (rule B4).
 
+mod batches;
 mod invariants;
 mod roster;
 mod streams;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -50,10 +51,14 @@ pub struct Config {
     pub timeout: Option<Duration>,
     /// How many workers to ask at a time. `None` asks them all together.
     pub batch: Option<Batch>,
+    /// How long a worker's place in the batch stays empty after its result.
+    pub batch_wait: Duration,
     /// Skip the remaining workers once this many have been unsuccessful.
     pub stop_after: Option<u32>,
     /// The minimum number of matching workers. If fewer match, none is asked.
     pub expect: Option<u32>,
+    /// Whether to excuse the hosts that never list their workers (rule B11).
+    pub skips_unreachable: bool,
     /// Whether a worker without a command for broadcasts counts as failed.
     pub is_strict: bool,
     /// What to ask of the workers.
@@ -112,10 +117,14 @@ pub struct Coordinator {
     /// Names of the listed workers that a pattern of `--except` matches.
     excepted: BTreeSet<String>,
     counts: VerdictCounts,
+    /// How many of the unreachable recipients are excused hosts.
+    excused: usize,
     /// Index of the next worker to ask.
     next: usize,
     /// How many workers have been asked but have no result yet.
     under_way: usize,
+    /// When each empty place in the batch may be filled again, earliest first.
+    places_free_at: VecDeque<Moment>,
     /// The index of the worker at which the next check starts.
     check_from: usize,
     timed_out: bool,
@@ -164,6 +173,15 @@ impl Coordinator {
     /// The number of workers by result.
     pub const fn counts(&self) -> VerdictCounts {
         self.counts
+    }
+
+    /// The counts that decide about success, which leave out excused hosts (rule B11).
+    pub const fn counts_without_excused(&self) -> VerdictCounts {
+        VerdictCounts {
+            expected: self.counts.expected - self.excused,
+            unreachable: self.counts.unreachable - self.excused,
+            ..self.counts
+        }
     }
 
     /// Whether the broadcast ended because it timed out.
@@ -338,9 +356,12 @@ impl Coordinator {
         self.finish_output(index, out);
         self.counts.settle(&verdict);
         let recipient = &mut self.recipients[index];
-        self.under_way = self.under_way.saturating_sub(recipient.first_asked_at.is_some().into());
+        self.excused += usize::from(recipient.is_excused);
         recipient.settled_at = Some(now);
         recipient.verdict = Some(verdict);
+        if recipient.first_asked_at.is_some() {
+            self.vacate_place(now);
+        }
         out.push(Action::Settled(index));
         self.close_if_settled();
     }
@@ -385,7 +406,7 @@ impl Coordinator {
             Phase::Closed => {}
             _ if self.time_left(now) == Some(Duration::ZERO) => {
                 self.timed_out = true;
-                self.phase = Phase::Closed;
+                self.end(now, out);
             }
             Phase::Listing => {
                 if now >= self.roll_at {
@@ -398,6 +419,9 @@ impl Coordinator {
             }
             Phase::Asking => {
                 self.give_up_silent_hosts(now, out);
+                if self.next_place_at().is_some_and(|at| at <= now) {
+                    self.ask_next(now, out);
+                }
                 if now >= self.check_at {
                     self.check(now, out);
                     self.confirm_answers(out);
@@ -410,8 +434,12 @@ impl Coordinator {
         }
     }
 
-    /// Ends the broadcast early, for example after Ctrl-C.
-    pub const fn end(&mut self) {
+    /// Ends the broadcast early, for example after Ctrl-C. If some hosts have not listed their workers yet, the list
+    /// consists of those hosts and the workers of the others, so that the report omits nobody.
+    pub fn end(&mut self, now: Moment, out: &mut Vec<Action>) {
+        if self.phase == Phase::Listing {
+            self.pin(now, out);
+        }
         self.phase = Phase::Closed;
     }
 
@@ -423,7 +451,7 @@ impl Coordinator {
             Phase::Closed => self.check_at,
         };
         let timeout = self.config.timeout.map(|timeout| self.began_at + timeout);
-        timeout.map_or(due, |at| at.min(due))
+        timeout.into_iter().chain(self.next_place_at()).fold(due, Moment::min)
     }
 
     /// Whether the broadcast is being cancelled.
@@ -433,9 +461,10 @@ impl Coordinator {
 
     /// Cancels this broadcast. It closes when the commands have ended and their output has arrived.
     pub fn cancel(&mut self, now: Moment, out: &mut Vec<Action>) {
-        if self.phase != Phase::Asking {
-            self.end();
-        } else if !std::mem::replace(&mut self.is_cancelling, true) {
+        if self.phase == Phase::Listing {
+            self.end(now, out);
+            self.skip_unasked(now, out);
+        } else if self.phase == Phase::Asking && !std::mem::replace(&mut self.is_cancelling, true) {
             self.skip_unasked(now, out);
             let indices: Vec<usize> = (0..self.recipients.len()).collect();
             self.cancel_on(now, &indices, out);

@@ -54,6 +54,8 @@ pub struct Recipient {
     pub settled_at: Option<Moment>,
     /// Its result, or `None` while it is outstanding.
     pub verdict: Option<BroadcastVerdict>,
+    /// Set for a host that never listed its workers, if the user chose to go on without such hosts (rule B11).
+    pub is_excused: bool,
     /// Its reply.
     pub reply: Bytes,
     /// Any warning that came with a successful answer, such as the command's stderr. May be empty.
@@ -187,9 +189,14 @@ impl Recipient {
             )
     }
 
+    /// Whether this entry stands for a host whose workers are unknown.
+    pub fn is_whole_host(&self) -> bool {
+        self.id == ids::WorkerInstance::default()
+    }
+
     /// The name, such as `alpha/w3`, or only the host if its workers are unknown.
     pub fn name(&self) -> String {
-        if self.id == ids::WorkerInstance::default() {
+        if self.is_whole_host() {
             return self.host.clone();
         }
         format!("{}/{}", self.host, self.id.worker)

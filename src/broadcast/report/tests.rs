@@ -154,6 +154,15 @@ fn json_has_all_results() {
 }
 
 #[test]
+fn jsonl_ends_with_the_workers_that_have_no_verdict() {
+    let mut coordinator = Coordinator::new(at(0), config(&["alpha"]));
+    answer_all(&mut coordinator, 2, &[Some((Status::Ok, ""))]);
+    let (out, _) = closed(report(ReportFormat::Jsonl, false, Screen::PLAIN), &coordinator);
+    let one: Value = serde_json::from_str(&out).unwrap();
+    assert_eq!([&one["member"], &one["verdict"]], ["alpha/w2", "outstanding"]);
+}
+
+#[test]
 fn the_worst_result_decides_the_exit_code() {
     let code = |answers: &[_], timed_out, largest| {
         let mut coordinator = Coordinator::new(

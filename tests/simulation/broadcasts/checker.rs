@@ -203,10 +203,12 @@ impl Checker {
         let verdict = recipient.verdict.as_ref().expect("the worker has no result");
         let what = format!("{}: {verdict:?}", recipient.name());
         if let BroadcastVerdict::Unreachable(why) = verdict {
-            let is_whole = recipient.id == ids::WorkerInstance::default();
-            return assert!(self.was_unreachable(host, why, is_whole), "{what}");
+            return assert!(self.was_unreachable(host, why, recipient.is_whole_host()), "{what}");
         }
         let mut all = hosts[host].all_workers();
+        if recipient.is_whole_host() && *verdict == BroadcastVerdict::Skipped {
+            return assert!(all.all(|worker| worker.runs == 0), "{what}");
+        }
         let worker = all
             .find(|worker| worker.member == recipient.id)
             .expect("there is no such worker");

@@ -1,7 +1,7 @@
 //! The issuer of the broadcast. It runs on the first host, and chooses its relay with the same state machines as
 //! `src/broadcast/run.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
 use zhit_core::broadcast::coordinator::{Action, Config, Coordinator, Phase};
@@ -11,6 +11,7 @@ use zhit_core::protocol::message::Ping;
 use zhit_core::protocol::{Message, Moment};
 use zhit_core::relay::{Presence, RelayChoice, RelayStep, RelayWatch};
 
+use super::batches::check_places;
 use super::checker::Checker;
 use super::network::{Arrived, ISSUER, Network};
 use super::user::User;
@@ -23,6 +24,8 @@ pub(crate) struct Issuer {
     seed: u64,
     pub(crate) user: User,
     pub(crate) coordinator: Coordinator,
+    /// The hosts that listed their workers before the list was fixed.
+    pub(crate) listed: BTreeSet<usize>,
     /// The other hosts, each with its index.
     others: BTreeMap<String, usize>,
     /// The host whose broker the issuer uses, or `None` for its own host.
@@ -57,6 +60,7 @@ impl Issuer {
             user: User::new(now, seed, &mut config),
             others: config.hosts.iter().cloned().zip(0..).skip(1).collect(),
             coordinator: Coordinator::new(now, config),
+            listed: BTreeSet::new(),
             through: None,
             choice: RelayChoice::new(NAMES[0]),
             watch: RelayWatch::new(now, INTERVAL * LIVENESS),
@@ -124,6 +128,7 @@ impl Issuer {
         }
         self.user.turn(now, &mut self.coordinator, &mut out);
         self.coordinator.on_tick(now, &mut out);
+        check_places(now, &self.coordinator);
         self.perform(&mut out, context);
         if self.no_route && self.is_connected(context) {
             self.no_route = false;
@@ -141,19 +146,24 @@ impl Issuer {
 
     fn on_message(&mut self, now: Moment, message: Message, out: &mut Vec<Action>) {
         let Message::Relay(relayed) = message else {
-            return self
-                .coordinator
-                .on_message(now, self.through.unwrap_or(0), message, out);
+            return self.on_message_of_host(now, self.through.unwrap_or(0), message, out);
         };
         let Some(host) = index_of(&relayed.host) else {
             return;
         };
         let within = relayed.within;
         match within.map(|frames| Message::decode(&frames.header, frames.body)) {
-            Some(Ok(message)) => self.coordinator.on_message(now, host, message, out),
+            Some(Ok(message)) => self.on_message_of_host(now, host, message, out),
             Some(Err(error)) => panic!("{error}"),
             None => self.coordinator.on_host_unreachable(now, host, relayed.note, out),
         }
+    }
+
+    fn on_message_of_host(&mut self, now: Moment, host: usize, message: Message, out: &mut Vec<Action>) {
+        if matches!(message, Message::Roster(_)) && self.coordinator.phase() == Phase::Listing {
+            self.listed.insert(host);
+        }
+        self.coordinator.on_message(now, host, message, out);
     }
 
     /// Returns what the issuer can see of its relay. While the relay is not connected, also tries the other hosts.

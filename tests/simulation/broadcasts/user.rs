@@ -1,4 +1,4 @@
-//! The user of the broadcast, who may stream it, read slowly, limit its time, or cancel it.
+//! The user of the broadcast, who may stream it, read slowly, pace it, limit its time, or cancel it.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +19,7 @@ pub(crate) struct User {
     cancels_after_hang: bool,
     /// When another user runs `--cancel`.
     pub(crate) cancel_at: Option<Moment>,
+    pub(crate) has_pressed_ctrl_c: bool,
     is_behind: bool,
     /// The stdout and stderr of each worker, by its index in the roster.
     read: BTreeMap<usize, [Vec<u8>; 2]>,
@@ -31,10 +32,18 @@ impl User {
         config.mode = rng.pick(&[(1, Mode::Reply), (1, Mode::Stream)]);
         config.timeout = rng.chance(15.0).then(|| rng.millis(100..3000));
         config.expect = rng.chance(5.0).then_some(4);
+        let mut batch_rng = Rng::of([seed, 1, 3]);
+        config.skips_unreachable = batch_rng.chance(40.0);
+        if config.batch.is_some() && batch_rng.chance(50.0) {
+            // A long wait outlasts the patience, during which the hosts must not appear lost.
+            let most_ms = batch_rng.pick(&[(4, 400), (1, 3000)]);
+            config.batch_wait = batch_rng.millis(1..most_ms);
+        }
         Self {
             ctrl_c_at: (config.mode == Mode::Stream && rng.chance(25.0)).then(|| now + rng.millis(0..3000)),
             cancels_after_hang: config.mode == Mode::Stream && seed.is_multiple_of(2),
             cancel_at: rng.chance(10.0).then(|| now + rng.millis(0..3000)),
+            has_pressed_ctrl_c: false,
             is_behind: false,
             read: BTreeMap::new(),
             rng,
@@ -46,6 +55,7 @@ impl User {
         let sees_hang = self.cancels_after_hang && coordinator.counts().hung > 0;
         if (is_due || sees_hang) && !coordinator.is_cancelling() {
             let was_asking = coordinator.phase() == Phase::Asking;
+            self.has_pressed_ctrl_c = true;
             coordinator.cancel(now, out);
             if was_asking {
                 check_cancellations(coordinator, out);

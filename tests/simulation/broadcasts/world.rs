@@ -11,6 +11,7 @@ use zhit_core::protocol::ids::{BroadcastId, Incarnation, ReturnPath, WorkerId, W
 use zhit_core::protocol::message::Cancel;
 use zhit_core::protocol::{Message, Moment};
 
+use super::batches::check_failures;
 use super::checker::Checker;
 use super::faults::Faults;
 use super::host::{BrokerContext, Host};
@@ -221,7 +222,8 @@ impl World {
             1
         };
         let job = Duration::from_millis(self.longest_job_ms) + INTERVAL * 2;
-        self.faults.end + PATIENCE + CLOSE_TIME_MAX + job * jobs
+        let waits = self.issuer.coordinator.config().batch_wait * (jobs - 1);
+        self.faults.end + PATIENCE + CLOSE_TIME_MAX + job * jobs + waits
     }
 
     pub(crate) fn run(mut self) {
@@ -235,7 +237,9 @@ impl World {
             self.step();
         }
         self.checker.check_end(&self.issuer);
-        self.issuer.user.check(&self.issuer.coordinator, &self.hosts);
+        let issuer = &self.issuer;
+        issuer.user.check(&issuer.coordinator, &self.hosts);
+        check_failures(&issuer.coordinator, &issuer.listed, issuer.user.has_pressed_ctrl_c);
         self.clock.trace(|| "the broadcast has ended".to_owned());
         self.end_faults();
         // Let the workers that were stopped read their requests.

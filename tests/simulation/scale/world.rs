@@ -162,7 +162,7 @@ impl World {
             let took = self.issuer_at.min(self.broker_at).since(self.began);
             self.outcome.is_cut_off = clock::now().since(real_start) >= REAL_TIME_MAX;
             if took >= SIMULATED_TIME_MAX || self.outcome.is_cut_off {
-                self.coordinator.end();
+                self.coordinator.end(self.issuer_at, &mut Vec::new());
             } else if self.broker_at <= self.issuer_at {
                 self.turn_broker();
             } else {

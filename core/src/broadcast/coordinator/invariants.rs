@@ -36,6 +36,8 @@ impl Coordinator {
         assert_eq!(self.indices.len(), self.recipients.len(), "Coordinator::indices");
         assert_eq!(self.under_way, under_way, "Coordinator::under_way");
         assert_eq!(self.counts, counts, "Coordinator::counts");
+        let excused = self.recipients.iter().filter(|recipient| recipient.is_excused);
+        assert_eq!(self.excused, excused.count(), "Coordinator::excused");
         assert!(counts.is_balanced(), "{counts:?}");
     }
 }
@@ -58,6 +60,7 @@ mod tests {
     fn corruption_is_noticed() {
         let corruptions: &[Corruption<Coordinator>] = &[
             ("Coordinator::under_way", |coordinator| coordinator.under_way -= 1),
+            ("Coordinator::excused", |coordinator| coordinator.excused += 1),
             ("Coordinator::next", |coordinator| coordinator.next -= 1),
             ("Coordinator::indices", |coordinator| coordinator.recipients.swap(0, 1)),
             ("Coordinator::counts", |coordinator| {

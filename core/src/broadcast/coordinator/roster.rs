@@ -1,5 +1,5 @@
-//! The coordinator's list of workers: fixes it once (rule B1), asks the workers in batches, retries silent ones, and
-//! gives up on unreachable hosts (rule B3).
+//! The coordinator's list of workers: fixes it once (rule B1), asks the workers, retries silent ones, and gives up
+//! on unreachable hosts (rule B3).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,6 +21,8 @@ use crate::text::human::span;
 pub(super) struct Host {
     /// The host's workers, or why it is unreachable (rule B3). `None` until it answers.
     list: Option<Result<Vec<ListedWorker>, String>>,
+    /// Whether it has ever listed its workers. It may have become unreachable since.
+    has_listed: bool,
     /// When its broker last sent something.
     pub(super) last_message_at: Moment,
     /// When its broker was last heard from again after a long silence. Messages that arrive soon afterwards may be
@@ -36,6 +38,7 @@ impl Host {
     pub(super) const fn new(now: Moment) -> Self {
         Self {
             list: None,
+            has_listed: false,
             last_message_at: now,
             resumed_at: Moment::ZERO,
             indices: 0..0,
@@ -67,6 +70,11 @@ impl Coordinator {
     pub fn silent_hosts(&self) -> impl Iterator<Item = &String> {
         let hosts = self.config.hosts.iter().zip(&self.hosts);
         hosts.filter_map(|(name, host)| (!matches!(host.list, Some(Ok(_)))).then_some(name))
+    }
+
+    /// Whether some host has neither listed its workers nor proved unreachable.
+    pub fn has_pending_host(&self) -> bool {
+        self.hosts.iter().any(Host::is_pending)
     }
 
     /// The names of the listed workers that a pattern of `--except` matches.
@@ -129,29 +137,39 @@ impl Coordinator {
         }
         self.hosts[host].is_empty = roster.total == 0;
         self.hosts[host].list = Some(Ok(members));
+        self.hosts[host].has_listed = true;
         self.pin_if_complete(now, out);
     }
 
     /// Fixes the list of workers once every host has either listed its workers or proved unreachable (rule B1).
     pub(super) fn pin_if_complete(&mut self, now: Moment, out: &mut Vec<Action>) {
-        if self.hosts.iter().any(Host::is_pending) {
+        if self.has_pending_host() {
             return;
         }
+        self.pin(now, out);
+        self.check_at = now + CHECK_EVERY;
+        self.roll_at = now + self.roll_every();
+        let matching = self.recipients.iter().filter(|one| !one.is_whole_host()).count();
+        self.too_few = (matching < self.config.expect.unwrap_or(0) as usize).then_some(matching);
+        self.ask_next(now, out);
+        self.close_if_settled();
+    }
+
+    /// Fixes the list of workers, and records the results of unreachable hosts, so that the coordinator neither asks
+    /// them nor counts them as skipped.
+    pub(super) fn pin(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.phase = Phase::Asking;
         self.recipients.clear();
         self.indices.clear();
+        self.excused = 0;
         let mut unreachable = Vec::new();
         for (index, (host, name)) in self.hosts.iter_mut().zip(&self.config.hosts).enumerate() {
             // Hosts that answered were not polled while others were pending, so measure their silence from now.
             host.last_message_at = now;
             let members = match &host.list {
                 Some(Ok(members)) => members.clone(),
-                Some(Err(evidence)) => {
-                    unreachable.push((index, evidence.clone()));
-                    // This entry represents all of the host's workers.
-                    vec![ListedWorker::default()]
-                }
-                None => Vec::new(),
+                // This entry represents all of the host's workers.
+                Some(Err(_)) | None => vec![ListedWorker::default()],
             };
             let first = self.recipients.len();
             for listed in members {
@@ -159,23 +177,19 @@ impl Coordinator {
                 self.recipients.push(Recipient::new(name, index, listed));
             }
             host.indices = first..self.recipients.len();
+            if let Some(Err(evidence)) = &host.list {
+                unreachable.push((index, evidence.clone()));
+                self.recipients[first].is_excused = self.config.skips_unreachable && !host.has_listed;
+            }
         }
         self.counts = VerdictCounts {
             expected: self.recipients.len(),
             outstanding: self.recipients.len(),
             ..VerdictCounts::default()
         };
-        self.check_at = now + CHECK_EVERY;
-        self.roll_at = now + self.roll_every();
-        let matching = self.recipients.len() - unreachable.len();
-        self.too_few = (matching < self.config.expect.unwrap_or(0) as usize).then_some(matching);
-        // Record the results of unreachable hosts first. Otherwise the coordinator would ask them or count them as
-        // skipped.
         for (host, evidence) in unreachable {
             self.settle_host(now, host, &evidence, out);
         }
-        self.ask_next(now, out);
-        self.close_if_settled();
     }
 
     /// How often to poll hosts whose workers are waiting for their turn: several times within the patience, so that the
@@ -232,41 +246,6 @@ impl Coordinator {
         for index in std::mem::take(&mut self.hosts[host].indices) {
             if self.recipients[index].verdict.is_none() {
                 self.settle(now, index, BroadcastVerdict::Unreachable(evidence.to_owned()), out);
-            }
-        }
-    }
-
-    /// Asks the next workers in line or, after too many failures, skips all remaining ones.
-    pub(super) fn ask_next(&mut self, now: Moment, out: &mut Vec<Action>) {
-        if self.phase != Phase::Asking || self.time_left(now) == Some(Duration::ZERO) {
-            return;
-        }
-        let most = self.config.stop_after.map_or(usize::MAX, |most| most as usize);
-        if self.counts.unsuccessful() >= most || self.too_few.is_some() || self.config.mode == Mode::DryRun {
-            self.skip_unasked(now, out);
-        }
-        let expected = self.counts.expected;
-        let window = self.config.batch.map_or(usize::MAX, |batch| batch.count(expected));
-        let mut indices = Vec::new();
-        while self.under_way < window
-            && let Some(recipient) = self.recipients.get_mut(self.next)
-        {
-            // A worker may already have a result if its host was lost.
-            if recipient.verdict.is_none() {
-                recipient.first_asked_at = Some(now);
-                recipient.last_asked_at = now;
-                self.under_way += 1;
-                indices.push(self.next);
-            }
-            self.next += 1;
-        }
-        self.ask(now, &indices, out);
-    }
-
-    pub(super) fn skip_unasked(&mut self, now: Moment, out: &mut Vec<Action>) {
-        for index in std::mem::replace(&mut self.next, self.recipients.len())..self.recipients.len() {
-            if self.recipients[index].verdict.is_none() {
-                self.settle(now, index, BroadcastVerdict::Skipped, out);
             }
         }
     }

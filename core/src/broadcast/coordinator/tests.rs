@@ -318,6 +318,7 @@ fn a_broadcast_to_no_worker_ends_at_once() {
     assert_eq!((bench.phase(), bench.counts().expected), (Phase::Closed, 0));
 }
 
+mod batch_wait;
 mod hosts;
 
 /// The worker itself reports that its handler was stopped, so a new broker does not restart the patience.

@@ -71,6 +71,66 @@ fn a_host_that_cannot_list_its_workers_is_unreachable() {
     );
 }
 
+fn skipping(hosts: &[&str]) -> Config {
+    Config {
+        skips_unreachable: true,
+        batch: Some(Batch::Percent(50)),
+        stop_after: Some(1),
+        ..testing::config(hosts)
+    }
+}
+
+/// Rule B11.
+#[test]
+fn an_excused_host_neither_stops_nor_widens_the_batches() {
+    let mut bench = Bench::new(skipping(&["alpha", "beta"]));
+    bench.lose_host(1, 1);
+    bench.receive(2, testing::roster(2));
+    for number in [1, 2] {
+        assert_eq!(bench.asked(), [number]);
+        bench.receive(3, answer(number, Status::Ok));
+    }
+    let (all, counted) = (bench.counts(), bench.coordinator.counts_without_excused());
+    assert_eq!((all.expected, all.unreachable), (3, 1));
+    assert_eq!((counted.expected, counted.ok, counted.unsuccessful()), (2, 2, 0));
+}
+
+/// Rule B11.
+#[test]
+fn a_host_that_has_listed_its_workers_is_never_excused() {
+    for is_list_fixed in [false, true] {
+        let mut bench = Bench::new(skipping(&["alpha", "beta"]));
+        bench.receive_from(1, 1, testing::roster(1));
+        if !is_list_fixed {
+            bench.lose_host(1, 2);
+        }
+        bench.receive(3, testing::roster(1));
+        bench.lose_host(1, 4);
+        assert_eq!(bench.coordinator.counts_without_excused().unreachable, 1);
+    }
+}
+
+/// Rule B1.
+#[test]
+fn a_broadcast_that_ends_before_its_list_is_complete_accounts_for_all_it_knows() {
+    let lost = Some(BroadcastVerdict::Unreachable("silent".into()));
+    for unasked in [None, Some(BroadcastVerdict::Skipped)] {
+        let mut bench = Bench::new(testing::config(&["alpha", "beta", "gamma"]));
+        bench.receive(1, testing::roster(1));
+        bench.lose_host(2, 2);
+        match unasked {
+            None => bench.coordinator.end(at(3), &mut bench.out),
+            Some(_) => bench.coordinator.cancel(at(3), &mut bench.out),
+        }
+        bench.tick(4);
+        let all = bench.coordinator.recipients().iter();
+        let all: Vec<_> = all.map(|one| (one.name(), &one.verdict)).collect();
+        let expected = [("alpha/w1", &unasked), ("beta", &unasked), ("gamma", &lost)];
+        assert_eq!(all, expected.map(|(name, verdict)| (name.to_owned(), verdict)));
+        assert_eq!((bench.phase(), bench.asked()), (Phase::Closed, vec![]));
+    }
+}
+
 /// Rule B3: a host that could not be reached counts as unreachable, even if the broadcast ends early. Found by a seed
 /// of tests/simulation/broadcasts.
 #[test]

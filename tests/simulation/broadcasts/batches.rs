@@ -1,0 +1,50 @@
+//! Checks when the issuer asks each worker, and when it may stop: `--batch`, `--batch-wait`, `--stop-after` and
+//! `--skip-unreachable`.
+
+use std::collections::BTreeSet;
+
+use zhit_core::broadcast::Batch;
+use zhit_core::broadcast::coordinator::{Coordinator, Phase};
+use zhit_core::broadcast::member::{BroadcastVerdict, Recipient};
+use zhit_core::protocol::{Moment, Status};
+
+/// Checks after each tick that the batch is full while workers wait in line, and never too full (rule B12).
+pub(crate) fn check_places(now: Moment, coordinator: &Coordinator) {
+    let config = coordinator.config();
+    let (Some(Batch::Members(places)), Phase::Asking) = (config.batch, coordinator.phase()) else {
+        return;
+    };
+    let all = coordinator.recipients();
+    let holds_place =
+        |one: &&Recipient| one.first_asked_at.is_some() && one.settled_at.is_none_or(|at| now < at + config.batch_wait);
+    let taken = all.iter().filter(holds_place).count();
+    assert!(taken <= places as usize, "B12: {taken} workers hold {places} places");
+    assert!(all.iter().any(|one| one.verdict.is_none()), "B12: it waits for nobody");
+    let is_in_line = |one: &Recipient| one.first_asked_at.is_none() && one.verdict.is_none();
+    if all.iter().any(is_in_line) {
+        assert_eq!(taken, places as usize, "B12: a place stays empty for too long");
+    }
+}
+
+/// Checks that exactly the failures that the user cares about count, and that only they stop the broadcast (rule B11).
+/// `listed` holds the hosts whose lists reached the issuer in time.
+pub(crate) fn check_failures(coordinator: &Coordinator, listed: &BTreeSet<usize>, has_pressed_ctrl_c: bool) {
+    let config = coordinator.config();
+    let all = coordinator.recipients();
+    let is_failure = |one: &&Recipient| match one.verdict {
+        None | Some(BroadcastVerdict::Ok | BroadcastVerdict::Skipped) => false,
+        Some(_) => !config.skips_unreachable || listed.contains(&one.host_index),
+    };
+    let failures = all.iter().filter(is_failure).count();
+    let counted = coordinator.counts_without_excused().unsuccessful();
+    assert_eq!(counted, failures, "B11: the wrong failures count");
+    let is_cancelled = |one: &Recipient| matches!(one.verdict, Some(BroadcastVerdict::Failed(Status::Cancelled, _)));
+    let may_skip = config.stop_after.is_some_and(|most| failures >= most as usize)
+        || coordinator.too_few().is_some()
+        || has_pressed_ctrl_c
+        || all.iter().any(is_cancelled);
+    assert!(
+        may_skip || coordinator.counts().skipped == 0,
+        "B11: workers were skipped without a reason"
+    );
+}
