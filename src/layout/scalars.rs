@@ -105,6 +105,10 @@ impl<const LEAST: u64, const MOST: u64, const OR_ZERO: bool> Time<LEAST, MOST, O
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let number = text.trim_start_matches('+');
     if !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+        // Zero is the same in every unit.
+        if number.parse() == Ok(0.0_f64) {
+            return Ok(Duration::ZERO);
+        }
         return Err(format!("{} has no unit: write 5s, 250ms or 2m", quoted(text)));
     }
     let parse =

@@ -269,7 +269,7 @@ fn durations_need_units_that_are_clear() {
     assert_eq!(Span::read("1m 30s"), Ok(Duration::from_secs(90)));
     assert_eq!(Span::read("2 Hours"), Ok(Duration::from_secs(7200)));
     assert_eq!(Span::read("5months"), Ok(Duration::from_secs(13_150_080)));
-    for bare in ["5", "0", "1.5", " 5 ", "+5"] {
+    for bare in ["5", "0.1", "1.5", " 5 ", "+5"] {
         let error = format!("{:?} has no unit: write 5s, 250ms or 2m", bare.trim());
         assert_eq!(refusal(Span::read, bare), error);
     }
@@ -292,6 +292,8 @@ fn durations_have_bounds() {
         "\"1ns\" is too short: the minimum is 1ms"
     );
     assert_eq!(SpanOrZero::read("0s"), Ok(Duration::ZERO));
+    assert_eq!(SpanOrZero::read("0"), Ok(Duration::ZERO));
+    assert_eq!(refusal(Span::read, "0"), "\"0\" is too short: the minimum is 1ms");
     assert_eq!(
         refusal(Period::read, "2days"),
         "\"2days\" is too long: the maximum is 24h"
