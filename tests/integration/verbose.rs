@@ -96,6 +96,41 @@ fn a_stderr_that_nobody_reads_stops_no_command() {
     host.stop();
 }
 
+/// Without `-v`, these few messages would fit into the pipe, and the client would end.
+#[test]
+fn steps_leave_room_for_messages_in_a_pipe_that_is_read_only_at_the_end() {
+    let host = Host::with_script(
+        1,
+        &[],
+        "[ $(cat) = good ] || { echo complaint >&2; exit 1; }; echo fine",
+    );
+    let script = "mkfifo $ROOM/pipe; exec 3<>$ROOM/pipe 4<$ROOM/pipe
+        zhit client -vv --patience 1h $(yes good | head -n 400) bad good 2>&3; echo exit $?; exec 3>&-; cat <&4 >&2";
+    let ended = host.run_program("sh", &["-c", script]).run();
+    let ended = ended.wrote(&("fine\n".repeat(401) + "exit 1\n"));
+    ended
+        .says("steps are missing here")
+        .says("complaint\n")
+        .says("client: request 401: ");
+    host.stop();
+}
+
+#[test]
+fn the_first_line_about_a_hit_names_its_pool_and_label() {
+    let mut host = Host::new();
+    host.start_broker(&["-v"]);
+    host.start_worker(&["-v", "--pool", "pdf"]);
+    host.wait_for_slots(1);
+    host.patient_client(&["--pool", "pdf", "--label", "/report", "x"])
+        .run()
+        .code(0);
+    for process in [host.take_worker(), host.take_broker()] {
+        let log = process.end_by(Signal::TERM).stderr;
+        let first = log.lines().find(|line| line.contains("hit=")).unwrap();
+        assert!(first.contains("pool=pdf label=\"/report\""), "{log}");
+    }
+}
+
 #[test]
 fn a_path_cannot_forge_a_step() {
     let host = Host::new();

@@ -1,19 +1,22 @@
 //! Logs what a slot does with its Hits (`-v`).
 
 use tracing::debug;
-use zhit_core::protocol::message::ClosedReason;
+use zhit_core::protocol::message::{ClosedReason, Open};
 use zhit_core::protocol::{HitId, Message, SlotId};
 use zhit_core::state::Step;
 
-/// Logs a step of the slot's `current` Hit, or the lease of the next one.
-pub(super) fn log_step(slot: SlotId, current: Option<HitId>, step: Step) {
+/// Logs a step of the slot's `current` Hit, or the `lease` of the next one.
+pub(super) fn log_step(slot: SlotId, current: Option<HitId>, lease: Option<&Open>, step: Step) {
     let hit = match (step, current) {
         (Step::Leased { key, .. }, _) => key.id(),
         (_, Some(hit)) => hit,
         (_, None) => return,
     };
     match step {
-        Step::Leased { .. } => debug!(%slot, %hit, "accepted the Hit"),
+        Step::Leased { .. } => {
+            let (pool, label) = lease.map_or(("", ""), |lease| (&lease.pool, &lease.label));
+            debug!(%slot, %hit, %pool, ?label, "accepted the Hit");
+        }
         Step::Attached(_) => debug!(%slot, %hit, "another client continues the Hit"),
         Step::Started(seq) => debug!(%slot, %hit, "request {seq} started"),
         Step::Answered(seq) => debug!(%slot, %hit, "request {seq} finished"),

@@ -317,7 +317,9 @@ impl SlotThread {
 
     fn record(&mut self, step: Step) {
         if tracing::enabled!(Level::DEBUG) {
-            steps::log_step(self.slot.id(), self.io.runner.journal.as_ref().map(Journal::hit), step);
+            let current = self.io.runner.journal.as_ref().map(Journal::hit);
+            let id = self.slot.id();
+            steps::log_step(id, current, self.slot.hit().map(|hit| hit.lease()), step);
         }
         match step {
             Step::Attached(_) => {
@@ -517,10 +519,13 @@ impl SlotThread {
         if self.slot.hit().is_some_and(|hit| !hit.lease().origin.is_empty()) {
             return HitClient::default();
         }
+        let is_socket_caller = self.slot.hit().is_some_and(|hit| hit.lease().is_socket_caller);
         match &self.connection {
             CallerConnection::Connecting((connection, _)) => client_of(connection.as_fd()),
             CallerConnection::Served(served) => client_of(served.caller.as_fd()),
             CallerConnection::Lent((loan, _)) => client_of(loan.lent.connection().as_fd()),
+            // The opener is then the listener, not the caller.
+            CallerConnection::None if is_socket_caller => HitClient::default(),
             CallerConnection::None => HitClient {
                 pid: self.opener.as_ref().map_or(0, WatchedProcess::pid),
                 ..HitClient::default()
