@@ -60,7 +60,9 @@ impl Display for UnreachableCause {
             Self::Refused { refusal, .. } => f.write_str(match refusal {
                 Refusal::UnknownKey => "it does not know your key",
                 Refusal::OtherKey => "it answers, but not with the key in your layout",
-                Refusal::WantsKey => "it wants a key, and your layout has none for it",
+                Refusal::WantsKey => {
+                    "it closed the connection: either a forwarded port has no broker behind it, or it wants a key, and your layout has none for it"
+                }
             }),
             Self::Silent => f.write_str("it accepted the connection, but no broker answers"),
         }
@@ -75,7 +77,8 @@ pub enum Refusal {
     /// The handshake was aborted. The host has no key or a different one, or a tunnel accepted the connection and found
     /// nothing behind it.
     OtherKey,
-    /// The host requires a key, but the layout has none for it.
+    /// The handshake was aborted, and the layout has no key for the host. The host may require one, or a forwarded port
+    /// found nothing behind it; libzmq reports both alike.
     WantsKey,
 }
 
@@ -95,7 +98,10 @@ impl Refusal {
                  they match, the address leads to another host or to a tunnel with no broker behind it, or the layout on {host} has no keys"
             ),
             Self::WantsKey => {
-                format!("{host} wants a key, and your layout has none for it; copy the layout from {host}")
+                format!(
+                    "{host} closed the connection: either its address is a forwarded port with no broker behind it, or {host} wants a key, \
+                     and your layout has none for it; start a worker there, or copy the layout from {host}"
+                )
             }
         }
     }

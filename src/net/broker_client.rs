@@ -166,7 +166,8 @@ impl BrokerClient {
             Err(error) => format!("{host} accepts no new connections ({error})"),
             Ok(_) if loss::loses_large_packets(&loss::stuck_addresses(), address) => loss::explain(host),
             Ok(_) => format!(
-                "{host} accepts new connections, so either the slot is hung or large packets from {host} are being dropped"
+                "{host} accepts new connections, so the slot is hung, the connection has yet to recover from an outage, or large \
+                 packets from {host} are being dropped"
             ),
         })
     }

@@ -2,13 +2,23 @@
 //!
 //! This happens when a link on the path has a smaller MTU than this machine, and a firewall drops the ICMP messages
 //! that report it. Hosts can then connect and greet each other, but a large request never arrives. The kernel keeps
-//! retransmitting it, which shows up in its table of connections.
+//! retransmitting it, which shows up in its table of connections. The table looks the same just after an outage, so a
+//! large packet on a new connection decides.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 
-use super::{Address, dial};
+use zhit_core::protocol::limits::CONNECT_TIMEOUT;
+
+use super::Address;
+
+/// A ZeroMQ greeting with an unknown security mechanism. A broker hangs up as soon as it has read this.
+const PROBE_GREETING: &[u8] = b"\xff\0\0\0\0\0\0\0\0\x7f\x03\0MTU";
+
+/// The greeting is padded to this size, so that it travels in a full packet, even with jumbo frames.
+const PROBE_BYTES: usize = 10_000;
 
 /// The lists of TCP connections, for IPv4 and IPv6.
 const CONNECTIONS: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
@@ -31,12 +41,28 @@ pub(super) fn stuck_addresses() -> BTreeSet<IpAddr> {
 
 /// Whether large packets to this host are lost even though it accepts new connections.
 pub(super) fn loses_large_packets(stuck: &BTreeSet<IpAddr>, address: &Address) -> bool {
-    // If new connections fail, too, the host or its network is down.
-    !stuck.is_empty()
-        && address
-            .addresses()
-            .is_ok_and(|all| all.iter().any(|found| stuck.contains(&found.ip())))
-        && dial::check(address).is_ok()
+    if stuck.is_empty() {
+        return false;
+    }
+    let Ok(all) = address.addresses() else { return false };
+    // If the new connection fails, too, the host or its network is down.
+    let mut suspects = all.iter().filter(|found| stuck.contains(&found.ip()));
+    suspects.any(|found| misses_probe(found).unwrap_or(false))
+}
+
+/// Whether the broker at this address sends its own greeting, but never reacts to a large one.
+fn misses_probe(address: &SocketAddr) -> io::Result<bool> {
+    let mut stream = TcpStream::connect_timeout(address, CONNECT_TIMEOUT)?;
+    stream.set_read_timeout(Some(CONNECT_TIMEOUT))?;
+    stream.set_write_timeout(Some(CONNECT_TIMEOUT))?;
+    let mut probe = PROBE_GREETING.to_vec();
+    probe.resize(PROBE_BYTES, 0);
+    stream.write_all(&probe)?;
+    let mut answer = Vec::new();
+    match stream.take(PROBE_BYTES as u64).read_to_end(&mut answer) {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(!answer.is_empty()),
+        result => result.map(|_| false),
+    }
 }
 
 /// What to tell the user if large packets to `host` get lost.
@@ -80,7 +106,34 @@ fn parse_ip(digits: &str) -> Option<IpAddr> {
 #[cfg(test)]
 #[cfg(target_endian = "little")]
 mod tests {
+    use std::net::TcpListener;
+    use std::thread;
+
     use super::*;
+
+    #[test]
+    fn a_broker_that_is_back_after_an_outage_loses_no_packets() {
+        let context = zmq::Context::new();
+        let broker = context.socket(zmq::ROUTER).unwrap();
+        broker.bind("tcp://127.0.0.1:*").unwrap();
+        let endpoint = broker.get_last_endpoint().unwrap().unwrap();
+        let address: SocketAddr = endpoint.trim_start_matches("tcp://").parse().unwrap();
+        assert!(!loses_large_packets(&BTreeSet::from([address.ip()]), &address.into()));
+    }
+
+    #[test]
+    fn a_host_that_greets_but_never_gets_the_probe_loses_packets() {
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = server.local_addr().unwrap();
+        thread::spawn(move || {
+            for mut stream in server.incoming().flatten() {
+                let _ = stream.write_all(&PROBE_GREETING[..10]);
+                let _ = io::copy(&mut stream, &mut io::sink());
+            }
+        });
+        // On a busy machine, the greeting may come too late for an attempt.
+        assert!((0..20).any(|_| loses_large_packets(&BTreeSet::from([address.ip()]), &address.into())));
+    }
 
     #[test]
     fn a_connection_that_repeats_large_data_is_stuck() {

@@ -1,5 +1,7 @@
 //! Finds the private pool that serves a socket, for `--pool ./app.sock`.
 
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
@@ -14,8 +16,8 @@ use zhit_core::session::Config;
 use super::private::{living_workers, private_pool};
 use crate::client::PoolSocket;
 use crate::layout::ServerAddress;
-use crate::os::clock;
 use crate::os::signals::Stop;
+use crate::os::{clock, user_name, user_of};
 use crate::runtime::{RuntimeDir, RuntimePath};
 use crate::term::exit::{ExitError, Failure};
 
@@ -23,8 +25,10 @@ use crate::term::exit::{ExitError, Failure};
 enum Listener {
     Nobody,
     Process(u32),
-    /// The socket belongs to a service manager or another container, or this process cannot connect to it.
+    /// The socket belongs to a service manager, another program or another container.
     Unknown,
+    /// This process cannot connect to it.
+    Inaccessible(Errno),
 }
 
 /// The socket at this path, with the name that a `zhit serve` gives to its private pool there.
@@ -71,17 +75,7 @@ pub fn wait_for_private_pool(
             return Ok((pool, waited));
         }
         if waited >= longest {
-            let fix = match named_pool(path, home) {
-                Some(pool) => format!("it belongs to pool {pool}, so use --pool {pool}"),
-                None => format!(
-                    "start zhit serve --listen {}, or name a pool that zhit ping shows",
-                    path.display()
-                ),
-            };
-            let why = format!(
-                "cannot use --pool {}: no private pool serves this socket; {fix}",
-                path.display()
-            );
+            let why = format!("cannot use --pool {}: {}", path.display(), explain_missing(path, home));
             return Err(ExitError::with(missing, why));
         }
         clock::pause();
@@ -90,14 +84,63 @@ pub fn wait_for_private_pool(
     Err(ExitError::with(Exit::of_signal(stop.signal()), ""))
 }
 
-/// The pool of the `zhit serve --pool` that listens on this socket.
-fn named_pool(path: &Path, home: &RuntimePath) -> Option<String> {
-    let dir = RuntimeDir::open_existing(home).ok()??;
-    let Listener::Process(pid) = listener_of(path) else {
-        return None;
+/// Why no private pool was found at this socket, and what to do instead.
+fn explain_missing(path: &Path, home: &RuntimePath) -> String {
+    const NO_POOL: &str = "no private pool serves this socket";
+    const NAME_ONE: &str = "name a pool that zhit ping shows";
+    let listener = listener_of(path);
+    let owner = match listener {
+        Listener::Nobody => return format!("{NO_POOL}; start zhit serve --listen {}, or {NAME_ONE}", path.display()),
+        Listener::Process(pid) => {
+            if let Some(pool) = named_pool(pid, home) {
+                return format!("{NO_POOL}; it belongs to pool {pool}, so use --pool {pool}");
+            }
+            if is_zhit_listen(pid) {
+                return format!(
+                    "{NO_POOL}; it belongs to zhit listen (pid {pid}), which has no pool of its own, so {NAME_ONE}"
+                );
+            }
+            user_of(pid)
+        }
+        Listener::Unknown | Listener::Inaccessible(_) => None,
     };
+    let owner = owner.or_else(|| Some(fs::metadata(path).ok()?.uid()));
+    match (
+        owner.filter(|uid| *uid != rustix::process::geteuid().as_raw()),
+        listener,
+    ) {
+        (Some(uid), _) => {
+            let user = Some(user_name(uid)).filter(|name| !name.is_empty());
+            format!(
+                "the socket belongs to user {}, and --pool finds only your own private pools; run this command as that user, or \
+                 connect with a client library",
+                user.unwrap_or_else(|| uid.to_string())
+            )
+        }
+        (None, Listener::Inaccessible(errno)) => {
+            format!("cannot connect to the socket: {errno}; check its path and mode")
+        }
+        (None, _) => format!(
+            "a program listens there, but it has no private pool in {}; use the same --cluster and $ZHIT_RUNTIME_DIR as its zhit \
+             serve, or {NAME_ONE}",
+            home.path().display()
+        ),
+    }
+}
+
+/// The pool of the `zhit serve --pool` with this pid.
+fn named_pool(pid: u32, home: &RuntimePath) -> Option<String> {
+    let dir = RuntimeDir::open_existing(home).ok()??;
     let (_, state) = living_workers(&dir).find(|(file, state)| state.pid == pid && file.is_in_this_container())?;
     Some(state.pool)
+}
+
+/// Whether this process, which has created a socket, runs `zhit listen` or its old spelling, `zhit client --listen`.
+fn is_zhit_listen(pid: u32) -> bool {
+    let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let mut words = line.split(|byte| *byte == 0).skip(1);
+    let command = words.find(|word| matches!(*word, b"serve" | b"listen" | b"client"));
+    command.is_some_and(|command| command != b"serve")
 }
 
 fn serving_pool(socket: &PoolSocket, dir: &RuntimeDir) -> Option<String> {
@@ -110,7 +153,7 @@ fn serving_pool(socket: &PoolSocket, dir: &RuntimeDir) -> Option<String> {
     match listener_of(&socket.path) {
         Listener::Nobody => return None,
         Listener::Process(pid) => workers.retain(|(file, state)| state.pid == pid || !file.is_in_this_container()),
-        Listener::Unknown => {}
+        Listener::Unknown | Listener::Inaccessible(_) => {}
     }
     // A later `zhit serve` gets the socket only after the earlier one has given it up.
     let newest = workers
@@ -128,7 +171,7 @@ fn listener_of(path: &Path) -> Listener {
     let connection = match connection {
         Ok(connection) => connection,
         Err(Errno::NOENT | Errno::CONNREFUSED) => return Listener::Nobody,
-        Err(_) => return Listener::Unknown,
+        Err(errno) => return Listener::Inaccessible(errno),
     };
     // The kernel reports the socket's creator. Unlike a service manager, zhit binds its sockets through /proc
     // (`sockets/listen.rs`).

@@ -12,6 +12,7 @@ use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {
     vec![
+        test(&["root", "setpriv"], the_socket_of_another_user_is_explained),
         test(
             &["root", "setpriv"],
             an_exiting_worker_names_a_process_that_it_cannot_kill,
@@ -64,6 +65,21 @@ fn stop_request(host: &mut Host, group: Option<&Path>) -> Pid {
     });
     client.end_by(Signal::TERM);
     pid.parse().ok().and_then(Pid::from_raw).expect("a process id")
+}
+
+fn the_socket_of_another_user_is_explained() {
+    let (theirs, ours) = (host(), Host::new());
+    let serve = zhit(&theirs, None, "serve --listen $ROOM/app.sock --per-request -- cat").start();
+    zhit(&theirs, None, "client --pool $ROOM/app.sock --wait 1h x")
+        .run()
+        .code(0);
+    let client = ours.zhit(&["client", "x", "--wait", "0s", "--pool"]);
+    let ended = client.arg(theirs.room().join("app.sock")).run();
+    ended
+        .code(5)
+        .says("the socket belongs to user 12345, and --pool finds only");
+    serve.end_by(Signal::TERM).code(0);
+    theirs.stop();
 }
 
 fn an_exiting_worker_names_a_process_that_it_cannot_kill() {
