@@ -59,7 +59,7 @@ pub(super) struct PingArgs {
     /// With --hops: also send this request to the slot's program in each round
     #[arg(long, value_name = "TEXT", requires = "hops", conflicts_with_all = ["target", "vote", "wait_ready"])]
     request: Option<OsString>,
-    /// Show only this pool [default: all]
+    /// Show only this pool, on any host [default: all]
     ///
     /// The exit code is 3 if the pool has no worker. Unreachable hosts and problems that a broker reports still count,
     /// even if they concern another pool.
@@ -118,18 +118,14 @@ pub(super) fn options(
             format,
         }));
     }
-    let mut defaults = defaults(place, timing, layout);
-    if let Some(pool) = &args.pool
+    let defaults = defaults(place, timing, layout);
+    if args.pool.is_some()
         && args.wait_ready.is_none()
         && !args.hits
         && !args.vote
+        && target.as_ref().is_some_and(|target| target.worker.is_some())
     {
-        if target.as_ref().is_some_and(|target| target.worker.is_some()) {
-            return Err("cannot use --pool with a single worker: omit --pool, or name only the host".to_owned());
-        }
-        if socket.is_none() {
-            defaults.worker_command = format!("{} worker --pool {pool}", zhit());
-        }
+        return Err("cannot use --pool with a single worker: omit --pool, or name only the host".to_owned());
     }
     let task = match task {
         _ if args.vote => Task::Votes,
@@ -165,6 +161,7 @@ pub(super) fn defaults(place: PlaceInCluster, timing: Timing, layout: &Layout) -
         interval: limits::INTERVAL,
         wait: limits::PATIENCE,
         worker_command: worker_command(layout),
+        layout_pools: layout.pools.keys().cloned().collect(),
         wait_ready: None,
         host_hint: None,
         workers: None,

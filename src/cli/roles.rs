@@ -235,9 +235,6 @@ fn inspect(task: &Task, mut options: PingOptions, stop: &Stop) -> Result<Exit, F
     {
         term::note(hint);
     }
-    if options.format == Format::Text && options.target.is_none() && *task == Task::Ping {
-        print(&options.place.describe_layout())?;
-    }
     result
 }
 

@@ -154,6 +154,8 @@ pub struct PingOptions {
     pub is_outside: bool,
     /// The command that starts a worker here.
     pub worker_command: String,
+    /// The pools in the layout.
+    pub layout_pools: Vec<String>,
     /// Format of the output.
     pub format: Format,
 }

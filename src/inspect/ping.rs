@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `report` | formats the pings to one host |
 //! | `pool` | reduces the answers to one pool |
+//! | `other_pools` | formats the pools of the other hosts |
 //! | `broadcasts` | lists the running and waiting broadcasts |
 //! | `rollout` | finds the processes and hosts that do not use the current layout |
 //! | `hits`, `hops`, `votes` | `--hits`, `--hops` and `--vote` |
@@ -11,6 +12,7 @@
 mod broadcasts;
 pub(super) mod hits;
 pub(super) mod hops;
+mod other_pools;
 mod pool;
 mod report;
 mod rollout;
@@ -20,18 +22,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zhit_core::Exit;
 use zhit_core::protocol::message::{Pong, ServerState};
-use zhit_core::text::one_line;
+use zhit_core::text::{one_line, without_secrets};
 
 use self::report::Report;
 use self::rollout::Rollout;
 use super::PingOptions;
 use super::query::inquirer::{Inquirer, Obstacle};
 use super::query::inquiry::{Answer, Inquiry};
-use super::query::{hosts, ready, slots, troubles};
+use super::query::{hosts, pools, ready, slots, troubles};
 use crate::leadership::incident::Incident;
 use crate::os::clock;
 use crate::runtime::RuntimeDir;
-use crate::term::exit::Failure;
+use crate::term::exit::{ExitError, Failure};
 use crate::term::{Format, Output, Screen, error, note, print, shell};
 
 /// The state of a series of pings.
@@ -54,8 +56,12 @@ struct Series<'a> {
     has_answer_from_others: bool,
     /// Whether a worker, a slot or another host was missing, silent or hung.
     is_incomplete: bool,
-    /// Whether the last round found a worker of the [pool to show](Self::only_pool).
+    /// Whether the last round found a worker of the [pool to show](only_pool).
     has_found_pool: bool,
+    /// The pools that had a worker in the last round, including those that are not shown.
+    served_pools: BTreeSet<String>,
+    /// The last answers of the other hosts.
+    others: Inquiry,
     /// Why the target's host could not be reached last time.
     unreachable_reason: Option<String>,
     /// The last remote host whose broker was announced on stderr as the one in use.
@@ -63,17 +69,21 @@ struct Series<'a> {
 }
 
 /// Sends the pings, prints the answers, and returns the exit code.
-pub(super) fn run(options: &PingOptions, mut inquirer: Inquirer<'_>) -> Result<Exit, Failure> {
-    if let Some(patience) = options.wait_ready {
-        ready::wait(options, patience, &mut inquirer)?;
-    }
+pub(super) fn run(options: &PingOptions, inquirer: Inquirer<'_>) -> Result<Exit, Failure> {
     let screen = Screen::stdout();
     let host = inquirer.remote_target().unwrap_or(&options.place.host);
-    // The suggested worker command would not work on another host if it included this machine's name or key.
-    let fits = inquirer.remote_target().is_none() || !(options.place.is_given || options.is_outside);
+    let advice = if only_pool(options).is_some() {
+        // Another host may serve the pool, so the advice waits until all have answered.
+        None
+    } else if inquirer.remote_target().is_some() && (options.place.is_given || options.is_outside) {
+        // The suggested command would not work on another host, because it includes this machine's name or key.
+        Some("start a worker there".to_owned())
+    } else {
+        Some(format!("start a worker: {}", options.worker_command))
+    };
     let mut series = Series {
-        is_without_broker: inquirer.needs_no_broker(options)?,
-        report: Report::new(options.format, screen, host, fits.then_some(&options.worker_command)),
+        is_without_broker: false,
+        report: Report::new(options.format, screen, host, advice.as_deref()),
         rollout: Rollout::default(),
         listener_notes: BTreeMap::new(),
         broadcasting: BTreeSet::new(),
@@ -84,14 +94,33 @@ pub(super) fn run(options: &PingOptions, mut inquirer: Inquirer<'_>) -> Result<E
         has_answer_from_others: false,
         is_incomplete: false,
         has_found_pool: false,
+        served_pools: BTreeSet::new(),
+        others: Inquiry::new([]),
         unreachable_reason: None,
         announced_host: None,
     };
-    series.run()
+    let result = series.run();
+    if options.format == Format::Text && options.target.is_none() {
+        let layout = options.place.describe_layout();
+        // Needed by: scripts that find lines by their numbers, so the pools come last.
+        let pools = other_pools::table(series.others.pongs(), &series.served_pools, screen);
+        print(&mut Output::Stdout, format!("{}\n{pools}", without_secrets(&layout)))?;
+    }
+    result
+}
+
+/// The pool to show, or `None` for all.
+fn only_pool(options: &PingOptions) -> Option<&str> {
+    // Needed by: scripts that read all pools from the output of `--wait-ready TIME --pool NAME`.
+    options.pool.as_deref().filter(|_| options.wait_ready.is_none())
 }
 
 impl Series<'_> {
     fn run(&mut self) -> Result<Exit, Failure> {
+        if let Some(patience) = self.options.wait_ready {
+            ready::wait(self.options, patience, &mut self.inquirer)?;
+        }
+        self.is_without_broker = self.inquirer.needs_no_broker(self.options)?;
         let started_at = clock::now();
         let mut signal = None;
         let mut unfinished = Vec::new();
@@ -111,6 +140,7 @@ impl Series<'_> {
                 return self.fail();
             }
             self.has_found_pool = false;
+            self.served_pools.clear();
             if self.is_without_broker {
                 self.ask_others(seq, false)?;
             } else {
@@ -148,46 +178,27 @@ impl Series<'_> {
         Ok(match signal {
             Some(number) => Exit::of_signal(number),
             None if !self.has_answer() => self.fail()?,
-            None => self.conclude(),
+            None => self.conclude()?,
         })
     }
 
-    /// Returns the exit code of a series that was answered, and reports a pool without workers.
-    fn conclude(&self) -> Exit {
-        if let Some(pool) = self.only_pool()
-            && !self.has_found_pool
-        {
-            let hosts = match &self.options.target {
-                Some(target) => &target.host,
-                None if self.options.others.is_empty() => "this host",
-                None => "any host that answered",
-            };
-            let zhit = shell::zhit();
-            error(&format_args!(
-                "ping: no worker serves pool {pool} on {hosts}; to see all pools, run {zhit} ping"
-            ));
-            return Exit::Incomplete;
-        }
-        if self.is_incomplete || self.report.is_incomplete() {
-            Exit::Incomplete
-        } else {
-            Exit::Success
+    /// Returns the exit code of a series that was answered, or an error about a pool without workers.
+    fn conclude(&self) -> Result<Exit, Failure> {
+        match only_pool(self.options) {
+            Some(pool) if !self.has_found_pool => {
+                let why = pool::explain_missing(pool, self.options, &self.served_pools, &self.others);
+                Err(ExitError::with(Exit::Incomplete, why))
+            }
+            _ if self.is_incomplete || self.report.is_incomplete() => Ok(Exit::Incomplete),
+            _ => Ok(Exit::Success),
         }
     }
 
-    /// The pool to show, or `None` for all.
-    fn only_pool(&self) -> Option<&str> {
-        // Needed by: scripts that read all pools from the output of `--wait-ready TIME --pool NAME`.
-        if self.options.wait_ready.is_some() {
-            return None;
-        }
-        self.options.pool.as_deref()
-    }
-
+    /// Notes the pools in an answer, and then removes those that are not shown.
     fn narrow(&mut self, answer: &mut Answer) {
-        if let Some(name) = self.only_pool()
-            && let Answer::Pong(pong, _) = answer
-        {
+        let Answer::Pong(pong, _) = answer else { return };
+        pools::add_served(pong, &mut self.served_pools);
+        if let Some(name) = only_pool(self.options) {
             pool::keep_only(name, pong);
             self.has_found_pool |= pong.workers_total > 0;
         }
@@ -281,10 +292,9 @@ impl Series<'_> {
         if answers.has_answer() {
             self.announce_other_host();
         }
-        print(
-            &mut Output::Stdout,
-            hosts::report(&answers, seq, self.options.format, self.screen),
-        )
+        let text = hosts::report(&answers, seq, self.options.format, self.screen);
+        self.others = answers;
+        print(&mut Output::Stdout, text)
     }
 
     /// Prints a remark if the inquirer uses the broker of another host, once for each host.

@@ -9,6 +9,7 @@
 //! | `failed_starts` | finds the Python pools that cannot start |
 //! | `ready` | checks whether workers can serve, or waits until they can |
 //! | `hosts`, `slots` | interpret and format the answers of brokers and slots |
+//! | `pools` | sums up the pools of a host |
 //! | `troubles` | describes what is wrong with workers and pools |
 
 pub(crate) mod cluster;
@@ -17,6 +18,7 @@ pub(crate) mod failure;
 pub(crate) mod hosts;
 pub(crate) mod inquirer;
 pub(crate) mod inquiry;
+pub(crate) mod pools;
 pub(crate) mod ready;
 pub(super) mod slots;
 mod steps;

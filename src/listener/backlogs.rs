@@ -127,7 +127,6 @@ pub(super) fn usage(now: Moment, mut callers: Vec<WaitingCaller<'_>>, busy: impl
         pool: caller.pool.to_owned(),
         waited_ms: milliseconds(now.since(caller.since)),
         label: caller.label.to_owned(),
-        pid: std::process::id(),
         ..Waiting::default()
     };
     let queue = |(pool, waiting): (&str, u32)| PoolQueue {

@@ -13,13 +13,38 @@ use super::wrap::{INDENT, paragraph};
 pub struct Cell {
     text: String,
     paint: Paint,
+    /// Stands in for a reason that does not fit. By default, that is its first word.
+    word: Option<String>,
 }
 
 impl Cell {
     /// A cell with a colour.
     pub fn painted(text: impl Into<String>, paint: Paint) -> Self {
         let text = text.into();
-        Self { text, paint }
+        Self {
+            text,
+            paint,
+            word: None,
+        }
+    }
+
+    /// Sets the word that stays in the table if this reason [does not fit](Table::render_with_reasons).
+    #[must_use]
+    pub fn or_word(self, word: &str) -> Self {
+        let word = Some(word.to_owned());
+        Self { word, ..self }
+    }
+
+    /// Appends to the text.
+    #[must_use]
+    pub fn followed_by(mut self, text: &str) -> Self {
+        self.text += text;
+        self
+    }
+
+    fn word(&self) -> &str {
+        let first = || self.text.split([' ', ':', ';']).next().unwrap_or_default();
+        self.word.as_deref().unwrap_or_else(first)
     }
 
     /// The colour.
@@ -123,6 +148,8 @@ const REASON_WIDTH_MAX: usize = 120;
 pub struct Table {
     alignments: Vec<Alignment>,
     rows: Vec<Vec<Cell>>,
+    /// How many cells at the start of a row identify it.
+    name_columns: usize,
 }
 
 impl Table {
@@ -136,7 +163,40 @@ impl Table {
         Self {
             alignments,
             rows: vec![heading],
+            name_columns: 1,
         }
+    }
+
+    /// Sets how many cells at the start of a row are repeated before its reason below the table.
+    #[must_use]
+    pub fn named_by(self, name_columns: usize) -> Self {
+        Self { name_columns, ..self }
+    }
+
+    /// Removes these columns, in this order, until the terminal has room for a word in the last column.
+    #[must_use]
+    pub fn without_spare(mut self, headings: &[&str], screen: Screen) -> Self {
+        if !screen.is_terminal() {
+            return self;
+        }
+        let last_cells = self.rows.iter().filter_map(|row| row.get(self.alignments.len() - 1));
+        let needed = last_cells.map(|cell| measure_text_width(cell.word())).max();
+        for heading in headings {
+            if Some(self.room_in_last_column(screen)) < needed
+                && let Some(at) = self.rows[0].iter().position(|cell| cell.text == *heading)
+            {
+                self.alignments.remove(at);
+                for row in self.rows.iter_mut().filter(|row| at < row.len()) {
+                    row.remove(at);
+                }
+            }
+        }
+        self
+    }
+
+    fn room_in_last_column(&self, screen: Screen) -> usize {
+        let before: usize = self.widths().iter().rev().skip(1).map(|width| width + GAP).sum();
+        screen.columns().unwrap_or(usize::MAX).saturating_sub(before)
     }
 
     /// Adds a row. Missing cells are empty.
@@ -211,12 +271,10 @@ impl Table {
 
     /// Like [`render`](Self::render), for a table whose last column contains reasons. A reason that is long, or does
     /// not fit the terminal, is printed below the table. Its cell keeps the part before the first colon or semicolon,
-    /// if that fits.
+    /// if that fits, and otherwise [one word](Cell::or_word).
     pub fn render_with_reasons(mut self, screen: Screen) -> String {
-        let widths = self.widths();
         let last = self.alignments.len() - 1;
-        let before: usize = widths[..last].iter().map(|width| width + GAP).sum();
-        let room = screen.columns().unwrap_or(usize::MAX).saturating_sub(before);
+        let room = self.room_in_last_column(screen);
         let fits = |text: &str| measure_text_width(&one_line(text)) <= room.min(REASON_WIDTH_MAX);
         let mut below = String::new();
         for row in &mut self.rows[1..] {
@@ -224,13 +282,15 @@ impl Table {
             if !is_long {
                 continue;
             }
-            let Some(Cell { text, paint }) = row.pop() else {
+            let Some(cell) = row.pop() else {
                 continue;
             };
-            let name = row.first().map_or("", Cell::text);
+            let (text, paint) = (&cell.text, cell.paint);
+            let name: Vec<&str> = row.iter().take(self.name_columns).map(Cell::text).collect();
+            let name = name.join(", ");
             below += &paragraph(&Cell::painted(format!("{INDENT}{name}: {text}"), paint), screen);
             let summary = text.split([':', ';']).next().filter(|summary| fits(summary));
-            row.push(Cell::painted(summary.unwrap_or_default(), paint));
+            row.push(Cell::painted(summary.unwrap_or_else(|| cell.word()), paint));
         }
         self.render(screen) + &below
     }
@@ -341,7 +401,8 @@ w12     世界     12345  draining
 
     #[test]
     fn a_reason_that_does_not_fit_goes_below_the_table() {
-        let wanted = "WORKER  POOL       PID  STATE\nw1      default    815\nw12     世界     12345\n  w12: draining\n";
+        let wanted =
+            "WORKER  POOL       PID  STATE\nw1      default    815\nw12     世界     12345  draini…\n  w12: draining\n";
         assert_eq!(sample().render_with_reasons(Screen::terminal(31, false)), wanted);
         let wide = Screen::terminal(32, false);
         assert_eq!(sample().render_with_reasons(wide), sample().render(wide));
@@ -355,6 +416,26 @@ w12     世界     12345  draining
         table.row(vec!["b".into(), "ok".into()]);
         let wanted = format!("HOST  STATE\na     lost\nb     ok\n  a: {reason}\n");
         assert_eq!(table.render_with_reasons(Screen::PLAIN), wanted);
+    }
+
+    #[test]
+    fn a_state_keeps_a_word_at_the_cost_of_spare_columns() {
+        let mut table = Table::new(&["HOST", ">TERM", "STATE"]);
+        let reason = Cell::from("not reached: off").or_word("absent");
+        table.row(vec!["gamma".into(), "1795843200".into(), reason]);
+        let shown = |columns| {
+            let screen = Screen::terminal(columns, false);
+            table
+                .clone()
+                .without_spare(&["TERM"], screen)
+                .render_with_reasons(screen)
+        };
+        let below = "  gamma: not reached: off\n";
+        assert_eq!(
+            shown(25),
+            format!("HOST         TERM  STATE\ngamma  1795843200  absent\n{below}")
+        );
+        assert_eq!(shown(24), "HOST   STATE\ngamma  not reached: off\n");
     }
 
     #[test]

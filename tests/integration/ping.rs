@@ -1,5 +1,7 @@
 //! `zhit ping` while brokers and workers are missing, starting or exiting.
 
+mod diagnosis;
+
 use rustix::process::Signal;
 use support::host::{AMPLE, Host, NEVER, wait_until_asleep};
 

@@ -113,11 +113,16 @@ impl PendingOpen {
     }
 
     fn describe(&self, now: Moment) -> Waiting {
+        // A listener names itself in OPEN. An operator who took that for the caller might kill the service.
+        let caller = self
+            .open
+            .process
+            .filter(|_| !self.open.is_socket_caller && self.open.origin.is_empty());
         Waiting {
             pool: self.open.pool.clone(),
             waited_ms: milliseconds(now.since(self.ticket.0)),
             label: self.open.label.clone(),
-            pid: self.open.process.map_or(0, |process| process.pid),
+            pid: caller.map_or(0, |process| process.pid),
             origin: self.origin().to_owned(),
             ago_ms: 0,
             trace: self.open.trace,

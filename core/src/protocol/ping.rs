@@ -424,7 +424,7 @@ pub struct Waiting {
     /// The client's label for the Hit. May be empty.
     #[cbor(n(2), decode_with = "fields::text::<LABEL_BYTES_MAX, _>")]
     pub label: String,
-    /// The process id of the client or its listener, or 0 if it is not known on this host.
+    /// The client's process id, or 0 if it is not known on this host, as for a listener's caller.
     #[n(3)]
     pub pid: u32,
     /// The guest or host that the client belongs to, or empty for this host.

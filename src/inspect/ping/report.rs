@@ -4,7 +4,6 @@
 //! at the end, as in ping(8). In JSON, each ping is an object (`"kind":"probe"`), and another one follows at the end
 //! (`"kind":"summary"`). Times are in milliseconds.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::json;
@@ -16,7 +15,8 @@ use zhit_core::text::one_line;
 use super::broadcasts::Broadcast;
 use crate::inspect::query::hosts::{OFF, SlotCounts, drain_of, idle_slots, object, peak_memory, problem};
 use crate::inspect::query::inquiry::Answer;
-use crate::inspect::query::troubles::{self, PoolState, SERVERS, dead_pools, trouble};
+use crate::inspect::query::pools::pools_of;
+use crate::inspect::query::troubles::{self, SERVERS, dead_pools, trouble};
 use crate::leadership::incident::Incident;
 use crate::term::{Cell, Format, Paint, Screen, Statistics, Table, json, paragraph};
 
@@ -30,8 +30,8 @@ pub(super) struct Report {
     screen: Screen,
     /// The host to ping, for reporting a missing answer.
     host: String,
-    /// The command that starts a worker on this host, if it is known.
-    worker_command: Option<String>,
+    /// What to suggest if the host has no workers.
+    advice: Option<String>,
     /// The pid and term of the broker that answered last.
     last_broker: Option<(u32, Term)>,
     statistics: Statistics,
@@ -41,12 +41,12 @@ pub(super) struct Report {
 
 impl Report {
     /// Creates a report about `host`. `screen` says how stdout shows colours.
-    pub(super) fn new(format: Format, screen: Screen, host: &str, worker_command: Option<&str>) -> Self {
+    pub(super) fn new(format: Format, screen: Screen, host: &str, advice: Option<&str>) -> Self {
         Self {
             format,
             screen,
             host: host.to_owned(),
-            worker_command: worker_command.map(str::to_owned),
+            advice: advice.map(str::to_owned),
             last_broker: None,
             statistics: Statistics::default(),
             has_problem: false,
@@ -164,7 +164,7 @@ impl Report {
         }
         if !pong.workers.is_empty() {
             text += gap;
-            text += &table(pong).render(self.screen);
+            text += &table(pong, self.screen);
         }
         if pong
             .workers
@@ -180,11 +180,8 @@ impl Report {
             text.extend(["and ", &count(unlisted, "more worker"), "\n"]);
         }
         text += &self.counts(pong);
-        if pong.workers_total == 0 {
-            match &self.worker_command {
-                Some(command) => text.extend(["; start a worker: ", command]),
-                None => text += "; start a worker there",
-            }
+        if let (0, Some(advice)) = (pong.workers_total, &self.advice) {
+            text.extend(["; ", advice]);
         }
         text + "\n"
     }
@@ -220,16 +217,8 @@ impl Report {
 
 /// Formats one row per pool, followed by the paths of their latest crash reports. Pools with a problem come first.
 fn pools(pong: &Pong, screen: Screen) -> String {
-    let mut pools: BTreeMap<&str, PoolState> = dead_pools(pong).collect();
-    for worker in &pong.workers {
-        pools.entry(&worker.pool).or_default().add(&PoolState::of(worker));
-    }
-    for listener in troubles::listeners(pong).filter(|listener| listener.socket.is_unreachable) {
-        if let Some(pool) = pools.get_mut(listener.pool.as_str()) {
-            pool.trouble.get_or_insert("trouble");
-        }
-    }
-    let mut pools: Vec<_> = pools.into_iter().collect();
+    let pools = pools_of(pong).into_iter().filter(|(_, pool)| !pool.has_only_callers());
+    let mut pools: Vec<_> = pools.map(|(name, pool)| (name, pool.state)).collect();
     pools.sort_by_key(|(_, pool)| (pool.trouble.is_none(), pool.idle > 0));
     let has_sandbox = pong.workers.iter().any(|worker| worker.processes.is_sandboxed);
     let has_demand = pools.iter().any(|(_, pool)| pool.servers.is_some());
@@ -304,9 +293,10 @@ fn sandbox_of(pool: &str, pong: &Pong) -> Cell {
 }
 
 /// One row per worker. The STATE column appears only if a worker has something to show there.
-fn table(pong: &Pong) -> Table {
+fn table(pong: &Pong, screen: Screen) -> String {
     let mut headings = vec!["WORKER", "POOL", ">PID", ">SLOTS", ">IDLE", ">BUSY", ">HEARTBEAT"];
-    if pong.workers.iter().any(|worker| state(worker).is_some()) {
+    let has_state = pong.workers.iter().any(|worker| state(worker).is_some());
+    if has_state {
         headings.push("STATE");
     }
     let mut table = Table::new(&headings);
@@ -324,10 +314,17 @@ fn table(pong: &Pong) -> Table {
             worker.busy.to_string().into(),
             format!("{} ago", silence(worker)).into(),
         ];
-        cells.extend(state(worker));
+        // Needed by: scripts that find the workers with a problem by their additional column.
+        let ok = (has_state && screen.is_terminal()).then(|| "ok".into());
+        cells.extend(state(worker).or(ok));
         table.row(cells);
     }
-    table
+    let spare: &[&str] = if has_state {
+        &["HEARTBEAT", "SLOTS", "IDLE", "BUSY"]
+    } else {
+        &[]
+    };
+    table.without_spare(spare, screen).render(screen)
 }
 
 /// Formats one row per server process, across all workers. Processes that are not serving come first.

@@ -11,6 +11,9 @@ use crate::runtime::{RuntimeDir, RuntimePath, advice_without_broker, broker_of};
 use crate::term::exit::{ExitError, Failure};
 use crate::term::shell;
 
+/// Why no broker answers at this host's socket.
+pub(super) const NOT_RUNNING: &str = "no broker is running there";
+
 impl Inquirer<'_> {
     /// Returns an error that explains why the required broker did not answer, and what to do about it. `reason` is why
     /// the target's host is unreachable, if known.
@@ -20,30 +23,45 @@ impl Inquirer<'_> {
         reason: Option<&str>,
         has_answer_from_others: bool,
     ) -> Result<Exit, Failure> {
-        let refusals = self.brokers.refusals();
-        if !has_answer_from_others && !refusals.is_empty() {
-            let all: Vec<&str> = refusals.iter().map(String::as_str).collect();
+        let refusals: Vec<String> = self.brokers.refusals().iter().cloned().collect();
+        let is_refused = !has_answer_from_others && !refusals.is_empty();
+        if is_refused {
+            // The search for a broker may have met hosts that refuse this key, and have nothing to do with the target.
+            let reason = reason.filter(|reason| !refusals.iter().any(|refusal| refusal == reason));
+            let target = reason.map(|reason| self.not_reached(options, reason));
+            let all: Vec<String> = target.into_iter().chain(refusals).collect();
             return Err(ExitError::with(Exit::Refused, all.join("; ")));
         }
-        let remote_target = self.remote_target();
-        let host = remote_target.unwrap_or(&options.place.host);
-        let remote = remote_target.and_then(|host| options.others.get(host));
-        let why = if let Some(reason) = reason {
-            let address = remote.map(|remote| format!(" (address {})", remote.address));
-            format!("cannot reach {host}: {reason}{}", address.unwrap_or_default())
-        } else if let Some(remote) = remote {
-            dial::explain(host, &remote.address)
-        } else if broker_of(self.home())?.is_none() {
-            return Err(self.no_broker("no broker is running there", has_answer_from_others));
-        } else if remote_target.is_some() {
-            format!(
+        Err(match self.explain_silence(options, reason)? {
+            Some(why) => ExitError::with(Exit::Incomplete, why),
+            None => self.no_broker(NOT_RUNNING, has_answer_from_others),
+        })
+    }
+
+    /// Explains why the target's broker does not answer, or returns `None` if this host has no broker to ask.
+    pub(super) fn explain_silence(
+        &self,
+        options: &PingOptions,
+        reason: Option<&str>,
+    ) -> Result<Option<String>, Failure> {
+        let remote = self.remote_target().map(|host| (host, options.others.get(host)));
+        Ok(Some(match (reason, remote) {
+            (Some(reason), _) => self.not_reached(options, reason),
+            (None, Some((host, Some(remote)))) => dial::explain(host, &remote.address),
+            _ if broker_of(self.home())?.is_none() => return Ok(None),
+            (None, Some((host, None))) => format!(
                 "cannot reach {host}: no broker has answered, and the layout has no address for {host}; add it under \
                  hosts"
-            )
-        } else {
-            silent_broker(self.home())?
-        };
-        Err(ExitError::with(Exit::Incomplete, why))
+            ),
+            (None, None) => silent_broker(self.home())?,
+        }))
+    }
+
+    fn not_reached(&self, options: &PingOptions, reason: &str) -> String {
+        let host = self.remote_target().unwrap_or(&options.place.host);
+        let remote = self.remote_target().and_then(|host| options.others.get(host));
+        let address = remote.map(|remote| format!(" (address {})", remote.address));
+        format!("cannot reach {host}: {reason}{}", address.unwrap_or_default())
     }
 
     /// The error if no broker of this host was reached, for this reason.

@@ -13,6 +13,7 @@ use zhit_core::text::human::{count, millis, span};
 use zhit_core::text::one_line;
 
 use super::inquiry::{Answer, Inquiry};
+use super::pools::pools_of;
 use super::streak::FailureStreak;
 use super::troubles::{self, LastCrash, listeners};
 use crate::term::{Cell, Format, Paint, Screen, Table, json, paragraph, shell};
@@ -39,6 +40,7 @@ pub(crate) fn object(seq: u32, host: &str, answer: &Answer) -> Value {
             "queued": pong.queued,
             "workers_total": pong.workers_total,
             "slots": SlotCounts::of(pong),
+            "pools": pool_objects(pong),
             "workers": pong.workers.iter().map(worker_object).collect::<Vec<_>>(),
             "listeners": listeners(pong).map(listener_object).collect::<Vec<_>>(),
             "drained": drained_by(pong).is_some(),
@@ -54,6 +56,18 @@ pub(crate) fn object(seq: u32, host: &str, answer: &Answer) -> Value {
         object["waited_ms"] = json!(json::millis(*waited));
     }
     object
+}
+
+fn pool_objects(pong: &Pong) -> Vec<Value> {
+    let pools = pools_of(pong).into_iter();
+    let objects = pools.map(|(name, pool)| {
+        let state = &pool.state;
+        json!({
+            "pool": name, "slots": state.slots, "idle": state.idle, "busy": state.busy, "waiting": pool.waiting,
+            "state": state.cell().text(),
+        })
+    });
+    objects.collect()
 }
 
 fn listener_object(PongListener { pid, pool, socket }: &PongListener) -> Value {
@@ -269,7 +283,7 @@ pub(crate) fn problem(pong: &Pong) -> Option<Cell> {
     } else {
         String::new()
     };
-    Some(Cell::painted(short.text().to_owned() + &advice, short.paint()))
+    Some(short.followed_by(&advice))
 }
 
 /// A short form of [`problem`]. In order of priority, it reports hung slots, silent workers, failing servers or
@@ -281,15 +295,15 @@ pub(crate) fn short_problem(pong: &Pong) -> Option<Cell> {
     let mut pools: BTreeSet<&str> = in_trouble.map(|worker| worker.pool.as_str()).collect();
     let unreachable = listeners(pong).filter(|listener| listener.socket.is_unreachable);
     pools.extend(unreachable.map(|listener| listener.pool.as_str()));
-    let text = match (hung, silent, pools.len()) {
+    let (text, word) = match (hung, silent, pools.len()) {
         (0, 0, 0) if pong.trouble.is_empty() => return None,
-        (0, 0, 0) => return Some(Cell::painted(one_line(&pong.trouble), Paint::Warn)),
-        (0, 0, 1) => format!("trouble in pool {}", pools.first()?),
-        (0, 0, pools) => format!("trouble in {pools} pools"),
-        (0, silent, _) => format!("{} silent", count(silent, "worker")),
-        (hung, ..) => format!("{} hung", count(hung.into(), "slot")),
+        (0, 0, 0) => return Some(Cell::painted(one_line(&pong.trouble), Paint::Warn).or_word("trouble")),
+        (0, 0, 1) => (format!("trouble in pool {}", pools.first()?), "trouble"),
+        (0, 0, pools) => (format!("trouble in {pools} pools"), "trouble"),
+        (0, silent, _) => (format!("{} silent", count(silent, "worker")), "silent"),
+        (hung, ..) => (format!("{} hung", count(hung.into(), "slot")), "hung"),
     };
-    Some(Cell::painted(text, Paint::Bad))
+    Some(Cell::painted(text, Paint::Bad).or_word(word))
 }
 
 /// The text to print after ping number `seq` to these hosts.
@@ -308,14 +322,15 @@ pub(crate) fn report(hosts: &Inquiry, seq: u32, format: Format, screen: Screen) 
         .iter()
         .map(|line| paragraph(line, screen))
         .collect();
+    let table = table.without_spare(&["TERM", "BROKER", "UP", "RTT MS"], screen);
     format!("\n{troubles}{}", table.render_with_reasons(screen))
 }
 
 fn row(hosts: &Inquiry, host: &str, answer: &Answer) -> Vec<Cell> {
     let Answer::Pong(pong, rtt) = answer else {
         let state = match answer {
-            Answer::Off => Cell::painted(OFF, Paint::Warn),
-            _ => Cell::painted(hosts.not_reached(host, answer), Paint::Bad),
+            Answer::Off => Cell::painted(OFF, Paint::Warn).or_word("drained"),
+            _ => Cell::painted(hosts.not_reached(host, answer), Paint::Bad).or_word("absent"),
         };
         let mut row = vec![host.into()];
         row.extend(["-"; 8].map(Cell::from));

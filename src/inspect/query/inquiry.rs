@@ -131,6 +131,13 @@ impl Inquiry {
         )
     }
 
+    /// A finished PING to one host.
+    pub(crate) fn of_ping(host: String, answer: Option<Answer>) -> Self {
+        let mut inquiry = Self::new([]);
+        inquiry.all.insert((host, Question::Broker), answer);
+        inquiry
+    }
+
     /// Sets who is ending a Hit, which is reported to the Hit's client.
     pub(crate) fn by(self, by: String) -> Self {
         Self { by, ..self }

@@ -1,18 +1,21 @@
 //! `zhit ping --wait-ready`: waits until workers can serve.
 
+mod causes;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use zhit_core::Exit;
 use zhit_core::protocol::message::{Pong, PongWorker, ServerState};
-use zhit_core::text::human::{count, span};
+use zhit_core::text::human::span;
 
+use self::causes::LatestAnswers;
 use super::inquirer::Inquirer;
-use super::inquiry::{Answer, Inquiry};
+use super::inquiry::Inquiry;
 use crate::inspect::PingOptions;
 use crate::os::clock;
 use crate::term::exit::{ExitError, Failure};
-use crate::term::{note, shell};
+use crate::term::note;
 
 /// Pause between two checks of `--wait-ready`. It is short enough to notice a new slot soon, and long enough not to
 /// load the broker.
@@ -39,12 +42,16 @@ struct CheckResult {
 pub(crate) fn wait(options: &PingOptions, patience: Duration, inquirer: &mut Inquirer<'_>) -> Result<(), Failure> {
     let ends_at = clock::now() + patience;
     let mut last = None;
+    let mut latest = LatestAnswers::default();
     // Needed by: scripts that start a worker on a machine outside the cluster, and wait for it.
     let prefers_own = options.pool.is_none() && options.workers.is_none();
     let mut has_other = false;
     let mut noted = BTreeSet::new();
     while clock::now() < ends_at {
-        let found = check(options, ends_at.since(clock::now()).min(READY_CHECK_TIMEOUT), inquirer)?;
+        let wait = ends_at.since(clock::now()).min(READY_CHECK_TIMEOUT);
+        let (answers, is_of_cluster) = ask(options, wait, inquirer)?;
+        let found = CheckResult::of(&answers, options.pool.as_deref(), is_of_cluster);
+        latest.record(&answers, wait == READY_CHECK_TIMEOUT);
         if let Some(found) = found.filter(|found| found.ready >= options.workers.unwrap_or(1)) {
             if !(prefers_own && found.is_of_cluster) {
                 return Ok(());
@@ -70,19 +77,14 @@ pub(crate) fn wait(options: &PingOptions, patience: Duration, inquirer: &mut Inq
     let problems = key_problems(options, last, inquirer);
     match last {
         Some(found) if has_other && found.is_of_cluster => Ok(()),
-        Some(found) => Err(ExitError::with(
-            Exit::NoSlot,
-            explain(options, found, &patience, inquirer),
-        )),
-        None if !problems.is_empty() => Err(ExitError::with(Exit::NoBroker, problems.join("; "))),
-        None if inquirer.needs_no_broker(options)? => {
-            let why = format!(
-                "no broker of the cluster has answered within {patience}; to see why, run {} ping",
-                shell::zhit()
-            );
+        Some(found) => {
+            let why = latest.explain_shortage(options, found, &patience, inquirer)?;
+            Err(ExitError::with(Exit::NoSlot, why))
+        }
+        None => {
+            let why = latest.explain_silence(options, &problems, &patience, inquirer)?;
             Err(ExitError::with(Exit::NoBroker, why))
         }
-        None => Err(inquirer.no_broker(&format!("no answer within {patience}"), false)),
     }
 }
 
@@ -99,82 +101,50 @@ fn key_problems(options: &PingOptions, found: Option<CheckResult>, inquirer: &mu
     }
 }
 
-/// Asks the brokers once. Returns `None` if none answered.
-fn check(options: &PingOptions, wait: Duration, inquirer: &mut Inquirer<'_>) -> Result<Option<CheckResult>, Failure> {
+/// Asks the brokers once. Returns their answers, and whether the workers of all hosts count.
+fn ask(options: &PingOptions, wait: Duration, inquirer: &mut Inquirer<'_>) -> Result<(Inquiry, bool), Failure> {
     // A worker may start on this machine in the meantime.
     let is_outside = inquirer.needs_no_broker(options)?;
-    let is_of_cluster = is_outside || (options.workers.is_some() && options.target.is_none());
-    let pongs: Vec<Pong> = if is_of_cluster {
-        let mut hosts: Vec<String> = Vec::new();
-        if !is_outside {
-            hosts.push(options.place.host.clone());
-        }
-        hosts.extend(inquirer.brokers.current_others().keys().cloned());
-        if !is_outside {
-            inquirer.brokers.connect_to_host(None)?;
-        } else if inquirer.brokers.other_host().is_none() {
-            inquirer.brokers.connect_to_next_host()?;
-        }
-        let mut hosts = Inquiry::of_hosts(&hosts, &[]);
-        inquirer.ask(&mut hosts, wait, false)?;
-        if is_outside && !hosts.has_answer() {
-            inquirer.brokers.connect_to_next_host()?;
-        }
-        hosts.pongs().cloned().collect()
-    } else if let Some(Answer::Pong(pong, _)) = inquirer.ping(wait, false)? {
-        vec![*pong]
-    } else {
-        Vec::new()
-    };
-    let workers = || pongs.iter().flat_map(|pong| workers_of(pong, options.pool.as_deref()));
-    // A worker is ready when all its processes are.
-    let ready = workers().filter(|worker| can_serve(worker) && worker.processes.unstarted == 0);
-    Ok((!pongs.is_empty()).then(|| CheckResult {
-        ready: ready.count() as u32,
-        unstarted: workers().map(|worker| worker.processes.unstarted).sum(),
-        lacks_program: workers().any(|worker| worker.server == ServerState::NoProgram),
-        is_of_cluster,
-    }))
+    if !(is_outside || (options.workers.is_some() && options.target.is_none())) {
+        let host = inquirer.remote_target().unwrap_or(&options.place.host).to_owned();
+        return Ok((Inquiry::of_ping(host, inquirer.ping(wait, false)?), false));
+    }
+    let mut hosts: Vec<String> = Vec::new();
+    if !is_outside {
+        hosts.push(options.place.host.clone());
+    }
+    hosts.extend(inquirer.brokers.current_others().keys().cloned());
+    if !is_outside {
+        inquirer.brokers.connect_to_host(None)?;
+    } else if inquirer.brokers.other_host().is_none() {
+        inquirer.brokers.connect_to_next_host()?;
+    }
+    let mut hosts = Inquiry::of_hosts(&hosts, &[]);
+    inquirer.ask(&mut hosts, wait, false)?;
+    if is_outside && !hosts.has_answer() {
+        inquirer.brokers.connect_to_next_host()?;
+    }
+    hosts.excuse(&inquirer.brokers.drained_hosts());
+    Ok((hosts, true))
 }
 
-/// The error to report if too few workers became ready within `patience`.
-fn explain(options: &PingOptions, found: CheckResult, patience: &str, inquirer: &Inquirer<'_>) -> String {
-    let pool = options.pool.as_deref();
-    let of_pool = pool.map(|pool| format!(" of pool {pool}")).unwrap_or_default();
-    let what = match options.workers {
-        Some(wanted) => format!(
-            "only {} of {}{of_pool} became ready",
-            found.ready,
-            count(wanted.into(), "worker")
-        ),
-        None => format!("no slot{of_pool} was ready"),
-    };
-    if found.is_of_cluster
-        && let Some(why) = options.place.no_key()
-    {
-        return format!("{what} within {patience}, on this host alone, because {why}");
+impl CheckResult {
+    /// Counts the workers of this pool, or of all pools. Returns `None` if no broker answered.
+    fn of(answers: &Inquiry, pool: Option<&str>, is_of_cluster: bool) -> Option<Self> {
+        answers.pongs().next()?;
+        let workers = || answers.pongs().flat_map(|pong| workers_of(pong, pool));
+        Some(Self {
+            ready: workers().filter(|worker| is_ready(worker)).count() as u32,
+            unstarted: workers().map(|worker| worker.processes.unstarted).sum(),
+            lacks_program: workers().any(|worker| worker.server == ServerState::NoProgram),
+            is_of_cluster,
+        })
     }
-    let place = match inquirer.remote_target() {
-        Some(host) => format!("on {host}"),
-        None if found.is_of_cluster => "on the hosts that answer".to_owned(),
-        None => format!(
-            "according to the broker at {}",
-            inquirer.home().broker_socket().display()
-        ),
-    };
-    let zhit = shell::zhit();
-    // This command's flags, such as --host and --key, are only valid for a worker on this machine.
-    let advice = match (found.unstarted, inquirer.remote_target(), pool) {
-        _ if found.lacks_program => format!("a worker cannot start its program; see {zhit} ping"),
-        (0, Some(host), _) => format!("start a worker{of_pool} on {host}"),
-        (0, ..) if found.is_of_cluster && options.is_outside => {
-            format!("start a worker{of_pool} on a host of the cluster")
-        }
-        (0, _, Some(pool)) => format!("start a worker on this host: {zhit} worker --pool {pool}"),
-        (0, _, None) => format!("start a worker on this host: {}", options.worker_command),
-        (unstarted, ..) => format!("{} did not start; see {zhit} ping", count(unstarted.into(), "server")),
-    };
-    format!("{what} within {patience}, {place}; {advice}")
+}
+
+/// A worker is ready when all its processes are.
+fn is_ready(worker: &PongWorker) -> bool {
+    can_serve(worker) && worker.processes.unstarted == 0
 }
 
 /// Whether a slot of this pool, or of any pool if `None`, can serve a Hit now or after its current one. Unlike with

@@ -188,7 +188,7 @@ pub(crate) fn lines<'a>(hosts: impl IntoIterator<Item = &'a Pong>) -> Vec<Cell> 
 }
 
 /// Workers in the same pool share a line if their text is identical. Each worker is paired with its host's name.
-fn worker_lines<'a>(workers: impl Iterator<Item = (&'a str, &'a PongWorker)>) -> Vec<Cell> {
+pub(super) fn worker_lines<'a>(workers: impl Iterator<Item = (&'a str, &'a PongWorker)>) -> Vec<Cell> {
     let mut groups: BTreeMap<(bool, &str, String), Vec<String>> = BTreeMap::new();
     for (host, worker) in workers {
         let [old, replaced] = ending_servers(worker);
@@ -297,19 +297,23 @@ impl PoolState {
         (self.servers).map_or_else(|| "-".into(), |(running, all)| format!("{running}/{all}").into())
     }
 
-    /// The columns STATE and LAST CRASH of a pool.
-    pub(crate) fn cells(&self) -> [Cell; 2] {
-        let state = match self.trouble {
+    /// The column STATE of a pool.
+    pub(crate) fn cell(&self) -> Cell {
+        match self.trouble {
             Some("broken" | "dead") if self.serves => Cell::painted("trouble", Paint::Bad),
             Some(word) => Cell::painted(word, Paint::Bad),
-            None if self.slots == 0 => Cell::painted("no worker", Paint::Bad),
+            None if self.slots == 0 => Cell::painted("no worker", Paint::Bad).or_word("unserved"),
             None if !self.serves && self.is_drained => Cell::painted("drained", Paint::Warn),
-            None if !self.serves => Cell::painted("not ready", Paint::Warn),
+            None if !self.serves => Cell::painted("not ready", Paint::Warn).or_word("unready"),
             None if self.idle == 0 => Cell::painted("full", Paint::Warn),
             None => "ok".into(),
-        };
+        }
+    }
+
+    /// The columns STATE and LAST CRASH of a pool.
+    pub(crate) fn cells(&self) -> [Cell; 2] {
         let crash = self.crash.as_ref();
         let crash = crash.map(|crash| Cell::painted(format!("{} {} ago", crash.how, span(crash.ago)), Paint::Warn));
-        [state, crash.unwrap_or_else(|| "-".into())]
+        [self.cell(), crash.unwrap_or_else(|| "-".into())]
     }
 }

@@ -248,6 +248,7 @@ fn waiting(facts: &Facts) -> Vec<Row> {
 fn waiting_client(client: &Waiting) -> String {
     let origin = match client.pid {
         _ if !client.origin.is_empty() => client.origin.clone(),
+        0 if client.label.is_empty() => return dash(),
         0 => return client.label.clone(),
         pid => format!("pid {pid}"),
     };

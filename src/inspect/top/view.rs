@@ -121,6 +121,24 @@ fn troubles<'a>(facts: &'a Facts, choices: &Choices) -> impl Iterator<Item = &'a
     facts.troubles.iter().filter(move |line| filter.has(line.text()))
 }
 
+/// Why hosts were not reached, for those whose row is too narrow to say it.
+fn cut_off_reasons(facts: &Facts, choices: &Choices, width: usize) -> Vec<Cell> {
+    let filter = Filter::new(&choices.filter, facts);
+    let names = facts.hosts.keys().map(String::len).max().unwrap_or_default();
+    let room = width_of_hosts(width).saturating_sub(names + "  ".len());
+    let unreached = facts.hosts.iter().filter(|(_, host)| !host.is_reached);
+    let reasons = unreached.filter_map(|(name, host)| {
+        let reason = host.problem.as_ref().filter(|reason| reason.text().len() > room)?;
+        Some(Cell::painted(format!("{name}: {}", reason.text()), reason.paint()))
+    });
+    reasons.filter(|line| filter.has(line.text())).collect()
+}
+
+/// The most columns that the tables of pools and hosts may take on a screen of this width.
+const fn width_of_hosts(width: usize) -> usize {
+    if width < WIDE { width } else { width - GAP - WITH_IDS }
+}
+
 /// All facts as text, for files and pipes.
 pub(super) fn text(facts: &Facts, choices: &Choices) -> String {
     let troubles: String = troubles(facts, choices)
@@ -134,7 +152,14 @@ pub(super) fn text(facts: &Facts, choices: &Choices) -> String {
 /// The lines above the tables: the summary, and as many troubles as fit.
 fn head(facts: &Facts, choices: &Choices, width: usize, height: usize) -> Vec<Piece> {
     let room = height / LINES_FOR_EACH_TROUBLE;
-    let mut lines: Vec<Piece> = troubles(facts, choices).flat_map(|line| wrap(line, width)).collect();
+    let cut_off = cut_off_reasons(facts, choices, width);
+    let mut all: Vec<&Cell> = troubles(facts, choices).collect();
+    let after_errors = all
+        .iter()
+        .rposition(|line| line.paint() == Paint::Bad)
+        .map_or(0, |last| last + 1);
+    all.splice(after_errors..after_errors, &cut_off);
+    let mut lines: Vec<Piece> = all.into_iter().flat_map(|line| wrap(line, width)).collect();
     if lines.len() > room {
         let hidden = lines.drain(room.saturating_sub(1)..).count();
         let more = format!("and {}; see {} ping", count(hidden as u64, "more line"), shell::zhit());
@@ -151,7 +176,7 @@ pub(super) fn lines(facts: &Facts, choices: &Choices, width: usize, height: usiz
     if width < WITH_IDS {
         requests.remove("HIT");
     }
-    let left_max = if width < WIDE { width } else { width - GAP - WITH_IDS };
+    let left_max = width_of_hosts(width);
     pools.narrow(left_max);
     hosts.narrow(left_max);
     let columns = if width < WIDE {

@@ -60,6 +60,34 @@ fn finish_all(mut callers: Vec<Client>) -> Vec<usize> {
     (0..callers.len()).map(|_| finish_next(&mut callers)).collect()
 }
 
+/// The first waiting caller is in the broker's queue, and the others are in the listener's backlog.
+#[test]
+fn no_waiting_caller_has_the_pid_of_its_listener() {
+    let logs = tempfile::tempdir().unwrap();
+    let log = logs.path().join("access.log");
+    let site = SocketHost::new(1, &["--access-log", log.to_str().unwrap()], &PATIENT);
+    let callers = fill(&site, 3);
+    let top = ["top", "--count", "1", "--interval", "10ms"];
+    let shown = eventually("the waiting callers", || {
+        let shown = site.host.zhit(&top).run().text();
+        Some(shown.split_once("WAITS FOR")?.1.to_owned())
+    });
+    assert!(shown.lines().skip(1).take(3).all(|row| row.ends_with("  -")), "{shown}");
+    finish_all(callers);
+    let holder = fill(&site, 1);
+    let mut impatient = site.connect();
+    impatient.choose("wait=0s");
+    impatient.send(b"t");
+    impatient.over();
+    let line = eventually("the caller's line", || {
+        let lines = std::fs::read_to_string(&log).ok()?;
+        lines.lines().find(|line| line.contains("no slot")).map(str::to_owned)
+    });
+    assert!(!line.contains("\"pid\""), "{line}");
+    finish_all(holder);
+    site.stop();
+}
+
 /// Only callers without a lease are checked. If the machine stalls, the listener's permit to queue callers expires, and
 /// the broker then decides the order and gives each caller a lease.
 #[test]

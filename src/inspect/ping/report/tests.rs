@@ -41,11 +41,21 @@ fn lost(report: &mut Report, seq: u32, waited: Duration) -> String {
 }
 
 fn text() -> Report {
-    Report::new(Format::Text, Screen::PLAIN, "alpha", Some("zhit worker"))
+    Report::new(
+        Format::Text,
+        Screen::PLAIN,
+        "alpha",
+        Some("start a worker: zhit worker"),
+    )
 }
 
 fn json() -> Report {
-    Report::new(Format::Json, Screen::PLAIN, "alpha", Some("zhit worker"))
+    Report::new(
+        Format::Json,
+        Screen::PLAIN,
+        "alpha",
+        Some("start a worker: zhit worker"),
+    )
 }
 
 #[test]
@@ -331,7 +341,7 @@ fn json_has_one_object_in_each_line() {
         r#"{"kind":"probe","seq":1,"host":"alpha","answered":true,"drained":false,"drained_by":null,"layout":null,"rtt_ms":0.183,"#,
         r#""broker":{"pid":812,"term":1795843200,"uptime_ms":123456,"version":"0.1.0","trouble":null},"#,
         r#""queued":0,"workers_total":1,"slots":{"slots":4,"idle":3,"busy":1,"draining":0,"silent":0,"without_server":0,"drained":0},"#,
-        r#""listeners":[],"#,
+        r#""listeners":[],"pools":[{"pool":"default","slots":4,"idle":3,"busy":1,"waiting":0,"state":"ok"}],"#,
         r#""workers":[{"worker":"w1","pool":"default","pid":815,"slots":4,"idle":3,"busy":1,"silent_ms":412,"#,
         r#""draining":false,"hung":0,"still_ms":0,"silent":false,"server":"working","trouble":null,"sandbox":false,"processes":[],"#,
         r#""last_crash":null,"last_crash_ago_ms":null,"last_crash_report":null,"memory_kills":0,"peak_memory":null,"#,
