@@ -30,7 +30,7 @@ complete -c zhit -n "__fish_zhit_needs_command" -l cluster -d 'Name of the clust
 complete -c zhit -n "__fish_zhit_needs_command" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_needs_command" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_needs_command" -l layout -d 'File that describes the cluster' -r -F
-complete -c zhit -n "__fish_zhit_needs_command" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_needs_command" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_needs_command" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_needs_command" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_needs_command" -f -a "broker" -d 'Route requests between the clients and workers of this host'
@@ -58,7 +58,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broker" -l grace -d 'Time for 
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broker" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand broker" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l takeover -d 'Replace the running broker even if it was started by hand'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l force -d 'With --takeover: kill the running broker instead of asking it to exit'
 complete -c zhit -n "__fish_zhit_using_subcommand broker" -l stop -d 'Ask the running broker to exit, and wait for it'
@@ -109,7 +109,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-env -d 'Pass 
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l server -d 'Start CMD once, as a server for all Hits'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l fail-on-stderr -d 'Fail a request if the program writes to stderr during it'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l reuse -d 'Keep the program, and its state, for later Hits'
@@ -132,7 +132,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l key -d 'Secret key 
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l replay -d 'Replay a Hit recorded by zhit worker --record and compare the replies' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l pool -d 'Pool that serves the requests [default: the layout\'s, or default]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -l on -d 'Run the Hit on this host [default: any host with a free slot]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand client" -l on -d 'Host that runs the Hit [default: any with a free slot]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 5s to find a worker and then no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l timeout -d 'Deadline for each request [default: the layout\'s, or none]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
@@ -173,7 +173,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand client" -l close -d 'End the H
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand client" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand client" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l lines -d 'Send each line of stdin as a request'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l fail-fast -d 'Send no more requests after one has failed'
 complete -c zhit -n "__fish_zhit_using_subcommand client" -l json -d 'Short for --format json'
@@ -215,7 +215,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l joblog -d 'Write
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l all -d 'Ask the workers of all pools'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l dry-run -d 'List the workers that would be asked, and run nothing'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l strict -d 'Count a worker without --on-broadcast or --broadcast-to-server as failed'
@@ -238,11 +238,11 @@ complete -c zhit -n "__fish_zhit_using_subcommand ping" -l wait -d 'How long to 
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l wait-ready -d 'Before the first ping, wait up to this long until a worker is ready' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l workers -d 'With --wait-ready: wait for N workers, across all hosts or on TARGET' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l request -d 'With --hops: also send this request to the slot\'s program in each round' -r
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -l pool -d 'Show only this pool [default: all]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand ping" -l pool -d 'Show only this pool, on any host [default: all]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
 json\t''
 prometheus\t'metrics of this host'"
-complete -c zhit -n "__fish_zhit_using_subcommand ping" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand ping" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l hits -d 'List the Hits of all hosts or of TARGET: what each is doing, for how long, and for whom'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l vote -d 'Show which workers of this host consider the broker hung'
 complete -c zhit -n "__fish_zhit_using_subcommand ping" -l hops -d 'Reserve a slot, and measure round trips to the broker and the slot, in microseconds'
@@ -259,11 +259,11 @@ complete -c zhit -n "__fish_zhit_using_subcommand status" -l wait -d 'How long t
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l wait-ready -d 'Before the first ping, wait up to this long until a worker is ready' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l workers -d 'With --wait-ready: wait for N workers, across all hosts or on TARGET' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l request -d 'With --hops: also send this request to the slot\'s program in each round' -r
-complete -c zhit -n "__fish_zhit_using_subcommand status" -l pool -d 'Show only this pool [default: all]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand status" -l pool -d 'Show only this pool, on any host [default: all]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l format -d 'How to print the answers [default: text]' -r -f -a "text\t''
 json\t''
 prometheus\t'metrics of this host'"
-complete -c zhit -n "__fish_zhit_using_subcommand status" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand status" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l hits -d 'List the Hits of all hosts or of TARGET: what each is doing, for how long, and for whom'
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l vote -d 'Show which workers of this host consider the broker hung'
 complete -c zhit -n "__fish_zhit_using_subcommand status" -l hops -d 'Reserve a slot, and measure round trips to the broker and the slot, in microseconds'
@@ -283,7 +283,7 @@ netstring\t'netstrings, such as 5:hello,'
 u32\t'the length as 4 bytes (big endian), then the bytes'
 zhit\t'for sockets: the frames of docs/sockets.md'
 raw\t'for sockets: unchanged bytes'"
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l wait -d 'How long to wait for a slot [default: the layout\'s, or 10s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l wait -d 'Maximum wait for a slot [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l timeout -d 'Deadline for each request on this socket [default: the layout\'s, or 30s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l label -d 'Name for the Hit, shown in zhit ping --hits and in logs' -r
@@ -322,7 +322,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-env -d 'Pass t
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l per-request -d 'Run CMD anew for each request'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l reload -d 'Restart the server when a file in CMD changes'
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
@@ -363,7 +363,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-clients -d 'The
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l interval -d 'Time between heartbeats [default: the layout\'s, or 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l insecure -d 'Let other machines connect without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s h -l help -d 'Print help (see more with \'--help\')'
@@ -376,7 +376,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand top" -l pool -d 'Show only thi
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l interval -d 'Time between updates [default: 1s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l count -d 'Without a terminal: number of updates [default: no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand top" -l wait -d 'How long to wait for each answer [default: 5s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand top" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand top" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand top" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand top" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
@@ -384,7 +384,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l host -d 'Name of t
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -l wait -d 'How long to wait for the broker [default: 5s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand metrics" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l cluster -d 'Name of the cluster [default: the layout\'s, or default]' -r
@@ -396,7 +396,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand reload" -l pool -d 'Reload onl
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l wait -d 'How long to wait for each host [default: 1m]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
-complete -c zhit -n "__fish_zhit_using_subcommand reload" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l all -d 'Reload all hosts in turn, waiting for each host\'s trials to end'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l layout-only -d 'Reread the layout, but replace only servers whose settings have changed'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l json -d 'Short for --format json'
@@ -409,7 +409,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand drain" -l layout -d 'File that
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l wait -d 'How long to wait for the running Hits [default: no limit]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
-complete -c zhit -n "__fish_zhit_using_subcommand drain" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l force -d 'Drain the host even if that leaves a pool without slots'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -s h -l help -d 'Print help (see more with \'--help\')'
@@ -420,7 +420,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand resume" -l key -d 'Secret key 
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
-complete -c zhit -n "__fish_zhit_using_subcommand resume" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand resume" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand resume" -s V -l version -d 'Print version'
@@ -430,7 +430,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand check" -l key -d 'Secret key f
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l format -d 'How to print the result [default: text]' -r -f -a "text\t''
 json\t''"
-complete -c zhit -n "__fish_zhit_using_subcommand check" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand check" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand check" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand check" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand check" -s V -l version -d 'Print version'
@@ -439,7 +439,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l host -d 'Name of th
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -l out -d 'File for the secret key [default: ~/.config/zhit/key]' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s y -d 'Print the public half of the key that you already have'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand keygen" -s V -l version -d 'Print version'
@@ -447,7 +447,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand completions" -l cluster -d 'Na
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -l layout -d 'File that describes the cluster' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand completions" -s v -l verbose -d 'Show each step on stderr; -vv adds every protocol message'
+complete -c zhit -n "__fish_zhit_using_subcommand completions" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand completions" -s V -l version -d 'Print version'
 complete -c zhit -n "__fish_zhit_using_subcommand help; and not __fish_seen_subcommand_from broker worker client broadcast ping serve listen top metrics reload drain resume check keygen completions help" -f -a "broker" -d 'Route requests between the clients and workers of this host'

@@ -157,11 +157,12 @@ const COMMON: &str = "Options for all commands";
 struct Cli {
     #[command(flatten)]
     place: PlaceArgs,
-    /// Show each step on stderr; -vv adds every protocol message
+    /// Show each step on stderr
     ///
-    /// Lines about a Hit carry its id, as in zhit ping --hits. They contain no requests, replies or secrets. Other
-    /// processes do not inherit this flag, so to watch a broker, start one with zhit broker -v.
-    #[arg(short, long, global = true, action = ArgAction::Count, hide_short_help = true, help_heading = COMMON)]
+    /// -vv adds every protocol message. Lines about a Hit carry its id, as in zhit ping --hits. They contain no
+    /// requests, replies or secrets, and are dropped if nobody reads stderr. Other processes do not inherit this flag,
+    /// so to watch a broker, start one with zhit broker -v.
+    #[arg(short, long, global = true, action = ArgAction::Count)]
     verbose: u8,
     #[command(subcommand)]
     role: CommandArgs,
@@ -294,8 +295,8 @@ enum CommandArgs {
     Resume(orders::ResumeArgs),
     /// Check a layout file and show what it would change
     ///
-    /// zhit checks every cluster in FILE, and compares FILE with the current layout. The exit code is 0 if FILE is
-    /// valid, and 2 otherwise.
+    /// zhit checks every cluster in FILE, and compares FILE with the current layout. Without FILE, it checks the
+    /// current layout. The exit code is 0 if the file is valid, and 2 otherwise.
     Check(check::CheckArgs),
     /// Create a key for this host or user, and print its public half
     ///

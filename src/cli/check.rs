@@ -15,9 +15,9 @@ use crate::term::Format;
 #[derive(Debug, Args)]
 #[command(after_help = texts::after_help("check"), after_long_help = texts::after_long_help("check"))]
 pub(super) struct CheckArgs {
-    /// The new layout; - means stdin
+    /// The new layout; - means stdin [default: the layout in use]
     #[arg(value_name = "FILE", value_parser = values::file())]
-    file: PathBuf,
+    pub(super) file: Option<PathBuf>,
     #[arg(
         help = "How to print the result [default: text]",
         long_help = "How to print the result [default: text]\n\nThe JSON object has the keys kind (check), file, hosts, pools and guests \
@@ -37,6 +37,13 @@ pub(super) fn options(
     now: Layout,
     cluster: Option<String>,
 ) -> Result<CheckOptions, String> {
+    let is_current = file.is_none();
+    let file = match (file, &place.layout) {
+        (Some(file), _) => file,
+        (None, Some(file)) if file.is_file() => file,
+        (None, Some(_)) => return Err("cannot read the layout twice from a pipe: name it as FILE instead".to_owned()),
+        (None, None) => return Err("no layout is in use: name the FILE to check, or set $ZHIT_LAYOUT".to_owned()),
+    };
     let name = layout::name_of(file);
     let check = |layout: &Layout| {
         settings::check_layout(layout)?;
@@ -61,6 +68,7 @@ pub(super) fn options(
     Ok(CheckOptions {
         next,
         file: name,
+        is_current,
         format: json.choose(Format::Json, *format),
         place,
         now,
@@ -73,6 +81,7 @@ pub(super) fn report(options: &CheckOptions, is_outdated: bool) -> String {
         place,
         now,
         file,
+        is_current,
         next,
         format,
     } = options;
@@ -97,6 +106,7 @@ pub(super) fn report(options: &CheckOptions, is_outdated: bool) -> String {
         lines.push(format!("it has {} clusters: {}", clusters.len(), clusters.join(", ")));
     }
     match &current {
+        _ if *is_current => {}
         None => lines.push("there is no current layout to compare it with".to_owned()),
         Some(current) if changes.is_empty() => lines.push(format!("it is equivalent to {current}")),
         Some(current) => {

@@ -75,7 +75,7 @@ pub(super) struct ClientArgs {
     /// is 2.
     #[arg(long, value_name = "NAME", value_parser = values::pool_or_socket)]
     pool: Option<String>,
-    /// Run the Hit on this host [default: any host with a free slot]
+    /// Host that runs the Hit [default: any with a free slot]
     ///
     /// The client waits for a slot there, even if other hosts are idle. A drained host still accepts --on from the user
     /// who runs it, other hosts, and guests with `operator: true`.

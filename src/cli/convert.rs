@@ -182,7 +182,7 @@ fn location(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Lo
         role => matches!(role, CommandArgs::Serve(_) | CommandArgs::Worker(_)),
     };
     let is_elected = matches!(role, CommandArgs::Broker(args) if args.elected);
-    let is_check = matches!(role, CommandArgs::Check(_));
+    let checks_other_file = matches!(role, CommandArgs::Check(args) if args.file.is_some());
     if serves && !is_reload {
         // Finding the location can take seconds, if a name server is slow.
         announce_start();
@@ -203,7 +203,7 @@ fn location(place: &PlaceArgs, role: &CommandArgs, is_reload: bool) -> Result<Lo
             Location::without_layout(place, serves)
         }
         // `zhit check` must work even if the current layout is invalid, because users run it to check their fix.
-        Err(why) if is_check => {
+        Err(why) if checks_other_file => {
             crate::term::error(&format_args!("check: cannot compare with the current layout: {why}"));
             Location::without_layout(place, serves)
         }

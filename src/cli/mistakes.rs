@@ -140,6 +140,12 @@ fn tip(words: &[OsString]) -> Option<String> {
         .iter()
         .any(|word| word == "--call" || word.as_encoded_bytes().starts_with(b"--call="));
     let has_slots = before.iter().any(|word| word == "worker" || word == "serve");
+    if let Some(tip) = misplaced_flag(words, at) {
+        return Some(tip);
+    }
+    if let Some(corrected) = held_command(words, at) {
+        return Some(format!("put -- before the command: {}", join(&corrected)));
+    }
     let tip = match Cli::try_parse_from(before).ok().map(|cli| cli.role) {
         Some(CommandArgs::Client(_)) if is_call => CALL_TIP,
         _ if is_long_flag && name == "--config" => "zhit's configuration file is the layout: use --layout FILE",
@@ -168,23 +174,87 @@ fn tip(words: &[OsString]) -> Option<String> {
                 quote(&words[at])
             ));
         }
-        _ => return Some(format!("put -- before the program: {}", join(&with_dashes(words, at)?))),
+        _ => return misplaced_program(words, at),
     };
     Some(tip.to_owned())
 }
 
-/// The command line with `--` inserted before the word at this index, or `None` if that would not start a program.
-fn with_dashes(words: &[OsString], at: usize) -> Option<Vec<OsString>> {
-    // If `--` follows, the program comes after it, and the unknown word is a different mistake.
-    if words[at].as_encoded_bytes().starts_with(b"-") || words[at..].iter().any(|word| word == "--") {
+/// The command that these words name, even if they lack required arguments.
+fn command_in(words: &[OsString]) -> Option<String> {
+    let matches = super::command().ignore_errors(true).try_get_matches_from(words).ok()?;
+    matches.subcommand_name().map(str::to_owned)
+}
+
+/// Advice about an unknown flag that stands before its command, or names a host as only another command does.
+fn misplaced_flag(words: &[OsString], at: usize) -> Option<String> {
+    let word = words[at].to_str().filter(|_| !words[..at].contains(&"--".into()))?;
+    let flag = word.split('=').next()?;
+    let long = flag.strip_prefix("--");
+    let short = flag.strip_prefix('-')?.chars().next();
+    let mut zhit = super::command();
+    zhit.build();
+    let earlier = command_in(&words[..at]);
+    let command = if let Some(name) = &earlier {
+        zhit.find_subcommand(name)?
+    } else {
+        let mut later = words[at + 1..].iter().take_while(|word| *word != "--");
+        later.find_map(|word| zhit.find_subcommand(word))?
+    };
+    let name = command.get_name();
+    let is_it = |known: &clap::Arg| long.map_or(known.get_short() == short, |long| known.get_long() == Some(long));
+    if earlier.is_none() && command.get_arguments().any(is_it) {
+        return Some(format!("write {flag} after the command, as in zhit {name} {flag}"));
+    }
+    if !matches!(flag, "--to" | "--on") {
         return None;
     }
+    Some(match name {
+        "client" => "to choose the host of a Hit, write zhit client --on HOST".to_owned(),
+        "broadcast" => "to choose the hosts or workers, write zhit broadcast --to HOST".to_owned(),
+        "ping" | "top" | "reload" | "drain" | "resume" => format!("name the host without a flag: zhit {name} HOST"),
+        "broker" | "worker" | "serve" | "listen" | "metrics" => {
+            format!("zhit {name} runs where you start it, so run this command on that host")
+        }
+        _ => return None,
+    })
+}
+
+/// The corrected command line, if the unknown word follows the command of `--hold`, which lacks its `--`.
+fn held_command(words: &[OsString], at: usize) -> Option<Vec<OsString>> {
+    if !words[..at].contains(&"--hold".into()) || words.contains(&"--".into()) {
+        return None;
+    }
+    // `--hold` requires a command, so the shortest valid line ends with the command's first word.
+    let is_held =
+        |last: &usize| words[..=*last].contains(&"--hold".into()) && Cli::try_parse_from(&words[..=*last]).is_ok();
+    let start = (1..at).find(is_held).filter(|start| words[*start] != "--hold")?;
+    Some(with_dashes(words, start))
+}
+
+/// Advice about an unknown word that may be the program of a worker or listener.
+fn misplaced_program(words: &[OsString], at: usize) -> Option<String> {
+    let command = command_in(&words[..at])?;
+    if !matches!(&*command, "serve" | "worker" | "listen") || words[at].as_encoded_bytes().starts_with(b"-") {
+        return None;
+    }
+    // If `--` follows, the program comes after it, and the unknown word is a different mistake.
+    let has_dashes = words[at..].contains(&"--".into());
+    let corrected = with_dashes(words, at);
+    if !has_dashes && Cli::try_parse_from(&corrected).is_ok() {
+        return Some(format!("put -- before the program: {}", join(&corrected)));
+    }
+    let has_socket = words[..at]
+        .iter()
+        .any(|word| word.as_encoded_bytes().starts_with(b"--listen"));
+    (command == "serve" && !(has_dashes && has_socket)).then(|| {
+        "name the socket with --listen, and put the program last, after --: zhit serve --listen app.sock -- CMD"
+            .to_owned()
+    })
+}
+
+/// The command line with `--` inserted before the word at this index.
+fn with_dashes(words: &[OsString], at: usize) -> Vec<OsString> {
     let mut corrected = words.to_vec();
     corrected.insert(at, "--".into());
-    let role = Cli::try_parse_from(&corrected).ok()?.role;
-    matches!(
-        role,
-        CommandArgs::Serve(_) | CommandArgs::Worker(_) | CommandArgs::Listen(_)
-    )
-    .then_some(corrected)
+    corrected
 }

@@ -50,6 +50,8 @@ pub struct CheckOptions {
     pub now: Layout,
     /// The name of the checked file, for messages.
     pub file: String,
+    /// Set if the user named no file, so that the current layout is checked.
+    pub is_current: bool,
     /// The valid layouts in this file. There are several only if neither `--cluster` nor a current layout selects one.
     pub next: Vec<Layout>,
     /// The output format.

@@ -101,7 +101,7 @@ fn with_own_defaults(flag: Arg) -> Arg {
         return flag.hide_short_help(true);
     }
     let help = match flag.get_id().as_str() {
-        "wait" => "How long to wait for a slot [default: the layout's, or 10s]",
+        "wait" => "Maximum wait for a slot [default: the layout's, or 10s]",
         "timeout" => {
             return flag
                 .help(TIMEOUT_HELP)

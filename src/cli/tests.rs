@@ -114,6 +114,7 @@ fn each_short_help_has_at_most_50_lines_of_80_columns() {
         assert!(help.lines().count() <= 50, "{help}");
         let name = command.get_name();
         assert!(name == "help" || help.contains("--layout <FILE>"), "{help}");
+        assert!(name == "help" || help.contains("-v, --verbose"), "{help}");
         assert!(name != "worker" || help.contains("--on-broadcast <TEXT>"), "{help}");
         assert_eq!(help.lines().find(|line| line.chars().count() > 80), None);
     }

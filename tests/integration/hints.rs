@@ -28,6 +28,27 @@ fn an_unexpected_argument_gets_a_fitting_tip() {
         (&["worker", "--threads", "4"], "use --slots N"),
         (&["serve", "--threads=4", "--", "cat"], "use --slots N"),
         (&["client", "--pol", "a"], "'--pool'"),
+        (&["--pool", "pdf", "client", "x"], "as in zhit client --pool\n"),
+        (
+            &["-v", "--slots=2", "worker", "--", "sort"],
+            "as in zhit worker --slots\n",
+        ),
+        (&["-q", "broadcast", "x"], "as in zhit broadcast -q\n"),
+        (&["client", "--to", "beta", "x"], "zhit client --on HOST"),
+        (&["--to", "beta", "client", "x"], "zhit client --on HOST"),
+        (&["broadcast", "--on=beta", "x"], "zhit broadcast --to HOST"),
+        (&["status", "--on", "beta"], "zhit ping HOST"),
+        (&["drain", "--to", "beta"], "zhit drain HOST"),
+        (&["worker", "--on", "beta"], "run this command on that host"),
+        (&["serve", "--listen", "a.sock", "./app"], "a.sock -- ./app\n"),
+        (&["serve", "./app"], "--listen app.sock -- CMD"),
+        (&["serve", "./app", "--listen", "a.sock"], "--listen app.sock -- CMD"),
+        (&["serve", "a.sock", "--", "./app"], "--listen app.sock -- CMD"),
+        (&["client", "--hold", "sh", "-c", "ls"], "--hold -- sh -c ls\n"),
+        (
+            &["client", "--hold", "--pool", "a", "make", "all", "--jobs=2"],
+            "a -- make all --jobs=2\n",
+        ),
         (&["broadcast", "x", "--pol", "a"], "'--pool'"),
     ] {
         let error = usage_error(&host, words);
@@ -97,6 +118,43 @@ fn a_misplaced_server_key_gets_a_hint_to_move_it_under_handler() {
         let layout = format!("cluster: a\npools:\n  p:\n    handler: [cat]\n    {key}: 2\n");
         let check = host.zhit(&["check", "-"]).stdin(layout).run().code(2);
         check.says(&format!("write handler: {{server: [CMD], {key}: VALUE}}"));
+    }
+}
+
+#[test]
+fn check_without_a_file_checks_the_layout_in_use() {
+    let host = Host::new();
+    host.zhit(&["check"]).run().code(2).says("no layout is in use");
+    let file = host.room().join("layout.yaml");
+    let check = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        host.zhit(&["check"]).env("ZHIT_LAYOUT", &file).run()
+    };
+    let valid = format!("{} is valid: 0 hosts, 1 pool, 0 guests\n", file.display());
+    check("cluster: a\npools: {p: {handler: [cat]}}\n")
+        .code(0)
+        .wrote(&valid);
+    let invalid = check("cluster: a\ncolour: red\n").code(2);
+    assert_eq!(invalid.stderr.matches(":2:1: unknown key").count(), 1, "{invalid:?}");
+}
+
+#[test]
+fn a_socket_that_is_served_gets_no_advice_to_start_a_server() {
+    let host = Host::new();
+    let other = Host::new();
+    let serve = ["serve", "--per-request", "--listen"];
+    for (words, program, reason) in [
+        (&["listen"][..], &[][..], "it belongs to zhit listen (pid "),
+        (&serve, &["--", "cat"], "use the same --cluster and $ZHIT_RUNTIME_DIR"),
+    ] {
+        let socket = other.room().join(words[0]);
+        let socket = socket.to_str().unwrap();
+        let process = other.zhit(&[words, &[socket], program].concat()).start();
+        eventually("the socket", || std::os::unix::net::UnixStream::connect(socket).ok());
+        let client = host.zhit(&["client", "--pool", socket, "--wait", "0", "x"]);
+        let error = client.run().code(5).says(reason).stderr;
+        assert!(!error.contains("start zhit serve"), "{error}");
+        process.end_by(Signal::TERM).code(0);
     }
 }
 
