@@ -110,7 +110,13 @@ impl Session {
         let old_route_works =
             matches!(&self.phase, Phase::Open(hit) if !hit.is_resuming && self.is_direct() != is_direct);
         if let Phase::Asking(asking) = &self.phase {
-            self.phase = Phase::Open(Box::new(OpenHit::new(now, Some(now.since(asking.began_at)))));
+            let mut hit = OpenHit::new(now, Some(now.since(asking.began_at)));
+            if let Some(sent) = asking.sent.filter(|sent| sent.request == FirstRequest::Withheld) {
+                // The slot's deadline starts when the request arrives, so allow for the round trip that OPEN has just
+                // taken. A longer time would be due to an outage or a stopped worker.
+                hit.oldest_request_at = now + now.since(sent.since).min(self.config.silence_max());
+            }
+            self.phase = Phase::Open(Box::new(hit));
         }
         // The old route may have lost the cancellation.
         self.exchange.cancelled.1 = now;

@@ -1,7 +1,7 @@
 //! How a client gives up a host or a slot before anything has run, and asks for another (rules O3, O6 and N1).
 
 use super::host_selector::Next;
-use super::phase::{FirstRequest, Phase, Step};
+use super::phase::{Asking, FirstRequest, Phase, Step};
 use super::{Farewell, NoSlot, Outbox, Session};
 use crate::protocol::message::{AckPoint, Close, CloseReason, Message, RefusalReason};
 use crate::protocol::mutation::{Rule, is_off};
@@ -31,10 +31,8 @@ impl Session {
         if !self.selector.has_others() || !self.may_start_over() || self.ledger().maybe > 0 {
             return;
         }
-        let has_hit = self.is_open() || self.sent().is_some();
-        let had_no_worker =
-            matches!(self.wait_reason(), Some(NoSlot::Queued { slots: 0, .. })) || self.selector.has_no_worker();
-        let next = if has_hit {
+        let had_prospect = self.phase.asking().is_none_or(Asking::has_prospect);
+        let next = if self.is_open() || self.sent().is_some() {
             let messages = [self.withdrawal().1, self.close(CloseReason::Abandoned).1];
             self.farewell = Some((self.host().map(str::to_owned), messages));
             if !is_off(Rule::N1) {
@@ -47,7 +45,7 @@ impl Session {
         };
         self.start_again(now, next);
         if let Phase::Asking(asking) = &mut self.phase {
-            asking.has_lost_host |= has_hit && !had_no_worker;
+            asking.has_lost_host |= had_prospect;
         }
     }
 

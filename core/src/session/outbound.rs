@@ -140,6 +140,7 @@ impl Session {
             confirmed_at: now,
             request,
             is_first_answered: false,
+            follows_no_worker: self.selector.has_no_worker(),
             is_leased: false,
         });
         self.silent_since = now;

@@ -86,6 +86,8 @@ pub(super) struct SentOpens {
     /// Whether the broker has queued or refused the first OPEN. Until then, that OPEN may still be on its way (rule
     /// E7).
     pub(super) is_first_answered: bool,
+    /// Whether this host had refused an earlier OPEN because it has no worker for the pool.
+    pub(super) follows_no_worker: bool,
     /// Whether the broker's last answer was that the Hit has a slot.
     pub(super) is_leased: bool,
 }
@@ -244,10 +246,20 @@ impl Asking {
         })
     }
 
+    /// Whether a host has the client's OPEN, and has not said that it lacks slots. Until that host answers, `why` is
+    /// the reason of the previous one.
+    pub(super) fn has_prospect(&self) -> bool {
+        match self.sent {
+            Some(sent) if sent.is_first_answered => !self.why.has_no_slots(),
+            Some(sent) => !sent.follows_no_worker,
+            None => false,
+        }
+    }
+
     /// How long a client without `--wait` continues after the last news of a slot.
     pub(super) fn patience(&self, config: &Config) -> Duration {
         // A broker that has the OPEN and stays silent may be hung, in which case the workers will replace it.
-        let may_be_replaced = self.sent.is_some() && !self.why.has_no_slots();
+        let may_be_replaced = self.has_prospect();
         // Rule N8: the network may come back, and the other brokers cannot tell an outage from a death either.
         let may_come_back = self.has_lost_host && !is_off(Rule::N8);
         if may_be_replaced || may_come_back {

@@ -98,6 +98,32 @@ fn a_short_wait_still_takes_the_slot_that_a_slow_host_has_leased() {
     assert!(bench.hit.is_open());
 }
 
+/// Rule E6.
+#[test]
+fn the_round_trip_before_a_withheld_request_does_not_count_towards_its_deadline() {
+    let timeout = INTERVAL * 2;
+    let round_trip = INTERVAL * 3 / 2;
+    let mut bench = asking_beta(Config {
+        timeout: Some(timeout),
+        ..unlimited()
+    });
+    bench.pass(round_trip);
+    bench.receive(Message::Opened(bench.opened()));
+    bench.pass(timeout + round_trip);
+    assert_eq!(bench.hit.outcome(), None, "a punctual reply arrives only now");
+    bench.pass(INTERVAL);
+    assert_eq!(bench.hit.outcome(), Some(&Outcome::Deadline));
+}
+
+/// Rule N8. The client's own broker has no worker, but that says nothing about beta.
+#[test]
+fn a_client_that_was_sent_to_a_host_waits_a_ttl_for_its_first_answer() {
+    let mut bench = asking_beta(unlimited());
+    let silence = WAIT + INTERVAL;
+    bench.pass(silence);
+    assert_eq!(silence + endure(&mut bench, true), TTL);
+}
+
 /// Rule E7.
 #[test]
 fn a_refused_repeat_raises_the_attach_number_unless_the_first_open_was_answered() {
