@@ -31,11 +31,11 @@ excuses! {
     TtlPassed: "time-limits.md", "a Hit survives without heartbeats from its client or listener";
     HandlerDied: "guarantees.md", "a server crashes | Its running Hits are lost.";
     HostLost: "guarantees.md", "a host dies | Its Hits are lost";
-    RecordsOverwritten: "guarantees.md", "A new broker relies on records that later Hits overwrite.";
+    RecordsOverwritten: "guarantees.md", "A new broker relies on records that later Hits overwrite. Without them, the Hit is lost.";
     WithdrawalUnconfirmed: "guarantees.md",
         "When `--wait` ends, a silent broker or worker has 6 s to confirm that the request never started.";
     WorkerUnaccounted: "guarantees.md",
-        "A client waits for a suspended worker only while a broker reports that the worker has its Hit.";
+        "A client gives up a suspended worker if, for a TTL, no broker reports that this worker has its Hit.";
     MoveMissed: "guarantees.md",
         "If a worker dies just as it accepts a Hit, or after a TTL of suspension, a second fault can hide that \
          nothing ran.";
@@ -145,5 +145,18 @@ impl Harm {
     /// Whether a pool can have been without a worker, as far as its broker knew.
     pub(super) const fn has_struck_worker(&self) -> bool {
         self.lost_workers + self.lost_hosts > 0 || self.has_new_broker
+    }
+}
+
+#[test]
+fn the_manual_allows_each_excuse() {
+    for (excuse, page, sentence) in SENTENCES {
+        let path = format!("{}/../../docs/{page}", env!("CARGO_MANIFEST_DIR"));
+        let text = std::fs::read_to_string(path).unwrap().replace("**", "");
+        let words: Vec<&str> = text.split_whitespace().collect();
+        assert!(
+            words.join(" ").contains(sentence),
+            "docs/{page} no longer allows {excuse:?}, because it does not say: {sentence}"
+        );
     }
 }

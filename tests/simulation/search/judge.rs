@@ -1,5 +1,7 @@
 //! Checks the promises against what the handlers really ran. A Hit may fail only with an [`Excuse`].
 
+use std::time::Duration;
+
 use zhit_core::protocol::limits::{INTERVAL, TTL, WAIT};
 use zhit_core::protocol::message::{ClosedReason, RefusalReason};
 use zhit_core::protocol::{Attach, Attempt, HitKey, Message, Moment};
@@ -8,6 +10,7 @@ use zhit_core::slot::CurrentHit;
 
 use super::client::{HIT, SUBJECT};
 use super::excuses::{Excuse, Harm, SILENCE_MAX, first_of};
+use super::network::START;
 use super::plan::Fault;
 use super::scenario::Cluster;
 use super::world::World;
@@ -58,7 +61,10 @@ pub(super) struct Judge {
     has_withdrawn: bool,
     /// When the client last read a message.
     heard_at: Moment,
-    ended_at: Moment,
+    /// The longest time for which the client read nothing, before `heard_at`.
+    longest_silence: Duration,
+    /// When the client, or a listener's caller, learned the outcome.
+    pub(super) ended_at: Moment,
     broken: Option<BrokenPromise>,
 }
 
@@ -74,7 +80,11 @@ impl Judge {
     }
 
     pub(super) fn on_client_sent(&mut self, message: &Message, is_sent: bool) {
-        self.has_withdrawn |= matches!(message, Message::Withdraw(_));
+        match message {
+            Message::Withdraw(_) => self.has_withdrawn = true,
+            Message::Open(_) => self.has_withdrawn = false,
+            _ => {}
+        }
         if is_sent && matches!(message, Message::Open(_)) && self.news == News::NotAccepted {
             self.news = News::Asked;
         }
@@ -85,7 +95,15 @@ impl Judge {
         }
     }
 
+    /// Whether the faults have added up to one silence of about a ttl. Several short ones excuse nothing. The client's
+    /// clock may start a little earlier, because not every message restarts it.
+    fn has_seen_long_silence(&self) -> bool {
+        let last = self.ended_at.since(self.heard_at.max(START));
+        self.longest_silence.max(last) + SILENCE_MAX >= TTL
+    }
+
     fn on_news(&mut self, now: Moment, message: &Message) {
+        self.longest_silence = self.longest_silence.max(now.since(self.heard_at.max(START)));
         self.heard_at = now;
         self.news = match message {
             Message::Placement(placement) => match placement.refusal {
@@ -234,30 +252,28 @@ fn has_wait_ended(world: &World, harm: &Harm) -> bool {
     world.scenario.wait.is_some_and(|wait| waited.min(delay) >= wait)
 }
 
-fn excuse_for_refusal(world: &World) -> Option<Excuse> {
+pub(super) fn excuse_for_refusal(world: &World) -> Option<Excuse> {
     let World { judge, scenario, .. } = world;
     let harm = Harm::of(&judge.faults);
-    let has_lost_its_host = scenario.cluster == Cluster::Pinned || world.subject().key.is_some();
-    if has_lost_its_host && judge.faults.contains(&Fault::ReuseAddress) {
-        return Some(Excuse::HostLost);
-    }
     if scenario.wait.is_some() {
         return has_wait_ended(world, &harm).then_some(Excuse::WaitEnded);
     }
+    // Whoever has taken over the address of the client's only host refuses it forever.
+    let has_one_host = scenario.cluster == Cluster::Pinned || world.subject().key.is_some() || harm.lost_hosts > 1;
+    let has_no_host = has_one_host && judge.faults.contains(&Fault::ReuseAddress);
     // The client's own pauses never end its wait (rule A3).
     let delay = harm.delay() - harm.client_pauses;
-    if harm.lost_hosts > 1 && judge.faults.contains(&Fault::ReuseAddress) {
-        return Some(Excuse::HostLost);
-    }
     let has_found_nothing = match judge.news {
-        News::NoWorker => harm.has_struck_worker(),
+        _ if has_no_host => judge.ended_at.since(world.subject().starts_at) >= WAIT,
+        News::NoWorker => harm.has_struck_worker() && delay >= WAIT,
         News::Asked => false,
-        News::NotAccepted => judge.ended_at.since(judge.heard_at) >= WAIT,
+        News::NotAccepted => judge.ended_at.since(judge.heard_at) >= WAIT && delay >= WAIT,
     };
-    if has_found_nothing && delay >= WAIT {
-        return Some(Excuse::NothingFound);
-    }
-    (harm.broker_silence + harm.unregistered_for + harm.recoveries >= TTL).then_some(Excuse::BrokerSilent)
+    let silence = harm.broker_silence + harm.unregistered_for + harm.recoveries;
+    first_of([
+        (Excuse::NothingFound, has_found_nothing),
+        (Excuse::BrokerSilent, silence >= TTL && judge.has_seen_long_silence()),
+    ])
 }
 
 fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
@@ -281,14 +297,14 @@ fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
         (Excuse::HandlerDied, judge.has_lost_handler),
         (Excuse::HostLost, harm.lost_hosts > 0),
         (Excuse::RecordsOverwritten, harm.has_overwritten_records),
-        (Excuse::TtlPassed, separation >= TTL),
+        (Excuse::TtlPassed, separation >= TTL && judge.has_seen_long_silence()),
         (Excuse::Deadline, is_late),
         // Rule O3: a Hit whose slot ends gets another one only within the client's wait.
         (Excuse::WaitEnded, has_run_nothing && has_wait_ended(world, &harm)),
         (Excuse::WithdrawalUnconfirmed, has_given_up_withdrawal),
         (
             Excuse::WorkerUnaccounted,
-            separation + harm.unregistered_for + harm.unreported_for >= TTL,
+            separation + harm.unregistered_for + harm.unreported_for >= TTL && !harm.worker_pauses.is_zero(),
         ),
         (Excuse::MoveMissed, has_missed_move),
     ])

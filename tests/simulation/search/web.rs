@@ -75,6 +75,7 @@ pub(super) fn after_step(world: &mut World) {
         }
         if let (None, Some(answer)) = (world.web.answer, connection.answer.get()) {
             world.web.answer = Some(answer);
+            world.judge.ended_at = world.net.now;
             world.note(format_args!("the caller learns: {answer:?}"));
             world
                 .net

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use zhit_core::protocol::limits::{TTL, WAIT};
+use zhit_core::protocol::limits::{FIRST_REQUEST_SILENCE_MAX, TTL};
 
-use super::caller::{Answer, REQUEST_WITHIN};
+use super::caller::Answer;
 use crate::search::excuses::{Excuse, Harm, first_of};
-use crate::search::judge::{NEVER_RAN, NO_NEEDLESS_LOSS};
+use crate::search::judge::{NEVER_RAN, NO_NEEDLESS_LOSS, excuse_for_refusal};
 use crate::search::world::World;
 use crate::seeds::{Verdict, require};
 
@@ -53,19 +53,6 @@ pub(super) fn on_worker_lost(world: &mut World, worker: usize) {
     evidence.has_lost_holder |= evidence.begun_in_slot == Some(worker);
 }
 
-fn excuse_for_refusal(world: &World, harm: &Harm) -> Option<Excuse> {
-    if let Some(wait) = world.scenario.wait {
-        let delay = world.scenario.busy_for.unwrap_or_default() + harm.delay();
-        return (delay >= wait).then_some(Excuse::WaitEnded);
-    }
-    // The listener's own pauses never end a wait (rule A3).
-    let delay = harm.delay() - harm.client_pauses;
-    first_of([
-        (Excuse::BrokerSilent, harm.broker_silence >= TTL),
-        (Excuse::NothingFound, harm.has_struck_worker() && delay >= WAIT),
-    ])
-}
-
 fn excuse_for_loss(world: &World, harm: &Harm) -> Option<Excuse> {
     let evidence = &world.web.evidence;
     let cannot_move = world.web.listener.is_dead && evidence.may_need_move;
@@ -81,7 +68,7 @@ fn excuse_for_loss(world: &World, harm: &Harm) -> Option<Excuse> {
     let has_slept_in_read = world.web.setup.lends
         && evidence.begun_in_server.is_some()
         && world.subject().runs.is_empty()
-        && harm.server_pauses >= REQUEST_WITHIN;
+        && harm.server_pauses >= FIRST_REQUEST_SILENCE_MAX;
     let excuse = first_of([
         (Excuse::HandlerDied, evidence.has_lost_holder),
         (Excuse::ListenerDied, cannot_move),
@@ -111,7 +98,7 @@ pub(in crate::search) fn check_answer(world: &World) -> Verdict {
     let harm = Harm::of(&world.judge.faults);
     let excuse = match answer {
         Answer::Reply => return require(has_run, NO_NEEDLESS_LOSS, || "a reply without a run".to_owned()),
-        Answer::Busy => excuse_for_refusal(world, &harm),
+        Answer::Busy => excuse_for_refusal(world),
         // The slot has stopped waiting for a paused listener, and cannot hand the connection back to a dead one.
         Answer::NothingRan if world.web.listener.is_dead && !harm.client_pauses.is_zero() => Some(Excuse::ListenerDied),
         Answer::NothingRan | Answer::MayHaveRun => excuse_for_loss(world, &harm),
