@@ -22,7 +22,7 @@ use super::report::{self, Report, ReportText};
 use super::steps::{BroadcastSteps, log_verdict};
 use super::unfinished::{Blockers, awaited, countdown, still_running, unread_output};
 use super::{BroadcastOptions, ReportFormat, doubts, omitted};
-use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE};
+use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE, HOSTS_EXPLAINED_MAX};
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock};
@@ -343,8 +343,11 @@ impl<'a> BroadcastLoop<'a> {
             return Ok(());
         }
         let socket = self.home.broker_socket();
-        let others = self.options.others.keys().map(|host| format!(", nor that of {host}"));
-        let others: String = others.collect();
+        let named = self.options.others.keys().take(HOSTS_EXPLAINED_MAX);
+        let mut others: String = named.flat_map(|host| [", nor that of ", host]).collect();
+        if let unnamed @ 1.. = self.options.others.len().saturating_sub(HOSTS_EXPLAINED_MAX) {
+            others.extend([", nor any on ", &count(unnamed as u64, "more host")]);
+        }
         let advice = if broker_of(self.home)?.is_some() {
             format!(
                 "this host has a broker, but it does not answer; see {} ping --vote",

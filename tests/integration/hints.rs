@@ -1,6 +1,7 @@
 //! Hints name the real cause of a mistake.
 
 use rustix::process::Signal;
+use support::cluster::Cluster;
 use support::host::{Host, eventually, signal};
 use zhit_core::text::NEWLINE_HINT;
 
@@ -84,6 +85,15 @@ fn a_broadcast_mentions_the_newline_once() {
         assert_eq!(ended.stderr.matches(NEWLINE_HINT).count(), count, "{}", ended.stderr);
     }
     host.stop();
+}
+
+#[test]
+fn a_broadcast_without_any_broker_names_only_a_few_hosts() {
+    let cluster = Cluster::new(&["a", "b", "c", "d", "e", "f"]);
+    let ended = cluster.hosts[0].zhit(&["broadcast", "--patience", "1s", "x"]).run();
+    ended
+        .code(4)
+        .says(", nor that of b, nor that of c, nor that of d, nor any on 2 more hosts: ");
 }
 
 #[test]
