@@ -14,7 +14,7 @@ use zhit_core::protocol::limits::CONNECT_TIMEOUT;
 
 use super::Address;
 
-/// A ZeroMQ greeting with an unknown security mechanism. A broker hangs up as soon as it has read this.
+/// A ZMTP greeting with an unknown security mechanism. A broker hangs up as soon as it has read this.
 const PROBE_GREETING: &[u8] = b"\xff\0\0\0\0\0\0\0\0\x7f\x03\0MTU";
 
 /// The greeting is padded to this size, so that it travels in a full packet, even with jumbo frames.
