@@ -32,6 +32,8 @@ excuses! {
     HandlerDied: "guarantees.md", "a server crashes | Its running Hits are lost.";
     HostLost: "guarantees.md", "a host dies | Its Hits are lost";
     RecordsOverwritten: "guarantees.md", "A new broker relies on records that later Hits overwrite. Without them, the Hit is lost.";
+    OpenUnanswered: "guarantees.md",
+        "A client that has given its request to its own broker waits a TTL for a slot or a place in the queue.";
     WithdrawalUnconfirmed: "guarantees.md",
         "When `--wait` ends, a silent broker or worker has 6 s to confirm that the request never started.";
     WorkerUnaccounted: "guarantees.md",

@@ -289,6 +289,11 @@ fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
     // A client that withdraws its OPEN gives the broker two silence limits to answer.
     let has_given_up_withdrawal = matches!(outcome, Outcome::Lost(Lost::Unconfirmed))
         && scenario.wait.is_some_and(|wait| stall >= wait + SILENCE_MAX * 2);
+    // Rule O5: this time runs from the first OPEN, whatever the broker says meanwhile.
+    let is_open_unanswered = matches!(
+        (outcome, judge.request),
+        (Outcome::Lost(Lost::Unconfirmed), Request::InOpen(_))
+    ) && separation.min(judge.ended_at.since(world.subject().starts_at)) >= TTL;
     let is_late = *outcome == Outcome::Deadline && scenario.timeout.is_some_and(|timeout| stall >= timeout);
     // Rule N6: after a ttl at a paused worker, the client depends on the one message that reports the move.
     let has_missed_move =
@@ -301,6 +306,7 @@ fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
         (Excuse::Deadline, is_late),
         // Rule O3: a Hit whose slot ends gets another one only within the client's wait.
         (Excuse::WaitEnded, has_run_nothing && has_wait_ended(world, &harm)),
+        (Excuse::OpenUnanswered, is_open_unanswered),
         (Excuse::WithdrawalUnconfirmed, has_given_up_withdrawal),
         (
             Excuse::WorkerUnaccounted,

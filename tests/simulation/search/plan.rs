@@ -47,8 +47,8 @@ pub(super) enum Fault {
     PauseClient(Span),
     /// The client looks at the clock first when it wakes up.
     PauseClientBeforeTick(Span),
-    /// The client's virtual machine is paused for long, so its clock stands still and its connections break. What it has
-    /// sent still arrives.
+    /// The client's virtual machine is paused for long, so its clock stands still and its connections break. What it
+    /// has sent still arrives.
     PauseMachine,
     /// Other Hits use the idle slots, which overwrites their records.
     OtherHits,
