@@ -118,7 +118,7 @@ mod tests {
         let mut now = Moment::ZERO;
         for step in [b"1", b"2"] {
             assert_eq!(held.next(now, || false), Next::Wait);
-            now = now + READER_PATIENCE * 3 / 4;
+            now += READER_PATIENCE * 3 / 4;
             assert_eq!(held.next(now, || false), Next::Wait);
             assert_eq!(held.next(now, || true), Next::Step(step.to_vec()));
         }
