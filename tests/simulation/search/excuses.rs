@@ -53,6 +53,7 @@ pub(super) fn first_of<const N: usize>(candidates: [(Excuse, bool); N]) -> Optio
 
 /// The most that the faults of a run can have done. Each span includes the interval until the next heartbeat or repeat.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Harm {
     /// Also those of a listener.
     pub(super) client_pauses: Duration,
@@ -70,6 +71,8 @@ pub(super) struct Harm {
     pub(super) lost_workers: u32,
     pub(super) has_new_broker: bool,
     pub(super) has_reconnected: bool,
+    /// Whether one pause or outage alone has outlasted the ttl.
+    pub(super) has_long_fault: bool,
     /// Whether a new broker may lack the records of the Hit.
     pub(super) has_overwritten_records: bool,
 }
@@ -93,7 +96,10 @@ impl Harm {
     }
 
     fn add(&mut self, fault: Fault) {
-        let lasting = |span: Span| span.duration() + INTERVAL;
+        let mut lasting = |span: Span| {
+            self.has_long_fault |= span == Span::Long;
+            span.duration() + INTERVAL
+        };
         match fault {
             Fault::PauseClient(span) | Fault::PauseClientBeforeTick(span) => self.client_pauses += lasting(span),
             Fault::PauseMachine => self.client_pauses += lasting(Span::Long),

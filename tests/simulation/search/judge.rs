@@ -95,11 +95,11 @@ impl Judge {
         }
     }
 
-    /// Whether the faults have added up to one silence of about a ttl. Several short ones excuse nothing. The client's
-    /// clock may start a little earlier, because not every message restarts it.
-    fn has_seen_long_silence(&self) -> bool {
+    /// Whether there was one silence of about a ttl. Short faults count only if the client read nothing between them.
+    /// Its clock may start a little earlier, because not every message restarts it.
+    fn has_seen_long_silence(&self, harm: &Harm) -> bool {
         let last = self.ended_at.since(self.heard_at.max(START));
-        self.longest_silence.max(last) + SILENCE_MAX >= TTL
+        harm.has_long_fault || self.longest_silence.max(last) + SILENCE_MAX >= TTL
     }
 
     fn on_news(&mut self, now: Moment, message: &Message) {
@@ -262,7 +262,7 @@ pub(super) fn excuse_for_refusal(world: &World) -> Option<Excuse> {
     let has_one_host = scenario.cluster == Cluster::Pinned || world.subject().key.is_some() || harm.lost_hosts > 1;
     let has_no_host = has_one_host && judge.faults.contains(&Fault::ReuseAddress);
     // The client's own pauses never end its wait (rule A3).
-    let delay = harm.delay() - harm.client_pauses;
+    let delay = harm.delay().saturating_sub(harm.client_pauses);
     let has_found_nothing = match judge.news {
         _ if has_no_host => judge.ended_at.since(world.subject().starts_at) >= WAIT,
         News::NoWorker => harm.has_struck_worker() && delay >= WAIT,
@@ -272,7 +272,10 @@ pub(super) fn excuse_for_refusal(world: &World) -> Option<Excuse> {
     let silence = harm.broker_silence + harm.unregistered_for + harm.recoveries;
     first_of([
         (Excuse::NothingFound, has_found_nothing),
-        (Excuse::BrokerSilent, silence >= TTL && judge.has_seen_long_silence()),
+        (
+            Excuse::BrokerSilent,
+            silence >= TTL && judge.has_seen_long_silence(&harm),
+        ),
     ])
 }
 
@@ -302,7 +305,10 @@ fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
         (Excuse::HandlerDied, judge.has_lost_handler),
         (Excuse::HostLost, harm.lost_hosts > 0),
         (Excuse::RecordsOverwritten, harm.has_overwritten_records),
-        (Excuse::TtlPassed, separation >= TTL && judge.has_seen_long_silence()),
+        (
+            Excuse::TtlPassed,
+            separation >= TTL && judge.has_seen_long_silence(&harm),
+        ),
         (Excuse::Deadline, is_late),
         // Rule O3: a Hit whose slot ends gets another one only within the client's wait.
         (Excuse::WaitEnded, has_run_nothing && has_wait_ended(world, &harm)),
