@@ -70,7 +70,8 @@ def test_a_child_program_can_have_a_pool_but_not_of_the_class_that_runs_it(user)
 
 
 def test_the_proxy_of_a_manager_works_except_behind_an_address(site, user):
-    user("(queue := (manager := __import__('multiprocessing').Manager()).Queue()) and None")
+    # A fork server, the default since Python 3.14, would run the console again, which has no main guard.
+    user("(queue := (manager := __import__('multiprocessing').get_context('fork').Manager()).Queue()) and None")
     equal(user("pool.call('put', [queue]) or queue.get()"), "called")
     equal(user("zhit.Pool('work:Work', setup_args=(queue,)).start() or queue.get()"), "set up")
     host(site, "work", "work:Work", "--pickle")
