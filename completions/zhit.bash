@@ -828,7 +828,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__listen)
-            opts="-v -h -V --cluster --host --key --layout --verbose --pool --framing --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --pool --framing --wait --timeout --ttl --label --mode --group --idle --limit --max-waiting --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -887,6 +887,10 @@ _zhit() {
                     return 0
                     ;;
                 --limit)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --max-waiting)
                     COMPREPLY=()
                     return 0
                     ;;
@@ -1098,7 +1102,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__serve)
-            opts="-v -h -V --cluster --host --key --layout --verbose --listen --pool --per-request --reload --watch --connect --framing --wait --timeout --ttl --label --mode --group --idle --limit --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --listen --pool --per-request --reload --watch --connect --framing --wait --timeout --ttl --label --mode --group --idle --limit --max-waiting --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --warm --request-end --reply-end --fail-on-stderr --init --reuse --reset --interrupt --exit-wait --slots --grace --add-newline --on-broadcast --broadcast-to-server --no-deadlines --processes --min-processes --shrink-after --max-memory --kill-memory --max-hits --kill-after --preload --stop-first --plain-output --access-log --record --record-failed --record-raised --record-max --crashes --sandbox --allow-read --allow-write --allow-home --allow-env --allow-network --ignore-chmod --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1169,6 +1173,10 @@ _zhit() {
                     return 0
                     ;;
                 --limit)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --max-waiting)
                     COMPREPLY=()
                     return 0
                     ;;

@@ -222,6 +222,7 @@ impl Config {
 /// |---|---|---|
 /// | the driver, in `src/driver.rs` | around step 2.4 | for other hosts `wants_hosts`, `on_hosts`, `on_route`, `on_unreachable` and `take_farewell`; for the direct route `direct_endpoint` and `on_direct_*` |
 /// | a listener | before step 2 | `on_serving`; `on_backlog` if the caller waits in the backlog; `add_earlier_wait` if it comes back from a slot |
+/// | | with `--max-waiting` | `queued_behind` and `may_move`; `turn_away` |
 /// | | when the Hit `is_open` | `handover`, to pass the connection and drop the session; or else `raise_reply_credit`, and `on_key_sent` if the Hit lasts |
 /// | a slot that serves a caller | instead of step 1 | `in_slot_thread`; after a loan, `resume_request` |
 ///
@@ -354,6 +355,19 @@ impl Session {
             Phase::Asking(asking) if asking.step != Step::Withdrawing => Some(&asking.why),
             _ => None,
         }
+    }
+
+    /// If the client is in the queue of its [`host`](Self::host): the pool's slots there, and how many are leased.
+    pub fn queued_behind(&self) -> Option<(u32, u32)> {
+        match self.wait_reason()? {
+            NoSlot::Queued { slots, busy, .. } if self.phase.step() == Some(Step::Waiting) => Some((*slots, *busy)),
+            _ => None,
+        }
+    }
+
+    /// Whether a broker has named other hosts that serve the pool and that this client may use.
+    pub fn may_move(&self) -> bool {
+        self.selector.has_hints()
     }
 
     /// Whether the broker has confirmed a lease, and the slot has not answered yet.
@@ -776,6 +790,14 @@ impl Session {
             Some(wait) if self.selector.has_alternative() => (wait / 2).clamp(interval / 4, interval),
             _ => interval,
         }
+    }
+
+    /// Ends the wait of a queued client early (rule Q7). It still takes a slot that its broker has already found.
+    pub fn turn_away(&mut self, now: Moment) {
+        if let Phase::Asking(asking) = &mut self.phase {
+            asking.is_turned_away = true;
+        }
+        self.stop_waiting(now);
     }
 
     /// Ends the wait for a slot. If a broker may have leased a slot, the client must first withdraw its OPEN (rule O6).

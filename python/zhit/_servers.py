@@ -61,11 +61,14 @@ def own(
     rights: Rights | None = None,
     min_processes: int | None = None,
     shrink_after: Duration | None = None,
+    max_waiting: int | None = None,
     **times: Duration | None,
 ) -> tuple[Launcher | Children, int]:
     """Validates these `Pool` arguments. Returns the place and the number of jobs that it can run at once."""
     flags = serve_flags.flags(processes, slots, max_hits, max_memory, stop_first, **times)
     flags += serve_flags.size_flags("kill_memory", kill_memory)
+    if max_waiting is not None:
+        flags.append(f"--max-waiting={serve_flags.count('max_waiting', max_waiting)}")
     pool, paths, processes = serve_flags.pool_name(pool), serve_flags.paths(watch), processes or 1
     flags += serve_flags.shrink_flags(min_processes, shrink_after, processes, start_seconds)
     seconds = {key: serve_flags.seconds(key, value) for key, value in times.items() if value is not None}
@@ -79,7 +82,7 @@ def own(
         if (kill_memory is not None or rights) and not nesting.forbids(origin.name):
             raise ValueError(_NEEDS_PROGRAM.format("sandbox" if rights else "kill_memory"))
         given = {"slots": (slots or 1) > processes, "max_memory": max_memory, "watch": paths, "pool": pool, "isolated": isolated is False}
-        given |= {"min_processes": min_processes is not None, "shrink_after": shrink_after is not None}
+        given |= {"min_processes": min_processes is not None, "shrink_after": shrink_after is not None, "max_waiting": max_waiting}
         limits = Limits(processes, max_hits, start_seconds, **seconds)
         ignored = [key for key, value in {**given, **journals}.items() if value]
         return Children(origin, setup_args, limits, ignored, sys.platform == "linux" and not os.environ.get(VARIABLE)), processes

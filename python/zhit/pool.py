@@ -56,6 +56,7 @@ class _Arguments(TypedDict, total=False):
     shrink_after: Duration | None
     slots: int | None
     wait: Duration | None
+    max_waiting: int | None
     timeout: Duration | None
     start_wait: Duration | None
     idle: Duration | None
@@ -100,6 +101,7 @@ class Pool(Generic[P, T]):
     - `min_processes` lets idle servers stop, down to this number, which may be 0. They stop after `shrink_after` without a Hit (5 min),
       and start again when callers are waiting.
     - `wait` is how long to wait for a slot before raising `Busy` (10 s).
+    - `max_waiting` raises `Busy` immediately if this many callers already wait for a full pool (no limit). Futures count, but retry.
     - `timeout` is the deadline for each call, after which it raises `Timeout` (30 s).
     - `start_wait` is how long to wait for the pool to start or wake before raising `Busy` (600 s).
     - `idle` ends a Hit after this long without a call (never).
@@ -142,6 +144,7 @@ class Pool(Generic[P, T]):
         shrink_after: Duration | None = None,
         slots: int | None = None,
         wait: Duration | None = None,
+        max_waiting: int | None = None,
         timeout: Duration | None = None,
         start_wait: Duration | None = None,
         idle: Duration | None = None,
@@ -205,10 +208,10 @@ class Pool(Generic[P, T]):
         elif address is not None:
             # `processes` and similar settings are ignored, so that setting `address` alone switches an application to production.
             self._place = Elsewhere(os.fspath(address), pool, certificate, ca)
-            if journals:
+            if ignored := [*journals, *(["max_waiting"] if max_waiting is not None else [])]:
                 warn_once(
                     "ignored-with-address",
-                    f"the pool of {name} ignores {', '.join(journals)}, because it has an address; pass these flags to zhit serve",
+                    f"the pool of {name} ignores {', '.join(ignored)}, because it has an address; pass these flags to zhit serve",
                 )
             if (certificate or ca) and "tls://" not in os.fsdecode(address):
                 warn_once(
@@ -242,6 +245,7 @@ class Pool(Generic[P, T]):
                 box._rights() if box else None,
                 min_processes=min_processes,
                 shrink_after=shrink_after,
+                max_waiting=max_waiting,
                 **times,
             )
             self._served.sender = origin.sender

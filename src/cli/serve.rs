@@ -194,6 +194,7 @@ fn align_limits(listen: &mut ListenOptions, worker: &mut WorkerOptions) {
         listen.hit.timeout = Some(worker.reloadable.timeout_max.unwrap_or(Listen::SERVE_TIMEOUT));
     }
     listen.grace = worker.reloadable.grace;
+    listen.own_slots = worker.fixed.slots;
     let files = descriptors_max().saturating_sub(worker.files() + LISTENER_FILES);
     listen.clients_max = (files / FILES_PER_CALLER).max(worker.fixed.slots as usize + 1);
 }

@@ -194,6 +194,15 @@ fn listener_restarts(
     of_serve.retain(|one| of_both.iter().all(|other| other.name != one.name));
 
     let mut lines = Vec::new();
+    let limit = |pool: &Pool| {
+        vec![(
+            "max_waiting",
+            list(pool.listen.as_ref().and_then(|keys| keys.max_waiting)),
+        )]
+    };
+    if let Some(text) = describe(&differences(limit(now), limit(next))) {
+        lines.push(format!("listen of pool {name}: {text}: run zhit reload"));
+    }
     if let Some(text) = describe(&of_both) {
         lines.push(format!(
             "listen of pool {name}: {text}: restart its zhit serve or zhit listen"
@@ -311,6 +320,19 @@ mod tests {
                 "pool one: processes auto instead of {cores}; slots auto instead of {cores}: restart its workers"
             )]
         );
+    }
+
+    #[test]
+    fn a_reload_applies_max_waiting_and_the_digest_covers_it() {
+        let [now, next] = ["", ", max_waiting: 4"].map(|keys| {
+            let text = format!("cluster: a\npools: {{one: {{handler: [cat], listen: {{address: a.sock{keys}}}}}}}");
+            parse("layout", &text, None).unwrap()
+        });
+        assert_eq!(
+            changes(&now, &next),
+            ["listen of pool one: max_waiting 4 instead of none: run zhit reload"]
+        );
+        assert_ne!(now.digest(), next.digest());
     }
 
     #[test]

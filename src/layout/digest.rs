@@ -98,6 +98,9 @@ fn newer_settings(name: &str, pool: &Pool) -> String {
             lines.push(format!("\n{name}.{}: {value}", setting.name));
         }
     }
+    if let Some(max) = pool.listen.as_ref().and_then(|listen| listen.max_waiting) {
+        lines.push(format!("\n{name}.listen.max_waiting: {max}"));
+    }
     // The order of the declarations must not matter.
     lines.sort();
     lines.concat()

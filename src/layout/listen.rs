@@ -39,6 +39,8 @@ pub struct Listen {
     pub idle: Option<Duration>,
     /// The maximum number of concurrent Hits.
     pub limit: Option<u32>,
+    /// The maximum number of callers that wait for a full pool. Unlike the other keys, a reload applies it.
+    pub max_waiting: Option<u32>,
 }
 
 impl Listen {
@@ -119,6 +121,8 @@ struct Keys {
     idle: Option<Duration>,
     #[serde(default, deserialize_with = "optional::<AtLeastOne, _>")]
     limit: Option<u32>,
+    #[serde(default, deserialize_with = "optional::<AtLeastOne, _>")]
+    max_waiting: Option<u32>,
 }
 
 impl Kind for Listen {
@@ -158,6 +162,7 @@ impl Kind for Listen {
             ttl: keys.ttl,
             idle: keys.idle,
             limit: keys.limit,
+            max_waiting: keys.max_waiting,
         };
         listen.check().map(|()| listen).map_err(A::Error::custom)
     }

@@ -69,7 +69,7 @@ impl WorkerStart<'_> {
 }
 
 impl Listen {
-    /// The keys that differ in `next`. A listener keeps all of them until it restarts.
+    /// The keys that differ in `next`, and that a listener keeps until it restarts.
     pub fn differences(&self, next: &Self) -> Vec<Difference> {
         differences(listener_facts(self), listener_facts(next))
     }

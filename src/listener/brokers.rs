@@ -1,5 +1,6 @@
 //! The connections to brokers that all Hits of a listener share: one for each host.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::PathBuf;
 
@@ -29,6 +30,8 @@ pub(super) struct SharedBrokers<'a> {
     pub(super) watch: HostWatch,
     /// The remote host whose broker counts the callers waiting in this process.
     counting_host: Option<String>,
+    /// The hosts among `clients` whose broker has been connected. `None` is this host.
+    met: BTreeSet<Option<String>>,
     has_logged_others: bool,
     /// A random number that identifies this listener to brokers and slots. It is 0 if none could be generated, which
     /// disables the backlog.
@@ -73,6 +76,7 @@ impl<'a> SharedBrokers<'a> {
             clients: Vec::new(),
             watch: HostWatch::new(options.timing.interval),
             counting_host: None,
+            met: BTreeSet::new(),
             has_logged_others: false,
             number: getrandom::u64().unwrap_or(0),
             knows_backlog: false,
@@ -139,6 +143,14 @@ impl<'a> SharedBrokers<'a> {
             let host = broker.other_host();
             host.is_none_or(|host| self.others.contains_key(host) || broker.dealer().has_route() || has_hit(host))
         });
+        let clients = &self.clients;
+        self.met
+            .retain(|host| clients.iter().any(|broker| broker.other_host() == host.as_deref()));
+    }
+
+    /// Records a new connection to the broker of `host`. Returns whether there was an earlier one.
+    pub(super) fn on_connected(&mut self, host: Option<&str>) -> bool {
+        !self.met.insert(host.map(str::to_owned))
     }
 
     /// Whether this is the name of another host.

@@ -17,13 +17,14 @@ use zhit_core::passed_connection::{Action, Event};
 use zhit_core::protocol::message::Opened;
 use zhit_core::protocol::{HitKey, Moment, SocketFraming};
 use zhit_core::session::{Config, Leave, Outcome, Session};
+use zhit_core::wait_limit::Standing;
 use zhit_core::{Exit, frame};
 
 use super::backlogs::WaitingCaller;
 use super::counts::{Hit, log_failure};
 use super::greeting::{Greeted, Greeting, has_left};
 use super::guest::HitCountGuard;
-use super::newcomer::{Admission, EXITING, Newcomer};
+use super::newcomer::{Admission, EXITING, Newcomer, too_many_waiting};
 use super::options::ListenOptions;
 use super::passed::{self, PassedHit};
 use super::proxied::ProxiedHit;
@@ -59,6 +60,8 @@ pub(super) struct Waiting {
     /// The caller stays in the [backlog](zhit_core::backlog), without contacting a broker, until its turn comes or
     /// until this time.
     in_backlog_until: Option<Moment>,
+    /// The `--max-waiting` that the caller has exceeded. It is refused once its broker confirms the withdrawal.
+    exceeded: Option<u32>,
 }
 
 /// A connection that its slot handed back.
@@ -220,6 +223,7 @@ impl CallerPhase {
             guest,
             since,
             in_backlog_until,
+            exceeded: None,
         })
         .turn(now, shared)
     }
@@ -277,6 +281,35 @@ impl CallerPhase {
             label: &config.label,
             since,
         })
+    }
+
+    /// Returns the pool for which a caller wants a new Hit, and where it waits. `None` if `--max-waiting` does not
+    /// concern this client.
+    pub(super) fn standing<'a>(&'a self, options: &'a ListenOptions) -> Option<(&'a str, Standing)> {
+        let standing = match self {
+            Self::New(caller) if caller.is_at_limit() => Standing::Postponed,
+            Self::Waiting(caller) if caller.in_backlog_until.is_some() => Standing::InBacklog,
+            Self::Waiting(caller) => Standing::of(&caller.driver.session, options.own_slots)?,
+            _ => return None,
+        };
+        Some((self.waits_for(options)?.pool, standing))
+    }
+
+    /// Turns a caller away because `max` others are waiting. If a broker has just leased it a slot, it is served after
+    /// all.
+    pub(super) fn turn_away(self, now: Moment, max: u32, shared: &mut Shared<'_>) -> Self {
+        match self {
+            Self::New(caller) => {
+                let over = caller.turn_away(now, max, shared);
+                Self::refuse(now, caller.connection, over.as_ref(), shared)
+            }
+            Self::Waiting(mut caller) => {
+                caller.exceeded = Some(max);
+                caller.driver.session.turn_away(now);
+                caller.turn(now, shared)
+            }
+            _ => self,
+        }
     }
 
     /// Handles an event for a passed connection. `handed_back` accompanies [`Event::HandedBack`].
@@ -469,6 +502,8 @@ impl Waiting {
             return CallerPhase::Waiting(self);
         }
         self.ask(now, shared);
+        // The caller asks again if its broker sent it to another host before the withdrawal arrived.
+        self.exceeded.take_if(|_| self.driver.session.wait_reason().is_some());
         let session = &self.driver.session;
         if session.outcome().is_some() {
             return self.refuse(now, shared);
@@ -526,7 +561,10 @@ impl Waiting {
     /// Tells the caller why its Hit ended without a slot, and logs the reason.
     fn refuse(self, now: Moment, shared: &mut Shared<'_>) -> CallerPhase {
         let session = &self.driver.session;
-        let mut over = ending(session, &shared.brokers.home_socket());
+        let mut over = match (self.exceeded, session.outcome()) {
+            (Some(max), Some(Outcome::NoSlot(_))) => Some(too_many_waiting(&session.config.pool, max)),
+            _ => ending(session, &shared.brokers.home_socket()),
+        };
         if session.outcome() == Some(&Outcome::NoBroker) {
             shared.brokers.log_others();
         }

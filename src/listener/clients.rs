@@ -10,12 +10,14 @@ use zhit_core::backlog::SearchProgress;
 use zhit_core::passed_connection::Event;
 use zhit_core::protocol::message::ClosedReason;
 use zhit_core::protocol::{HitKey, Message, Moment};
+use zhit_core::wait_limit::{Decision, WaitLimit};
 
 use super::backlogs;
 use super::caller_phase::{CallerPhase, ReturnedConnection};
 use super::counts::Hit;
 use super::guest::Guest;
 use super::newcomer::Newcomer;
+use super::options::ListenOptions;
 use super::passed::PassedHit;
 use super::shared::Shared;
 use super::table::{Id, Table};
@@ -27,6 +29,8 @@ pub(super) struct Clients<'a> {
     pub(super) shared: Shared<'a>,
     /// Clients that are held up by a limit, in order of arrival.
     postponed: BTreeSet<Id>,
+    /// `None` without `--max-waiting`.
+    pub(super) wait_limit: Option<WaitLimit<Id>>,
     /// The number of turns that clients have been given.
     #[cfg(test)]
     pub(super) turns: usize,
@@ -38,10 +42,22 @@ struct PoolWait {
     since: Moment,
 }
 
+/// Tells the limit where a client waits. If `is_exempt`, the client may wait whatever the limit.
+fn report_standing(limit: &mut WaitLimit<Id>, id: Id, client: &CallerPhase, options: &ListenOptions, is_exempt: bool) {
+    match client.standing(options) {
+        Some((pool, standing)) => limit.set(clock::now(), id, pool, standing),
+        None => limit.remove(id),
+    }
+    if is_exempt {
+        limit.admit(id);
+    }
+}
+
 impl<'a> Clients<'a> {
     pub(super) fn new(shared: Shared<'a>) -> Result<Self, Failure> {
         Ok(Self {
             table: Table::new()?,
+            wait_limit: shared.options.max_waiting.map(WaitLimit::new),
             shared,
             postponed: BTreeSet::new(),
             #[cfg(test)]
@@ -100,6 +116,10 @@ impl<'a> Clients<'a> {
         } else if let Some(PoolWait { pool, since }) = waited {
             backlogs.set(pool, (since, id), SearchProgress::Gone);
         }
+        if let Some(limit) = &mut self.wait_limit {
+            let had_slot = matches!(before, Some((_, Some(_))));
+            report_standing(limit, id, &next, self.shared.options, had_slot);
+        }
         if before != next.hit() {
             self.shared.hits.change(id, before, next.hit());
         }
@@ -155,6 +175,37 @@ impl<'a> Clients<'a> {
         let now = clock::now();
         while let Some((id, turn)) = self.shared.backlogs.next(now, |pool| self.shared.offers.has(now, pool)) {
             self.change(id, |caller, now, shared| caller.leave_backlog(now, turn, shared));
+        }
+    }
+
+    /// Adopts the limit of a new layout. It does not apply to the clients that are already waiting.
+    pub(super) fn set_max_waiting(&mut self, max: Option<u32>) {
+        if self.wait_limit.as_ref().map(WaitLimit::max) == max {
+            return;
+        }
+        self.wait_limit = max.map(WaitLimit::new);
+        if let Some(limit) = &mut self.wait_limit {
+            for (id, client) in self.table.iter() {
+                report_standing(limit, id, client, self.shared.options, true);
+            }
+        }
+    }
+
+    /// Turns away the callers that exceed the limit.
+    pub(super) fn limit_waiting(&mut self, now: Moment) {
+        while let Some(limit) = &mut self.wait_limit
+            && let Some(decision) = limit.next(now)
+        {
+            match decision {
+                Decision::Recall(pool) => {
+                    self.shared.backlogs.on_recall(Some(&pool));
+                    self.serve_backlogs();
+                }
+                Decision::Refuse(id) => {
+                    let max = limit.max();
+                    self.change(id, |client, now, shared| client.turn_away(now, max, shared));
+                }
+            }
         }
     }
 
@@ -277,6 +328,11 @@ impl<'a> Clients<'a> {
 
     /// Called when the broker of `host` has connected, so that the sessions waiting for it can send their messages.
     pub(super) fn on_broker_connected(&mut self, now: Moment, host: Option<&str>) {
+        if self.shared.brokers.on_connected(host)
+            && let Some(limit) = &mut self.wait_limit
+        {
+            limit.on_broker_replaced(now, host, self.shared.options.timing.interval);
+        }
         if let Some(host) = host {
             self.shared.brokers.watch.on_connected(now, host);
         } else {

@@ -11,6 +11,7 @@ use zhit_core::protocol::Message;
 use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
 use zhit_core::protocol::message::Listens;
 use zhit_core::protocol::time::Moment;
+use zhit_core::wait_limit::WaitLimit;
 
 use super::clients::Clients;
 use super::guest::Guest;
@@ -178,6 +179,7 @@ impl<'a> Listener<'a> {
         self.clients.admit_postponed();
         self.clients.serve_backlogs();
         self.clients.watch_hosts(now);
+        self.clients.limit_waiting(now);
         self.clients.report_backlogs(now);
         // Most turns only pass on a caller, and need not assemble the state.
         if is_tick || found.messages || !self.is_accepting() || self.heartbeat.is_due(now) {
@@ -213,7 +215,7 @@ impl<'a> Listener<'a> {
         }
     }
 
-    /// Adopts the hosts, guests and grace period of the current layout.
+    /// Adopts the hosts, guests, grace period and `max_waiting` of the current layout.
     pub(super) fn reload(&mut self) {
         // A deployment has often just switched the link that leads to the socket.
         self.check_socket();
@@ -224,6 +226,7 @@ impl<'a> Listener<'a> {
             tcp.set_guests(options.guests.as_deref());
         }
         self.clients.shared.brokers.set_others(options.others);
+        self.clients.set_max_waiting(options.max_waiting);
         self.grace = options.grace;
         self.send_heartbeat(clock::now());
     }
@@ -422,11 +425,13 @@ impl<'a> Listener<'a> {
         let longest = now + self.options.timing.interval / 4;
         let answers_at = self.answers_deferred_until(now);
         let has_room = self.has_room();
+        let decides_at = self.clients.wait_limit.as_ref().and_then(WaitLimit::next_deadline);
         let Clients { table, shared, .. } = &mut self.clients;
         let deadlines = [
             table.next_deadline(),
             shared.backlogs.next_deadline(),
             shared.brokers.watch.next_deadline(),
+            decides_at,
             until,
             answers_at,
         ];

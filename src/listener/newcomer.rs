@@ -11,6 +11,7 @@ use zhit_core::protocol::limits::{CALLER_BYTES_MAX, TTL_MAX};
 use zhit_core::protocol::time::earliest;
 use zhit_core::protocol::{HitKey, Moment, SocketFraming};
 use zhit_core::session::{Config, HitName, Leave};
+use zhit_core::text::human::count;
 use zhit_core::text::one_line;
 
 use super::backlogs::WaitingCaller;
@@ -34,6 +35,16 @@ const FOUND_WITHIN: Duration = Duration::from_secs(1);
 /// The reason given to clients that are still without a slot when the listener exits.
 pub(super) const EXITING: &str = "the listener is exiting; nothing ran";
 
+/// The answer to a caller that found `max` others waiting.
+pub(super) fn too_many_waiting(pool: &str, max: u32) -> Over {
+    let callers = count(max.into(), "waiting caller");
+    let text = format!(
+        "pool {pool} is full and has reached its limit of {callers} (--max-waiting, or max_waiting); nothing ran; try again \
+         later, or add slots"
+    );
+    Over::busy(Busy::Full, text)
+}
+
 pub(super) struct Newcomer {
     pub(super) connection: OwnedFd,
     pub(super) guest: Guest,
@@ -54,6 +65,7 @@ enum Phase {
         requested: Options,
         since: Moment,
         until: Moment,
+        cause: Busy,
     },
 }
 
@@ -84,6 +96,11 @@ impl Newcomer {
 
     pub(super) const fn is_postponed(&self) -> bool {
         matches!(self.phase, Phase::Postponed { .. })
+    }
+
+    /// Whether the client is postponed because of `--limit`.
+    pub(super) const fn is_at_limit(&self) -> bool {
+        matches!(self.phase, Phase::Postponed { cause: Busy::Full, .. })
     }
 
     /// The time of the next turn, unless an event arrives first.
@@ -184,6 +201,14 @@ impl Newcomer {
         }
     }
 
+    /// Refuses a postponed client because `max` others are waiting. Returns the answer for the client.
+    pub(super) fn turn_away(&self, now: Moment, max: u32, shared: &mut Shared<'_>) -> Option<Over> {
+        let over = too_many_waiting(self.waits_for(shared.options)?.pool, max);
+        log_failure(now, None, &self.guest.origin, &over.text);
+        self.give_up(shared);
+        Some(over)
+    }
+
     fn refuse(&self, now: Moment, over: Over) -> Admission {
         log_failure(now, None, &self.guest.origin, &over.text);
         Admission::Refused(over)
@@ -228,6 +253,7 @@ impl Newcomer {
             requested,
             since,
             until,
+            cause: busy,
         };
         if until <= now {
             self.give_up(shared);

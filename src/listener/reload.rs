@@ -1,5 +1,5 @@
-//! `zhit reload` in a listener. The process keeps running, so it adopts only the hosts, guests and grace period of the
-//! new layout.
+//! `zhit reload` in a listener. The process keeps running, so it adopts only the hosts, guests, grace period and
+//! `max_waiting` of the new layout.
 
 use tracing::{error, info, warn};
 use zhit_core::protocol::Message;
@@ -99,5 +99,6 @@ fn keys_of(options: &ListenOptions) -> Listen {
         ttl: Some(options.hit.ttl),
         idle: options.idle,
         limit: options.limit,
+        max_waiting: options.max_waiting,
     }
 }

@@ -66,6 +66,8 @@ fn options(path: PathBuf) -> ListenOptions {
         pool: None,
         idle: None,
         limit: None,
+        max_waiting: None,
+        own_slots: 0,
         others: OtherBrokers::default(),
     }
 }

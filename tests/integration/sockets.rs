@@ -14,6 +14,7 @@ mod hangs;
 mod lending;
 mod listener;
 mod listener_counts;
+mod max_waiting;
 mod memory;
 mod offers;
 mod places;

@@ -18,7 +18,7 @@ from zhit._load import statements
 both = pytest.mark.modes("program", "children")
 
 VALUES = {
-    **dict.fromkeys(["wait", "timeout", "start_wait", "idle", "grace", "max_hits", "shrink_after"], 60),
+    **dict.fromkeys(["wait", "timeout", "start_wait", "idle", "grace", "max_hits", "max_waiting", "shrink_after"], 60),
     **dict.fromkeys(["stop_first", "preload", "pickle", "sandbox", "logging", "record_raised"], True),
     **dict.fromkeys(["certificate", "ca"], "probe.py"),
     "processes": 1,

@@ -139,6 +139,19 @@ def test_pages_wait_for_the_lock_of_an_outdated_pool_but_a_mistake_fails_at_once
     end(site, new)
 
 
+def test_max_waiting_refuses_a_call_but_lets_futures_retry(site):
+    arguments = "max_waiting=1, wait=math.inf, access_log='access.log'"
+    user = begin(site, "pass", arguments)
+    user("(held := pool.open()).__enter__().run('1')")
+    user(f"(futures := [pool.submit('run', '2'), zhit.Pool('slow:Slow', {arguments}).submit('run', '3')]) and None")
+    eventually("one job retries", lambda: (site.folder / "access.log").read_text().count("no slot") >= 2)
+    refusal = user("call(pool, 'run', '1')")
+    assert refusal.startswith("Busy") and "limit of 1 waiting caller" in refusal, refusal
+    user("held.__exit__(None, None, None)")
+    equal(user("[future.result() for future in futures]"), [2, 3])
+    end(site, user)
+
+
 def test_pages_without_time_limits_are_busy_when_descriptors_run_out(site):
     user = begin(site, "pass", "wait=math.inf, timeout=math.inf, start_wait=math.inf")
     equal(

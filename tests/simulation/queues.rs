@@ -2,7 +2,7 @@
 //! result with an ideal queue (rules Q1 and Q2). No messages are lost, so the judge allows only a few message delays. A
 //! worker may start late or freeze.
 //!
-//! The brokers, slots, sessions and backlogs are zhit's real state machines.
+//! The brokers, slots, sessions, backlogs and wait limits are zhit's real state machines.
 
 mod agenda;
 mod brokers;
@@ -11,6 +11,7 @@ mod judge;
 mod listeners;
 mod plan;
 mod scenarios;
+mod wait_limits;
 mod workers;
 mod world;
 
@@ -22,7 +23,10 @@ use crate::seeds::{BrokenPromise, Simulator, Summary};
 const SIMULATOR: Simulator = Simulator { run };
 
 fn run(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
-    let plan = Plan::new(seed);
+    run_plan(Plan::new(seed), is_traced)
+}
+
+fn run_plan(plan: Plan, is_traced: bool) -> Result<Summary, BrokenPromise> {
     if is_traced {
         println!("{plan:#?}");
     }
@@ -45,12 +49,17 @@ mod mutations {
     use zhit_core::protocol::mutation::{Rule, switch_off};
 
     use super::judge::{IN_ORDER, NOT_IDLE, TURNS};
+    use crate::seeds::{BrokenPromise, Summary};
 
     const SEEDS: u64 = 150;
 
     fn check(rule: Rule, promise: &str) {
+        check_with(super::run, rule, promise);
+    }
+
+    pub(super) fn check_with(run: fn(u64, bool) -> Result<Summary, BrokenPromise>, rule: Rule, promise: &str) {
         switch_off(Some(rule));
-        let breaks = |seed| super::run(seed, false).is_err_and(|broken| broken.invariant == promise);
+        let breaks = |seed| run(seed, false).is_err_and(|broken| broken.invariant == promise);
         let is_noticed = (0..SEEDS).any(breaks);
         switch_off(None);
         assert!(is_noticed, "without {rule:?}, none of {SEEDS} seeds breaks {promise:?}");

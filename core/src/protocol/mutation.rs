@@ -40,6 +40,12 @@ pub enum Rule {
     HoldsBesideOthers,
     /// Q2: the client that has waited longest is next, even if its host has had the last turn.
     NoTurns,
+    /// Q7: a listener does not limit its backlog.
+    UnlimitedBacklog,
+    /// Q7: a listener refuses callers before other hosts can offer their slots.
+    RefusesBeforeRoom,
+    /// Q7: a listener takes every queue for a sign of a full pool.
+    RefusesWithoutSlots,
     /// Q3: a broker does not immediately report that a pool appeared or disappeared.
     UntoldEnd,
     /// Q3: a caller ignores what its listener knows about the hosts.

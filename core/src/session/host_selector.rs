@@ -99,6 +99,11 @@ impl HostSelector {
         !self.hosts.others.is_empty()
     }
 
+    /// Whether hosts other than the chosen one serve the pool, according to the last refusal.
+    pub(super) fn has_hints(&self) -> bool {
+        self.has_others() && (self.is_moved || self.hints.keys().any(|host| *host != self.chosen))
+    }
+
     /// Adds a host that has joined the cluster.
     pub(super) fn add(&mut self, host: &String) {
         if self.hosts.only.is_none() && *host != self.hosts.here && !self.hosts.others.contains(host) {

@@ -411,7 +411,9 @@ impl Session {
             return self.start_again(now, Next::Ask);
         }
         asking.sent = None;
-        if asking.step == Step::Withdrawing {
+        // If a move has crossed the WITHDRAW, another host keeps a slot idle for this client.
+        let is_moved = std::mem::take(&mut asking.is_turned_away) && reason == RefusalReason::Busy;
+        if asking.step == Step::Withdrawing && !is_moved {
             return self.end_without_slot();
         }
         if !sent.is_first_answered && !self.config.imitates_0_13 && !is_off(Rule::E7) {

@@ -48,6 +48,8 @@ pub(super) struct Asking {
     pub(super) why: NoSlot,
     /// Whether the client has been in the queue of a broker or a listener.
     pub(super) was_queued: bool,
+    /// Set if the client withdraws only because the queue is too long, and so would still take a slot on another host.
+    pub(super) is_turned_away: bool,
     /// `None` if no broker can have leased a slot, because nothing was sent or no broker has the Hit any more.
     pub(super) sent: Option<SentOpens>,
     /// A refusal that counts only when the broker has confirmed WITHDRAW (rule N4).

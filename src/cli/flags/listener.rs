@@ -33,6 +33,13 @@ pub(in crate::cli) struct ListenerArgs {
     /// Maximum number of concurrent Hits; further clients wait [default: no limit]
     #[arg(hide_short_help = true, long, value_name = "N", value_parser = AtLeastOne::read)]
     limit: Option<u32>,
+    /// Refuse callers if N already wait for a full pool [default: no limit]
+    ///
+    /// They get "busy" immediately, so a full pool cannot tie up all of a web server's threads. The limit applies to
+    /// each pool separately, and includes callers that --limit holds back. A pool that is starting or waking refuses
+    /// nobody.
+    #[arg(hide_short_help = true, long, value_name = "N", value_parser = AtLeastOne::read)]
+    max_waiting: Option<u32>,
     /// With --framing raw: reserve a slot as soon as a client connects
     ///
     /// Use this if the server sends the first bytes, as many databases and mail servers do. Otherwise a client gets a
@@ -144,6 +151,8 @@ impl ListenerArgs {
             pool,
             idle: self.idle.or(keys.idle),
             limit: self.limit.or(keys.limit),
+            max_waiting: self.max_waiting.or(keys.max_waiting),
+            own_slots: 0,
         })
     }
 

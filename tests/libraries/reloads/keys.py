@@ -253,6 +253,7 @@ def rows() -> list[Row]:
         Row("timing.liveness", 9, restarts=ROLES),
         Row("timing.patience", "7m", restarts=ROLES),
         Row("client.pool", "default"),
+        Row("pool.listen.max_waiting", 7),
         Row("pool.listen.insecure", True, also=TCP, restarts=SERVE),
         *(Row(f"pool.{key}", value, restarts=ROLES) for key, value in fixed.items()),
         *(Row(f"pool.allow_{key}", value, SANDBOX, restarts=ROLES) for key, value in allowed.items()),

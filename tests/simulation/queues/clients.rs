@@ -20,6 +20,13 @@ pub(super) struct Client {
     pub(super) session: Option<Box<Session>>,
     /// How long the client spent in its listener's backlog.
     pub(super) held_ms: Option<u32>,
+    pub(super) served_at: Option<Moment>,
+    /// Set once its listener has decided to refuse it.
+    pub(super) is_turned_away: bool,
+    /// Whether a broker queued it while some slot was not leased.
+    pub(super) saw_room: bool,
+    /// When a broker last sent it elsewhere.
+    pub(super) moved_at: Moment,
 }
 
 pub(super) fn new_key(rng: &mut Rng) -> HitKey {
@@ -34,11 +41,21 @@ impl World {
             came_at: None,
             session: None,
             held_ms: None,
+            served_at: None,
+            is_turned_away: false,
+            saw_room: false,
+            moved_at: Moment::ZERO,
         });
     }
 
     pub(super) fn come_again(&mut self, client: usize) {
-        let at = self.now + self.rng.micros(self.plan.pause_us.clone());
+        let is_retry = self.clients[client].is_turned_away;
+        let pause = if is_retry {
+            &self.plan.work_us
+        } else {
+            &self.plan.pause_us
+        };
+        let at = self.now + self.rng.micros(pause.clone());
         self.plan_visit(self.clients[client].user, at);
     }
 
@@ -48,6 +65,7 @@ impl World {
 
     pub(super) fn on_served(&mut self, client: usize, how: &'static str) {
         let (host, ticket) = (self.clients[client].user.host, self.ticket(client));
+        self.clients[client].served_at = Some(self.now);
         if self.judge.on_served(self.now, host, ticket) {
             self.note(client, how);
         }
@@ -98,6 +116,13 @@ impl World {
 
     pub(super) fn turn_session(&mut self, client: usize, message: Option<(Node, Message)>) -> Verdict {
         let (now, mut out) = (self.now, Vec::new());
+        if let Some((_, Message::Placement(placement))) = &message {
+            let client = &mut self.clients[client];
+            client.saw_room |= placement.ahead.is_some() && placement.busy < placement.slots;
+            if placement.refusal.is_some() {
+                client.moved_at = now;
+            }
+        }
         if let Some((from, Message::Placement(placement))) = &message
             && *from != Node::Broker(self.clients[client].user.host)
         {
@@ -151,7 +176,11 @@ impl World {
         if let Some(listener) = user.listener {
             self.after_session(listener, client);
         }
-        let is_well = outcome.as_ref().is_none_or(|outcome| *outcome == Outcome::Done);
+        let is_well = match outcome {
+            None | Some(Outcome::Done) => true,
+            Some(Outcome::NoSlot(_)) => self.clients[client].is_turned_away,
+            Some(_) => false,
+        };
         require(is_well, "each client gets its reply", || {
             format!("client {client}: {outcome:?}")
         })

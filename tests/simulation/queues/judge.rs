@@ -36,7 +36,7 @@ struct Debt {
 
 pub(super) struct Judge {
     /// Events that are closer together than this count as simultaneous.
-    bound: Duration,
+    pub(super) bound: Duration,
     has_one_queue: bool,
     /// When a worker starts late or thaws. Until the queue's broker learns of that worker, new clients can take its
     /// slots ahead of those in the queue.
@@ -100,6 +100,21 @@ impl Judge {
         self.check_order(now, host, client);
         self.count_turn(now, host, client);
         true
+    }
+
+    /// Records that a client has stopped waiting without a slot.
+    pub(super) fn on_turned_away(&mut self, host: usize, client: Ticket) {
+        self.waiting[host].remove(&client);
+    }
+
+    /// The clients of this host that have no slot.
+    pub(super) fn waiting(&self, host: usize) -> impl Iterator<Item = Ticket> {
+        self.waiting[host].iter().copied()
+    }
+
+    /// Since when the longest idle slot has been idle.
+    pub(super) fn idle_since(&self) -> Option<Moment> {
+        self.idle.values().min().copied()
     }
 
     /// Adds a debt for each client of the same host that this one has overtaken.

@@ -6,11 +6,12 @@ use std::time::Duration;
 use zhit_core::backlog::{Backlog, SearchProgress, Turn};
 use zhit_core::protocol::limits::OFFER_MAX;
 use zhit_core::protocol::message::Opened;
-use zhit_core::protocol::time::milliseconds;
+use zhit_core::protocol::time::{earliest, milliseconds};
 use zhit_core::protocol::{Message, Moment};
+use zhit_core::wait_limit::{Decision, Standing, WaitLimit};
 
 use super::judge::Ticket;
-use super::plan::DELAY_US;
+use super::plan::{DELAY_US, POOL, Plan};
 use super::world::{Event, Node, World};
 use crate::seeds::Verdict;
 
@@ -24,9 +25,25 @@ pub(super) struct Listener {
     offers: Vec<(Moment, Opened)>,
     /// When the latest permit arrived.
     permitted_at: Moment,
+    wait_limit: Option<WaitLimit<Ticket>>,
 }
 
 impl Listener {
+    pub(super) fn new(plan: &Plan) -> Self {
+        Self {
+            wait_limit: plan.max_waiting.map(WaitLimit::new),
+            ..Self::default()
+        }
+    }
+
+    fn set_standing(&mut self, now: Moment, caller: Ticket, standing: Option<Standing>) {
+        match (&mut self.wait_limit, standing) {
+            (Some(limit), Some(standing)) => limit.set(now, caller, POOL, standing),
+            (Some(limit), None) => limit.remove(caller),
+            (None, _) => {}
+        }
+    }
+
     fn has_offer(&mut self, now: Moment) -> bool {
         self.offers.retain(|(at, _)| now.since(*at) < OFFER_MAX);
         !self.offers.is_empty()
@@ -35,12 +52,14 @@ impl Listener {
 
 impl World {
     pub(super) fn on_caller_came(&mut self, listener: usize, caller: usize) -> Verdict {
+        self.check_number_waiting(caller)?;
         let (ticket, node) = (self.ticket(caller), &mut self.listeners[listener]);
         let has_offer = node.has_offer(self.now);
         if let Some(turn) = node.backlog.arrival(self.now, has_offer) {
             self.take_turn(listener, caller, turn)?;
         } else {
             node.backlog.set(ticket, SearchProgress::InBacklog);
+            node.set_standing(self.now, ticket, Some(Standing::InBacklog));
             self.note(caller, "pages held");
         }
         self.serve_backlog(listener)
@@ -79,13 +98,20 @@ impl World {
         loop {
             let node = &mut self.listeners[listener];
             let has_offer = node.has_offer(self.now);
-            let Some(((came_at, caller), turn)) = node.backlog.next(self.now, has_offer) else {
-                break;
-            };
-            self.clients[caller].held_ms = Some(milliseconds(self.now.since(came_at)));
-            self.take_turn(listener, caller, turn)?;
+            if let Some(((came_at, caller), turn)) = node.backlog.next(self.now, has_offer) {
+                self.clients[caller].held_ms = Some(milliseconds(self.now.since(came_at)));
+                self.take_turn(listener, caller, turn)?;
+                continue;
+            }
+            match node.wait_limit.as_mut().and_then(|limit| limit.next(self.now)) {
+                Some(Decision::Recall(_)) => node.backlog.on_recall(),
+                Some(Decision::Refuse((_, caller))) => self.turn_away(caller)?,
+                None => break,
+            }
         }
-        if let Some(at) = self.listeners[listener].backlog.next_deadline() {
+        let node = &self.listeners[listener];
+        let decides_at = node.wait_limit.as_ref().and_then(WaitLimit::next_deadline);
+        if let Some(at) = earliest(node.backlog.next_deadline(), decides_at) {
             self.wake(Node::Listener(listener), at);
         }
         Ok(())
@@ -124,5 +150,8 @@ impl World {
         };
         let ticket = self.ticket(caller);
         self.listeners[listener].backlog.set(ticket, progress);
+        let session = self.clients[caller].session.as_deref();
+        let standing = session.and_then(|session| Standing::of(session, 0));
+        self.listeners[listener].set_standing(self.now, ticket, standing);
     }
 }

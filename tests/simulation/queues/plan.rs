@@ -48,6 +48,8 @@ pub(super) struct Plan {
     /// How long a client needs its slot, and how long its user then pauses, in microseconds.
     pub(super) work_us: Range<u64>,
     pub(super) pause_us: Range<u64>,
+    /// The `--max-waiting` of all listeners.
+    pub(super) max_waiting: Option<u32>,
 }
 
 impl Plan {
@@ -79,6 +81,7 @@ impl Plan {
             users: (0..count).map(|_| rng.pick(&kinds)).collect(),
             work_us: work / 2..work * 3 / 2,
             pause_us: 0..pause,
+            max_waiting: None,
         }
     }
 

@@ -87,7 +87,7 @@ impl World {
             judge: Judge::new(&plan),
             brokers: (0..plan.hosts).map(|host| brokers::start(host, plan.hosts)).collect(),
             slots: workers::slots(&plan),
-            listeners: (0..Plan::LISTENERS).map(|_| Listener::default()).collect(),
+            listeners: (0..Plan::LISTENERS).map(|_| Listener::new(&plan)).collect(),
             clients: Vec::new(),
             hits: BTreeMap::new(),
             agenda: Agenda::default(),
