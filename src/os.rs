@@ -53,8 +53,8 @@ pub use group::give_to_group;
 pub use mapped::MappedWords;
 pub use pipe::PipeWidener;
 pub use process::{
-    Container, KnownProcess, Life, Signalled, Stat, WatchedProcess, has_ended, is_running, moment_of, signal_process,
-    start_ticks, this_process, watch_child,
+    Container, KnownProcess, Life, Signalled, Stat, WatchedProcess, has_ended, is_here, is_running, moment_of,
+    signal_process, start_ticks, this_process, watch_child,
 };
 pub use random::random_key;
 pub use role_thread::RoleThread;

@@ -181,7 +181,7 @@ pub fn has_ended(process: &ProcessIdentity) -> bool {
 }
 
 /// Whether the process runs in this container, so that its pid is valid here.
-fn is_here(process: &ProcessIdentity) -> bool {
+pub fn is_here(process: &ProcessIdentity) -> bool {
     pid_namespace() == Some(process.namespace)
 }
 

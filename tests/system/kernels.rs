@@ -10,6 +10,7 @@ use rustix::process::Signal;
 use seccompiler::sock_filter;
 use support::cluster::short_silence;
 use support::host::{Host, eventually, signal};
+use support::site::{Reply, SocketHost};
 use zhit::os::clock;
 use zhit::runtime::state::BrokerFile;
 
@@ -87,6 +88,24 @@ fn use_what_needs_a_fallback() {
     end_handlers();
     end_brokers();
     keep_no_lock_of_the_starter();
+    move_a_caller_at_shutdown();
+}
+
+/// The caller has a slot, but has sent no request.
+fn move_a_caller_at_shutdown() {
+    let worker = ["--grace", "100ms", "--builtin", "hello"];
+    let mut site = SocketHost::of(Host::serving(1, &worker), &[]);
+    let mut client = site.connect();
+    client.choose("label=silent");
+    site.host.wait_for("a leased slot", |pong| {
+        pong.workers.iter().any(|worker| worker.busy > 0)
+    });
+    site.host.take_worker().end_by(Signal::TERM).code(0);
+    site.host.start_worker(&worker);
+    let reply = client.ask(b"t");
+    assert!(matches!(reply, Reply::Answer(_)), "{reply:?}");
+    drop(client);
+    site.stop();
 }
 
 fn end_handlers() {

@@ -26,7 +26,7 @@ use super::runner::HandlerRunner;
 use super::served::ServedCaller;
 use super::steps;
 use crate::net::{Interest, Key, NetError, Poll, Ready, Sent};
-use crate::os::{Waker, WatchedProcess, clock, has_ended, program_name, user_name, user_of};
+use crate::os::{Waker, WatchedProcess, clock, has_ended, is_here, program_name, user_name, user_of};
 use crate::sockets::pump::{self, Pumping};
 use crate::worker::journal::{HitClient, Journal};
 use crate::worker::shared::{ShutdownOrder, WorkerShared};
@@ -366,8 +366,11 @@ impl SlotThread {
             .listener
             .take_if_it_is(&process)
             .or_else(|| WatchedProcess::of(&process).ok());
-        if self.opener.is_some() {
+        // Handing a connection back needs only the pid, so it also works on a kernel without pidfds.
+        if self.opener.is_some() || is_here(&process) {
             self.io.listener.leased = self.slot.hit().map(|hit| (hit.key(), process.pid));
+        }
+        if self.opener.is_some() {
             self.slot.hit().map(Hit::on_process_watched);
         } else if has_ended(&process) {
             // The process exited while its Hit was waiting for this slot.
