@@ -252,6 +252,7 @@ impl Asking {
     /// the reason of the previous one.
     pub(super) fn has_prospect(&self) -> bool {
         match self.sent {
+            Some(sent) if sent.is_leased => true,
             Some(sent) if sent.is_first_answered => !self.why.has_no_slots(),
             Some(sent) => !sent.follows_no_worker,
             None => false,

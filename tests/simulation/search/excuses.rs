@@ -25,7 +25,7 @@ macro_rules! excuses {
 excuses! {
     WaitEnded: "time-limits.md", "`--wait` | a caller waits for a slot";
     NothingFound: "time-limits.md", "It gives up after 5 s if the pool has no worker, or if no broker has accepted it.";
-    BrokerSilent: "time-limits.md", "until its broker has been silent or unreachable for 15 s";
+    BrokerSilent: "time-limits.md", "until no broker has confirmed its place for 15 s";
     Deadline: "time-limits.md", "`--timeout` | a request may take, including its upload and download";
     SlowRequest: "time-limits.md", "TCP callers also have [fixed limits]";
     TtlPassed: "time-limits.md", "a Hit survives without heartbeats from its client or listener";

@@ -124,6 +124,19 @@ fn a_client_that_was_sent_to_a_host_waits_a_ttl_for_its_first_answer() {
     assert_eq!(silence + endure(&mut bench, true), TTL);
 }
 
+/// Rule N8.
+#[test]
+fn a_lease_outdates_the_news_that_a_host_has_no_worker() {
+    let mut bench = asking_beta(unlimited());
+    queue(&mut bench, 0);
+    bench.receive(Message::Placement(Placement {
+        hit: key(),
+        attempt: bench.hit.attempt,
+        ..Placement::default()
+    }));
+    assert_eq!(endure(&mut bench, true), TTL);
+}
+
 /// Rule E7.
 #[test]
 fn a_refused_repeat_raises_the_attach_number_unless_the_first_open_was_answered() {
