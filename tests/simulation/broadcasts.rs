@@ -56,6 +56,8 @@ fn a_missing_rule_is_noticed() {
         Rule::EndlessBlock,
         Rule::SilentGap,
         Rule::B10,
+        Rule::B11,
+        Rule::B12,
     ] {
         SIMULATOR.check_that_seeds_notice(rule);
     }

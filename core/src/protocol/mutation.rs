@@ -188,6 +188,10 @@ pub enum Rule {
     EndlessBlock,
     /// B9: the answer does not mention dropped output.
     SilentGap,
+    /// `--skip-unreachable` excuses no host.
+    B11,
+    /// `--batch-wait` leaves no place empty.
+    B12,
     /// A vote remains valid after a sign of life.
     L12,
     /// Workers that have not voted are not counted, even if their loops are running.

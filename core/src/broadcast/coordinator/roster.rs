@@ -179,7 +179,8 @@ impl Coordinator {
             host.indices = first..self.recipients.len();
             if let Some(Err(evidence)) = &host.list {
                 unreachable.push((index, evidence.clone()));
-                self.recipients[first].is_excused = self.config.skips_unreachable && !host.has_listed;
+                self.recipients[first].is_excused =
+                    self.config.skips_unreachable && !host.has_listed && !is_off(Rule::B11);
             }
         }
         self.counts = VerdictCounts {
