@@ -88,7 +88,8 @@ def _warn_of_home(rights: Rights, program: list[str]) -> None:
 
 def _files_of_python() -> list[str]:
     """Lists only parts of each prefix, which may be /usr/local or the application's folder. `bin/activate` may also hold secrets."""
-    libraries = [os.path.join(prefix, name) for prefix in (sys.base_prefix, sys.base_exec_prefix) for name in ("lib", "lib64")]
+    names = ("lib", "lib64", "share/zoneinfo")  # conda's Python has its own time zones.
+    libraries = [os.path.join(prefix, name) for prefix in (sys.base_prefix, sys.base_exec_prefix) for name in names]
     own = [_PACKAGE, *(os.path.realpath(str(module.__file__)) for module in (client, server))]  # In a checkout, both are symlinks.
     return [*libraries, sysconfig.get_path("stdlib"), os.path.join(sys.prefix, "pyvenv.cfg"), *own]
 
