@@ -180,7 +180,7 @@ def pickler_class() -> Any:
             self.file = io.BytesIO()
             super().__init__(self.file, pickle.HIGHEST_PROTOCOL)
             self._root, self._name, self._extras = cls, label(cls), extras
-            self.has_extras = False
+            self.has_extras = self.is_trial = False
             self._parameters: symbols.Parameters = {}
             self.copied: list[Any] = []
             self.modules: set[str] = set()
@@ -195,7 +195,8 @@ def pickler_class() -> Any:
 
         def is_picklable(self, value: object) -> bool:
             try:
-                self.for_trial().dump(value)
+                (trial := self.for_trial()).is_trial = True
+                trial.dump(value)
             except Exception:  # noqa: BLE001 - each type raises its own errors
                 return False
             return True
@@ -228,6 +229,9 @@ def pickler_class() -> Any:
                     "create it in the server, or pass a seed to each job",
                 )
             reduced = super().reducer_override(value)
+            may_be_extra = self.is_trial or (self.has_extras and self._extras is Extras.ALL)
+            if may_be_extra and gaps.lacks_arguments(value, is_by_value=reduced is not NotImplemented):
+                raise pickle.PicklingError  # An extra must not make the whole copy fail in the server.
             if kind is ModuleType:
                 self.modules.add(value.__name__)
             elif kind is FunctionType or issubclass(kind, type):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import sys
 from collections.abc import Iterator
-from types import CodeType, FunctionType, ModuleType
+from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import Any
 
 from zhit._wire import lazy, portable, symbols
@@ -78,6 +78,27 @@ def _submodules(code: CodeType, used: dict[str, Any]) -> Iterator[object]:
                         yield lazy.Import(name)
                     elif not set(name.split(".")[1:]).issubset(code.co_names):
                         yield symbols.Call(portable.try_import, (name,))
+
+
+def lacks_arguments(value: Any, is_by_value: bool) -> bool:
+    """Returns whether the value can be pickled but not loaded: a class loses its keywords, and an exception keeps only its `args`."""
+    kind: Any = type(value)
+    function: Any
+    if is_by_value and issubclass(kind, type):
+        function, arguments = super(value, value).__init_subclass__, ()
+    elif issubclass(kind, BaseException) and kind.__reduce__ is BaseException.__reduce__ and kind.__reduce_ex__ is object.__reduce_ex__:
+        function, arguments = value.__init__, value.args
+    else:
+        return False
+    if type(function) is not MethodType or type(function.__func__) is not FunctionType:
+        return False
+    import inspect  # Already imported by dataclasses.
+
+    try:
+        inspect.signature(without_annotations(function.__func__), follow_wrapped=False).bind(value, *arguments)
+    except TypeError:
+        return True
+    return False
 
 
 def complete_enum(cls: Any, members: dict[str, object], state: Any, fill: Any, can_copy: CanCopy) -> tuple[Any, Any]:

@@ -64,7 +64,8 @@ class Copier:
         names: dict[str, Any] = {"__name__": symbol.__module__, "__parts__": {}}
         parts: dict[str, deferred.Part] = {}
         arguments = self._source(symbol, names, parts), names
-        has_key = is_global(symbol) or type(symbol).__name__ == "sentinel"
+        is_variable = type(symbol) is typing.TypeVar and not _is_parameter(symbol)  # Several copies may share a local one.
+        has_key = is_global(symbol) or is_variable or type(symbol).__name__ == "sentinel"
         reduced = with_key(symbol, portable.run, arguments) if has_key else (portable.run, arguments)
         # The parts come last, because they may refer to the symbol.
         return (*reduced, (names["__parts__"], parts), None, None, portable.update) if parts else reduced
