@@ -56,6 +56,8 @@ impl World {
             &self.plan.pause_us
         };
         let at = self.now + self.rng.micros(pause.clone());
+        let late = self.clients[client].user.host as u64 * (self.plan.beat_us / 2);
+        let at = Moment::from_micros((at.as_micros() - late).next_multiple_of(self.plan.beat_us) + late);
         self.plan_visit(self.clients[client].user, at);
     }
 

@@ -12,6 +12,7 @@ use crate::seeds::{Verdict, require};
 pub(super) const NOT_IDLE: &str = "Q1: no slot stays idle while a client waits";
 pub(super) const IN_ORDER: &str = "Q2: the clients of a host get slots in their order";
 pub(super) const TURNS: &str = "Q2: hosts take turns";
+pub(super) const ONLY_FULL: &str = "Q7: only a full pool turns a caller away";
 
 /// How many message delays both rules tolerate, in addition to one round trip per slot.
 const DELAYS: u64 = 12;
@@ -59,6 +60,8 @@ pub(super) struct Judge {
     /// The clients that wait in the other host's queue although their own host has slots. They take turns with that
     /// host's clients.
     invited: BTreeSet<Ticket>,
+    /// When callers were turned away. A slot that was idle then must already have had a lease on its way.
+    refusals: VecDeque<Moment>,
 }
 
 impl Judge {
@@ -77,6 +80,7 @@ impl Judge {
             debts: VecDeque::new(),
             missed_at: BTreeMap::new(),
             invited: BTreeSet::new(),
+            refusals: VecDeque::new(),
         }
     }
 
@@ -103,18 +107,14 @@ impl Judge {
     }
 
     /// Records that a client has stopped waiting without a slot.
-    pub(super) fn on_turned_away(&mut self, host: usize, client: Ticket) {
+    pub(super) fn on_turned_away(&mut self, now: Moment, host: usize, client: Ticket) {
+        self.refusals.push_back(now);
         self.waiting[host].remove(&client);
     }
 
     /// The clients of this host that have no slot.
     pub(super) fn waiting(&self, host: usize) -> impl Iterator<Item = Ticket> {
         self.waiting[host].iter().copied()
-    }
-
-    /// Since when the longest idle slot has been idle.
-    pub(super) fn idle_since(&self) -> Option<Moment> {
-        self.idle.values().min().copied()
     }
 
     /// Adds a debt for each client of the same host that this one has overtaken.
@@ -226,6 +226,12 @@ impl Judge {
                     format!("{client:?} still waits at {now:?}, although {overtaker:?} has a slot")
                 },
             )?;
+        }
+        while let Some(at) = self.refusals.pop_front_if(|at| *at + self.bound < now) {
+            let unused = self.idle.iter().find(|(_, since)| at.since(**since) > self.bound);
+            require(unused.is_none(), ONLY_FULL, || {
+                format!("a caller was turned away at {at:?}, beside the idle slot {unused:?}")
+            })?;
         }
         let client = self.waiting.iter().filter_map(BTreeSet::first).min();
         let slot = self.idle.iter().min_by_key(|(_, since)| **since);

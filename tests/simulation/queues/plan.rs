@@ -50,6 +50,9 @@ pub(super) struct Plan {
     pub(super) pause_us: Range<u64>,
     /// The `--max-waiting` of all listeners.
     pub(super) max_waiting: Option<u32>,
+    /// Users return only at multiples of this many microseconds, and so in bursts. The second host's are half a
+    /// beat late.
+    pub(super) beat_us: u64,
 }
 
 impl Plan {
@@ -82,6 +85,7 @@ impl Plan {
             work_us: work / 2..work * 3 / 2,
             pause_us: 0..pause,
             max_waiting: None,
+            beat_us: 1,
         }
     }
 

@@ -7,11 +7,11 @@ use zhit_core::protocol::Moment;
 use zhit_core::wait_limit::ROOM_WITHIN;
 
 use super::clients::Client;
-use super::plan::{LOAD_FROM, Plan, START};
+use super::judge::ONLY_FULL;
+use super::plan::{LOAD_FROM, Plan, START, User, WorkerPlan};
 use super::world::World;
 use crate::seeds::{BrokenPromise, Simulator, Summary, Verdict, require};
 
-const ONLY_FULL: &str = "Q7: only a full pool turns a caller away";
 const ONLY_BEYOND: &str = "Q7: a caller is turned away only if N others wait";
 const BOUNDED: &str = "Q7: at most N callers wait for a full pool";
 
@@ -26,7 +26,34 @@ fn run(seed: u64, is_traced: bool) -> Result<Summary, BrokenPromise> {
     {
         only.starts_at = LOAD_FROM + rng.millis(300..1500);
     }
+    if rng.chance(40.0) {
+        plan.beat_us = plan.work_us.end * 2;
+    }
+    if seed % 8 == 1 {
+        alternate_bursts(&mut plan, &mut rng);
+    }
     super::run_plan(plan, is_traced)
+}
+
+/// The second host is full during its own bursts and idle during those of the first, so its NEWS is often stale.
+fn alternate_bursts(plan: &mut Plan, rng: &mut Rng) {
+    let worker = |(host, slots)| WorkerPlan {
+        host,
+        slots,
+        starts_at: START,
+        frozen: None,
+    };
+    plan.workers = [(0, 1), (1, 6)].map(worker).into();
+    let users = [(0, 0), (1, 2)].map(|(host, listener)| {
+        [User {
+            host,
+            listener: Some(listener),
+        }; 6]
+    });
+    plan.users = users.concat();
+    plan.work_us = 120_000..150_000;
+    plan.pause_us = 0..500;
+    plan.beat_us = rng.within(310_000..400_000);
 }
 
 impl World {
@@ -34,13 +61,8 @@ impl World {
     pub(super) fn turn_away(&mut self, caller: usize) -> Verdict {
         let (now, user, bound) = (self.now, self.clients[caller].user, self.judge.bound);
         let has_started = self.plan.workers.iter().any(|worker| worker.starts_at <= now);
-        let idle_for = self.judge.idle_since().map(|since| now.since(since));
-        require(
-            has_started && idle_for.is_none_or(|idle| idle <= bound),
-            ONLY_FULL,
-            || format!("caller {caller} at {now:?}; a slot has been idle for {idle_for:?}"),
-        )?;
-        self.judge.on_turned_away(user.host, self.ticket(caller));
+        require(has_started, ONLY_FULL, || format!("no worker has started at {now:?}"))?;
+        self.judge.on_turned_away(now, user.host, self.ticket(caller));
         let still_counts = |(at, other): &(usize, &Client)| {
             let has_no_answer = other
                 .session
