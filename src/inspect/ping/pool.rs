@@ -41,11 +41,14 @@ pub(super) fn explain_missing(
     let all_answered = others.answers().all(|(_, answer)| answer.silence_reason().is_none());
     // `zhit worker` refuses a pool that is missing from a layout with pools.
     let may_start = (known.is_empty() || known.iter().any(|name| name == pool)) && options.socket.is_none();
+    // A name that looks like a typo may be right on a host that was not asked.
+    let has_unasked = options.target.is_some() && !options.others.is_empty();
     let advice = match correction(pool, served, known) {
-        Some(meant) => format!("did you mean {meant}?"),
-        None if options.target.is_some() && !options.others.is_empty() => {
-            format!("to look on all hosts, run {zhit} ping --pool {pool}")
+        Some(meant) if has_unasked => {
+            format!("did you mean {meant}? If not, look on all hosts: {zhit} ping --pool {pool}")
         }
+        Some(meant) => format!("did you mean {meant}?"),
+        None if has_unasked => format!("to look on all hosts, run {zhit} ping --pool {pool}"),
         None if may_start && all_answered && !options.is_outside && !options.place.lacks_key => {
             format!("start a worker: {zhit} worker --pool {pool}; to see all pools, run {zhit} ping")
         }

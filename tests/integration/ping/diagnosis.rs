@@ -305,5 +305,8 @@ HOST   POOL     SLOTS  IDLE  BUSY  WAITING  STATE
     assert!(FULL.is_named_in(&found) && !found.contains("start a worker"), "{found}");
     let typo = ping(HEALTHY, &["--pool", "pfd"]).code(3).says("did you mean pdf?");
     assert!(!output(&typo).contains("start a worker"), "{typo:?}");
+    ping(HEALTHY, &[HEALTHY, "--pool", "default2"])
+        .code(3)
+        .says("did you mean default? If not, look on all hosts");
     site.stop();
 }

@@ -147,6 +147,9 @@ impl LatestAnswers {
         Some(match (found.unstarted, meant, target, pool) {
             _ if found.lacks_program => format!("a worker cannot start its program{details}"),
             (unstarted @ 1.., ..) => format!("{} did not start{details}", count(unstarted.into(), "server")),
+            (_, Some(meant), _, Some(pool)) if !found.is_of_cluster && !options.others.is_empty() => {
+                format!("did you mean {meant}? If not, look on all hosts: {zhit} ping --pool {pool}")
+            }
             (_, Some(meant), ..) => format!("did you mean {meant}?"),
             _ if has_cause => return None,
             (_, _, Some(host), _) => format!("start a worker{of_pool} on {host}"),
