@@ -203,7 +203,14 @@ impl Newcomer {
 
     /// Refuses a postponed client because `max` others are waiting. Returns the answer for the client.
     pub(super) fn turn_away(&self, now: Moment, max: u32, shared: &mut Shared<'_>) -> Option<Over> {
-        let over = too_many_waiting(self.waits_for(shared.options)?.pool, max);
+        let pool = self.waits_for(shared.options)?.pool;
+        // The pool may have idle slots, so adding more would not help.
+        let text = format!(
+            "this listener has reached its --limit of clients, and its limit of {} for pool {pool} (--max-waiting); \
+             nothing ran; try again later, or raise --limit",
+            count(max.into(), "waiting caller")
+        );
+        let over = Over::busy(Busy::Full, text);
         log_failure(now, None, &self.guest.origin, &over.text);
         self.give_up(shared);
         Some(over)
