@@ -3,8 +3,8 @@
 //! The cases in `test_NAME.py` form the test `wide::python::NAME`, except for those marked `pytest.mark.release`, which
 //! form `release::python::NAME`. Each of the [`MODES`] is one more release test, which covers all files.
 //!
-//! The [`PYTHONS`] run each file again, as in `release::python314t::NAME`. The newest one runs the [`MAIN_FILES`] in the
-//! wide tier.
+//! The [`PYTHONS`] run each file again, as in `release::python314t::NAME`. The newest one runs the [`MAIN_FILES`] in
+//! the wide tier.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};

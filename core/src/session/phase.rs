@@ -37,6 +37,7 @@ pub(super) enum Phase {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Asking {
     pub(super) step: Step,
     /// When the client began to wait for a slot. If it starts over, its earlier waits count, too.

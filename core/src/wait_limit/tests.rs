@@ -47,7 +47,9 @@ fn the_first_callers_of_each_pool_wait_and_a_place_is_freed_by_leaving() {
     limit.set(NOW, 5, "other", queued(Load::Full));
     limit.remove(1);
     assert_eq!(arrive(&mut limit, 6..=7, &queued(Load::Full)), [7]);
-    [2, 5, 6].into_iter().for_each(|caller| limit.remove(caller));
+    for caller in [2, 5, 6] {
+        limit.remove(caller);
+    }
     assert!(limit.callers.is_empty() && limit.pools.is_empty());
 }
 

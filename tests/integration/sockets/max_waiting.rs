@@ -79,7 +79,9 @@ fn a_burst_at_idle_slots_is_served() {
     for _ in 0..2 {
         site.host.wait_for("idle slots", |pong| pong.workers[0].busy == 0);
         let mut burst: Vec<_> = (0..20).map(|_| caller(&site)).collect();
-        burst.iter_mut().for_each(|caller| _ = text(caller.reply()));
+        for caller in &mut burst {
+            text(caller.reply());
+        }
     }
     site.stop();
 }
