@@ -20,6 +20,7 @@ use crate::state::Step;
 pub mod admission;
 pub mod connection;
 mod hit;
+mod invariants;
 mod registration;
 
 pub use hit::{End, Hit, NextHandler, PassedClient, Reply, RequestProgress, Resume, Running};
@@ -507,6 +508,8 @@ impl Slot {
         if self.hit.is_none() {
             self.registration.deregister_if_draining(now, out);
         }
+        #[cfg(test)]
+        self.check_invariants();
     }
 
     /// Remembers an ended Hit. The next flush reports its end.

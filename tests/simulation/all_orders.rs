@@ -371,6 +371,7 @@ impl World {
     fn with_slot(&mut self, index: usize, act: impl FnOnce(&mut Slot, &mut Vec<slot::Action>)) {
         let (worker, mut out, mut must_deliver_now) = (&mut self.workers[index], Vec::new(), false);
         act(&mut worker.slot, &mut out);
+        worker.slot.check_invariants();
         worker.slot.flush(NOW, &mut out);
         while !out.is_empty() {
             for action in std::mem::take(&mut out) {
@@ -392,6 +393,7 @@ impl World {
             }
             worker.slot.hit().and_then(Hit::next_input);
             worker.slot.flush(NOW, &mut out);
+            worker.slot.check_invariants();
         }
         // Only the order of these messages matters, not their timing. Delivering them immediately reduces the number of
         // states.

@@ -16,6 +16,7 @@
 //! are dropped when the Hit is over.
 
 mod client;
+mod invariants;
 mod messages;
 mod slow_caller;
 

@@ -1,5 +1,7 @@
 //! The registration of a slot with its broker, from REGISTER to DISCONNECT. Part of the slot's state machine.
 
+mod invariants;
+
 use std::time::Duration;
 
 use super::Action;

@@ -86,6 +86,7 @@ impl Bench {
     fn pass_client(&mut self) {
         let hit = self.slot.on_client_came(self.now, key(1), false, &mut self.out);
         hit.expect("a Hit").on_client_passed(PassedClient::default());
+        self.slot.check_invariants();
     }
 
     /// The client sends the next bytes of its request.
@@ -116,6 +117,7 @@ impl Bench {
         if let Some(hit) = self.slot.hit() {
             hit.on_end(self.now, End { reply, next }, &mut self.out);
         }
+        self.slot.check_invariants();
     }
 
     /// The process that opened the Hit has ended.
@@ -135,6 +137,7 @@ impl Bench {
     }
 
     fn done(&mut self) -> Vec<String> {
+        self.slot.check_invariants();
         let actions = std::mem::take(&mut self.out).into_iter();
         let done = actions.map(|action| match action {
             Action::Send(Message::Declined(declined)) => format!("DECLINED ({:?})", declined.reason),
@@ -169,6 +172,11 @@ impl Bench {
             Some(_) => "Running",
         }
     }
+}
+
+/// A slot that runs the first request of Hit 1. The handler has not read its input yet.
+pub(super) fn running_slot() -> Slot {
+    Bench::running().slot
 }
 
 pub(super) fn registered(term: u64) -> Message {

@@ -200,9 +200,12 @@ impl World {
         while let Some((_, message)) = self.to_slot.pop_front_if(|(at, _)| *at <= self.now) {
             self.trace("the slot", &message);
             self.slot.on_message(self.now, message, &mut out);
+            self.slot.check_invariants();
         }
         self.turn_handler(&mut out);
+        self.slot.check_invariants();
         self.slot.on_tick(self.now, &mut out);
+        self.slot.check_invariants();
         for action in out {
             if let Action::Send(message) = action {
                 self.to_client.push_back((self.arrival(), message));

@@ -214,6 +214,7 @@ impl Host {
                 }
                 message => thread.slot.on_message(now, message, &mut thread.out),
             }
+            thread.slot.check_invariants();
         }
     }
 
@@ -272,6 +273,7 @@ impl Thread {
             self.slot.flush(now, &mut self.out);
         }
         self.slot.on_tick(now, &mut self.out);
+        self.slot.check_invariants();
         for action in self.out.drain(..) {
             match action {
                 slot::Action::Send(message) => world.to_brokers.push((host, Party::Thread(number), message)),

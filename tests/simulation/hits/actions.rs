@@ -143,6 +143,7 @@ impl World {
         let mut out = Vec::new();
         act(&mut self.slots[index].machine, now, &mut out);
         loop {
+            self.slots[index].machine.check_invariants();
             self.do_slot_actions(index, &mut out)?;
             if self.run_handler(index, &mut out)? {
                 continue;
@@ -152,6 +153,7 @@ impl World {
                 break;
             }
         }
+        self.slots[index].machine.check_invariants();
         if self.is_sample()
             && let Some(hit) = self.slots[index].machine.hit()
         {

@@ -151,10 +151,12 @@ impl World {
                 message => self.slots[slot].machine.on_message(now, message, &mut out),
             }
         }
+        self.slots[slot].machine.check_invariants();
         self.end_work(slot, &mut out);
         self.slots[slot].machine.on_tick(now, &mut out);
         self.perform(slot, out);
         self.offer(slot);
+        self.slots[slot].machine.check_invariants();
         let (node, plan) = (&self.slots[slot], &self.plan.workers[self.slots[slot].worker]);
         let is_last = node.worker + 1 == self.plan.workers.len();
         let surprise_at = self.plan.surprise_at().filter(|at| is_last && *at <= now);

@@ -259,6 +259,7 @@ pub(super) fn on_slot_event(world: &mut World, index: usize, event: Event) {
 fn perform(world: &mut World, index: usize) {
     while world.is_running(Node::Slot(index)) {
         let worker = &mut world.workers[index];
+        worker.slot.check_invariants();
         if worker.actions.is_empty() {
             let mut out = Vec::new();
             worker.slot.flush(world.net.now, &mut out);

@@ -1,5 +1,7 @@
 //! The client of a Hit and its holder: how they attach and leave, and when their silence ends the Hit.
 
+mod invariants;
+
 use std::time::Duration;
 
 use super::{Hit, Overdue, Phase, Resume};

@@ -3,6 +3,7 @@ use crate::protocol::message::Released;
 
 fn offers(bench: &mut Bench, hit: u8) -> bool {
     let opened = bench.slot.offer(|| Some(key(hit)));
+    bench.slot.check_invariants();
     opened.is_some()
 }
 

@@ -210,6 +210,7 @@ impl Thread {
     }
 
     fn perform(&mut self, network: &mut Network, books: &mut Books, actions: Vec<Action>) {
+        self.slot.check_invariants();
         let (host, _) = self.place;
         for action in actions {
             match action {

@@ -307,6 +307,7 @@ fn run_tasks(world: &mut World, index: usize) {
         thread.io.has_listener = !world.web.listener.is_dead;
         let mut out = Vec::new();
         run_task(world, index, task, &mut out);
+        world.workers[index].slot.check_invariants();
         let thread = &mut world.web.threads[index];
         while let Some(action) = out.pop() {
             thread.tasks.push_front(Task::Perform(action));
