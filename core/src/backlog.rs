@@ -35,7 +35,7 @@ pub enum Turn {
     Ask,
 }
 
-/// The state machine. `K` must sort callers in order of arrival.
+/// One pool's waiting callers, and the permit to hold them back. `K` must sort callers in order of arrival.
 #[derive(Clone, Debug)]
 pub struct Backlog<K> {
     callers: BTreeSet<K>,

@@ -32,7 +32,7 @@ struct Host {
     refused_pause: Option<Duration>,
 }
 
-/// The state machine.
+/// What each watched host last reported, and whether it is still answering.
 #[derive(Debug)]
 pub struct HostWatch {
     interval: Duration,

@@ -108,7 +108,7 @@ enum State {
     },
 }
 
-/// The state machine.
+/// The listener's view of one passed caller, from which it decides whether to ask about the Hit, move it or end it.
 #[derive(Clone, Debug)]
 pub struct PassedConnection {
     key: HitKey,

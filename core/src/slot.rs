@@ -64,6 +64,9 @@ pub enum Action {
     /// make later attempts by the listener fail. Both must happen before the next action, which reports the end.
     TurnAway,
     /// Start the handler for this request. [`Hit::next_input`] returns its input.
+    ///
+    /// The client may still be unknown. If OPEN carries the first request, this action precedes
+    /// [`Watch`](Self::Watch), from which the slot's thread learns the client's process.
     Start {
         /// The request.
         seq: u64,
@@ -88,7 +91,8 @@ impl Action {
     }
 }
 
-/// The state machine.
+/// One thread's place in a pool: its registration with the broker, the Hit that it serves or offers, and the Hits that
+/// it has ended. [`check_invariants`](Self::check_invariants) states the rules between them.
 #[derive(Clone, Debug)]
 pub struct Slot {
     registration: Registration,

@@ -152,7 +152,7 @@ impl<K> Pool<K> {
     }
 }
 
-/// The state machine. `K` must sort callers in order of arrival.
+/// Where each of a listener's callers waits, and which have been admitted. `K` must sort callers in order of arrival.
 #[derive(Debug)]
 pub struct WaitLimit<K> {
     max: u32,

@@ -16,7 +16,7 @@ use crate::sockets::recording::{Body, RecordedHit, Reply};
 /// How many bytes of each reply a message shows, starting at the first difference.
 const SHOWN_BYTES: usize = 60;
 
-/// The state of the comparison.
+/// A recorded Hit, and how the replies so far compare with it.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
     record: RecordedHit,

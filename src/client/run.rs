@@ -36,7 +36,7 @@ const TURN_MAX: Duration = Duration::from_millis(250);
 /// Environment variable with the name of the Hit, for the command of `--hold`.
 const HIT_VARIABLE: &str = "ZHIT_HIT";
 
-/// The state of the loop.
+/// Carries requests from the source to one Hit, and its replies to the sink.
 struct Client {
     driver: Driver,
     broker: BrokerClient,

@@ -64,7 +64,7 @@ pub enum Action {
     Stop(BroadcastId),
 }
 
-/// The state machine.
+/// A worker's broadcasts, each from its arrival until its answer is confirmed or dropped.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Broadcasts {

@@ -73,7 +73,7 @@ enum Offering {
     MadeAt(Moment),
 }
 
-/// The state machine. Each [`Slot`] has one beside it.
+/// The lease that a [`Slot`] has postponed, and the timing of its next offer. Each slot has one beside it.
 #[derive(Clone, Debug, Default)]
 pub struct Admission {
     /// A lease that is waiting for the connection to the server.

@@ -67,7 +67,8 @@ enum Membership {
     LeftUntil(Moment),
 }
 
-/// The state of the thread.
+/// Owns a slot's three state machines ([`Slot`], [`Admission`] and [`CallerConnection`]), and the sockets and the
+/// handler on which it performs their actions.
 pub(in crate::worker) struct SlotThread {
     worker: Arc<WorkerShared>,
     slot: Slot,
