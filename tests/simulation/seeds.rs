@@ -115,6 +115,8 @@ impl Simulator {
         let first = number_from("ZHIT_SIM_FIRST_SEED").unwrap_or(0);
         let (next, failed) = (AtomicU64::new(first), AtomicU64::new(u64::MAX));
         let all = Mutex::new(Tally::new());
+        // A sum does not depend on which thread ran which seed. A refactoring must not change it.
+        let hashes = AtomicU64::new(0);
         let work = || {
             while failed.load(Ordering::Relaxed) == u64::MAX {
                 let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -124,6 +126,7 @@ impl Simulator {
                 match self.run(seed, false) {
                     Err(_) => drop(failed.fetch_min(seed, Ordering::Relaxed)),
                     Ok(summary) => {
+                        hashes.fetch_add(summary.hash, Ordering::Relaxed);
                         let mut all = all.lock().expect("another thread has panicked");
                         let tally = summary.tally.into_iter();
                         tally.for_each(|(what, times)| *all.entry(what).or_default() += times);
@@ -138,7 +141,8 @@ impl Simulator {
             panic!("seed {failed} failed, but not when it was repeated: the simulator is not deterministic");
         }
         println!(
-            "seeds {first}..{seeds}: {:#?}",
+            "seeds {first}..{seeds}, with the hash {:016x}: {:#?}",
+            hashes.into_inner(),
             all.into_inner().expect("another thread has panicked")
         );
     }
