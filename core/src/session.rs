@@ -3,10 +3,24 @@
 //! It opens the Hit, sends requests and receives replies. If the broker dies, it resumes the Hit. At the end, it knows
 //! which requests were answered, which may have run, and which never ran.
 //!
-//! The machine is pure: the code that drives it sends the returned messages and reads the clock. `phase.rs` defines the
-//! phases, `exchange.rs` holds the requests and replies, `inbound.rs` handles received messages, and `outbound.rs`
-//! builds outgoing ones. `leaving.rs` gives up on a host or slot, `evidence.rs` judges refusals, and `closing.rs` ends
-//! another client's Hit.
+//! The machine is pure: the code that drives it sends the returned messages and reads the clock.
+//!
+//! Some files handle events. `inbound.rs` handles received messages, `outbound.rs` builds outgoing ones, `leaving.rs`
+//! gives up on a host or slot, `evidence.rs` judges refusals, `direct.rs` chooses the route, and `closing.rs` ends
+//! another client's Hit. They report each event to the types that own the state, whose files list all that changes it:
+//!
+//! | file | owns |
+//! |---|---|
+//! | `phase.rs` | the phases |
+//! | `numbers.rs` | the attach number and the attempt |
+//! | `send_timer.rs` | when the next message is repeated |
+//! | `silence.rs` | how long an answer has been owed |
+//! | `wait.rs` | why there is no slot, and when to give up |
+//! | `opens.rs` | what the current host may have received |
+//! | `host_selector.rs` | which host to ask |
+//! | `silent_lease.rs` | the suspended worker that has the Hit |
+//! | `open_hit.rs`, `direct_route.rs` | what the slot has reported, and the connection to it |
+//! | `exchange.rs` | the requests and replies |
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,32 +28,44 @@ use std::time::Duration;
 use crate::protocol::limits::{
     BROKER_REPLACED_WITHIN, FIRST_CREDIT_BYTES, INTERVAL, LIVENESS, PATIENCE, TTL, WAIT, WINDOW_BYTES,
 };
-use crate::protocol::message::{
-    Close, CloseReason, Message, Opened, ProcessIdentity, RefusalReason, Stall, WorkState, Working,
-};
+use crate::protocol::message::{Close, CloseReason, Message, Opened, ProcessIdentity, Stall, WorkState, Working};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::{Route, Routing};
 use crate::protocol::time::milliseconds;
-use crate::protocol::{Attach, Attempt, HitKey, Moment, SlotId, Timing, TraceId};
+use crate::protocol::{HitKey, Moment, SlotId, Timing, TraceId};
 
 mod closing;
 pub mod describe;
 mod direct;
+mod direct_route;
 mod evidence;
 mod exchange;
 mod host_selector;
 mod inbound;
+mod invariants;
 mod leaving;
 mod name;
+mod numbers;
+mod open_hit;
+mod opens;
 mod outbound;
 mod outcome;
 mod phase;
+mod send_timer;
+mod silence;
+mod silent_lease;
 mod start_over;
+mod wait;
 
-use direct::Direct;
 use exchange::Exchange;
 use host_selector::HostSelector;
-use phase::{Asking, OpenHit, Phase, SentOpens, SilentLease, Step};
+use numbers::Numbers;
+use open_hit::OpenHit;
+use opens::{SentOpens, Step};
+use phase::{Asking, Phase};
+use send_timer::{SendEvent, SendTimer};
+use silence::Silence;
+use silent_lease::{SilentLease, SilentWorker};
 
 pub use host_selector::Hosts;
 pub use name::HitName;
@@ -50,9 +76,6 @@ pub type Outbox = Vec<(Route, Message)>;
 
 /// A host, or `None` for the client's own, and messages for its broker.
 pub type Farewell = (Option<String>, [Message; 2]);
-
-/// Pause before the next OPEN while no broker is connected.
-const REOPEN_WITHOUT_ROUTE: Duration = Duration::from_millis(20);
 
 /// Options of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -199,7 +222,7 @@ impl Config {
     }
 }
 
-/// The state machine.
+/// One client's side of one Hit.
 ///
 /// # The order of calls
 ///
@@ -229,29 +252,21 @@ impl Config {
 /// Methods that take `&self` are queries and may be called at any time.
 #[derive(Debug)]
 pub struct Session {
-    /// The options. They can be reused for another Hit of the same client.
+    /// The options. They can be reused for another Hit of the same client. A client that takes over a Hit adopts its
+    /// ttl.
     pub config: Config,
     key: HitKey,
-    /// This client's position among the Hit's successive clients, starting at 1. A holder has the number 0.
-    attach: Attach,
-    /// The random id of a client that takes over the Hit, or 0 for the client that opened it.
-    client: u64,
-    /// Counts the OPENs or ATTACHs of this client.
-    attempt: Attempt,
+    numbers: Numbers,
     exchange: Exchange,
     selector: HostSelector,
     /// The final messages for a host that the client has left.
     farewell: Option<Farewell>,
-    /// How many slots were lost before the Hit began (rule O3).
-    slots_ended: u32,
-    silent_lease: Option<SilentLease>,
+    silent_worker: SilentWorker,
     /// When this machine last ran (rule A3).
     checked_at: Moment,
     phase: Phase,
-    /// When to send the message that the phase repeats: OPEN, ATTACH, WITHDRAW or KEEPALIVE.
-    send_at: Moment,
-    /// When the broker and the slot fell silent while one of them owed an answer.
-    silent_since: Moment,
+    send_timer: SendTimer,
+    silence: Silence,
     /// The latest OPENED from the slot that serves or served the Hit. Once this is set, requests may have run.
     opened: Option<Opened>,
     /// Why the pool has no slots, if the last broker reported a problem with a server.
@@ -272,18 +287,15 @@ impl Session {
         exchange.requests.keep_beginning(config.leave == Leave::Close);
         Self {
             key,
-            attach: Attach::FIRST,
-            client: 0,
-            attempt: Attempt(0),
+            numbers: Numbers::OF_OPENER,
             exchange,
             selector: HostSelector::new(config.hosts.clone()),
             farewell: None,
-            slots_ended: 0,
-            silent_lease: None,
+            silent_worker: SilentWorker::default(),
             checked_at: now,
             phase: Phase::Asking(Asking::new(now, Duration::ZERO)),
-            send_at: now,
-            silent_since: now,
+            send_timer: SendTimer::new(now),
+            silence: Silence::new(now),
             opened: None,
             config,
             trouble: String::new(),
@@ -298,13 +310,13 @@ impl Session {
     /// If `client` is zero, which is reserved for the client that opened the Hit.
     pub fn attach(now: Moment, key: HitKey, client: u64, config: Config) -> Self {
         assert!(client != 0, "zero means the client that has opened the Hit");
-        let mut session = Self::open(now, key, config);
-        session.attach = Attach(2);
-        session.client = client;
-        // The slot's answer contains the number of this client's first request. Nothing may be written before it
-        // arrives.
-        session.exchange = Exchange::new(1, 0, session.config.replies_max);
-        session
+        Self {
+            numbers: Numbers::of_successor(client),
+            // The slot's answer contains the number of this client's first request. Nothing may be written before it
+            // arrives.
+            exchange: Exchange::new(1, 0, config.replies_max),
+            ..Self::open(now, key, config)
+        }
     }
 
     /// Continues a Hit in the thread of its slot, which has answered `opened`. The client's connection was passed to
@@ -312,20 +324,17 @@ impl Session {
     /// itself.
     pub fn in_slot_thread(now: Moment, opened: &Opened, config: Config) -> Self {
         let ttl = Duration::from_millis(opened.ttl_ms.into());
-        let mut session = Self::open(now, opened.hit, Config { ttl, ..config });
-        // The Hit may have started over (rule O3).
-        session.attach = opened.attach;
-        session.attempt = opened.attempt;
-        session.opened = Some(opened.clone());
-        session.exchange = Exchange {
-            first_seq: 1,
-            ..Exchange::new(opened.first_seq, FIRST_CREDIT_BYTES, session.config.replies_max)
+        let mut session = Self {
+            numbers: Numbers::of_opened(opened),
+            opened: Some(opened.clone()),
+            exchange: Exchange {
+                first_seq: 1,
+                ..Exchange::new(opened.first_seq, FIRST_CREDIT_BYTES, config.replies_max)
+            },
+            phase: Phase::Open(Box::new(OpenHit::in_slot_thread(now))),
+            ..Self::open(now, opened.hit, Config { ttl, ..config })
         };
-        session.phase = Phase::Open(Box::new(OpenHit {
-            direct: Direct::Up,
-            ..OpenHit::new(now, None)
-        }));
-        session.send_at = now + session.config.keep_alive_interval();
+        session.on_send_event(now, SendEvent::Opened);
         session
     }
 
@@ -335,24 +344,23 @@ impl Session {
         self.phase = Phase::Asking(Asking::new(now, waited));
     }
 
-    /// Records that the client is waiting in its listener's backlog, which counts as time in a queue. The client joins
-    /// the broker's queue with its first OPEN, because the broker resumes leasing slots right after a recall.
+    /// Records that the client is waiting in its listener's backlog, which counts as time in a queue.
     pub const fn on_backlog(&mut self) {
-        self.selector.joins_queue = true;
+        self.selector.on_backlog();
         if let Phase::Asking(asking) = &mut self.phase {
-            asking.was_queued = true;
+            asking.wait.on_backlog();
         }
     }
 
     /// Whether the client has no slot yet, and has been in the queue of a broker or a listener.
     pub fn was_queued(&self) -> bool {
-        self.phase.asking().is_some_and(|asking| asking.was_queued)
+        self.phase.asking().is_some_and(|asking| asking.wait.was_queued())
     }
 
     /// Why the client is still waiting for a slot, or `None` if it is not waiting.
     pub fn wait_reason(&self) -> Option<&NoSlot> {
         match &self.phase {
-            Phase::Asking(asking) if asking.step != Step::Withdrawing => Some(&asking.why),
+            Phase::Asking(asking) if asking.opens.step() != Step::Withdrawing => Some(asking.wait.why()),
             _ => None,
         }
     }
@@ -418,13 +426,13 @@ impl Session {
 
     /// The worker that has the Hit, such as `alpha/w3`, if its broker reports that it is silent.
     pub fn silent_worker(&self) -> Option<String> {
-        let SilentLease { host, worker, .. } = self.silent_lease.as_ref()?;
+        let SilentLease { host, worker, .. } = self.silent_worker.lease()?;
         Some(format!("{host}/{worker}"))
     }
 
     /// The slot's latest report.
     pub fn work(&self) -> Option<&Working> {
-        self.phase.open_hit()?.work.as_ref()
+        self.phase.open_hit()?.work()
     }
 
     /// Whether a slot serves the Hit, even if it is silent at the moment.
@@ -438,7 +446,7 @@ impl Session {
         if !self.is_outstanding() {
             return None;
         }
-        let silent = now.since(hit.last_message_at);
+        let silent = now.since(hit.last_message_at());
         (silent >= self.config.silence_max()).then_some(silent)
     }
 
@@ -496,12 +504,12 @@ impl Session {
 
     /// The client's OPEN, if a broker may have it, and no slot has answered.
     fn sent(&self) -> Option<SentOpens> {
-        self.phase.asking()?.sent
+        self.phase.asking()?.opens.sent()
     }
 
     /// Whether this client opened the Hit, as opposed to taking over another client's Hit or trying to.
     pub const fn is_opener(&self) -> bool {
-        self.client == 0
+        self.numbers.client() == 0
     }
 
     /// Whether the user sees the Hit's own request numbers, which earlier clients may have advanced.
@@ -535,8 +543,8 @@ impl Session {
     // Methods that handle timer, connection and user events.
 
     /// Handles a new connection to a broker, so that the next message is sent immediately.
-    pub const fn on_route(&mut self, now: Moment) {
-        self.send_at = now;
+    pub fn on_route(&mut self, now: Moment) {
+        self.on_send_event(now, SendEvent::Connected);
     }
 
     /// Whether the client could use hosts that have joined since it started. This is not the case while a broker may
@@ -585,9 +593,11 @@ impl Session {
             return;
         }
         if now.since(self.checked_at) > self.config.interval * 2 && !is_off(Rule::A3) {
-            self.restart_silence(now);
-            if let Phase::Asking(asking) = &mut self.phase {
-                asking.last_hope_at = now;
+            self.silence.on_suspended(now);
+            match &mut self.phase {
+                Phase::Asking(asking) => asking.wait.on_suspended(now),
+                Phase::Open(hit) => hit.on_suspended(now),
+                _ => {}
             }
         }
         self.checked_at = now;
@@ -595,18 +605,15 @@ impl Session {
 
     /// Records that the slot sent a message.
     fn on_slot_message(&mut self, now: Moment) {
-        self.silent_lease = None;
+        self.silent_worker.on_slot_news();
+        self.silence.on_slot_answered(now);
         if let Some(hit) = self.phase.open_hit_mut() {
-            hit.refusal = None;
+            hit.on_slot_answered(now);
         }
-        self.restart_silence(now);
     }
 
-    fn restart_silence(&mut self, now: Moment) {
-        self.silent_since = now;
-        if let Some(hit) = self.phase.open_hit_mut() {
-            hit.last_message_at = now;
-        }
+    fn on_send_event(&mut self, now: Moment, event: SendEvent) {
+        self.send_timer.on_event(now, event, &self.config);
     }
 
     /// Handles a message that could not be sent because its route has no connection. If the broker of an open Hit has
@@ -621,42 +628,40 @@ impl Session {
             }
             return;
         }
-        if let Phase::Asking(asking) = &mut self.phase
-            && let Some(sent) = asking.sent
+        if let Phase::Asking(Asking { wait, opens }) = &mut self.phase
+            && let Some(sent) = opens.sent()
         {
             let is_repeat = matches!(message, Message::Open(open) if open.is_repeat);
-            if asking.step == Step::Opening && sent.attempt == message.head().attempt && !is_repeat {
-                // No broker knows the Hit, so the next OPEN counts as the first one.
-                asking.sent = None;
-                self.attempt.0 -= 1;
+            let was_first = opens.on_unsent(message.head().attempt, is_repeat);
+            if was_first {
+                self.numbers.on_attempt_unsent();
                 self.exchange.requests.rewind();
-            } else if asking.step == Step::Withdrawing && !sent.may_have_run() {
+            } else if opens.step() == Step::Withdrawing && !sent.may_have_run() {
                 // The broker exited and its queue is gone, so no request can run.
-                asking.why = NoSlot::Refused(RefusalReason::Leaving);
+                wait.on_broker_gone();
                 return self.end_without_slot();
             }
         }
         if self.outcome().is_none() {
             self.on_route_lost(now);
-            self.send_at = now + REOPEN_WITHOUT_ROUTE;
+            self.on_send_event(now, SendEvent::Unsent);
         }
     }
 
     /// Handles a broken connection, or a broker or slot that does not answer, by asking again.
     fn on_route_lost(&mut self, now: Moment) {
-        match &mut self.phase {
-            // The broker may have leased a slot since its last message.
-            Phase::Asking(asking) if asking.step == Step::Waiting => asking.step = Step::Opening,
-            Phase::Open(hit) if !hit.is_resuming => {
-                hit.is_resuming = true;
-                // The client has not asked the broker until now, so give the broker a full interval to answer, even if
-                // the ttl is short.
-                let asks_at = (now + self.config.interval).before(self.config.ttl);
-                self.silent_since = hit.last_message_at.max(asks_at);
+        let asks_again = match &mut self.phase {
+            Phase::Asking(asking) => asking.opens.on_route_lost(),
+            Phase::Open(hit) if !hit.is_resuming() => {
+                hit.on_route_lost();
+                self.silence.on_resuming(now, hit.last_message_at(), &self.config);
+                true
             }
-            _ => return,
+            _ => false,
+        };
+        if asks_again {
+            self.on_send_event(now, SendEvent::RouteLost);
         }
-        self.send_at = now;
     }
 
     /// Handles a prolonged failure to connect to the broker of [`host`](Self::host). The client asks another host,
@@ -710,7 +715,7 @@ impl Session {
     fn close(&mut self, reason: CloseReason) -> (Route, Message) {
         let close = Close {
             hit: self.key,
-            attach: self.attach,
+            attach: self.numbers.attach(),
             reason,
             ack: self.exchange.replies.ack(),
             note: String::new(),
@@ -726,7 +731,7 @@ impl Session {
     /// Ends the Hit of a client that never got a slot. Nothing has run.
     fn end_without_slot(&mut self) {
         if let Phase::Asking(asking) = &self.phase {
-            self.end(Outcome::NoSlot(asking.why.clone()));
+            self.end(Outcome::NoSlot(asking.wait.why().clone()));
         }
     }
 
@@ -747,26 +752,26 @@ impl Session {
     pub fn on_tick(&mut self, now: Moment, out: &mut Outbox) {
         self.check_clock(now);
         let silence_max = self.config.silence_max();
-        let silent = now.since(self.silent_since);
+        let silent = self.silence.length(now);
         match &self.phase {
             Phase::Asking(asking) if asking.waits_until(&self.config).is_some_and(|until| until <= now) => {
                 self.stop_waiting(now);
             }
-            Phase::Asking(asking) if asking.sent.is_some() => match asking.step {
+            Phase::Asking(asking) if asking.opens.sent().is_some() => match asking.opens.step() {
                 Step::Waiting if silent >= silence_max => self.on_route_lost(now),
                 // A broker answers OPEN immediately.
                 Step::Opening if silent >= self.answer_within() && !self.withholds_request() => self.leave_host(now),
                 _ => {}
             },
-            Phase::Open(hit) if !hit.is_resuming => {
-                if self.is_direct() && now.since(hit.last_message_at) >= self.direct_silence_max() {
+            Phase::Open(hit) if !hit.is_resuming() => {
+                if self.is_direct() && now.since(hit.last_message_at()) >= self.direct_silence_max() {
                     self.fall_back(now);
                 } else if self.silence(now).is_some() {
                     self.on_route_lost(now);
                 }
             }
             Phase::Open(_) | Phase::Holder if silent >= self.config.silence_before_loss() => {
-                let refusal = self.phase.open_hit().and_then(|hit| hit.refusal);
+                let refusal = self.phase.open_hit().and_then(OpenHit::refusal);
                 self.lose(refusal.map_or(Lost::Silence(self.config.silence_before_loss()), Lost::Refused));
             }
             _ => {}
@@ -795,7 +800,7 @@ impl Session {
     /// Ends the wait of a queued client early (rule Q7). It still takes a slot that its broker has already found.
     pub fn turn_away(&mut self, now: Moment) {
         if let Phase::Asking(asking) = &mut self.phase {
-            asking.is_turned_away = true;
+            asking.opens.on_turned_away();
         }
         self.stop_waiting(now);
     }
@@ -804,13 +809,14 @@ impl Session {
     fn stop_waiting(&mut self, now: Moment) {
         let is_opener = self.is_opener();
         let Phase::Asking(asking) = &mut self.phase else { return };
-        self.patience = asking.patience(&self.config);
-        if asking.sent.is_none() && asking.why == NoSlot::Unknown {
+        self.patience = asking.wait.patience(asking.has_prospect(), &self.config);
+        let has_sent = asking.opens.sent().is_some();
+        if !has_sent && *asking.wait.why() == NoSlot::Unknown {
             self.end(Outcome::NoBroker);
-        } else if asking.sent.is_some() && is_opener && !is_off(Rule::O6) {
-            asking.step = Step::Withdrawing;
-            self.silent_since = now;
-            self.send_at = now;
+        } else if has_sent && is_opener && !is_off(Rule::O6) {
+            asking.opens.on_wait_over();
+            self.silence.on_new_question(now);
+            self.on_send_event(now, SendEvent::PhaseBegan);
         } else {
             self.end_without_slot();
         }
@@ -818,7 +824,7 @@ impl Session {
 
     /// When the client gives up on the oldest request: one interval after the slot should have ended it.
     fn request_deadline(&self) -> Option<Moment> {
-        if let (Phase::Asking(_), Some(lease)) = (&self.phase, &self.silent_lease) {
+        if let (Phase::Asking(_), Some(lease)) = (&self.phase, self.silent_worker.lease()) {
             // Rule N6: the slot has not answered, so the deadline counts from the lease.
             return Some(lease.since + (self.config.timeout? + self.config.interval).max(PATIENCE));
         }
@@ -826,18 +832,18 @@ impl Session {
             return None;
         }
         let hit = self.phase.open_hit()?;
-        Some(hit.oldest_request_at + self.config.timeout? + self.config.interval)
+        Some(hit.oldest_request_at() + self.config.timeout? + self.config.interval)
     }
 
     /// When to call [`on_tick`](Self::on_tick) next, at the latest.
     pub fn next_deadline(&self) -> Option<Moment> {
         let due_at = match &self.phase {
             Phase::Asking(asking) => asking.waits_until(&self.config),
-            Phase::Open(hit) if !hit.is_resuming && self.takes_packets() => self.exchange.replies.next_deadline(),
+            Phase::Open(hit) if !hit.is_resuming() && self.takes_packets() => self.exchange.replies.next_deadline(),
             Phase::Open(_) | Phase::Holder | Phase::Closing => None,
             Phase::Ended { .. } => return None,
         };
-        let always = self.send_at.min(self.checked_at + self.config.interval);
+        let always = self.send_timer.due_at().min(self.checked_at + self.config.interval);
         let others = [due_at, self.request_deadline(), self.direct_deadline()];
         others.into_iter().flatten().chain([always]).min()
     }

@@ -2,6 +2,7 @@
 //! lost, their Hit expires after a short ttl anyway. A Hit created with `--open` would occupy its slot for minutes.
 
 use super::phase::Phase;
+use super::send_timer::SendEvent;
 use super::{Leave, Lost, Outbox, Outcome, Session};
 use crate::protocol::Moment;
 use crate::protocol::message::{CloseReason, ClosedReason, KeepAlive, Message};
@@ -20,20 +21,20 @@ impl Session {
 
     pub(super) fn begin_closing(&mut self, now: Moment, out: &mut Outbox) {
         self.phase = Phase::Closing;
-        self.silent_since = now;
-        self.send_at = now;
+        self.silence.on_new_question(now);
+        self.on_send_event(now, SendEvent::PhaseBegan);
         self.repeat_close(now, out);
     }
 
     /// Sends CLOSE if it is due, or gives up. Like WITHDRAW, it waits long enough for a new broker to answer.
     pub(super) fn repeat_close(&mut self, now: Moment, out: &mut Outbox) {
-        if now.since(self.silent_since) >= self.config.silence_max() * 2 {
+        if self.silence.length(now) >= self.config.silence_max() * 2 {
             self.end(Outcome::Lost(Lost::CloseUnconfirmed));
-        } else if self.send_at <= now {
-            self.send_at = now + self.config.interval / 4;
+        } else if self.send_timer.is_due(now) {
+            self.on_send_event(now, SendEvent::EndSent);
             out.push(self.close(CloseReason::Done));
             // CLOSE itself gets no answer while the handler is still exiting, or if the Hit has already ended.
-            let (hit, attach, ack) = (self.key, self.attach, self.exchange.replies.ack());
+            let (hit, attach, ack) = (self.key, self.numbers.attach(), self.exchange.replies.ack());
             out.push((Route::Broker, Message::KeepAlive(KeepAlive { hit, attach, ack })));
         }
     }

@@ -4,31 +4,20 @@
 use std::path::Path;
 use std::time::Duration;
 
+use super::direct_route::Direct;
 use super::{Leave, Lost, Outbox, Session};
-use crate::protocol::limits::{DIRECT_AFTER_BYTES, DIRECT_FAILURES_MAX, WAIT};
+use crate::protocol::limits::{DIRECT_AFTER_BYTES, WAIT};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::{Route, Routing, handover_path};
 use crate::protocol::time::{Moment, earliest};
 
-/// The direct connection to the slot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub(super) enum Direct {
-    /// The client needs no direct connection, or the slot has no socket that the client can reach.
-    #[default]
-    Unused,
-    /// The client is waiting before it connects, because the Hit may end soon or the last attempt failed.
-    Paused { until: Moment },
-    /// The client is connecting, and will resume the Hit on the new connection. `resume_at` is when to send the next
-    /// OPEN, or `None` while there is no connection yet.
-    Connecting { until: Moment, resume_at: Option<Moment> },
-    /// The slot has resumed the Hit on this connection.
-    Up,
-}
-
 impl Session {
     /// The socket to connect to, or `None` if no direct connection is needed now.
     pub fn direct_endpoint(&self) -> Option<&str> {
-        let is_wanted = matches!(self.phase.open_hit()?.direct, Direct::Connecting { .. } | Direct::Up);
+        let is_wanted = matches!(
+            self.phase.open_hit()?.direct.state(),
+            Direct::Connecting { .. } | Direct::Up
+        );
         if is_wanted { self.slot_socket() } else { None }
     }
 
@@ -52,7 +41,7 @@ impl Session {
 
     /// Whether requests go to the slot directly.
     pub fn is_direct(&self) -> bool {
-        self.phase.open_hit().is_some_and(|hit| hit.direct == Direct::Up)
+        self.phase.open_hit().is_some_and(|hit| hit.direct.is_up())
     }
 
     /// The route of messages to and from the slot: the one on which the Hit was resumed last.
@@ -68,16 +57,14 @@ impl Session {
     /// Handles a new connection to [`direct_endpoint`](Self::direct_endpoint), on which the client can resume the Hit.
     /// Repeated calls have no effect.
     pub fn on_direct_route(&mut self, now: Moment) {
-        if let Some(hit) = self.phase.open_hit_mut()
-            && let Direct::Connecting { resume_at, .. } = &mut hit.direct
-        {
-            resume_at.get_or_insert(now);
+        if let Some(hit) = self.phase.open_hit_mut() {
+            hit.direct.on_connected(now);
         }
     }
 
     /// Handles the loss of the direct connection.
     pub fn on_direct_lost(&mut self, now: Moment) {
-        let direct = self.phase.open_hit().map(|hit| hit.direct);
+        let direct = self.phase.open_hit().map(|hit| hit.direct.state());
         // The slot may have resumed the Hit there already.
         if let Some(Direct::Up | Direct::Connecting { resume_at: Some(_), .. }) = direct {
             self.fall_back(now);
@@ -87,7 +74,7 @@ impl Session {
     /// Handles a failure to connect to the slot's socket.
     pub fn on_direct_impossible(&mut self, out: &mut Outbox) {
         if let Some(hit) = self.phase.open_hit_mut() {
-            hit.direct = Direct::Unused;
+            hit.direct.on_impossible();
             if self.is_direct_only() {
                 self.end_without_direct(None, out);
             }
@@ -103,10 +90,8 @@ impl Session {
         if is_off(Rule::R1) {
             return;
         }
-        hit.direct_failures = (hit.direct_failures + 1).min(DIRECT_FAILURES_MAX);
-        let until = now + silence_max * hit.direct_failures;
-        let last = std::mem::replace(&mut hit.direct, Direct::Paused { until });
-        if !matches!(last, Direct::Connecting { resume_at: None, .. }) {
+        let may_have_switched = hit.direct.on_failed(now, silence_max);
+        if may_have_switched {
             self.on_route_lost(now);
         }
     }
@@ -114,9 +99,8 @@ impl Session {
     /// Ends the Hit as the broker reported, once the wait for the slot's last bytes is over or the direct connection is
     /// lost.
     pub(super) fn end_as_reported(&mut self, now: Moment) {
-        let is_direct = self.is_direct();
         let Some(hit) = self.phase.open_hit_mut() else { return };
-        if let Some((closed, _)) = hit.reported_end.take_if(|(_, until)| *until <= now || !is_direct) {
+        if let Some(closed) = hit.direct.take_due_end(now) {
             self.on_closed(now, closed);
         }
     }
@@ -129,24 +113,19 @@ impl Session {
         let patience = self.direct_patience();
         let is_direct_only = self.is_direct_only();
         let Some(hit) = self.phase.open_hit_mut() else { return };
-        match &mut hit.direct {
-            Direct::Connecting { until, .. } if *until <= now => {
+        match hit.direct.state() {
+            Direct::Connecting { until, .. } if until <= now => {
                 if is_direct_only {
                     self.end_without_direct(Some(patience), out);
                 } else {
                     self.fall_back(now);
                 }
             }
-            Direct::Connecting { resume_at, .. } => {
-                *resume_at = Some(now + self.config.interval);
+            Direct::Connecting { .. } => {
+                hit.direct.on_resume_sent(now, &self.config);
                 self.resume_at_slot(now, out);
             }
-            direct => {
-                *direct = Direct::Connecting {
-                    until: now + patience,
-                    resume_at: None,
-                }
-            }
+            _ => hit.direct.on_dialled(now + patience),
         }
     }
 
@@ -169,7 +148,7 @@ impl Session {
     /// When the direct route next needs attention, if at all.
     fn direct_due(&self) -> Option<Moment> {
         let hit = self.phase.open_hit()?;
-        match hit.direct {
+        match hit.direct.state() {
             Direct::Unused | Direct::Up => None,
             Direct::Paused { .. } if self.is_direct_only() => Some(Moment::ZERO),
             Direct::Paused { until } => {
@@ -178,7 +157,7 @@ impl Session {
                 if !self.exchange.is_complete || self.exchange.requests.has_unsent() || is_long {
                     return Some(until);
                 }
-                let waits_long_at = hit.oldest_request_at + self.config.interval;
+                let waits_long_at = hit.oldest_request_at() + self.config.interval;
                 self.is_outstanding().then(|| until.max(waits_long_at))
             }
             Direct::Connecting { until, resume_at, .. } => Some(resume_at.map_or(until, |at| at.min(until))),
@@ -187,8 +166,7 @@ impl Session {
 
     /// When the direct route, or a reported end of the Hit, needs the next tick.
     pub(super) fn direct_deadline(&self) -> Option<Moment> {
-        let reported_end = self.phase.open_hit()?.reported_end.as_ref();
-        earliest(reported_end.map(|(_, until)| *until), self.direct_due())
+        earliest(self.phase.open_hit()?.direct.ends_at(), self.direct_due())
     }
 
     fn end_without_direct(&mut self, waited: Option<Duration>, out: &mut Outbox) {

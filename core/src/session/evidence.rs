@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Config;
-use super::phase::SentOpens;
+use super::opens::SentOpens;
 use crate::protocol::Moment;
 use crate::protocol::limits::records_kept_for;
 use crate::protocol::message::{Placement, Records, RefusalReason};
@@ -24,11 +24,11 @@ pub(super) enum Evidence {
 /// however late the client reads it.
 pub(super) fn is_first_hand(sent: &SentOpens, refusal: &Placement) -> bool {
     if refusal.records == Some(Records::Whole) && !is_off(Rule::HeldLeaseUnproven) {
-        return refusal.attempt >= sent.attempt;
+        return refusal.attempt >= sent.first_attempt;
     }
     // WITHDRAW has the attempt of the last OPEN, so its confirmation does not show that this OPEN arrived.
     let answers_open = refusal.refusal != Some(RefusalReason::Withdrawn);
-    answers_open && refusal.attempt == sent.attempt && !is_off(Rule::FirstRefusalUnproven)
+    answers_open && refusal.attempt == sent.first_attempt && !is_off(Rule::FirstRefusalUnproven)
 }
 
 /// Judges any other refusal. `now` is when the client reads it, so every pause and delay on the way counts against it.

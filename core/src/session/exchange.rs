@@ -77,9 +77,8 @@ impl Session {
         if !self.is_outstanding()
             && let Some(hit) = self.phase.open_hit_mut()
         {
-            hit.oldest_request_at = now;
-            hit.last_message_at = now;
-            self.send_at = self.send_at.min(now + self.config.interval);
+            hit.on_request_began(now);
+            self.send_timer.on_request_began(now, &self.config);
         }
         let end = end.then_some(Status::Ok);
         self.exchange.requests.write(Channel::Body, bytes, end);

@@ -73,6 +73,12 @@ impl HostSelector {
         }
     }
 
+    /// The client has waited in its listener's backlog. It joins the broker's queue with its first OPEN, because the
+    /// broker resumes leasing slots right after a recall.
+    pub(super) const fn on_backlog(&mut self) {
+        self.joins_queue = true;
+    }
+
     /// Rules out all hosts but the chosen one.
     pub(super) fn stay(&mut self) {
         let mut hosts = std::mem::take(&mut self.hosts);

@@ -3,14 +3,17 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use super::direct::Direct;
+use super::direct_route::Direct;
 use super::evidence::{self, Evidence};
 use super::exchange::Exchange;
 use super::host_selector::Next;
-use super::phase::{Asking, FirstRequest, OpenHit, Phase, SilentLease, Step};
+use super::open_hit::OpenHit;
+use super::opens::{AfterRefusal, FirstRequest, Step};
+use super::phase::{Asking, Phase};
+use super::send_timer::SendEvent;
 use super::start_over::{self, Decision, Situation, Stage};
 use super::{Lost, NoSlot, Outbox, Outcome, Session, describe};
-use crate::protocol::limits::{DIRECT_AFTER, LAST_BYTES_WITHIN, SEQ_UNKNOWN};
+use crate::protocol::limits::SEQ_UNKNOWN;
 use crate::protocol::message::{
     Closed, ClosedReason, Data, Direction, Message, Opened, Placement, Records, RefusalReason, Stall, WorkState,
     Working,
@@ -38,16 +41,17 @@ impl Session {
             Message::Opened(opened) => self.on_opened(now, route, opened, out),
             Message::Working(working) => self.on_working(now, working, out),
             Message::Closed(closed) if self.ends_by(closed.attach) => {
-                match self.phase.open_hit_mut().filter(|hit| hit.direct == Direct::Up) {
+                match self.phase.open_hit_mut().filter(|hit| hit.direct.is_up()) {
                     // The slot's last bytes may still be on their way on the direct route.
                     Some(hit) if route == Route::Broker && closed.reason != ClosedReason::WorkerDied => {
-                        hit.reported_end.get_or_insert((closed, now + LAST_BYTES_WITHIN));
+                        hit.direct.on_end_reported(now, closed);
                     }
                     _ => self.on_closed(now, closed),
                 }
             }
             Message::Occupied(occupied)
-                if !self.is_opener() && (occupied.attach, occupied.client) == (self.attach, self.client) =>
+                if !self.is_opener()
+                    && (occupied.attach, occupied.client) == (self.numbers.attach(), self.numbers.client()) =>
             {
                 self.on_occupied(now, occupied.current);
             }
@@ -67,13 +71,13 @@ impl Session {
     /// numbers (rule O3), and so does the answer to WITHDRAW.
     fn ends_by(&self, attach: Attach) -> bool {
         let may_be_lower = !self.is_opener() || self.phase.step() == Some(Step::Withdrawing);
-        attach == self.attach || (attach < self.attach && may_be_lower)
+        attach == self.numbers.attach() || (attach < self.numbers.attach() && may_be_lower)
     }
 
     /// Whether a message of the Hit is for this client. While it waits for OPENED, another client may have the same
     /// attach number.
     fn is_mine(&self, attach: Attach) -> bool {
-        attach == self.attach && !self.is_attaching()
+        attach == self.numbers.attach() && !self.is_attaching()
     }
 
     /// Whether the client is asking for a Hit that another client opened.
@@ -82,7 +86,8 @@ impl Session {
     }
 
     fn on_opened(&mut self, now: Moment, route: Route, opened: Opened, out: &mut Outbox) {
-        let is_mine = (opened.attach, opened.client) == (self.attach, self.client) && opened.attempt <= self.attempt;
+        let is_mine = (opened.attach, opened.client) == (self.numbers.attach(), self.numbers.client())
+            && opened.attempt <= self.numbers.attempt();
         // The slot may have answered a newer attempt already.
         let is_old = self.opened.as_ref().is_some_and(|last| opened.attempt <= last.attempt);
         if !is_mine || is_old || self.is_holder() || self.is_closing() {
@@ -108,40 +113,34 @@ impl Session {
         }
         let is_direct = route == Route::Direct;
         let old_route_works =
-            matches!(&self.phase, Phase::Open(hit) if !hit.is_resuming && self.is_direct() != is_direct);
+            matches!(&self.phase, Phase::Open(hit) if !hit.is_resuming() && self.is_direct() != is_direct);
         if let Phase::Asking(asking) = &self.phase {
-            let mut hit = OpenHit::new(now, Some(now.since(asking.began_at)));
-            if let Some(sent) = asking.sent.filter(|sent| sent.request == FirstRequest::Withheld) {
-                // The slot's deadline starts when the request arrives, so allow for the round trip that OPEN has just
-                // taken. A longer time would be due to an outage or a stopped worker.
-                hit.oldest_request_at = now + now.since(sent.since).min(self.config.silence_max());
-            }
-            self.phase = Phase::Open(Box::new(hit));
+            // The slot's deadline starts when the request arrives, so allow for the round trip that OPEN has just taken.
+            // A longer time would be due to an outage or a stopped worker.
+            let round_trip = match asking.opens.sent() {
+                Some(sent) if sent.request == FirstRequest::Withheld => now.since(sent.since),
+                _ => Duration::ZERO,
+            };
+            let round_trip = round_trip.min(self.config.silence_max());
+            let waited = now.since(asking.wait.began_at());
+            self.phase = Phase::Open(Box::new(OpenHit::new(now, waited, round_trip)));
         }
         // The old route may have lost the cancellation.
         self.exchange.cancelled.1 = now;
         let requests = &mut self.exchange.requests;
         let taken = requests.on_new_route(now, opened.ack, opened.takes_late && old_route_works);
         self.opened = Some(opened);
-        self.send_at = now + self.config.keep_alive_interval();
+        self.on_send_event(now, SendEvent::Opened);
         self.on_slot_message(now);
         let may_connect = self.config.routing != Routing::Broker && self.slot_socket().is_some();
         let Some(hit) = self.phase.open_hit_mut() else { return };
-        hit.is_resuming = false;
+        hit.on_resumed();
         if is_direct {
-            hit.direct = Direct::Up;
-            hit.direct_failures = 0;
-        } else if hit.direct == Direct::Up || (hit.direct == Direct::Unused && may_connect) {
-            // A listener passes the client's connection to the slot immediately, and connects itself only if that
-            // fails.
-            let pause = if self.config.is_listener {
-                self.config.interval
-            } else {
-                DIRECT_AFTER
-            };
-            hit.direct = Direct::Paused { until: now + pause };
+            hit.direct.on_opened_here();
+        } else {
+            hit.direct.on_opened_at_broker(now, may_connect, &self.config);
         }
-        let is_unused = hit.direct == Direct::Unused;
+        let is_unused = hit.direct.state() == Direct::Unused;
         if let Err(violation) = taken {
             self.end_by_violation(&violation);
         } else if is_unused {
@@ -162,7 +161,7 @@ impl Session {
         if self.answered() > answered
             && let Some(hit) = self.phase.open_hit_mut()
         {
-            hit.oldest_request_at = now;
+            hit.on_reply_complete(now);
         }
         if last > self.written() {
             self.end_by_violation(&format_args!("it answered request {last}, which was not sent"));
@@ -187,15 +186,7 @@ impl Session {
         } else if let Err(violation) = self.exchange.requests.on_ack(now, working.ack, false) {
             self.end_by_violation(&violation);
         } else if let Some(hit) = self.phase.open_hit_mut() {
-            let runs_earlier_request = working.state != WorkState::Idle && working.seq < self.exchange.first_seq;
-            let last = hit.work.as_ref().map(|work| work.state);
-            let is_or_was_held = [Some(working.state), last].contains(&Some(WorkState::Held));
-            if runs_earlier_request || is_or_was_held {
-                // The deadline starts when the earlier client's request ends, and restarts when a debugger resumes the
-                // handler.
-                hit.oldest_request_at = now;
-            }
-            hit.work = Some(working);
+            hit.on_working(now, working, self.exchange.first_seq);
         }
     }
 
@@ -227,14 +218,14 @@ impl Session {
             has_sent_request,
             may_have_run: ledger.maybe,
             can_start_over: self.may_start_over(),
-            slots_ended: self.slots_ended,
+            slots_ended: self.numbers.slots_ended(),
             has_other_hosts: self.selector.has_others(),
         };
         if start_over::decide(&closed, client) == Decision::StartOver && self.exchange.requests.restart() {
             return self.start_over(now);
         }
         // A broker may remember only that the Hit has ended, and does not give the reason in answer to ATTACH.
-        let is_reattaching = !self.is_opener() && self.phase.open_hit().is_some_and(|hit| hit.is_resuming);
+        let is_reattaching = !self.is_opener() && self.phase.open_hit().is_some_and(|hit| hit.is_resuming());
         let is_remembered = closed.reason == ClosedReason::Done
             && closed.note.is_empty()
             && (closed.started == SEQ_UNKNOWN || is_reattaching);
@@ -262,19 +253,16 @@ impl Session {
     fn on_occupied(&mut self, now: Moment, current: Attach) {
         match &mut self.phase {
             Phase::Asking(asking) => {
-                asking.note(now, NoSlot::Occupied, false);
-                self.send_at = now + self.config.interval / 4;
-                if current >= self.attach {
-                    self.attach = Attach(current.0.saturating_add(1));
-                    self.send_at = now;
-                }
+                asking.wait.on_answer(now, NoSlot::Occupied, false);
+                let has_new_number = self.numbers.on_occupied(current);
+                self.on_send_event(now, SendEvent::Occupied { has_new_number });
             }
             // This client was silent for too long, and another one has taken over the Hit (rule O8).
-            _ if current > self.attach => {
+            _ if current > self.numbers.attach() => {
                 let note = "another client is using the Hit".to_owned();
                 self.lose(Lost::Closed(ClosedReason::Superseded, note));
             }
-            _ => self.silent_since = now,
+            _ => self.silence.on_broker_answered(now),
         }
     }
 
@@ -284,35 +272,19 @@ impl Session {
         let only_closes = !self.is_opener() && self.is_finished();
         match &mut self.phase {
             Phase::Asking(asking) => {
-                let Some(sent) = asking.sent.as_mut().filter(|sent| sent.attempt <= placement.attempt) else {
+                if !asking.opens.on_placement(now, placement, &self.config) {
                     return;
-                };
-                sent.is_leased = placement.refusal.is_none() && placement.ahead.is_none();
-                if placement.silent_slot.is_some() {
-                    // After a longer gap, this message may be older than the broker's memory.
-                    if now.since(sent.confirmed_at) < self.config.remembered_for() * 2 {
-                        sent.confirmed_at = now;
-                    }
-                    if !only_closes {
-                        asking.last_hope_at = now;
-                    }
+                }
+                if placement.silent_slot.is_some() && !only_closes {
+                    asking.wait.on_worker_silent(now);
                 }
             }
-            _ if placement.silent_slot.is_some() => self.silent_since = now,
+            _ if placement.silent_slot.is_some() => self.silence.on_broker_answered(now),
             _ => {}
         }
-        let known = self.silent_lease.take();
-        let host = self.host().unwrap_or(&self.config.hosts.here);
         let asked_at = self.sent().map_or(now, |sent| sent.since);
-        self.silent_lease = match placement.silent_slot {
-            Some(slot) => Some(SilentLease {
-                host: host.to_owned(),
-                worker: slot.worker,
-                since: known.map_or(asked_at, |known| known.since),
-            }),
-            // A client that the other hosts refuse will return to the silent worker.
-            None => known.filter(|known| known.host != host && placement.refusal.is_some()),
-        };
+        let host = self.selector.other_host().unwrap_or(&self.config.hosts.here);
+        self.silent_worker.on_placement(placement, host, asked_at);
     }
 
     fn on_placement(&mut self, now: Moment, placement: &Placement, out: &mut Outbox) {
@@ -322,52 +294,35 @@ impl Session {
             self.is_waking = placement.is_waking;
         }
         if let Some(hit) = self.phase.open_hit_mut() {
-            if hit.is_resuming {
-                hit.refusal = placement.refusal;
-            }
+            hit.on_placement(placement.refusal);
             // A refusal does not show that the Hit still exists.
             if placement.refusal.is_none() {
-                self.silent_since = now;
+                self.silence.on_broker_answered(now);
             }
         }
-        let Phase::Asking(asking) = &mut self.phase else { return };
-        asking.on_waking(now, self.is_waking);
-        let is_newest = placement.attempt == self.attempt;
+        let Phase::Asking(Asking { wait, opens }) = &mut self.phase else {
+            return;
+        };
+        wait.on_waking(now, self.is_waking);
+        let is_newest = placement.attempt == self.numbers.attempt();
         if let Some(reason) = placement.refusal {
-            if let Some(sent) = &mut asking.sent
-                && !sent.is_first_answered
-                && evidence::is_first_hand(sent, placement)
-            {
-                sent.is_first_answered = true;
-                if sent.request != FirstRequest::WithClient && !is_newest {
-                    // The broker has only just begun to answer, so give it time to answer the repeats, too.
-                    asking.last_hope_at = now;
-                    self.silent_since = now;
-                }
-                if sent.may_have_run() {
-                    sent.request = FirstRequest::WithClient;
-                }
+            let answers_request = opens.on_refusal(placement);
+            if answers_request && !is_newest {
+                wait.on_late_first_answer(now);
+                self.silence.on_broker_answered(now);
             }
             // Only a refusal of the newest attempt means that nothing is leased (rule O6).
-            if is_newest || asking.must_ask_anew(placement) {
+            if is_newest || opens.must_ask_anew(placement) {
                 self.on_refused(now, reason, placement, out);
             }
         } else if let Some(ahead) = placement.ahead {
-            // The client is in the queue. The broker has leased nothing for this OPEN, and has dropped its request.
             let (slots, busy) = (placement.slots, placement.busy);
-            asking.note(now, NoSlot::Queued { ahead, slots, busy }, false);
-            if let Some(sent) = asking.sent.as_mut().filter(|sent| sent.attempt <= placement.attempt) {
-                // Only the first OPEN carried the request, although a later attempt may have been given a slot by now.
-                sent.request = FirstRequest::WithClient;
-                sent.is_first_answered = true;
-                if is_newest && asking.step != Step::Withdrawing {
-                    sent.attempt = placement.attempt;
-                    sent.since = now;
-                    asking.step = Step::Waiting;
-                    self.silent_since = now;
-                }
+            wait.on_answer(now, NoSlot::Queued { ahead, slots, busy }, false);
+            let is_waiting = opens.on_queued(now, placement, self.numbers.attempt());
+            if is_waiting {
+                self.silence.on_broker_answered(now);
             }
-        } else if is_newest && asking.step == Step::Opening && placement.silent_slot.is_none() {
+        } else if is_newest && opens.step() == Step::Opening && placement.silent_slot.is_none() {
             // The Hit already has a slot, so wait for the slot to answer.
             self.repeat_farewells(out);
         }
@@ -376,14 +331,16 @@ impl Session {
     /// Handles a refusal after which the broker leases no slot for any OPEN that the client has sent.
     fn on_refused(&mut self, now: Moment, reason: RefusalReason, placement: &Placement, out: &mut Outbox) {
         use RefusalReason::{Leaving, Withdrawn};
-        let Phase::Asking(asking) = &mut self.phase else { return };
-        let Some(sent) = asking.sent else { return };
+        let Phase::Asking(Asking { wait, opens }) = &mut self.phase else {
+            return;
+        };
+        let Some(sent) = opens.sent() else { return };
         // The hints name hosts that serve the pool. They are no reason to wait for the one host of `--on` if it is
         // gone.
         let is_only_host_gone = self.selector.has_only_one()
             && placement.records == Some(Records::OfOtherHost)
             && !is_off(Rule::StrangerGivesHope);
-        asking.note(
+        wait.on_answer(
             now,
             NoSlot::Refused(reason),
             !placement.hints.is_empty() && !is_only_host_gone,
@@ -391,9 +348,9 @@ impl Session {
         if sent.may_have_run() && !matches!(reason, Leaving | Withdrawn) && !is_off(Rule::N4) {
             // Rule N4: the first OPEN may still arrive with the request, and find a slot that has become idle. A broker
             // also refuses a guest without looking up whether that OPEN has had a slot.
-            asking.refusal = Some(Box::new(placement.clone()));
-            if asking.step != Step::Withdrawing {
-                self.send_at = now + self.config.keep_alive_interval();
+            opens.on_refusal_deferred(placement);
+            if opens.step() != Step::Withdrawing {
+                self.on_send_event(now, SendEvent::RefusalDeferred);
             }
             return out.push(self.withdrawal());
         }
@@ -404,26 +361,17 @@ impl Session {
                 Evidence::TooLate => return self.lose(Lost::Closed(ClosedReason::Unknown, String::new())),
             }
         }
-        if asking.must_ask_anew(placement) {
-            // With a new attach number, no message about a lease that the broker has forgotten can be mistaken for one
-            // about the next lease.
-            self.attach.0 = self.attach.0.saturating_add(1);
+        if opens.must_ask_anew(placement) {
+            self.numbers.on_hit_unknown();
             return self.start_again(now, Next::Ask);
         }
-        asking.sent = None;
-        // If a move has crossed the WITHDRAW, another host keeps a slot idle for this client.
-        let is_moved = std::mem::take(&mut asking.is_turned_away) && reason == RefusalReason::Busy;
-        if asking.step == Step::Withdrawing && !is_moved {
+        let AfterRefusal::MoveOn { deferred } = opens.on_refusal_proven(reason) else {
             return self.end_without_slot();
+        };
+        if !sent.is_first_answered && !self.config.imitates_0_13 {
+            self.numbers.on_repeat_refused();
         }
-        if !sent.is_first_answered && !self.config.imitates_0_13 && !is_off(Rule::E7) {
-            // The first OPEN may still arrive, after the broker has forgotten this refusal. The slot that it gets must
-            // not pass for the one that has run the client's requests in the meantime.
-            self.attach.0 = self.attach.0.saturating_add(1);
-        }
-        let pending = asking.refusal.take();
-        let earlier = if reason == Withdrawn { pending } else { None };
-        let Placement { refusal, hints, .. } = earlier.as_deref().unwrap_or(placement);
+        let Placement { refusal, hints, .. } = deferred.as_deref().unwrap_or(placement);
         match self.selector.on_refused(refusal.unwrap_or(reason), hints, self.key) {
             Some(next) => self.start_again(now, next),
             None => self.end_without_slot(),
@@ -436,14 +384,13 @@ impl Session {
         self.exchange.requests.rewind();
         let waited = self.phase.waited(now).unwrap_or_default();
         self.opened = None;
-        self.send_at = match next {
-            Next::Ask => now,
-            Next::Pause => now + self.config.interval / 4,
+        let event = match next {
+            Next::Ask => SendEvent::StartedAgain,
+            Next::Pause => SendEvent::StartedAgainAfterAll,
         };
+        self.on_send_event(now, event);
         if let Phase::Asking(asking) = &mut self.phase {
-            asking.step = Step::Opening;
-            asking.sent = None;
-            asking.refusal = None;
+            asking.opens.on_started_again();
         } else {
             self.phase = Phase::Asking(Asking::new(now, waited));
         }

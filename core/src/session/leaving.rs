@@ -1,9 +1,10 @@
 //! How a client gives up a host or a slot before anything has run, and asks for another (rules O3, O6 and N1).
 
 use super::host_selector::Next;
-use super::phase::{Asking, FirstRequest, Phase, Step};
-use super::{Farewell, NoSlot, Outbox, Session};
-use crate::protocol::message::{AckPoint, Close, CloseReason, Message, RefusalReason};
+use super::opens::{FirstRequest, Step};
+use super::phase::{Asking, Phase};
+use super::{Farewell, Outbox, Session};
+use crate::protocol::message::{AckPoint, Close, CloseReason, Message};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::route::Route;
 use crate::protocol::{Attach, Moment};
@@ -35,17 +36,14 @@ impl Session {
         let next = if self.is_open() || self.sent().is_some() {
             let messages = [self.withdrawal().1, self.close(CloseReason::Abandoned).1];
             self.farewell = Some((self.host().map(str::to_owned), messages));
-            if !is_off(Rule::N1) {
-                // Use a new attach number, because the client may return to this host before its farewell arrives.
-                self.attach.0 = self.attach.0.saturating_add(1);
-            }
+            self.numbers.on_host_left();
             self.selector.on_lost(self.key)
         } else {
             self.selector.on_unreachable(self.key)
         };
         self.start_again(now, next);
-        if let Phase::Asking(asking) = &mut self.phase {
-            asking.has_lost_host |= had_prospect;
+        if had_prospect && let Phase::Asking(asking) = &mut self.phase {
+            asking.wait.on_host_lost();
         }
     }
 
@@ -54,13 +52,13 @@ impl Session {
     pub(super) fn repeat_farewells(&self, out: &mut Outbox) {
         // Each slot that ended has used up one attach number. The client gave up any further numbers itself, by leaving
         // a host (rule N1) or by asking anew (rule E1).
-        let earlier_numbers = self.attach.0.saturating_sub(Attach::FIRST.0);
-        let has_given_up_number = earlier_numbers > self.slots_ended;
+        let earlier_numbers = self.numbers.attach().0.saturating_sub(Attach::FIRST.0);
+        let has_given_up_number = earlier_numbers > self.numbers.slots_ended();
         if !has_given_up_number || is_off(Rule::N2) {
             return;
         }
-        let oldest = self.attach.0 - earlier_numbers.min(CLOSES_REPEATED_MAX);
-        for attach in oldest..self.attach.0 {
+        let oldest = self.numbers.attach().0 - earlier_numbers.min(CLOSES_REPEATED_MAX);
+        for attach in oldest..self.numbers.attach().0 {
             let close = Close {
                 hit: self.key,
                 attach: Attach(attach),
@@ -76,24 +74,23 @@ impl Session {
     /// distinguishes the new slot from the old one.
     pub(super) fn start_over(&mut self, now: Moment) {
         let next = match &mut self.phase {
-            Phase::Asking(asking) if asking.step == Step::Withdrawing => return self.end_without_slot(),
+            Phase::Asking(asking) if asking.opens.step() == Step::Withdrawing => return self.end_without_slot(),
             // The broker has not found a slot.
             Phase::Asking(asking) => {
-                asking.why = NoSlot::Refused(RefusalReason::Busy);
-                if !is_off(Rule::StartOverKeepsClock) {
-                    // Rule N8: the pool had a slot, and an outage may have used up the time since the last such news.
-                    asking.last_hope_at = now;
-                }
+                asking.wait.on_slot_ended(now);
                 self.selector.on_lost(self.key)
             }
             _ => {
                 self.selector.restart();
-                if self.slots_ended == 0 { Next::Ask } else { Next::Pause }
+                if self.numbers.slots_ended() == 0 {
+                    Next::Ask
+                } else {
+                    Next::Pause
+                }
             }
         };
-        self.silent_lease = None;
-        self.slots_ended += 1;
-        self.attach.0 = self.attach.0.saturating_add(1);
+        self.silent_worker.on_slot_news();
+        self.numbers.on_slot_ended();
         self.start_again(now, next);
     }
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use super::exchange::Exchange;
-use super::phase::{FirstRequest, Phase, SentOpens, Step};
+use super::opens::{FirstRequest, SentOpens, Step};
+use super::phase::Phase;
+use super::send_timer::SendEvent;
 use super::{Leave, Lost, NoSlot, Outbox, Outcome, Session};
 use crate::protocol::limits::SETTLE_WITHIN;
 use crate::protocol::message::{
@@ -30,9 +32,9 @@ impl Session {
         self.check_clock(now);
         self.end_as_reported(now);
         match &self.phase {
-            Phase::Asking(asking) if asking.step == Step::Withdrawing => self.withdraw(now, out),
+            Phase::Asking(asking) if asking.opens.step() == Step::Withdrawing => self.withdraw(now, out),
             Phase::Asking(_) => self.ask(now, out),
-            Phase::Open(hit) if hit.is_resuming && !self.may_finish_without_slot() => {
+            Phase::Open(hit) if hit.is_resuming() && !self.may_finish_without_slot() => {
                 self.ask(now, out);
                 self.update_direct(now, out);
             }
@@ -54,26 +56,27 @@ impl Session {
     /// broker that reported the silence passes CLOSE on.
     fn may_finish_without_slot(&self) -> bool {
         self.is_finished()
-            && self.silent_lease.is_some()
+            && self.silent_worker.lease().is_some()
             && self.config.timeout.is_some()
             && !is_off(Rule::WaitsWhenDone)
     }
 
     /// Sends OPEN or ATTACH, and repeats it until the slot answers.
     fn ask(&mut self, now: Moment, out: &mut Outbox) {
-        if self.send_at > now {
+        if !self.send_timer.is_due(now) {
             return;
         }
         let is_opener = self.is_opener();
-        let pause = if self.phase.step() == Some(Step::Opening) && is_opener {
-            self.config.keep_alive_interval().min(self.answer_within())
-        } else if is_opener {
-            self.config.keep_alive_interval()
+        let event = if !is_opener {
+            SendEvent::AttachSent
+        } else if self.phase.step() == Some(Step::Opening) {
+            SendEvent::OpenSent {
+                answer_within: self.answer_within(),
+            }
         } else {
-            // No message reports that another client has left the Hit, so ask more often.
-            self.config.interval / 4
+            SendEvent::OpenRepeated
         };
-        self.send_at = now + pause;
+        self.on_send_event(now, event);
         if let Some(sent) = self.sent()
             && sent.may_have_run()
             && now.since(sent.confirmed_at) >= self.config.remembered_for()
@@ -82,7 +85,7 @@ impl Session {
             return self.lose(Lost::Unconfirmed);
         }
         if self.phase.step() != Some(Step::Waiting) {
-            self.attempt.0 = self.attempt.0.saturating_add(1);
+            self.numbers.on_attempt();
         }
         let is_repeat = self.sent().is_some();
         let packet = if is_repeat { None } else { self.begin_asking(now) };
@@ -94,9 +97,9 @@ impl Session {
         } else {
             Message::Attach(Reattach {
                 hit: self.key,
-                attach: self.attach,
-                attempt: self.attempt,
-                client: self.client,
+                attach: self.numbers.attach(),
+                attempt: self.numbers.attempt(),
+                client: self.numbers.client(),
                 timeout_ms: self.config.timeout_ms(),
                 // A caller without a label must not inherit the previous caller's label.
                 label: (self.config.counts_from_one || !self.config.label.is_empty())
@@ -112,7 +115,7 @@ impl Session {
     /// it.
     fn begin_asking(&mut self, now: Moment) -> Option<Packet> {
         // After starting over, the client may have written more than the next slot accepts at once.
-        let is_first = self.is_opener() && self.attach == Attach::FIRST;
+        let is_first = self.is_opener() && self.numbers.attach() == Attach::FIRST;
         let may_use_broker = !self.is_direct_only();
         // Rule E6: the proofs of rule E2 compare the client's clock with the broker's.
         let shares_clock = self.host().is_none() || self.config.imitates_0_13 || is_off(Rule::E6);
@@ -120,7 +123,7 @@ impl Session {
             return None;
         };
         // A broker that has just reached a limit would probably drop the request.
-        let is_ready = is_first && may_use_broker && !asking.why.is_limit_reached();
+        let is_ready = is_first && may_use_broker && !asking.wait.why().is_limit_reached();
         let Exchange { requests, replies, .. } = &mut self.exchange;
         let packet = if is_ready && shares_clock {
             requests.next_packet(now, replies.ack())
@@ -134,23 +137,21 @@ impl Session {
         } else {
             FirstRequest::WithClient
         };
-        asking.sent = Some(SentOpens {
-            attempt: self.attempt,
-            since: now,
-            confirmed_at: now,
-            request,
-            is_first_answered: false,
-            follows_no_worker: self.selector.has_no_worker(),
-            is_leased: false,
-        });
-        self.silent_since = now;
+        let follows_no_worker = self.selector.has_no_worker();
+        asking
+            .opens
+            .on_first_sent(now, self.numbers.attempt(), request, follows_no_worker);
+        self.silence.on_new_question(now);
         packet
     }
 
     fn open_message(&mut self, now: Moment, packet: Option<Packet>) -> Open {
         let config = &self.config;
         let (began_at, sent_at) = match &self.phase {
-            Phase::Asking(asking) => (asking.began_at, asking.sent.map_or(now, |sent| sent.since)),
+            Phase::Asking(asking) => (
+                asking.wait.began_at(),
+                asking.opens.sent().map_or(now, |sent| sent.since),
+            ),
             _ => (now, now),
         };
         let lease = self.opened.as_ref().map(|opened| (opened.term, opened.dir));
@@ -159,10 +160,10 @@ impl Session {
         let is_old = |sent: SentOpens| sent.may_have_run() && now.since(sent.since) >= config.remembered_for();
         Open {
             hit: self.key,
-            attach: self.attach,
-            attempt: self.attempt,
+            attach: self.numbers.attach(),
+            attempt: self.numbers.attempt(),
             resume: self.is_open() || (self.sent().is_some_and(is_old) && !is_off(Rule::O5)),
-            takes_late: matches!(&self.phase, Phase::Open(hit) if !hit.is_resuming),
+            takes_late: matches!(&self.phase, Phase::Open(hit) if !hit.is_resuming()),
             term,
             dir,
             queue: self.selector.joins_queue,
@@ -207,7 +208,7 @@ impl Session {
 
     /// Resumes the Hit on the direct connection to the slot.
     pub(super) fn resume_at_slot(&mut self, now: Moment, out: &mut Outbox) {
-        self.attempt.0 = self.attempt.0.saturating_add(1);
+        self.numbers.on_attempt();
         out.push((Route::Direct, Message::Open(self.open_message(now, None))));
     }
 
@@ -219,15 +220,15 @@ impl Session {
             Some(_) if !self.may_have_run() && !self.withholds_request() => self.answer_within(),
             _ => self.config.silence_max() * 2,
         };
-        if now.since(self.silent_since) >= patience {
+        if self.silence.length(now) >= patience {
             if self.may_have_run() {
                 return self.lose(Lost::Unconfirmed);
             }
             // If a slot was leased after all, it has no request to run. CLOSE frees it.
             self.give_up(out);
             self.end_without_slot();
-        } else if self.send_at <= now {
-            self.send_at = now + self.config.interval / 4;
+        } else if self.send_timer.is_due(now) {
+            self.on_send_event(now, SendEvent::EndSent);
             out.push(self.withdrawal());
         }
     }
@@ -237,7 +238,7 @@ impl Session {
             Route::Broker,
             Message::Withdraw(Withdraw {
                 hit: self.key,
-                attempt: self.attempt,
+                attempt: self.numbers.attempt(),
                 needs_proof: self.sent().is_some_and(|sent| sent.may_have_run()),
                 wanted_host: self.wanted_host(),
             }),
@@ -249,7 +250,7 @@ impl Session {
     /// several hosts.
     pub fn turned_away(&self) -> Option<Message> {
         let why = match &self.phase {
-            Phase::Asking(asking) if asking.why != NoSlot::Unknown => &asking.why,
+            Phase::Asking(asking) if *asking.wait.why() != NoSlot::Unknown => asking.wait.why(),
             Phase::Ended {
                 outcome: Outcome::NoSlot(why),
                 ..
@@ -259,7 +260,7 @@ impl Session {
         (self.is_opener() && *why != NoSlot::Refused(RefusalReason::Forbidden)).then(|| {
             Message::TurnedAway(TurnedAway {
                 hit: self.key,
-                attempt: self.attempt,
+                attempt: self.numbers.attempt(),
                 pool: self.config.pool.clone(),
             })
         })
@@ -277,7 +278,7 @@ impl Session {
         while let Some(data) = next_data(
             now,
             self.key,
-            self.attach,
+            self.numbers.attach(),
             Direction::ToSlot,
             &mut self.exchange.requests,
             &mut self.exchange.replies,
@@ -306,16 +307,14 @@ impl Session {
 
     /// Sends KEEPALIVE if it is due.
     fn keep_alive(&mut self, now: Moment, out: &mut Outbox) {
-        if self.send_at > now {
+        if !self.send_timer.is_due(now) {
             return;
         }
-        // After liveness × interval of silence, other clients may take over the Hit (rule O8).
         // The slot needs a report every interval to judge a caller that is behind (rule D1).
         let is_behind = self.is_mid_request() || self.exchange.replies.peek().is_some();
         let is_idle = !self.is_outstanding() && !self.is_holder() && !is_behind;
-        let intervals = if is_idle { self.config.liveness - 1 } else { 1 };
-        self.send_at = now + (self.config.interval * intervals).min(self.config.ttl / 3);
-        let (hit, attach, ack) = (self.key, self.attach, self.exchange.replies.ack());
+        self.on_send_event(now, SendEvent::KeepAliveSent { is_idle });
+        let (hit, attach, ack) = (self.key, self.numbers.attach(), self.exchange.replies.ack());
         out.push((self.route(), Message::KeepAlive(KeepAlive { hit, attach, ack })));
     }
 
@@ -332,10 +331,10 @@ impl Session {
         out.push(self.close(reason));
         if self.config.leave == Leave::Hold {
             self.phase = Phase::Holder;
-            self.attach = Attach::HOLDER;
-            self.silent_since = now;
+            self.numbers.on_holding();
+            self.silence.on_new_question(now);
             // Send a heartbeat immediately, so that the broker knows the holder.
-            self.send_at = now;
+            self.on_send_event(now, SendEvent::PhaseBegan);
             self.keep_alive(now, out);
         } else {
             self.end(Outcome::Done);

@@ -9,7 +9,7 @@ use crate::protocol::message::{
 };
 use crate::protocol::stream::Receiver;
 use crate::protocol::tables::{Table, cell};
-use crate::protocol::{DirId, Status, Term, WorkerId};
+use crate::protocol::{Attach, Attempt, DirId, Status, Term, WorkerId};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 const WAIT: Duration = Duration::from_secs(5);
@@ -68,6 +68,7 @@ impl Bench {
 
     pub(super) fn receive(&mut self, message: Message) {
         self.hit.on_message(self.now, Route::Broker, message, &mut self.out);
+        self.hit.check_invariants();
     }
 
     /// Lets time pass, with four ticks per interval.
@@ -76,6 +77,7 @@ impl Bench {
         while self.now < until {
             self.now = until.min(self.now + INTERVAL / 4);
             self.hit.on_tick(self.now, &mut self.out);
+            self.hit.check_invariants();
         }
     }
 
@@ -83,6 +85,7 @@ impl Bench {
     pub(super) fn step(&mut self, span: Duration) {
         self.now += span;
         self.hit.on_tick(self.now, &mut self.out);
+        self.hit.check_invariants();
     }
 
     /// A slot serves the Hit and answers the only request.
@@ -104,9 +107,9 @@ impl Bench {
         Opened {
             takes_origin: true,
             hit: key(),
-            attach: self.hit.attach,
-            attempt: self.hit.attempt,
-            client: self.hit.client,
+            attach: self.hit.numbers.attach(),
+            attempt: self.hit.numbers.attempt(),
+            client: self.hit.numbers.client(),
             term: Term(1),
             dir: DirId([1; 16]),
             host: "alpha".to_owned(),
@@ -116,9 +119,9 @@ impl Bench {
             },
             takes_late: true,
             server_speaks_first: self.hit.config.server_speaks_first,
-            first_seq: if self.hit.client == 0 { 1 } else { 5 },
+            first_seq: if self.hit.numbers.client() == 0 { 1 } else { 5 },
             ack: AckPoint {
-                seq: if self.hit.client == 0 { 1 } else { 5 },
+                seq: if self.hit.numbers.client() == 0 { 1 } else { 5 },
                 offset: 0,
                 limit: WINDOW_BYTES,
             },
@@ -133,7 +136,7 @@ impl Bench {
         let (seq, offset) = self.hit.exchange.replies.next();
         Data {
             hit: key(),
-            attach: self.hit.attach,
+            attach: self.hit.numbers.attach(),
             direction: Direction::ToClient,
             packet: Packet {
                 ack: self.ack(),
@@ -153,7 +156,7 @@ impl Bench {
     /// An acknowledgement without new bytes.
     pub(super) fn ack(&self) -> AckPoint {
         AckPoint {
-            seq: if self.hit.client == 0 { 1 } else { 5 },
+            seq: if self.hit.numbers.client() == 0 { 1 } else { 5 },
             offset: 0,
             limit: WINDOW_BYTES,
         }
@@ -162,8 +165,8 @@ impl Bench {
     fn occupied(&self, current: u32) -> Message {
         Message::Occupied(Occupied {
             hit: key(),
-            attach: self.hit.attach,
-            client: self.hit.client,
+            attach: self.hit.numbers.attach(),
+            client: self.hit.numbers.client(),
             current: Attach(current),
         })
     }
@@ -185,9 +188,9 @@ impl Bench {
             Some(outcome) => format!("Ended ({})", format!("{outcome:?}").to_lowercase()),
             None => {
                 let phase = match &self.hit.phase {
-                    Phase::Asking(_) if self.hit.client != 0 => "Attaching".to_owned(),
-                    Phase::Asking(asking) => format!("{:?}", asking.step),
-                    Phase::Open(hit) if hit.is_resuming => "Resuming".to_owned(),
+                    Phase::Asking(_) if self.hit.numbers.client() != 0 => "Attaching".to_owned(),
+                    Phase::Asking(asking) => format!("{:?}", asking.opens.step()),
+                    Phase::Open(hit) if hit.is_resuming() => "Resuming".to_owned(),
                     phase => format!("{phase:?}"),
                 };
                 phase.split([' ', '(']).next().unwrap_or_default().to_owned()
@@ -308,21 +311,24 @@ fn events() -> Vec<(&'static str, Event)> {
             b.receive(Message::Data(b.data()));
         }),
         ("DATA of another attachment, or to the slot", |b| {
-            let attach = Attach(b.hit.attach.0 + 1);
+            let attach = Attach(b.hit.numbers.attach().0 + 1);
             b.receive(Message::Data(Data { attach, ..b.data() }));
             let direction = Direction::ToSlot;
             b.receive(Message::Data(Data { direction, ..b.data() }));
         }),
         ("DATA without bytes", |b| {
-            b.receive(Message::Data(ack(b.hit.attach, b.ack())));
+            b.receive(Message::Data(ack(b.hit.numbers.attach(), b.ack())));
         }),
         ("DATA that acknowledges unsent bytes", |b| {
-            b.receive(Message::Data(ack(b.hit.attach, AckPoint { seq: 50, ..b.ack() })));
+            b.receive(Message::Data(ack(
+                b.hit.numbers.attach(),
+                AckPoint { seq: 50, ..b.ack() },
+            )));
         }),
         ("WORKING", |b| {
             b.receive(Message::Working(Working {
                 hit: key(),
-                attach: b.hit.attach,
+                attach: b.hit.numbers.attach(),
                 ack: b.ack(),
                 state: WorkState::Running,
                 seq: 1,
@@ -330,29 +336,31 @@ fn events() -> Vec<(&'static str, Event)> {
                 too_slow: None,
             }));
         }),
-        ("CLOSED", |b| b.receive(closed(b.hit.attach.0))),
+        ("CLOSED", |b| b.receive(closed(b.hit.numbers.attach().0))),
         ("CLOSED to a higher attach number", |b| {
-            b.receive(closed(b.hit.attach.0 + 1));
+            b.receive(closed(b.hit.numbers.attach().0 + 1));
         }),
-        ("OCCUPIED, higher", |b| b.receive(b.occupied(b.hit.attach.0 + 1))),
+        ("OCCUPIED, higher", |b| {
+            b.receive(b.occupied(b.hit.numbers.attach().0 + 1))
+        }),
         ("OCCUPIED, lower", |b| {
-            b.receive(b.occupied(b.hit.attach.0.saturating_sub(1)));
+            b.receive(b.occupied(b.hit.numbers.attach().0.saturating_sub(1)));
         }),
-        ("PLACEMENT, queued", |b| b.receive(queued(b.hit.attempt.0))),
+        ("PLACEMENT, queued", |b| b.receive(queued(b.hit.numbers.attempt().0))),
         ("PLACEMENT, queued, older attempt", |b| {
-            b.receive(queued(b.hit.attempt.0.wrapping_sub(1)));
+            b.receive(queued(b.hit.numbers.attempt().0.wrapping_sub(1)));
         }),
-        ("PLACEMENT, refused", |b| b.receive(leaving(b.hit.attempt.0))),
+        ("PLACEMENT, refused", |b| b.receive(leaving(b.hit.numbers.attempt().0))),
         ("PLACEMENT, refused, older attempt", |b| {
-            b.receive(leaving(b.hit.attempt.0.wrapping_sub(1)));
+            b.receive(leaving(b.hit.numbers.attempt().0.wrapping_sub(1)));
         }),
         ("PLACEMENT, withdrawn", |b| {
-            b.receive(refused(b.hit.attempt.0, RefusalReason::Withdrawn));
+            b.receive(refused(b.hit.numbers.attempt().0, RefusalReason::Withdrawn));
         }),
         ("PLACEMENT, leased", |b| {
             b.receive(Message::Placement(Placement {
                 hit: key(),
-                attempt: b.hit.attempt,
+                attempt: b.hit.numbers.attempt(),
                 ..Placement::default()
             }));
         }),
@@ -372,7 +380,7 @@ fn events() -> Vec<(&'static str, Event)> {
         }),
         ("the user stops the client", |b| b.hit.abandon(&mut b.out)),
         ("no connection to a broker", |b| {
-            let attempt = b.hit.attempt;
+            let attempt = b.hit.numbers.attempt();
             let withdraw = Message::Withdraw(Withdraw {
                 hit: key(),
                 attempt,
@@ -394,7 +402,7 @@ fn events() -> Vec<(&'static str, Event)> {
             for _ in 0..65 {
                 // A broker answers each message.
                 if matches!(b.phase().as_str(), "Waiting" | "Resuming") {
-                    b.hit.silent_since = b.now;
+                    b.hit.silence.on_broker_answered(b.now);
                 }
                 b.pass(INTERVAL);
             }
@@ -443,6 +451,7 @@ fn every_cell_of_the_table_is_true() {
             let mut bench = in_state(state);
             let before = (bench.phase(), format!("{:?}", bench.hit));
             event(&mut bench);
+            bench.hit.check_invariants();
             let phase = bench.phase();
             let change = (phase != before.0).then(|| format!("→ {phase}"));
             let is_same = format!("{:?}", bench.hit) == before.1;
@@ -533,7 +542,7 @@ fn a_client_reports_no_slot_only_after_a_confirmed_withdraw() {
     // A slot was leased, in spite of the WITHDRAW.
     bench.receive(Message::Opened(bench.opened()));
     assert_eq!(bench.phase(), "Open");
-    bench.receive(refused(bench.hit.attempt.0, RefusalReason::Withdrawn));
+    bench.receive(refused(bench.hit.numbers.attempt().0, RefusalReason::Withdrawn));
     assert_eq!(bench.phase(), "Open");
 }
 
@@ -546,7 +555,7 @@ fn without_wait() -> Bench {
 fn without_wait_a_client_queues_as_long_as_the_pool_has_slots() {
     let mut bench = without_wait();
     for _ in 0..3600 {
-        bench.receive(queued(bench.hit.attempt.0));
+        bench.receive(queued(bench.hit.numbers.attempt().0));
         bench.pass(INTERVAL);
     }
     assert_eq!(bench.phase(), "Waiting");
@@ -560,7 +569,7 @@ fn without_wait_a_client_queues_as_long_as_the_pool_has_slots() {
     assert_eq!(bench.phase(), "Opening");
     // The last worker exits.
     for _ in 0..WAIT.as_secs() {
-        bench.receive(queued_for(bench.hit.attempt.0, 0));
+        bench.receive(queued_for(bench.hit.numbers.attempt().0, 0));
         bench.pass(INTERVAL);
     }
     assert_eq!(bench.phase(), "Withdrawing");
@@ -571,7 +580,7 @@ fn without_wait_a_client_gives_up_soon_if_there_is_no_worker() {
     let mut bench = without_wait();
     for _ in 0..WAIT.as_secs() {
         assert!(matches!(bench.phase().as_str(), "Opening" | "Waiting"));
-        bench.receive(queued_for(bench.hit.attempt.0, 0));
+        bench.receive(queued_for(bench.hit.numbers.attempt().0, 0));
         bench.pass(INTERVAL);
     }
     assert_eq!(bench.phase(), "Withdrawing");
@@ -623,7 +632,7 @@ fn a_client_that_gives_up_does_not_end_the_hit_of_others() {
             // The slot answers, but does not end the request at its deadline.
             while bench.hit.outcome().is_none() {
                 bench.pass(INTERVAL);
-                bench.receive(Message::Data(ack(bench.hit.attach, bench.ack())));
+                bench.receive(Message::Data(ack(bench.hit.numbers.attach(), bench.ack())));
             }
         }
         let reasons = bench.out.iter().filter_map(|(_, message)| match message {
@@ -685,10 +694,10 @@ fn a_short_ttl_does_not_matter_in_the_queue() {
     let mut bench = with_short_ttl();
     while bench.now < Moment::from_micros(1_000_000) + WAIT {
         assert!(bench.hit.wait_reason().is_some(), "{}", bench.phase());
-        bench.receive(queued(bench.hit.attempt.0));
+        bench.receive(queued(bench.hit.numbers.attempt().0));
         bench.pass(INTERVAL);
     }
-    bench.receive(refused(bench.hit.attempt.0, RefusalReason::Withdrawn));
+    bench.receive(refused(bench.hit.numbers.attempt().0, RefusalReason::Withdrawn));
     assert_eq!(bench.phase(), "Ended (no slot)");
 }
 
@@ -705,7 +714,7 @@ fn a_broker_has_time_to_answer_even_if_the_ttl_is_short() {
         if bench.phase() == "Resuming" {
             bench.receive(Message::Placement(Placement {
                 hit: key(),
-                attempt: bench.hit.attempt,
+                attempt: bench.hit.numbers.attempt(),
                 ..Placement::default()
             }));
         }
@@ -770,7 +779,7 @@ fn a_client_asks_for_another_slot_only_within_its_wait() {
         while bench.hit.outcome().is_none() && slots < 100 {
             if bench.sent().contains(&"OPEN".to_owned()) {
                 bench.receive(Message::Opened(bench.opened()));
-                bench.receive(died(bench.hit.attach.0, 0));
+                bench.receive(died(bench.hit.numbers.attach().0, 0));
                 slots += 1;
             }
             bench.step(INTERVAL / 4);
@@ -840,7 +849,10 @@ fn a_repeated_closed_of_the_first_slot_does_not_matter() {
     let mut bench = in_state("Open");
     bench.receive(died(1, 0));
     bench.receive(died(1, 0));
-    assert_eq!((bench.phase().as_str(), bench.hit.attach), ("Opening", Attach(2)));
+    assert_eq!(
+        (bench.phase().as_str(), bench.hit.numbers.attach()),
+        ("Opening", Attach(2))
+    );
 }
 
 /// Brokers of older releases lease no slot for a key that has ended, whatever the attach number.
@@ -1031,7 +1043,10 @@ fn a_client_that_was_stopped_while_it_got_a_slot_asks_for_another_one() {
     };
     let reason = ClosedReason::ClientSilent;
     bench.receive(Message::Closed(Closed { reason, ..closed }));
-    assert_eq!((bench.phase().as_str(), bench.hit.attach), ("Opening", Attach(2)));
+    assert_eq!(
+        (bench.phase().as_str(), bench.hit.numbers.attach()),
+        ("Opening", Attach(2))
+    );
 }
 
 /// Reports of the slot while it runs this request.
@@ -1039,7 +1054,7 @@ fn runs(bench: &mut Bench, seq: u64, intervals: u32) {
     for _ in 0..intervals {
         bench.receive(Message::Working(Working {
             hit: key(),
-            attach: bench.hit.attach,
+            attach: bench.hit.numbers.attach(),
             ack: bench.ack(),
             state: WorkState::Running,
             seq,
@@ -1088,7 +1103,7 @@ fn the_deadline_begins_anew_when_a_debugger_lets_the_handler_go_on() {
         bench.step(wait);
         bench.receive(Message::Working(Working {
             hit: key(),
-            attach: bench.hit.attach,
+            attach: bench.hit.numbers.attach(),
             ack: bench.ack(),
             state,
             seq: 1,

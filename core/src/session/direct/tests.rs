@@ -35,7 +35,7 @@ fn working(bench: &Bench) -> Working {
     let (seq, offset) = if bench.hit.is_outstanding() { (2, 0) } else { (1, 0) };
     Working {
         hit: bench.hit.key(),
-        attach: bench.hit.attach,
+        attach: bench.hit.numbers.attach(),
         ack: AckPoint {
             seq,
             offset,
@@ -187,7 +187,7 @@ fn a_silent_broker_does_not_matter_while_the_slot_answers() {
         receive_direct(&mut bench, answer);
     }
     assert!(sent(&mut bench).iter().all(|what| what.ends_with("DIRECT")));
-    assert!(matches!(&bench.hit.phase, Phase::Open(hit) if !hit.is_resuming));
+    assert!(matches!(&bench.hit.phase, Phase::Open(hit) if !hit.is_resuming()));
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn without_wait_a_client_asks_all_hosts_again_and_again() {
         )
     });
     for _ in 0..1000 {
-        let attempt = bench.hit.attempt.0;
+        let attempt = bench.hit.numbers.attempt().0;
         bench.receive(refused(attempt, RefusalReason::QueueFull, &[("beta", 0)]));
         bench.pass(INTERVAL / 4);
         assert!(bench.hit.wait_reason().is_some(), "{:?}", bench.hit.outcome());
@@ -122,7 +122,7 @@ fn the_host_that_serves_the_pool_gives_the_reason() {
     assert_eq!(bench.hit.wait_reason(), Some(&limit));
     for _ in 0..4 {
         bench.pass(INTERVAL / 4);
-        let attempt = bench.hit.attempt.0;
+        let attempt = bench.hit.numbers.attempt().0;
         bench.receive(refused(attempt, RefusalReason::NoWorker, &[("beta", 1)]));
         assert_eq!(bench.hit.wait_reason(), Some(&limit));
     }
@@ -144,7 +144,7 @@ fn if_all_hosts_are_full_a_client_queues_at_its_own() {
         None,
         "a slot may be leased, so the client withdraws first"
     );
-    bench.receive(refused(bench.hit.attempt.0, RefusalReason::Withdrawn, &[]));
+    bench.receive(refused(bench.hit.numbers.attempt().0, RefusalReason::Withdrawn, &[]));
     assert_eq!(
         bench.hit.outcome(),
         Some(&Outcome::NoSlot(NoSlot::Refused(RefusalReason::Busy)))
@@ -354,7 +354,7 @@ fn a_caller_that_returns_to_a_slow_host_survives_its_own_farewell() {
         assert!(turn > 2 || caller.host().is_some() == (turn == 1));
         now += INTERVAL;
     }
-    let (now, current) = (now.before(INTERVAL), caller.attach);
+    let (now, current) = (now.before(INTERVAL), caller.numbers.attach());
     assert!(current > Attach(20));
     let closed = |attach, reason| {
         Message::Closed(Closed {
@@ -375,7 +375,7 @@ fn a_caller_that_returns_to_a_slow_host_survives_its_own_farewell() {
         };
         let opened = Opened {
             attach,
-            attempt: caller.attempt,
+            attempt: caller.numbers.attempt(),
             ack,
             ..opened
         };
@@ -384,7 +384,7 @@ fn a_caller_that_returns_to_a_slow_host_survives_its_own_farewell() {
         assert_eq!((caller.outcome(), caller.is_open()), (None, attach == current));
     }
     caller.on_message(now, Route::Broker, closed(current, ClosedReason::WorkerLeft), &mut out);
-    assert_eq!((caller.outcome(), caller.attach.0), (None, current.0 + 1));
+    assert_eq!((caller.outcome(), caller.numbers.attach().0), (None, current.0 + 1));
 }
 
 /// Rule N4, for a broker that does not bar the first OPEN itself.
@@ -460,7 +460,7 @@ fn a_client_without_a_request_stops_waiting_for_a_silent_worker() {
         }
         for _ in 0..4 * seconds {
             bench.pass(INTERVAL / 4);
-            let attempt = bench.hit.attempt;
+            let attempt = bench.hit.numbers.attempt();
             bench.receive(match bench.hit.host() {
                 Some(_) => refused(attempt.0, RefusalReason::NoWorker, &[("alpha", 1)]),
                 None => Message::Placement(Placement {
@@ -551,7 +551,10 @@ fn a_client_on_a_slow_link_asks_anew_once_although_it_has_repeated_open_again() 
             records: Some(Records::ReachBack(u32::MAX)),
             ..Placement::default()
         }));
-        assert_eq!((bench.hit.attach, bench.hit.attempt), (Attach(2), Attempt(4)));
+        assert_eq!(
+            (bench.hit.numbers.attach(), bench.hit.numbers.attempt()),
+            (Attach(2), Attempt(4))
+        );
     }
     assert!(!open(&mut bench).is_repeat && bench.hit.host().is_none());
 }

@@ -35,7 +35,7 @@ fn asking_beta(config: Config) -> Bench {
 fn queue(bench: &mut Bench, slots: u32) {
     bench.receive(Message::Placement(Placement {
         hit: key(),
-        attempt: bench.hit.attempt,
+        attempt: bench.hit.numbers.attempt(),
         ahead: Some(0),
         slots,
         busy: slots,
@@ -131,7 +131,7 @@ fn a_lease_outdates_the_news_that_a_host_has_no_worker() {
     queue(&mut bench, 0);
     bench.receive(Message::Placement(Placement {
         hit: key(),
-        attempt: bench.hit.attempt,
+        attempt: bench.hit.numbers.attempt(),
         ..Placement::default()
     }));
     assert_eq!(endure(&mut bench, true), TTL);
@@ -223,7 +223,7 @@ fn a_client_with_an_open_hit_takes_no_refusal_for_a_sign_of_life() {
         let mut bench = asking_beta(unlimited());
         bench.receive(Message::Opened(bench.opened()));
         for _ in 0..TTL.as_secs() {
-            bench.receive(refused(bench.hit.attempt.0, reason, &[]));
+            bench.receive(refused(bench.hit.numbers.attempt().0, reason, &[]));
             bench.pass(INTERVAL);
         }
         assert_eq!(bench.hit.outcome(), Some(&Outcome::Lost(Lost::Refused(reason))));
