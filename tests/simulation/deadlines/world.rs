@@ -160,6 +160,7 @@ impl World {
         while let Some((_, message)) = self.to_client.pop_front_if(|(at, _)| *at <= self.now) {
             self.trace("the client", &message);
             self.session.on_message(self.now, Route::Broker, message, &mut out);
+            self.session.check_invariants();
         }
         let resumes_at = self.handler.stopped_at.zip(self.plan.resumes_after);
         let has_resumed = resumes_at.is_some_and(|(at, after)| at + after <= self.now);
@@ -175,6 +176,7 @@ impl World {
             self.dismissed_at.get_or_insert(self.now);
         }
         self.session.on_tick(self.now, &mut out);
+        self.session.check_invariants();
         for (_, mut message) in out {
             if let Message::Open(open) = &mut message {
                 // The broker would add its term.

@@ -97,6 +97,7 @@ impl Listener {
         {
             let mut out = Vec::new();
             session.on_message(world.now, Route::Broker, message, &mut out);
+            session.check_invariants();
             self.place.send(world, session, out);
         }
     }
@@ -131,6 +132,7 @@ impl Listener {
             }
             let mut out = Vec::new();
             session.on_tick(now, &mut out);
+            session.check_invariants();
             self.place.send(world, session, out);
             if let Some(host) = session.asked_host() {
                 self.watch.on_asked(now, host);

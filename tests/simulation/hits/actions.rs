@@ -85,6 +85,7 @@ impl World {
         };
         let mut out = Vec::new();
         act(machine, now, &mut out);
+        machine.check_invariants();
         client.write_and_read(now, &mut self.books)?;
         self.report_direct_route(index);
         let client = &mut self.clients[index];

@@ -143,6 +143,7 @@ impl World {
         // A client ignores messages from hosts that it has already left.
         if let Some((_, message)) = message.filter(|(from, _)| *from == broker(session.host())) {
             session.on_message(now, Route::Broker, message, &mut out);
+            session.check_invariants();
         }
         let is_passed = user.listener.is_some() && session.is_open() && session.host().is_none();
         // A listener reads the request only after the caller has got a slot.
@@ -154,6 +155,7 @@ impl World {
             session.consumed(piece.bytes.len() as u64, piece.end.is_some());
         }
         session.on_tick(now, &mut out);
+        session.check_invariants();
         let (me, to) = (
             user.listener.map_or(Node::Client(client), Node::Listener),
             broker(session.host()),

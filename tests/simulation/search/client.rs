@@ -267,6 +267,7 @@ fn turn(world: &mut World, index: usize) {
 pub(super) fn send_outbox(world: &mut World, index: usize) {
     let me = Node::Client(index);
     while world.is_running(me) {
+        world.clients[index].session.check_invariants();
         follow_host(world, index);
         let Some((_, message)) = world.clients[index].outbox.first() else {
             return;

@@ -113,6 +113,7 @@ impl Client {
         if self.ended_at.is_none() && (route == Route::Direct || self.host() == Some(network.host(line))) {
             let mut out = Outbox::new();
             self.session.on_message(network.now, route, message, &mut out);
+            self.session.check_invariants();
             self.send(network, out);
             self.tick(network, books);
         }
@@ -134,6 +135,7 @@ impl Client {
             self.session.abandon(&mut out);
         } else {
             self.session.on_tick(now, &mut out);
+            self.session.check_invariants();
             self.tend_direct_connection(network);
             self.note_route(network);
         }

@@ -101,6 +101,7 @@ impl Caller {
             }
         }
         session.on_tick(now, out);
+        session.check_invariants();
         if session.outcome().is_some() {
             self.end = Some(Answer::of_failed(session));
         }
