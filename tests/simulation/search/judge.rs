@@ -263,9 +263,15 @@ pub(super) fn excuse_for_refusal(world: &World) -> Option<Excuse> {
     let has_no_host = has_one_host && judge.faults.contains(&Fault::ReuseAddress);
     // The client's own pauses never end its wait (rule A3).
     let delay = harm.delay().saturating_sub(harm.client_pauses);
+    // A queued client whose OPENED was lost gets no answer, and so keeps its old news, until the silence limit.
+    let stale_for = if harm.has_reconnected {
+        SILENCE_MAX
+    } else {
+        Duration::ZERO
+    };
     let has_found_nothing = match judge.news {
         _ if has_no_host => judge.ended_at.since(world.subject().starts_at) >= WAIT,
-        News::NoWorker => harm.has_struck_worker() && delay >= WAIT,
+        News::NoWorker => harm.has_struck_worker() && delay + stale_for >= WAIT,
         News::Asked => false,
         News::NotAccepted => judge.ended_at.since(judge.heard_at) >= WAIT && delay >= WAIT,
     };
