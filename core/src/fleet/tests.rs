@@ -1,10 +1,12 @@
 mod demand;
+mod jumble;
 mod matrix;
 mod positions;
 mod proofs;
 mod restarts;
 mod simulator;
 mod templates;
+mod trace;
 mod trials;
 mod world;
 

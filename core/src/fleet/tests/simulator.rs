@@ -1,6 +1,7 @@
 //! Runs a fleet with sleeping positions through a storm. A seed chooses the policy, the load, the crashes, the reloads,
 //! and how late orders arrive.
 
+use super::trace::{Trace, run_seeds};
 use super::world::{Release, World};
 use super::*;
 
@@ -10,10 +11,11 @@ const SEEDS: u64 = 300;
 const STORM: u64 = 12_000;
 const QUIET: u64 = 120_000;
 
-fn simulate(seed: u64) {
+fn simulate(seed: u64) -> Trace {
     let positions = 1 + seed % 5;
     let mut world = World::new(seed, positions as u32);
     (world.has_faults, world.slowness) = (true, 10);
+    world.trace = Some(Trace::EMPTY);
     let (minimum, slots) = (world.below(positions) as u32, 1 + world.below(2) as u32);
     let after = Duration::from_millis([1, 50, 2000][world.below(3) as usize]);
     let policy = Policy {
@@ -68,11 +70,25 @@ fn simulate(seed: u64) {
         (0, u32::from(minimum == 0)),
         "one Hit wakes one server"
     );
+    world.trace.unwrap()
 }
 
 #[test]
 fn each_caller_is_served_and_a_quiet_fleet_shrinks_to_its_minimum() {
-    for seed in 0..SEEDS {
-        assert!(std::panic::catch_unwind(|| simulate(seed)).is_ok(), "seed {seed} fails");
+    run_seeds("storm", SEEDS, simulate);
+}
+
+#[test]
+fn a_fleet_takes_its_events_in_any_order() {
+    run_seeds("jumble", SEEDS, jumble::simulate);
+}
+
+#[test]
+fn a_seed_replays_identically() {
+    for run in [simulate, jumble::simulate] {
+        for seed in 0..5 {
+            assert_eq!(run(seed), run(seed), "seed {seed}");
+            assert_ne!(run(seed), run(seed + 15), "seed {seed}");
+        }
     }
 }

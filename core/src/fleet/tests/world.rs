@@ -1,7 +1,9 @@
 //! Simulates what surrounds a fleet: the files of a release, servers, templates, requests and a broker.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt::Debug;
 
+use super::trace::Trace;
 use super::*;
 
 /// Milliseconds of a step, and of a slow load.
@@ -59,8 +61,26 @@ pub(super) struct Seen {
     pub(super) troubles: BTreeSet<ServerId>,
 }
 
+/// A seeded source of choices.
+pub(super) struct Random(pub(super) u64);
+
+impl Random {
+    pub(super) const fn below(&mut self, limit: u64) -> u64 {
+        self.0 = (self.0.wrapping_mul(6_364_136_223_846_793_005)).wrapping_add(1_442_695_040_888_963_407);
+        (self.0 >> 33) % limit
+    }
+
+    pub(super) fn choose<T: Copy>(&mut self, items: &[T]) -> Option<T> {
+        (!items.is_empty()).then(|| items[self.below(items.len() as u64) as usize])
+    }
+
+    pub(super) fn take<T>(&mut self, items: &mut Vec<T>) -> Option<T> {
+        (!items.is_empty()).then(|| items.remove(self.below(items.len() as u64) as usize))
+    }
+}
+
 pub(super) struct World {
-    random: u64,
+    random: Random,
     pub(super) now: u64,
     pub(super) fleet: Fleet,
     out: Vec<Action>,
@@ -78,12 +98,14 @@ pub(super) struct World {
     pub(super) has_faults: bool,
     /// The maximum number of steps per stage.
     pub(super) slowness: u64,
+    /// `None` unless a test wants the hash.
+    pub(super) trace: Option<Trace>,
 }
 
 impl World {
     pub(super) fn new(seed: u64, positions: u32) -> Self {
         Self {
-            random: seed,
+            random: Random(seed),
             now: 0,
             fleet: Fleet::new(positions),
             out: Vec::new(),
@@ -96,17 +118,27 @@ impl World {
             ordered: 0,
             has_faults: false,
             slowness: 1,
+            trace: None,
         }
     }
 
     pub(super) fn below(&mut self, limit: u64) -> u64 {
-        self.random = (self.random.wrapping_mul(6_364_136_223_846_793_005)).wrapping_add(1_442_695_040_888_963_407);
-        (self.random >> 33) % limit
+        self.random.below(limit)
+    }
+
+    /// Every event reaches the fleet through this function.
+    fn change<T: Debug>(&mut self, act: impl FnOnce(&mut Fleet, Moment, &mut Vec<Action>) -> T) -> T {
+        let earlier = self.out.len();
+        let result = act(&mut self.fleet, at(self.now), &mut self.out);
+        if let Some(trace) = &mut self.trace {
+            trace.add_call(at(self.now), &result, &self.out[earlier..], &self.fleet);
+        }
+        result
     }
 
     pub(super) fn reload(&mut self, release: Release, policy: Policy) {
         self.releases.push(release);
-        self.fleet.renew(at(self.now), policy, &mut self.out);
+        self.change(|fleet, now, out| fleet.renew(now, policy, out));
     }
 
     pub(super) fn request(&mut self, count: usize) {
@@ -131,6 +163,9 @@ impl World {
             self.now += STEP;
             self.step();
         }
+        if let Some(trace) = &mut self.trace {
+            trace.add_state(&self.fleet);
+        }
     }
 
     fn later(&mut self, happening: Happening) {
@@ -139,7 +174,7 @@ impl World {
     }
 
     fn on(&mut self, id: ServerId, event: Event) -> bool {
-        self.fleet.on(at(self.now), id, event, &mut self.out)
+        self.change(|fleet, now, out| fleet.on(now, id, event, out))
     }
 
     fn exit(&mut self, id: ServerId) {
@@ -155,7 +190,7 @@ impl World {
     fn exit_template(&mut self, id: TemplateId) {
         self.templates.remove(&id);
         self.drop_orders(id);
-        let loss = self.fleet.on_template_exited(at(self.now), id, &mut self.out);
+        let loss = self.change(|fleet, now, out| fleet.on_template_exited(now, id, out));
         for server in loss.unwrap_or_default().failed {
             self.exit(server);
         }
@@ -173,7 +208,7 @@ impl World {
             match self.due.remove(index).1 {
                 Happening::Server(id, stage) => self.reach(id, stage),
                 Happening::TemplateExits(id) => self.exit_template(id),
-                Happening::Order(wakes) => self.fleet.on_wakes(at(now), Some(wakes), &mut self.out),
+                Happening::Order(wakes) => self.change(|fleet, now, out| fleet.on_wakes(now, Some(wakes), out)),
             }
         }
         self.serve_queue();
@@ -181,7 +216,7 @@ impl World {
             // Without templates, a caller may sleep until the deadline.
             let has_templates = self.fleet.policy().preload.is_some() || !self.templates.is_empty();
             if (has_event && has_templates) || self.fleet.next_deadline().is_some_and(|due| due <= at(now)) {
-                self.fleet.on_tick(at(now), &mut self.out);
+                self.change(Fleet::on_tick);
             }
             if self.out.is_empty() {
                 return;
@@ -206,7 +241,7 @@ impl World {
             (Stage::Loads { is_template: true }, _) if is_stopped => {}
             (Stage::Loads { is_template: true }, _) => {
                 self.processes.remove(&id);
-                let template = self.fleet.on_loaded(at(self.now), id, true, &mut self.out);
+                let template = self.change(|fleet, now, out| fleet.on_loaded(now, id, true, out));
                 self.templates.insert(template, release);
             }
             (Stage::Loads { .. }, _) => self.later(Happening::Server(id, Stage::SetsUp)),
@@ -218,7 +253,7 @@ impl World {
                     "a copy of other files"
                 );
                 self.spawn(id, release, Some(template));
-                self.fleet.on_copied(id);
+                self.change(|fleet, _, _| fleet.on_copied(id));
                 self.later(Happening::Server(id, Stage::SetsUp));
             }
             (Stage::SetsUp, _) if is_unlucky => self.exit(id),
@@ -324,7 +359,7 @@ impl World {
         let busy = |world: &Self| world.processes.values().map(|process| process.hits).sum::<u32>();
         while !self.waiting.is_empty()
             && demand.is_none_or(|demand| busy(self) < demand.places)
-            && let Some(id) = self.fleet.claim(at(self.now), None, &mut self.out)
+            && let Some(id) = self.change(|fleet, now, out| fleet.claim(now, None, out))
         {
             let process = self.processes.get_mut(&id).expect("a running server");
             assert!(!process.is_stopped, "server {id} gets a Hit after its stop");

@@ -1,0 +1,246 @@
+//! Gives a fleet every kind of event in a random order. Unlike in a `World`, servers hang, stall and retire, files are
+//! edited, and the worker drains. Nothing here promises that callers are served.
+
+use std::fmt::Debug;
+
+use super::trace::Trace;
+use super::world::Random;
+use super::*;
+
+const EVENTS: u32 = 150;
+
+/// What a running process can do at any time.
+const OF_PROCESS: [Event; 9] = [
+    Event::Failed,
+    Event::Failed,
+    Event::Failed,
+    Event::Stalled,
+    Event::Hung,
+    Event::Held,
+    Event::WornOut,
+    Event::Retired,
+    Event::PlaceFreed,
+];
+
+/// What can happen in a Hit before it is released.
+const OF_HIT: [&[Event]; 12] = [
+    &[Event::Replied, Event::Succeeded],
+    &[Event::Replied, Event::Succeeded],
+    &[Event::Replied, Event::Succeeded],
+    &[Event::Replied],
+    &[Event::HeldUp { has_replied: false }],
+    &[Event::LostRequest],
+    &[Event::LostRequest, Event::LostRequest, Event::LostRequest],
+    &[Event::KilledRequest],
+    &[Event::PlaceKept],
+    &[Event::Silent],
+    &[Event::StuckHit],
+    &[Event::Overdue],
+];
+
+struct Jumble {
+    random: Random,
+    now: u64,
+    fleet: Fleet,
+    trace: Trace,
+    wakes: u32,
+    /// The servers that were started and have not failed since.
+    running: Vec<ServerId>,
+    /// The actions whose outcome the fleet has not heard yet.
+    pending: Vec<Action>,
+    templates: Vec<TemplateId>,
+    /// The server of each open Hit, and of each answer that a broadcast awaits.
+    hits: Vec<ServerId>,
+    broadcasts: Vec<ServerId>,
+}
+
+pub(super) fn simulate(seed: u64) -> Trace {
+    let mut jumble = Jumble {
+        random: Random(seed),
+        now: 0,
+        fleet: Fleet::new(1 + (seed % 3) as u32),
+        trace: Trace::EMPTY,
+        wakes: 0,
+        running: Vec::new(),
+        pending: Vec::new(),
+        templates: Vec::new(),
+        hits: Vec::new(),
+        broadcasts: Vec::new(),
+    };
+    let usual = jumble.any_policy();
+    jumble.change(|fleet, now, out| fleet.renew(now, usual, out));
+    for _ in 0..EVENTS {
+        jumble.step(usual);
+        jumble.change(Fleet::on_tick);
+        jumble.trace.add_state(&jumble.fleet);
+    }
+    jumble.trace
+}
+
+impl Jumble {
+    fn any_policy(&mut self) -> Policy {
+        let random = &mut self.random;
+        let slots = 1 + random.below(2) as u32;
+        let shrinking = Shrinking {
+            minimum: random.below(2) as u32,
+            after: Duration::from_millis([50, 2000][random.below(2) as usize]),
+        };
+        Policy {
+            slots,
+            max_hits: [None, Some(1), Some(3)][random.below(3) as usize],
+            stops_first: random.below(4) == 0,
+            belongs_to_hit: slots == 1,
+            shrinking: (random.below(3) > 0).then_some(shrinking),
+            preload: (random.below(2) == 0).then_some(PRELOAD),
+            ..POLICY
+        }
+    }
+
+    fn change<T: Debug>(&mut self, act: impl FnOnce(&mut Fleet, Moment, &mut Vec<Action>) -> T) -> T {
+        let mut out = Vec::new();
+        let result = act(&mut self.fleet, at(self.now), &mut out);
+        self.trace.add_call(at(self.now), &result, &out, &self.fleet);
+        for action in out {
+            match action {
+                Action::Start(id) => self.running.push(id),
+                Action::Template(TemplateAction::Kill(id)) => self.drop_orders(id),
+                _ => {}
+            }
+            let awaits_copy = matches!(action, Action::Start(id) if self.fleet.position(id).copy_of(id).is_some());
+            if !awaits_copy && !matches!(action, Action::Refuse(_) | Action::Remove(_)) {
+                self.pending.push(action);
+            }
+        }
+        result
+    }
+
+    fn on(&mut self, id: ServerId, event: Event) {
+        if event == Event::Failed {
+            self.running.retain(|other| *other != id);
+            self.pending.retain(|action| server_of(*action) != Some(id));
+        }
+        self.change(|fleet, now, out| fleet.on(now, id, event, out));
+    }
+
+    fn drop_orders(&mut self, template: TemplateId) {
+        self.pending
+            .retain(|action| !matches!(action, Action::Template(TemplateAction::Copy(of, _)) if *of == template));
+    }
+
+    fn step(&mut self, usual: Policy) {
+        match self.random.below(20) {
+            0 | 1 => self.operate(usual),
+            2..=4 => self.now += [10, 100, 1000, 1000, 10_000, 70_000][self.random.below(6) as usize],
+            5 => {
+                self.wakes += 1;
+                let wakes = (self.random.below(10) > 0).then_some(self.wakes);
+                self.change(|fleet, now, out| fleet.on_wakes(now, wakes, out));
+            }
+            6 => {
+                if let Some(id) = self.random.choose(&self.running) {
+                    let event = OF_PROCESS[self.random.below(OF_PROCESS.len() as u64) as usize];
+                    self.on(id, event);
+                }
+            }
+            7..=9 => {
+                let hit = self.change(|fleet, now, out| fleet.claim(now, None, out));
+                self.hits.extend(hit);
+            }
+            10..=12 => {
+                if let Some(id) = self.random.take(&mut self.hits) {
+                    let events = OF_HIT[self.random.below(OF_HIT.len() as u64) as usize];
+                    for event in events.iter().chain(&[Event::Released]) {
+                        self.on(id, *event);
+                    }
+                }
+            }
+            _ => match self.random.take(&mut self.pending) {
+                Some(action) => self.complete(action),
+                None => {
+                    if let Some(id) = self.broadcasts.pop() {
+                        self.on(id, Event::BroadcastEnded);
+                    }
+                }
+            },
+        }
+    }
+
+    /// Does something that concerns the whole fleet.
+    fn operate(&mut self, usual: Policy) {
+        let policy = if self.random.below(4) == 0 {
+            self.any_policy()
+        } else {
+            usual
+        };
+        match self.random.below(16) {
+            0 | 1 => self.change(|fleet, now, out| fleet.restart(now, policy, now + Duration::from_millis(100), out)),
+            2 => self.change(Fleet::drain),
+            3 => self.change(Fleet::leave),
+            4 => self.change(|fleet, now, _| fleet.hurry(now, Duration::from_secs(1))),
+            5 => _ = self.change(|fleet, _, _| fleet.keep_trying()),
+            6 => self.change(Fleet::wake_if_all_sleep),
+            7 => {
+                let servers = self.change(|fleet, _, _| fleet.begin_broadcast());
+                self.broadcasts.extend(servers);
+            }
+            8 | 9 => {
+                if let Some(id) = self.random.choose(&self.templates) {
+                    self.lose_template(id, Fleet::on_template_exited);
+                }
+            }
+            _ => self.change(|fleet, now, out| fleet.renew(now, policy, out)),
+        }
+    }
+
+    fn complete(&mut self, action: Action) {
+        let is_unlucky = self.random.below(8) == 0;
+        match action {
+            Action::Start(id) => self.on(id, if is_unlucky { Event::Failed } else { Event::Works }),
+            Action::Stop(id) if is_unlucky => self.on(id, Event::Debugged),
+            Action::Stop(id) | Action::Abort(id) | Action::Kill(id) => self.on(id, Event::Failed),
+            Action::Template(TemplateAction::Load(id)) => {
+                let template = self.change(|fleet, now, out| fleet.on_loaded(now, id, !is_unlucky, out));
+                self.templates.push(template);
+                if is_unlucky {
+                    self.on(id, Event::Failed);
+                }
+            }
+            Action::Template(TemplateAction::Copy(_, id)) => {
+                self.change(|fleet, _, _| fleet.on_copied(id));
+                self.pending.push(Action::Start(id));
+            }
+            Action::Template(TemplateAction::Inspect(id)) => self.lose_template(id, Fleet::on_template_broken),
+            Action::Template(TemplateAction::End(id) | TemplateAction::Kill(id)) => {
+                self.templates.retain(|other| *other != id);
+                self.lose_template(id, Fleet::on_template_exited);
+            }
+            Action::Refuse(_) | Action::Remove(_) => {}
+        }
+    }
+
+    fn lose_template(
+        &mut self,
+        id: TemplateId,
+        report: fn(&mut Fleet, Moment, TemplateId, &mut Vec<Action>) -> Option<Loss>,
+    ) {
+        self.templates.retain(|other| *other != id);
+        self.drop_orders(id);
+        let loss = self.change(|fleet, now, out| report(fleet, now, id, out));
+        for server in loss.unwrap_or_default().failed {
+            self.on(server, Event::Failed);
+        }
+    }
+}
+
+const fn server_of(action: Action) -> Option<ServerId> {
+    match action {
+        Action::Start(id)
+        | Action::Refuse(id)
+        | Action::Stop(id)
+        | Action::Abort(id)
+        | Action::Kill(id)
+        | Action::Remove(id)
+        | Action::Template(TemplateAction::Load(id) | TemplateAction::Copy(_, id)) => Some(id),
+        Action::Template(_) => None,
+    }
+}
