@@ -14,6 +14,8 @@
 //! | `demand` | when positions sleep and wake (`--min-processes`) |
 
 mod demand;
+#[cfg(test)]
+mod invariants;
 mod position;
 mod proof;
 mod templates;

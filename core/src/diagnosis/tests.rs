@@ -89,6 +89,7 @@ impl Bench {
             ..
         } = self.verdict(symptom);
         let is_news = event.is_some_and(|event| self.fleet.on(self.now, self.facts.id, event, &mut Vec::new()));
+        self.fleet.check_invariants();
         (event, if is_news { if_news } else { otherwise })
     }
 

@@ -33,6 +33,8 @@
 //! 7. A [restart](super::Fleet::restart) replaces all servers before the new one starts, so no Hit gets the old
 //!    version.
 
+#[cfg(test)]
+mod invariants;
 mod sleep;
 mod version;
 

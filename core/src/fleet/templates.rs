@@ -306,3 +306,71 @@ impl Fleet {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::corruption::{Corruption, assert_noticed};
+    use crate::fleet::invariants::ensure;
+    use crate::fleet::tests::beside_fallback;
+
+    impl Templates {
+        pub(in crate::fleet) fn check_invariants(&self, latest: u64) {
+            ensure(
+                self.wanted.is_none_or(|wanted| wanted == latest),
+                "an old version is wanted",
+                self,
+            );
+            ensure(self.orders.len() <= ORDERS_MAX, "too many orders", self);
+            for (id, order) in &self.orders {
+                let template = self.waiting.get(id).and_then(|version| self.usable(*version));
+                ensure(template == Some(order.template), "an order cannot be filled", self);
+            }
+            for (id, version) in &self.loading {
+                ensure(
+                    self.waiting.get(id) == Some(version),
+                    "a template loads for no server",
+                    self,
+                );
+                ensure(
+                    self.usable(*version).is_none(),
+                    "a version gets a second template",
+                    self,
+                );
+            }
+        }
+    }
+
+    /// Version 1 has a template, and server 7 awaits a copy of it.
+    fn with_order() -> Templates {
+        let mut templates = beside_fallback().templates;
+        templates.waiting.insert(7, 1);
+        order(&mut templates, 7);
+        templates
+    }
+
+    fn order(templates: &mut Templates, id: ServerId) {
+        let order = PendingFork {
+            template: TemplateId(1),
+            step: Duration::ZERO,
+            steps: 0,
+            step_ends_at: Moment::ZERO,
+        };
+        templates.orders.insert(id, order);
+    }
+
+    #[test]
+    fn corruption_is_noticed() {
+        let corruptions: &[Corruption<Templates>] = &[
+            ("an old version", |templates| templates.wanted = Some(1)),
+            ("too many orders", |templates| {
+                (10..14).for_each(|id| order(templates, id));
+            }),
+            ("cannot be filled", |templates| templates.waiting.clear()),
+            ("cannot be filled", |templates| templates.loaded.clear()),
+            ("for no server", |templates| _ = templates.loading.insert(8, 2)),
+            ("a second template", |templates| _ = templates.loading.insert(7, 1)),
+        ];
+        assert_noticed(with_order, |templates| templates.check_invariants(2), corruptions);
+    }
+}

@@ -32,7 +32,7 @@ const POLICY: Policy = Policy {
     preload: None,
 };
 
-fn at(milliseconds: u64) -> Moment {
+pub(super) fn at(milliseconds: u64) -> Moment {
     Moment::from_micros(1_000_000 + milliseconds * 1000)
 }
 
@@ -58,7 +58,23 @@ impl Bench {
 
     fn does<T>(&mut self, act: impl FnOnce(&mut Fleet, &mut Vec<Action>) -> T) -> Vec<Action> {
         act(&mut self.fleet, &mut self.out);
+        self.fleet.check_invariants();
         std::mem::take(&mut self.out)
+    }
+
+    /// Returns whether the event is news. Its actions are returned with the next ones.
+    fn on(&mut self, now: u64, id: ServerId, event: Event) -> bool {
+        let is_news = self.fleet.on(at(now), id, event, &mut self.out);
+        self.fleet.check_invariants();
+        is_news
+    }
+
+    /// Like [`on`](Self::on), but drops the event's actions.
+    fn is_news(&mut self, now: u64, id: ServerId, event: Event) -> bool {
+        let earlier = self.out.len();
+        let is_news = self.on(now, id, event);
+        self.out.truncate(earlier);
+        is_news
     }
 
     fn tick(&mut self, now: u64) -> Vec<Action> {
@@ -92,6 +108,7 @@ impl Bench {
     /// A Hit begins. No test expects an action.
     fn claim(&mut self, now: u64) -> Option<ServerId> {
         let id = self.fleet.claim(at(now), None, &mut self.out);
+        self.fleet.check_invariants();
         assert_eq!(self.out, []);
         id
     }
@@ -100,6 +117,45 @@ impl Bench {
     fn renews(&mut self, now: u64, policy: Policy) -> Vec<Action> {
         self.does(|fleet, out| fleet.renew(at(now), policy, out))
     }
+}
+
+/// Servers 2 and 3 serve the first version in a fleet that may shrink. Server 4 is about to start the second.
+pub(super) fn half_renewed() -> Fleet {
+    let shrinking = Some(Shrinking {
+        minimum: 2,
+        after: GRACE,
+    });
+    let policy = Policy { shrinking, ..POLICY };
+    let mut bench = Bench {
+        fleet: Fleet::new(2),
+        out: Vec::new(),
+    };
+    bench.renews(0, policy);
+    bench.tick(0);
+    bench.works(0, 2);
+    bench.works(0, 3);
+    bench.renews(10, policy);
+    bench.fleet
+}
+
+/// Server 1 is a copy of the first version's template. The canary is about to start the second version.
+pub(super) fn beside_fallback() -> Fleet {
+    let policy = Policy {
+        preload: Some(PRELOAD),
+        ..POLICY
+    };
+    let mut bench = Bench {
+        fleet: Fleet::new(1),
+        out: Vec::new(),
+    };
+    bench.renews(0, policy);
+    bench.tick(0);
+    bench.does(|fleet, out| fleet.on_loaded(at(0), 1, true, out));
+    bench.tick(0);
+    bench.does(|fleet, _| fleet.on_copied(1));
+    bench.works(0, 1);
+    bench.renews(10, policy);
+    bench.fleet
 }
 
 #[test]
@@ -254,10 +310,7 @@ fn a_silent_server_gets_one_hit_in_each_grace_until_it_replies() {
         bench.does(|fleet, out| assert!(fleet.on(at(30_000), 1, Event::Silent, out))),
         []
     );
-    assert!(
-        !bench.fleet.on(at(30_001), 1, Event::Silent, &mut bench.out),
-        "it is known"
-    );
+    assert!(!bench.on(30_001, 1, Event::Silent), "it is known");
     for now in [40_000, 50_000, 60_000] {
         assert_eq!(bench.claim(now - 1), None);
         assert_eq!((bench.tick(now), bench.claim(now)), (vec![], Some(1)));
@@ -275,7 +328,7 @@ fn a_server_that_never_replies_gets_one_hit_after_growing_pauses() {
         assert_eq!(bench.claim(now).is_some(), id == 1);
         now += 40_000;
         bench.hangs(now, id);
-        assert!(!bench.fleet.on(at(now), id, Event::Hung, &mut bench.out), "it is known");
+        assert!(!bench.on(now, id, Event::Hung), "it is known");
         let start_at = bench.fleet.next_deadline().expect("the start of the next server");
         let pause = start_at.since(at(now)).as_millis();
         now += pause as u64;
@@ -303,17 +356,17 @@ fn a_server_that_leaves_one_hit_open_is_used_until_the_next_one_works() {
 fn a_hit_keeps_its_place_until_the_process_has_ended_it() {
     let mut bench = Bench::working(Policy { slots: 2, ..POLICY });
     bench.claim(1);
-    bench.fleet.on(at(1), 1, Event::PlaceKept, &mut Vec::new());
+    bench.is_news(1, 1, Event::PlaceKept);
     bench.does(|fleet, out| fleet.on(at(2), 1, Event::Released, out));
     assert_eq!([3, 4].map(|now| bench.claim(now)), [Some(1), None]);
-    bench.fleet.on(at(4), 1, Event::PlaceFreed, &mut Vec::new());
+    bench.is_news(4, 1, Event::PlaceFreed);
     assert_eq!(bench.claim(5), Some(1));
 }
 
 #[test]
 fn the_next_process_of_a_server_has_all_places() {
     let mut bench = Bench::working(Policy { slots: 1, ..POLICY });
-    bench.fleet.on(at(1), 1, Event::PlaceKept, &mut Vec::new());
+    bench.is_news(1, 1, Event::PlaceKept);
     assert_eq!(bench.claim(1), None);
     bench.fails(5000, 1);
     bench.tick(5000);
@@ -343,7 +396,7 @@ fn a_failed_server_starts_again_with_growing_pauses() {
     assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000]);
     // If it fails soon after it started working, the pauses continue.
     bench.works(now, 1);
-    assert!(bench.fleet.on(at(now + 500), 1, Event::Failed, &mut Vec::new()));
+    assert!(bench.is_news(now + 500, 1, Event::Failed));
     assert_eq!(bench.tick(now + 5000), []);
     // A few replies do not change that. Otherwise a server that crashes on every other Hit would restart constantly.
     now += 5500;
@@ -351,7 +404,7 @@ fn a_failed_server_starts_again_with_growing_pauses() {
         assert_eq!(bench.tick(now), [Action::Start(1)]);
         bench.works(now, 1);
         (0..replies).for_each(|_| assert_eq!(bench.replies(now, 1), []));
-        assert_eq!(bench.fleet.on(at(now), 1, Event::Failed, &mut Vec::new()), must_wait);
+        assert_eq!(bench.is_news(now, 1, Event::Failed), must_wait);
         now += if must_wait { 5000 } else { 0 };
     }
     assert_eq!(bench.tick(now), [Action::Start(1)]);
@@ -437,7 +490,7 @@ fn a_server_that_a_debugger_holds_gets_no_successor_if_only_one_may_run() {
     for stops_first in [false, true] {
         let mut bench = Bench::working(Policy { stops_first, ..POLICY });
         assert_eq!(bench.claim(1), Some(1));
-        let is_replaced = bench.fleet.on(at(2), 1, Event::Held, &mut bench.out);
+        let is_replaced = bench.on(2, 1, Event::Held);
         assert_eq!((is_replaced, bench.fleet.current()), (!stops_first, Some(1)));
     }
 }
@@ -447,7 +500,7 @@ fn a_server_that_a_debugger_holds_gets_no_successor_if_only_one_may_run() {
 fn a_server_has_the_whole_grace_after_a_debugger() {
     let mut bench = Bench::working(POLICY);
     assert_eq!(bench.does(|fleet, out| fleet.leave(at(0), out)), [Action::Stop(1)]);
-    bench.fleet.on(at(0), 1, Event::Debugged, &mut Vec::new());
+    bench.is_news(0, 1, Event::Debugged);
     assert_eq!(bench.tick(999), []);
     assert_eq!(bench.tick(20_000), [Action::Stop(1)]);
     assert_eq!(bench.tick(29_999), []);

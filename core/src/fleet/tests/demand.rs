@@ -52,7 +52,7 @@ fn a_server_ends_after_its_time_without_a_hit_and_an_order_wakes_one() {
     assert_eq!(bench.tick(60_000), [], "a session keeps its server");
     bench.releases(60_000, 3);
     assert_eq!(bench.fleet.begin_broadcast(), [3]);
-    bench.fleet.on(at(64_000), 3, Event::BroadcastEnded, &mut bench.out);
+    bench.on(64_000, 3, Event::BroadcastEnded);
     assert_eq!(
         (bench.tick(64_999), bench.tick(65_000)),
         (vec![], vec![Action::Stop(3)])
@@ -120,7 +120,7 @@ fn an_old_server_stays_awake_beside_a_version_that_has_lost_a_hit() {
     bench.tick(10);
     bench.works(20, 6);
     assert_eq!((bench.wakes(1020), bench.claim(1021)), (None, Some(6)));
-    bench.fleet.on(at(1022), 6, Event::LostRequest, &mut bench.out);
+    bench.on(1022, 6, Event::LostRequest);
     bench.releases(1022, 6);
     assert_eq!(bench.tick(999_999), []);
 }

@@ -99,6 +99,7 @@ impl Jumble {
     fn change<T: Debug>(&mut self, act: impl FnOnce(&mut Fleet, Moment, &mut Vec<Action>) -> T) -> T {
         let mut out = Vec::new();
         let result = act(&mut self.fleet, at(self.now), &mut out);
+        self.fleet.check_invariants();
         self.trace.add_call(at(self.now), &result, &out, &self.fleet);
         for action in out {
             match action {

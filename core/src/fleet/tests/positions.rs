@@ -78,14 +78,11 @@ fn a_crash_in_a_request_causes_no_pause_whoever_notices_it_first() {
         let now = round * 2 + 1;
         assert_eq!(bench.claim(now), Some(2));
         if round % 2 == 0 {
-            bench.fleet.on(at(now), 2, Event::LostRequest, &mut Vec::new());
+            bench.is_news(now, 2, Event::LostRequest);
         }
-        assert!(
-            !bench.fleet.on(at(now), 2, Event::Failed, &mut Vec::new()),
-            "no trouble"
-        );
+        assert!(!bench.is_news(now, 2, Event::Failed), "no trouble");
         if round % 2 == 1 {
-            bench.fleet.on(at(now), 2, Event::LostRequest, &mut Vec::new());
+            bench.is_news(now, 2, Event::LostRequest);
         }
         bench.releases(now, 2);
         assert_eq!(bench.tick(now), [Action::Start(2)]);
@@ -129,9 +126,9 @@ fn a_process_that_belongs_to_its_hit_gets_exactly_max_hits() {
 #[test]
 fn a_process_that_is_too_large_from_its_start_is_not_replaced_again_and_again() {
     let mut bench = two(OWN);
-    assert!(!bench.fleet.on(at(1), 2, Event::WornOut, &mut bench.out));
+    assert!(!bench.on(1, 2, Event::WornOut));
     bench.claim(2);
-    assert!(bench.fleet.on(at(3), 2, Event::WornOut, &mut bench.out));
+    assert!(bench.on(3, 2, Event::WornOut));
     assert_eq!(bench.tick(3), [Action::Start(4)]);
 }
 

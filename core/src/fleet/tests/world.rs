@@ -130,6 +130,7 @@ impl World {
     fn change<T: Debug>(&mut self, act: impl FnOnce(&mut Fleet, Moment, &mut Vec<Action>) -> T) -> T {
         let earlier = self.out.len();
         let result = act(&mut self.fleet, at(self.now), &mut self.out);
+        self.fleet.check_invariants();
         if let Some(trace) = &mut self.trace {
             trace.add_call(at(self.now), &result, &self.out[earlier..], &self.fleet);
         }
