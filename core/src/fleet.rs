@@ -358,7 +358,7 @@ impl Fleet {
 
     /// Whether Hits that have lost their server may get another one.
     pub fn may_serve(&self) -> bool {
-        let may_wake = |position: &Position| position.is_asleep && !self.renewed.is_empty();
+        let may_wake = |position: &Position| position.is_asleep() && !self.renewed.is_empty();
         self.positions
             .iter()
             .any(|position| position.may_serve() || may_wake(position))

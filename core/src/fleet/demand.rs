@@ -21,9 +21,6 @@ use super::{Action, Fleet, Position, ServerId, Trial, VersionStatus};
 use crate::protocol::Moment;
 use crate::protocol::message::Demand;
 
-/// A newly woken server stays awake at least this long, so that the Hit it was woken for can reach it.
-pub(super) const FIRST_HIT_WITHIN: Duration = Duration::from_secs(1);
-
 /// A position that cannot start stops trying after this time, or after `--shrink-after` if that is longer. It wakes
 /// again on demand.
 pub(super) const FAILING_MAX: Duration = Duration::from_secs(60);
@@ -75,11 +72,13 @@ impl Fleet {
             .iter_mut()
             .filter(|position| shrinks && position.is_unused())
         {
-            position.is_asleep = true;
+            position.wakefulness.on_found_unused();
         }
-        let missing = (self.minimum().max(1)).saturating_sub(self.count(|position| !position.is_asleep));
-        let sleepers = self.positions.iter_mut().filter(|position| position.is_asleep);
-        sleepers.take(missing).for_each(|position| position.begin_waking(now));
+        let missing = (self.minimum().max(1)).saturating_sub(self.count(|position| !position.is_asleep()));
+        let sleepers = self.positions.iter_mut().filter(|position| position.is_asleep());
+        sleepers
+            .take(missing)
+            .for_each(|position| position.wakefulness.on_woken(now));
         self.demand_state.look_at = shrinks.then_some(now);
     }
 
@@ -87,7 +86,9 @@ impl Fleet {
     /// asleep, it takes the next Hit without resting first. Otherwise that Hit would wake the old version.
     pub(super) fn offer_to_sleeping_pool(&mut self, id: ServerId) {
         let is_first = self.has_fallback(id) && self.canary.is_starting(id) && !self.latest.has_worked;
-        self.canary.is_waking |= is_first && self.positions.iter().all(Position::is_asleep);
+        if is_first && self.positions.iter().all(Position::is_asleep) {
+            self.canary.wakefulness.on_canary_ready_alone();
+        }
     }
 
     /// Whether a sleeping position may start a server now.
@@ -104,10 +105,10 @@ impl Fleet {
         let mut all = canary
             .into_iter()
             .chain(self.positions.iter_mut().map(|position| (position, version)));
-        let Some((position, version)) = all.find(|(position, _)| may_wake && position.is_asleep) else {
+        let Some((position, version)) = all.find(|(position, _)| may_wake && position.is_asleep()) else {
             return false;
         };
-        position.begin_waking(now);
+        position.wakefulness.on_woken(now);
         position.renew(now, version, out);
         self.demand_state.look_at = Some(now);
         true
@@ -130,13 +131,13 @@ impl Fleet {
     /// Wakes a position for a Hit whose server disappeared before the Hit began. No broker would order this, because
     /// the Hit is waiting in its slot rather than in a queue.
     pub fn wake_if_all_sleep(&mut self, now: Moment, out: &mut Vec<Action>) {
-        if self.positions.iter().all(|position| position.is_asleep) {
+        if self.positions.iter().all(Position::is_asleep) {
             self.wake(now, out);
         }
     }
 
     pub(super) fn wake_minimum(&mut self, now: Moment, out: &mut Vec<Action>) {
-        while self.count(|position| !position.is_asleep) < self.minimum() && self.wake(now, out) {}
+        while self.count(|position| !position.is_asleep()) < self.minimum() && self.wake(now, out) {}
     }
 
     /// Keeps the minimum number of positions awake, and puts idle ones to sleep, starting with the last.
@@ -168,13 +169,10 @@ impl Fleet {
     /// its time is checked again after `pause`.
     fn next_idle_check(&self, now: Moment, pause: Duration) -> Option<Moment> {
         let all = self.positions.iter().chain(self.active_canary());
-        let awake = all.filter(|position| !position.is_asleep);
+        let awake = all.filter(|position| !position.is_asleep());
         let checks = awake.map(|position| {
-            if position.awake_until > now {
-                position.awake_until
-            } else {
-                now + pause
-            }
+            let awake_until = position.wakefulness.awake_until();
+            if awake_until > now { awake_until } else { now + pause }
         });
         checks.min()
     }
@@ -184,7 +182,7 @@ impl Fleet {
         let mut working = self.count(|position| position.current().is_some());
         let mut has_shrunk = false;
         for position in self.positions.iter_mut().rev() {
-            if working > minimum && position.awake_until <= now && position.is_idle() {
+            if working > minimum && position.wakefulness.awake_until() <= now && position.is_idle() {
                 position.sleep(now, out);
                 working -= 1;
                 has_shrunk = true;
@@ -196,12 +194,13 @@ impl Fleet {
             .filter(|one| one.is_failing() && one.is_unclaimed())
         {
             // If no server works, the pool is broken, and must not look like a sleeping one.
-            if has_shrunk || (working >= minimum.max(1) && position.awake_until + FAILING_MAX <= now) {
+            let gives_up_at = position.wakefulness.awake_until() + FAILING_MAX;
+            if has_shrunk || (working >= minimum.max(1) && gives_up_at <= now) {
                 position.sleep(now, out);
             }
         }
         let is_quiet = self.positions.iter().all(Position::is_asleep) && self.trial.is_some_and(Trial::is_spotless);
-        if is_quiet && self.canary.awake_until <= now && self.canary.is_idle() {
+        if is_quiet && self.canary.wakefulness.awake_until() <= now && self.canary.is_idle() {
             self.canary.sleep(now, out);
         }
     }
@@ -214,7 +213,7 @@ impl Fleet {
     /// The counts that the broker uses to decide on wakes, or `None` if the fleet never shrinks.
     pub fn demand(&self) -> Option<Demand> {
         let minimum = self.latest.policy.shrinking?.minimum;
-        let asleep = self.count(|position| position.is_asleep) as u32;
+        let asleep = self.count(Position::is_asleep) as u32;
         let all = self.positions.iter().chain(self.active_canary());
         // A server on trial takes a single Hit.
         let of_canary = self.canary.open_hits() + self.canary.places().min(1);
@@ -222,7 +221,7 @@ impl Fleet {
             processes: self.positions.len() as u32,
             running: self.count(Position::runs) as u32,
             waking: all
-                .filter(|position| position.is_waking && !position.is_failing())
+                .filter(|position| position.wakefulness.is_waking() && !position.is_failing())
                 .count() as u32,
             asleep,
             wakeable: if self.may_wake() { asleep } else { 0 },

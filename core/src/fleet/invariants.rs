@@ -23,11 +23,8 @@ impl Fleet {
     fn check_renewals(&self) {
         let renewed = &self.renewed;
         if renewed.is_empty() {
-            return ensure(
-                !self.all().any(Position::is_wanted),
-                "a dismissed fleet wants a server",
-                self,
-            );
+            let is_wanted = self.all().any(|position| position.wakefulness.is_wanted());
+            return ensure(!is_wanted, "a dismissed fleet wants a server", self);
         }
         ensure(
             renewed.len() == self.positions.len(),
@@ -54,11 +51,8 @@ impl Fleet {
 
     fn check_fallback(&self) {
         let Some(fallback) = self.fallback else {
-            return ensure(
-                !self.canary.is_wanted(),
-                "the canary is wanted without a fallback",
-                self,
-            );
+            let is_wanted = self.canary.wakefulness.is_wanted();
+            return ensure(!is_wanted, "the canary is wanted without a fallback", self);
         };
         let is_tried = self.trial.is_some_and(|trial| trial.old == OldVersion::Template);
         ensure(is_tried, "the trial does not know of the fallback", self);

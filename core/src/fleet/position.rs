@@ -37,11 +37,13 @@
 mod invariants;
 mod sleep;
 mod version;
+mod wakefulness;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(super) use self::version::{Obstacle, ScopedTrial};
+use self::wakefulness::Wakefulness;
 use super::trial::{OldVersion, Trial};
 use super::{Action, Event, Policy, ServerId, Summary};
 use crate::protocol::Moment;
@@ -163,8 +165,7 @@ pub struct Position {
     policy: Policy,
     /// Why its newest server has not started.
     pub(super) obstacle: Option<Obstacle>,
-    /// Whether new Hits need a server.
-    is_wanted: bool,
+    pub(super) wakefulness: Wakefulness,
     /// The number of failures since a server last worked.
     failures: u32,
     /// See [`Fleet::set_stuck`](super::Fleet::set_stuck).
@@ -172,11 +173,6 @@ pub struct Position {
     /// How long the last start took, and the interval between Hits.
     start_time: Duration,
     pace: Option<Duration>,
-    /// See `demand.rs`. A position is waking until its first server takes Hits, and does not fall asleep before
-    /// `awake_until`.
-    pub(super) is_asleep: bool,
-    pub(super) is_waking: bool,
-    pub(super) awake_until: Moment,
 }
 
 impl Position {
@@ -196,7 +192,7 @@ impl Position {
         let has_started = self.has_started(id);
         let is_sure = self.is_sure();
         let policy = self.policy;
-        let is_newest = self.is_wanted && id == self.newest;
+        let is_newest = self.wakefulness.is_wanted() && id == self.newest;
         let is_merely_untested = self.doubted.is_none() && self.trial_of(id).is_some_and(Trial::is_spotless);
         let Some(server) = self.servers.get_mut(&id) else {
             return false;
@@ -204,7 +200,7 @@ impl Position {
         match event {
             Event::Works if server.state == State::Starting => {
                 self.start_time = now.since(server.since);
-                self.stay_awake(now);
+                self.wakefulness.on_server_free(now, policy.shrinking);
                 self.step(now, id, Step::Works, out);
             }
             Event::Replied => {
@@ -236,7 +232,7 @@ impl Position {
             }
             Event::Released => {
                 server.open -= 1;
-                self.stay_awake(now);
+                self.wakefulness.on_server_free(now, policy.shrinking);
                 self.stop_if_idle(now, id, out);
             }
             Event::BroadcastEnded => {
@@ -254,7 +250,7 @@ impl Position {
                 }
                 self.step(now, id, Step::Replaced, out);
             }
-            Event::Silent if self.is_wanted && is_in_use && is_sure => {
+            Event::Silent if self.wakefulness.is_wanted() && is_in_use && is_sure => {
                 self.doubted = Some(id);
                 self.step(now, id, Step::Silent, out);
             }
@@ -269,7 +265,7 @@ impl Position {
                 self.replace(now, id, 0, out);
             }
             // If a process is too large before its first Hit, its successor would be too large as well.
-            Event::WornOut if server.begun > 0 && self.is_wanted && is_in_use => {
+            Event::WornOut if server.begun > 0 && self.wakefulness.is_wanted() && is_in_use => {
                 if policy.belongs_to_hit {
                     self.step(now, id, Step::WornOut, out);
                 }
@@ -299,7 +295,7 @@ impl Position {
     /// Adds a successor after the pause for this number of `failures`, unless one exists already. Returns whether it
     /// added one.
     fn replace(&mut self, now: Moment, id: ServerId, failures: u32, out: &mut Vec<Action>) -> bool {
-        let is_new = self.is_wanted && id == self.newest;
+        let is_new = self.wakefulness.is_wanted() && id == self.newest;
         if is_new {
             self.failures = failures;
             self.add(now, out);
@@ -380,15 +376,15 @@ impl Position {
             matches!(next, Waiting { .. } | Starting) || (step == Works && matches!(next, Resting { .. }));
         server.state = next;
         self.servers.insert(id, server);
-        if self.is_waking && server.takes_hits() {
-            self.end_waking(now);
+        if server.takes_hits() {
+            self.wakefulness.on_server_takes_hits(now);
         }
         match next {
             Serving { .. } => {
                 self.on_proof(id);
                 self.replace_older(now, id, out);
             }
-            Waiting { .. } if !self.is_wanted => self.step(now, id, Replaced, out),
+            Waiting { .. } if !self.wakefulness.is_wanted() => self.step(now, id, Replaced, out),
             Finishing { .. } => self.stop_if_idle(now, id, out),
             _ => {}
         }
@@ -400,7 +396,7 @@ impl Position {
         let has_fallback = self.trial_of(id).is_some_and(|trial| trial.old == OldVersion::Template);
         match self.trial_of(id) {
             None if !is_doubted => State::Serving { since: now },
-            _ if self.current().is_some() || (has_fallback && !self.is_waking) => State::Resting {
+            _ if self.current().is_some() || (has_fallback && !self.wakefulness.is_waking()) => State::Resting {
                 until: now + STEADY_AFTER,
             },
             None => State::Trying,
@@ -452,7 +448,7 @@ impl Position {
     /// Stops providing servers for new Hits. Running Hits finish, and Hits that are waiting for a starting server still
     /// get it.
     pub(super) fn drain(&mut self, now: Moment, out: &mut Vec<Action>) {
-        self.is_wanted = false;
+        self.wakefulness.on_dismissed();
         for id in self.ids(|_, state| !matches!(state, State::Serving { .. })) {
             let has_hits = self.servers.get(&id).is_some_and(|server| server.open > 0);
             if !(has_hits && self.is_starting(id)) {
@@ -463,7 +459,7 @@ impl Position {
 
     /// Stops each server after its last Hit.
     pub(super) fn leave(&mut self, now: Moment, out: &mut Vec<Action>) {
-        self.is_wanted = false;
+        self.wakefulness.on_dismissed();
         self.replace_older(now, ServerId::MAX, out);
     }
 
@@ -485,7 +481,7 @@ impl Position {
         };
         server.begun = server.begun.saturating_add(1);
         server.open += 1;
-        self.awake_until = now;
+        self.wakefulness.on_hit_begun(now);
         let left = hits_max.saturating_sub(server.begun);
         let measured = (hits_max / PACES).max(1);
         if (server.begun - 1) % measured == 0 {
@@ -543,7 +539,7 @@ impl Position {
 
     /// Whether Hits that have lost their server may get another one.
     pub(super) fn may_serve(&self) -> bool {
-        self.is_wanted || self.servers.keys().any(|id| self.is_in_use(*id))
+        self.wakefulness.is_wanted() || self.servers.keys().any(|id| self.is_in_use(*id))
     }
 
     /// Whether the newest server gets all new Hits.

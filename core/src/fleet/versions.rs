@@ -58,8 +58,7 @@ impl Fleet {
             self.positions
                 .iter_mut()
                 .for_each(|position| position.set_version(fallback));
-            self.canary.is_asleep = false;
-            self.canary.is_waking = false;
+            self.canary.wakefulness.on_canary_needed();
             self.candidate = Some(self.canary.renew(now, self.latest, out));
             self.wake_minimum(now, out);
             self.demand_state.look_at = Some(now);
@@ -142,7 +141,7 @@ impl Fleet {
         self.renew_positions(now, out);
         // The verdict on the new version stays as it is.
         for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
-            position.obstacle = if first.is_some() && !position.is_asleep {
+            position.obstacle = if first.is_some() && !position.is_asleep() {
                 self.canary.obstacle
             } else {
                 None

@@ -4,10 +4,6 @@ use super::{Position, State};
 use crate::fleet::invariants::ensure;
 
 impl Position {
-    pub(in crate::fleet) const fn is_wanted(&self) -> bool {
-        self.is_wanted
-    }
-
     pub(in crate::fleet) fn check_invariants(&self) {
         let newest = self.newest;
         let has_future = |id| self.is_in_use(id) || self.is_waiting(id);
@@ -31,11 +27,11 @@ impl Position {
             ensure(!is_serving || !self.serves_before(*id), "two servers are serving", self);
         }
         ensure(
-            !self.is_wanted() || has_future(newest),
+            !self.wakefulness.is_wanted() || has_future(newest),
             "a wanted position has no server",
             self,
         );
-        let is_waking = self.is_waking;
+        let is_waking = self.wakefulness.is_waking();
         ensure(
             !is_waking || self.current().is_none(),
             "a waking position takes Hits",
@@ -76,13 +72,13 @@ mod tests {
         let corruptions: &[Corruption<Position>] = &[
             ("was not issued", |position| _ = server(position, 3)),
             ("was not issued", |position| _ = server(position, 6)),
-            ("keeps a server", |position| position.is_asleep = true),
+            ("keeps a server", |position| position.wakefulness.on_fell_asleep()),
             ("has left its rest", |position| server(position, 2).is_spare = true),
             ("two servers", |position| {
                 server(position, 4).state = State::Serving { since: at(0) };
             }),
             ("has no server", |position| _ = position.servers.remove(&4)),
-            ("takes Hits", |position| position.begin_waking(at(0))),
+            ("takes Hits", |position| position.wakefulness.on_woken(at(0))),
             ("a future server", |position| position.on_proof(6)),
             ("end the doubt", |position| position.doubted = Some(6)),
         ];

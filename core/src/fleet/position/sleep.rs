@@ -1,16 +1,15 @@
-//! How a position sleeps and wakes. `demand.rs` decides when. Pure.
+//! How a position falls asleep, and what `demand.rs` needs to know about its servers to decide when. Pure.
 
 use std::time::Duration;
 
 use super::{Position, State};
-use crate::fleet::demand::FIRST_HIT_WITHIN;
 use crate::fleet::{Action, ServerId};
 use crate::protocol::Moment;
 
 impl Position {
     /// Whether the position is asleep. Its last server may still be exiting.
     pub const fn is_asleep(&self) -> bool {
-        self.is_asleep
+        self.wakefulness.is_asleep()
     }
 
     /// How long the last start took.
@@ -20,33 +19,12 @@ impl Position {
 
     /// Whether the position has no servers left and no Hit needs one.
     pub(in crate::fleet) fn is_unused(&self) -> bool {
-        !self.is_wanted && self.servers.is_empty()
-    }
-
-    /// Must be followed by a call to [`renew`](Self::renew).
-    pub(in crate::fleet) const fn begin_waking(&mut self, now: Moment) {
-        self.is_asleep = false;
-        self.is_waking = true;
-        self.awake_until = now;
-    }
-
-    pub(super) fn end_waking(&mut self, now: Moment) {
-        self.is_waking = false;
-        self.awake_until = self.awake_until.max(now + FIRST_HIT_WITHIN);
-    }
-
-    /// Restarts the `--shrink-after` timer.
-    pub(super) fn stay_awake(&mut self, now: Moment) {
-        if let Some(shrinking) = self.policy.shrinking {
-            self.awake_until = self.awake_until.max(now + shrinking.after);
-        }
+        !self.wakefulness.is_wanted() && self.servers.is_empty()
     }
 
     /// Shuts the position's servers down cleanly.
     pub(in crate::fleet) fn sleep(&mut self, now: Moment, out: &mut Vec<Action>) {
-        self.is_asleep = true;
-        self.is_waking = false;
-        self.is_wanted = false;
+        self.wakefulness.on_fell_asleep();
         self.served = Some(self.newest);
         self.doubted = None;
         self.failures = 0;
@@ -78,7 +56,8 @@ impl Position {
 
     /// Whether a server takes Hits, or will do so after an ordinary replacement.
     pub(in crate::fleet) fn runs(&self) -> bool {
-        let is_in_order = self.is_wanted && !self.is_waking && !self.is_failing() && !self.has_hung();
+        let is_in_order =
+            self.wakefulness.is_wanted() && !self.wakefulness.is_waking() && !self.is_failing() && !self.has_hung();
         is_in_order || self.current().is_some()
     }
 

@@ -59,19 +59,16 @@ impl Position {
     /// position uses up the id without starting a server.
     pub(in crate::fleet) fn renew(&mut self, now: Moment, version: Version, out: &mut Vec<Action>) -> ServerId {
         self.set_version(version);
-        self.is_wanted = !self.is_asleep;
+        self.wakefulness.on_renewed(now, self.policy.shrinking);
         self.failures = 0;
         self.obstacle = None;
         self.trial = None;
         self.doubted = None;
-        if self.is_asleep {
+        if self.is_asleep() {
             self.newest += self.stride;
             self.served = Some(self.newest);
             return self.newest;
         }
-        // The new policy may have a shorter `--shrink-after`.
-        self.awake_until = now;
-        self.stay_awake(now);
         self.add(now, out);
         self.newest
     }
