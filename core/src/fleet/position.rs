@@ -36,13 +36,16 @@
 #[cfg(test)]
 mod invariants;
 mod sleep;
+mod track_record;
 mod version;
 mod wakefulness;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub(super) use self::version::{Obstacle, ScopedTrial};
+pub(super) use self::track_record::Obstacle;
+use self::track_record::{Parting, TrackRecord};
+pub(super) use self::version::ScopedTrial;
 use self::wakefulness::Wakefulness;
 use super::trial::{OldVersion, Trial};
 use super::{Action, Event, Policy, ServerId, Summary};
@@ -54,10 +57,6 @@ use crate::protocol::message::ProcessState;
 /// long before it receives its first Hit.
 const STEADY_AFTER: Duration = Duration::from_secs(1);
 pub(super) const STEADY_REPLIES: u32 = 10;
-
-/// The pause before restarting after a failure. It doubles with each failure, up to the maximum.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// How often to check whether a debugger has detached from a server that is due to be stopped.
 const DEBUGGED_PAUSE: Duration = Duration::from_secs(1);
@@ -154,20 +153,12 @@ pub struct Position {
     newest: ServerId,
     /// The difference between the ids of a server and its successor.
     stride: u64,
-    /// The newest server that has taken over all new Hits or passed its trial. In a sleeping position, the newest
-    /// server counts as such.
-    served: Option<ServerId>,
     trial: Option<ScopedTrial>,
-    /// Set after a hang, and cleared once the server with this id or a newer one replies.
-    doubted: Option<ServerId>,
     /// The version number and policy for the next server.
     version: u64,
     policy: Policy,
-    /// Why its newest server has not started.
-    pub(super) obstacle: Option<Obstacle>,
+    pub(super) record: TrackRecord,
     pub(super) wakefulness: Wakefulness,
-    /// The number of failures since a server last worked.
-    failures: u32,
     /// See [`Fleet::set_stuck`](super::Fleet::set_stuck).
     pub(super) stuck: u32,
     /// How long the last start took, and the interval between Hits.
@@ -193,7 +184,7 @@ impl Position {
         let is_sure = self.is_sure();
         let policy = self.policy;
         let is_newest = self.wakefulness.is_wanted() && id == self.newest;
-        let is_merely_untested = self.doubted.is_none() && self.trial_of(id).is_some_and(Trial::is_spotless);
+        let is_merely_untested = !self.record.has_doubt() && self.trial_of(id).is_some_and(Trial::is_spotless);
         let Some(server) = self.servers.get_mut(&id) else {
             return false;
         };
@@ -212,16 +203,16 @@ impl Position {
             }
             Event::Succeeded => {
                 // With `--max-hits 1`, the server was replaced when this Hit began.
-                self.on_proof(id);
+                self.record.on_proof(id);
                 self.step(now, id, Step::Replied, out);
             }
             // The worker may or may not have noticed the process's exit yet.
             Event::LostRequest | Event::KilledRequest if policy.belongs_to_hit && is_sure => match &mut server.state {
                 State::Waiting { start_at } => {
                     *start_at = now;
-                    self.failures = 0;
+                    self.record.on_crash_excused();
                 }
-                State::Starting => self.failures = 0,
+                State::Starting => self.record.on_crash_excused(),
                 _ => server.has_run = true,
             },
             Event::LostRequest | Event::KilledRequest => {}
@@ -243,39 +234,42 @@ impl Position {
             Event::PlaceFreed => server.unended = server.unended.saturating_sub(1),
             Event::Failed => return self.on_failed(now, id, out),
             Event::Hung if is_in_use => {
-                self.failures = if server.replied > 0 { 0 } else { self.failures + 1 };
+                self.record.on_hung(server.replied > 0);
                 if is_newest {
-                    self.doubted = Some(id + 1);
+                    self.record.on_newest_hung(id);
                     self.add(now, out);
                 }
                 self.step(now, id, Step::Replaced, out);
             }
             Event::Silent if self.wakefulness.is_wanted() && is_in_use && is_sure => {
-                self.doubted = Some(id);
+                self.record.on_silent(id);
                 self.step(now, id, Step::Silent, out);
             }
-            Event::StuckHit => return self.replace(now, id, 0, out),
-            Event::Held if !policy.stops_first => return self.replace(now, id, 0, out),
+            Event::StuckHit => return self.replace(now, id, Parting::Ordinary, out),
+            Event::Held if !policy.stops_first => return self.replace(now, id, Parting::Ordinary, out),
             Event::Debugged => {
                 let stop_at = Some(now + DEBUGGED_PAUSE);
                 server.state = State::Finishing { stop_at };
             }
             Event::Overdue if has_started => {
                 self.step(now, id, Step::Overdue, out);
-                self.replace(now, id, 0, out);
+                self.replace(now, id, Parting::Ordinary, out);
             }
             // If a process is too large before its first Hit, its successor would be too large as well.
             Event::WornOut if server.begun > 0 && self.wakefulness.is_wanted() && is_in_use => {
                 if policy.belongs_to_hit {
                     self.step(now, id, Step::WornOut, out);
                 }
-                return self.replace(now, id, 0, out) || policy.belongs_to_hit;
+                return self.replace(now, id, Parting::Ordinary, out) || policy.belongs_to_hit;
             }
             Event::Retired if is_in_use => {
-                // If the server retired without serving a Hit, its successor may do the same.
-                let failures = if server.begun > 0 { 0 } else { self.failures + 1 };
+                let parting = if server.begun > 0 {
+                    Parting::Ordinary
+                } else {
+                    Parting::RetiredUnused
+                };
                 self.step(now, id, Step::WornOut, out);
-                self.replace(now, id, failures, out);
+                self.replace(now, id, parting, out);
             }
             _ => return false,
         }
@@ -287,31 +281,24 @@ impl Position {
         self.step(now, id, Step::Failed, out);
         self.servers.get(&id).is_some_and(|server| {
             // The process may have begun a request without its slot having noticed yet.
-            let may_be_excused = self.policy.belongs_to_hit && server.open > 0 && self.failures == 1;
+            let may_be_excused = self.policy.belongs_to_hit && server.open > 0 && self.record.failures() == 1;
             matches!(server.state, State::Waiting { start_at } if start_at > now) && !may_be_excused
         })
     }
 
-    /// Adds a successor after the pause for this number of `failures`, unless one exists already. Returns whether it
-    /// added one.
-    fn replace(&mut self, now: Moment, id: ServerId, failures: u32, out: &mut Vec<Action>) -> bool {
+    /// Adds a successor, unless one exists already. Returns whether it added one.
+    fn replace(&mut self, now: Moment, id: ServerId, parting: Parting, out: &mut Vec<Action>) -> bool {
         let is_new = self.wakefulness.is_wanted() && id == self.newest;
         if is_new {
-            self.failures = failures;
+            self.record.on_successor_needed(parting);
             self.add(now, out);
         }
         is_new
     }
 
-    /// Records that this server has proved to work.
-    fn on_proof(&mut self, id: ServerId) {
-        self.served = self.served.max(Some(id));
-        self.doubted.take_if(|first| id >= *first);
-    }
-
     /// Whether the next server is trusted without first having to reply.
     const fn is_sure(&self) -> bool {
-        self.trial.is_none() && self.doubted.is_none()
+        self.trial.is_none() && !self.record.has_doubt()
     }
 
     fn trial_of(&self, id: ServerId) -> Option<Trial> {
@@ -381,7 +368,7 @@ impl Position {
         }
         match next {
             Serving { .. } => {
-                self.on_proof(id);
+                self.record.on_proof(id);
                 self.replace_older(now, id, out);
             }
             Waiting { .. } if !self.wakefulness.is_wanted() => self.step(now, id, Replaced, out),
@@ -392,7 +379,7 @@ impl Position {
 
     /// The state that a server enters once it accepts connections.
     fn after_start(&self, now: Moment, id: ServerId) -> State {
-        let is_doubted = self.doubted.is_some_and(|first| id >= first);
+        let is_doubted = self.record.doubts(id);
         let has_fallback = self.trial_of(id).is_some_and(|trial| trial.old == OldVersion::Template);
         match self.trial_of(id) {
             None if !is_doubted => State::Serving { since: now },
@@ -407,17 +394,9 @@ impl Position {
     /// Returns the state in which a failed server waits for its restart. `was_steady` means that it had worked for some
     /// time.
     fn waiting(&mut self, now: Moment, was_steady: bool) -> State {
-        self.failures = if was_steady { 0 } else { self.failures + 1 };
-        let start_at = now + self.pause();
+        self.record.on_failed(was_steady);
+        let start_at = now + self.record.pause();
         State::Waiting { start_at }
-    }
-
-    /// The pause before the next start.
-    fn pause(&self) -> Duration {
-        match self.failures {
-            0 => Duration::ZERO,
-            failures => (PAUSE_MIN * 2_u32.pow((failures - 1).min(16))).min(PAUSE_MAX),
-        }
     }
 
     fn replace_older(&mut self, now: Moment, than: ServerId, out: &mut Vec<Action>) {
@@ -438,7 +417,7 @@ impl Position {
             self.step(now, id, Step::Replaced, out);
         }
         self.newest += self.stride;
-        let start_at = now + self.pause();
+        let start_at = now + self.record.pause();
         let server = self.servers.entry(self.newest).or_default();
         server.state = State::Waiting { start_at };
         server.version = self.version;
@@ -499,7 +478,7 @@ impl Position {
             && policy.belongs_to_hit
             && !policy.stops_first
             && self.is_sure()
-            && self.replace(now, id, 0, out)
+            && self.replace(now, id, Parting::Ordinary, out)
         {
             self.servers.entry(self.newest).or_default().is_spare = true;
         }
@@ -557,7 +536,7 @@ impl Position {
 
     /// Whether the last server hung and no newer one has replied since.
     pub const fn has_hung(&self) -> bool {
-        self.doubted.is_some()
+        self.record.has_doubt()
     }
 
     /// Whether a server was started but is not yet known to work.
@@ -606,7 +585,7 @@ impl Position {
     /// Whether the next process is dedicated to one Hit and runs a program that has already worked here and has neither
     /// failed nor changed since.
     pub const fn is_trusted(&self) -> bool {
-        self.policy.belongs_to_hit && self.served.is_some() && self.is_sure() && self.failures == 0
+        self.policy.belongs_to_hit && self.record.has_served() && self.is_sure() && self.record.failures() == 0
     }
 
     /// Describes its servers, the oldest one first.

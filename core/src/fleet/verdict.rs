@@ -38,7 +38,7 @@ impl Fleet {
             Some(trial) if trial.old == OldVersion::Gone && trial.has_lost() => VersionStatus::Losing,
             Some(_) if self.is_renewed() || any(Position::is_on_trial) => VersionStatus::OnTrial,
             None if self.is_renewed() => VersionStatus::Accepted,
-            _ if any(|position| position.obstacle.is_some()) => VersionStatus::CannotStart,
+            _ if any(|position| position.record.obstacle().is_some()) => VersionStatus::CannotStart,
             // The new version's server is asleep, or is restarting after a Hit.
             Some(trial) if trial.old != OldVersion::Gone && self.latest.has_worked => VersionStatus::OnTrial,
             _ => VersionStatus::Starting,
@@ -110,7 +110,7 @@ impl Fleet {
             Some(_) => self.fate_of_old_version(),
             None => position.current().map(|_| self.fate_of_server(position)),
         };
-        let obstacle = if is_refusal { position.obstacle } else { None };
+        let obstacle = if is_refusal { position.record.obstacle() } else { None };
         let next = obstacle.map(|obstacle| match obstacle {
             Obstacle::Failure => "zhit will retry the new one",
             Obstacle::Stall => "zhit keeps waiting for the new one",

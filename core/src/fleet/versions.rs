@@ -139,13 +139,9 @@ impl Fleet {
         self.canary.leave(now, out);
         self.wake_for_version(now);
         self.renew_positions(now, out);
-        // The verdict on the new version stays as it is.
         for (position, first) in self.positions.iter_mut().zip(&self.renewed) {
-            position.obstacle = if first.is_some() && !position.is_asleep() {
-                self.canary.obstacle
-            } else {
-                None
-            };
+            let starts_new_version = first.is_some() && !position.is_asleep();
+            position.record.on_trial_moved(&self.canary.record, starts_new_version);
         }
         self.go_on_renewing(now, out);
     }

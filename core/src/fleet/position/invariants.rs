@@ -39,7 +39,7 @@ impl Position {
         );
         ensure(!self.has_served_since(newest + 1), "a future server has served", self);
         ensure(
-            !self.has_hung() || self.doubted <= Some(newest),
+            !self.has_hung() || self.record.doubts(newest),
             "no server can end the doubt",
             self,
         );
@@ -79,8 +79,8 @@ mod tests {
             }),
             ("has no server", |position| _ = position.servers.remove(&4)),
             ("takes Hits", |position| position.wakefulness.on_woken(at(0))),
-            ("a future server", |position| position.on_proof(6)),
-            ("end the doubt", |position| position.doubted = Some(6)),
+            ("a future server", |position| position.record.on_proof(6)),
+            ("end the doubt", |position| position.record.on_silent(6)),
         ];
         assert_noticed(renewed, Position::check_invariants, corruptions);
     }

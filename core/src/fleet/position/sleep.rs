@@ -25,10 +25,7 @@ impl Position {
     /// Shuts the position's servers down cleanly.
     pub(in crate::fleet) fn sleep(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.wakefulness.on_fell_asleep();
-        self.served = Some(self.newest);
-        self.doubted = None;
-        self.failures = 0;
-        self.obstacle = None;
+        self.record.on_asleep(self.newest);
         self.replace_older(now, ServerId::MAX, out);
     }
 
@@ -51,7 +48,7 @@ impl Position {
 
     /// Whether there is no server for new Hits because the last one failed too soon.
     pub(in crate::fleet) fn is_failing(&self) -> bool {
-        self.failures > 0 && self.awaits_server() && self.current().is_none()
+        self.record.failures() > 0 && self.awaits_server() && self.current().is_none()
     }
 
     /// Whether a server takes Hits, or will do so after an ordinary replacement.

@@ -1,20 +1,11 @@
 //! How a position changes to another version. `versions.rs` decides when. Pure.
 
-use super::{Position, State, Step};
+use super::{Parting, Position, State, Step};
 use crate::fleet::{Action, Event, Policy, ServerId, Trial, Version};
 use crate::protocol::Moment;
 
 /// A canary's ids start here, far above those of any other position.
 const CANARY_IDS: ServerId = 1 << 63;
-
-/// Why a server has not started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::fleet) enum Obstacle {
-    /// It failed before its first Hit.
-    Failure,
-    /// See [`Event::Stalled`].
-    Stall,
-}
 
 /// A trial, and the servers in one position to which it applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,13 +51,11 @@ impl Position {
     pub(in crate::fleet) fn renew(&mut self, now: Moment, version: Version, out: &mut Vec<Action>) -> ServerId {
         self.set_version(version);
         self.wakefulness.on_renewed(now, self.policy.shrinking);
-        self.failures = 0;
-        self.obstacle = None;
+        self.record.on_renewed();
         self.trial = None;
-        self.doubted = None;
         if self.is_asleep() {
             self.newest += self.stride;
-            self.served = Some(self.newest);
+            self.record.on_asleep(self.newest);
             return self.newest;
         }
         self.add(now, out);
@@ -103,7 +92,7 @@ impl Position {
 
     /// Whether this server or a newer one has taken over all new Hits or passed its trial.
     pub(in crate::fleet) fn has_served_since(&self, first: ServerId) -> bool {
-        self.served >= Some(first)
+        self.record.has_served_since(first)
     }
 
     /// Updates the state of the trial, and which servers it applies to.
@@ -121,7 +110,8 @@ impl Position {
             return;
         };
         for (_, server) in self.servers.range_mut(first..) {
-            let has_passed = trial.is_none() && self.doubted.is_none() && matches!(server.state, State::Resting { .. });
+            let has_passed =
+                trial.is_none() && !self.record.has_doubt() && matches!(server.state, State::Resting { .. });
             if has_passed || server.state == State::Trying {
                 server.state = State::Resting { until: now };
             }
@@ -149,7 +139,7 @@ impl Position {
     /// Replaces a server that cannot start, because the template of its version is gone.
     pub(in crate::fleet) fn abandon(&mut self, now: Moment, id: ServerId, out: &mut Vec<Action>) {
         self.step(now, id, Step::Replaced, out);
-        self.replace(now, id, 0, out);
+        self.replace(now, id, Parting::Ordinary, out);
     }
 
     /// Whether this server has had a Hit since its last start.
@@ -165,13 +155,13 @@ impl Position {
         let Some(server) = self.servers.get(&id) else {
             return;
         };
-        self.obstacle = match event {
-            Event::Works => None,
-            Event::Stalled => Some(Obstacle::Stall),
+        match event {
+            Event::Works => self.record.on_newest_works(),
+            Event::Stalled => self.record.on_newest_stalled(),
             Event::Failed | Event::Hung if self.is_in_use(id) && server.begun == 0 && !server.is_steady(now) => {
-                Some(Obstacle::Failure)
+                self.record.on_newest_failed_to_start();
             }
-            _ => return,
-        };
+            _ => {}
+        }
     }
 }
