@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `position` | how one position replaces its server |
 //! | `versions` | which version each position runs |
+//! | `rollout` | how far the latest version has got |
 //! | `trial` | how many Hits a new version gets |
 //! | `proof` | when one of these Hits passes the trial |
 //! | `verdict` | whether a version is refused, and what messages say about it |
@@ -18,6 +19,7 @@ mod demand;
 mod invariants;
 mod position;
 mod proof;
+mod rollout;
 mod templates;
 mod trial;
 mod verdict;
@@ -30,11 +32,11 @@ pub use self::demand::Shrinking;
 pub use self::position::Position;
 pub use self::proof::{HitEvent, Proof};
 use self::proof::{PASS_AFTER, PASS_SOON_AFTER};
+use self::rollout::{Rollout, Version};
 use self::templates::Templates;
 pub use self::templates::{Loss, Preload, TemplateAction, TemplateId};
 use self::trial::{OldVersion, Trial};
 pub use self::verdict::VersionStatus;
-use self::versions::{StartAttempts, Version};
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
 use crate::protocol::mutation::{Rule, is_off};
@@ -162,21 +164,7 @@ pub struct Fleet {
     /// A stand-in for the first position, in which a new version is tried while all regular positions run the
     /// `fallback`.
     canary: Position,
-    /// The canary's first server of the latest version.
-    candidate: Option<ServerId>,
-    latest: Version,
-    /// The old version, while its template keeps serving during a trial.
-    fallback: Option<Version>,
-    /// Each position's first server of the latest version, or `None` if it has not been renewed yet. Empty if no server
-    /// is wanted.
-    renewed: Vec<Option<ServerId>>,
-    /// The position that was most recently allowed to upgrade, and its first server on that version.
-    turn: Option<(usize, ServerId)>,
-    /// `None` once a Hit has succeeded on the latest version, or if that version needs no trial.
-    trial: Option<Trial>,
-    attempts: StartAttempts,
-    /// See [`is_failing`](Self::is_failing).
-    is_failing: bool,
+    rollout: Rollout,
     templates: Templates,
     demand_state: DemandState,
 }
@@ -188,14 +176,7 @@ impl Fleet {
         Self {
             positions: (0..count).map(|index| Position::new(index, count)).collect(),
             canary: Position::canary(count),
-            candidate: None,
-            latest: Version::default(),
-            fallback: None,
-            renewed: Vec::new(),
-            turn: None,
-            trial: None,
-            attempts: StartAttempts::Unlimited,
-            is_failing: false,
+            rollout: Rollout::default(),
             templates: Templates::default(),
             demand_state: DemandState::default(),
         }
@@ -240,7 +221,7 @@ impl Fleet {
 
     /// How servers are replaced.
     pub const fn policy(&self) -> Policy {
-        self.latest.policy
+        self.rollout.latest().policy
     }
 
     /// Handles an event for a server. Returns whether it is news.
@@ -252,23 +233,23 @@ impl Fleet {
         let is_news = self.position_mut(id).on(now, id, event, out);
         self.demand_state.has_worked |= is_news && event == Event::Works;
         if gives_up {
-            self.attempts = StartAttempts::GivenUp;
+            self.rollout.on_gave_up();
             self.end_servers(now, out);
         }
         match event {
-            Event::Works => self.latest.has_worked |= is_news && self.renewed_as(id).is_some(),
-            Event::Succeeded => self.is_failing = false,
+            Event::Works if is_news && self.renewed_as(id).is_some() => self.rollout.on_latest_works(),
+            Event::Succeeded => self.rollout.on_hit_succeeded(),
             Event::Failed => self.templates.forget(id),
             _ => {}
         }
-        let is_tried = self.trial.is_some() && self.renewed_as(id).is_some();
+        let is_tried = self.rollout.trial().is_some() && self.renewed_as(id).is_some();
         if is_tried && event == Event::Succeeded {
             self.pass_trial(now, out);
         }
-        if is_tried && let Some(trial) = &mut self.trial {
-            trial.on(now, event, is_news);
+        if is_tried {
+            self.rollout.on_latest_event(now, event, is_news);
         }
-        if self.trial.is_some() || is_tried || matches!(event, Event::Works | Event::Failed) {
+        if self.rollout.trial().is_some() || is_tried || matches!(event, Event::Works | Event::Failed) {
             self.go_on_renewing(now, out);
         }
         is_news || gives_up
@@ -277,22 +258,19 @@ impl Fleet {
     /// Stops providing servers for new Hits. Running Hits finish, and Hits that are waiting for a starting server still
     /// get it.
     pub fn drain(&mut self, now: Moment, out: &mut Vec<Action>) {
-        self.renewed.clear();
-        self.fallback = None;
+        self.rollout.on_drain();
         self.templates.wanted = None;
         self.all_mut().for_each(|position| position.drain(now, out));
     }
 
     /// Stops each server after its last Hit.
     pub fn leave(&mut self, now: Moment, out: &mut Vec<Action>) {
-        self.fallback = None;
+        self.rollout.on_leave();
         self.templates.wanted = None;
-        self.is_failing = false;
         self.end_servers(now, out);
     }
 
     fn end_servers(&mut self, now: Moment, out: &mut Vec<Action>) {
-        self.renewed.clear();
         self.all_mut().for_each(|position| position.leave(now, out));
     }
 
@@ -322,11 +300,12 @@ impl Fleet {
         let id = self.vacant(left)?;
         let keeps_place = self.renewed_as(id).is_none()
             && self
-                .trial
+                .rollout
+                .trial()
                 .is_some_and(|trial| trial.suspends_max_hits(self.position(id).policy()));
         self.position_mut(id).claim(now, id, keeps_place, out);
-        if let (Some(_), Some(trial)) = (self.renewed_as(id), &mut self.trial) {
-            trial.on_hit(now + self.latest.policy.grace);
+        if self.rollout.trial().is_some() && self.renewed_as(id).is_some() {
+            self.rollout.on_latest_claimed(now);
             self.go_on_renewing(now, out);
         }
         Some(id)
@@ -358,7 +337,7 @@ impl Fleet {
 
     /// Whether Hits that have lost their server may get another one.
     pub fn may_serve(&self) -> bool {
-        let may_wake = |position: &Position| position.is_asleep() && !self.renewed.is_empty();
+        let may_wake = |position: &Position| position.is_asleep() && self.rollout.wants_servers();
         self.positions
             .iter()
             .any(|position| position.may_serve() || may_wake(position))
@@ -377,7 +356,7 @@ impl Fleet {
         let earlier = out.len();
         self.all_mut().for_each(|position| position.on_tick(now, out));
         // A server may have just begun to serve, in which case the next position may upgrade.
-        if self.renewed.contains(&None) {
+        if self.rollout.renewed().contains(&None) {
             self.go_on_renewing(now, out);
         }
         self.queue_copies(&out[earlier..]);
@@ -401,10 +380,14 @@ impl Fleet {
     /// Whether free slots must wait for the trial: the old servers have retired or are busy, and no template can
     /// replace them. Once none is left, the new version gets all Hits anyway.
     pub fn is_blocked_by_trial(&self) -> bool {
-        if self.trial.is_none_or(|trial| trial.old != OldVersion::Servers) {
+        if self
+            .rollout
+            .trial()
+            .is_none_or(|trial| trial.old() != OldVersion::Servers)
+        {
             return false;
         }
-        let mut all = self.positions.iter().zip(&self.renewed);
+        let mut all = self.positions.iter().zip(self.rollout.renewed());
         let has_old_room = all.any(|(position, first)| position.has_room_before(first.unwrap_or(ServerId::MAX)));
         !has_old_room && self.has_free_slot()
     }
@@ -412,11 +395,11 @@ impl Fleet {
     /// Whether a slot of the worker has no Hit. The slots of the position that `--stop-first` has stopped do not count,
     /// because the user has accepted that a trial takes it out of service.
     fn has_free_slot(&self) -> bool {
-        let policy = self.latest.policy;
+        let policy = self.policy();
         // A position exceeds its places while its old and new servers both have Hits.
         let free = |position: &Position| i64::from(policy.slots) - i64::from(position.open_hits());
         let free_in_all: i64 = self.positions.iter().map(free).sum();
-        let free_in_stopped = match self.turn {
+        let free_in_stopped = match self.rollout.turn() {
             Some((index, _)) if policy.stops_first => free(&self.positions[index]),
             _ => 0,
         };
@@ -425,12 +408,12 @@ impl Fleet {
 
     /// What a Hit that begins on this server must show.
     pub fn proof_for(&self, id: ServerId) -> Proof {
-        let Some(trial) = self.trial else {
+        let Some(trial) = self.rollout.trial() else {
             return Proof::passing_after(Duration::ZERO);
         };
         let pass_after = if self.renewed_as(id).is_none() || is_off(Rule::FirstSuccessPasses) {
             Duration::ZERO
-        } else if trial.old == OldVersion::Servers && self.latest.policy.shrinking.is_some() {
+        } else if trial.old() == OldVersion::Servers && self.policy().shrinking.is_some() {
             PASS_SOON_AFTER
         } else {
             PASS_AFTER

@@ -54,7 +54,7 @@ impl Fleet {
     /// How many positions stay awake.
     pub(super) fn minimum(&self) -> usize {
         let all = self.positions.len();
-        match self.latest.policy.shrinking {
+        match self.policy().shrinking {
             Some(shrinking) if !self.demand_state.is_broker_old => all.min(shrinking.minimum as usize),
             _ => all,
         }
@@ -66,7 +66,7 @@ impl Fleet {
 
     /// Ensures that at least one position starts a new version, so that a broken one is noticed immediately.
     pub(super) fn wake_for_version(&mut self, now: Moment) {
-        let shrinks = self.latest.policy.shrinking.is_some();
+        let shrinks = self.policy().shrinking.is_some();
         for position in self
             .positions
             .iter_mut()
@@ -85,7 +85,7 @@ impl Fleet {
     /// Called just before a server is marked as working. If it is the first server of a new version and the pool is
     /// asleep, it takes the next Hit without resting first. Otherwise that Hit would wake the old version.
     pub(super) fn offer_to_sleeping_pool(&mut self, id: ServerId) {
-        let is_first = self.has_fallback(id) && self.canary.is_starting(id) && !self.latest.has_worked;
+        let is_first = self.has_fallback(id) && self.canary.is_starting(id) && !self.rollout.latest().has_worked;
         if is_first && self.positions.iter().all(Position::is_asleep) {
             self.canary.wakefulness.on_canary_ready_alone();
         }
@@ -93,15 +93,21 @@ impl Fleet {
 
     /// Whether a sleeping position may start a server now.
     fn may_wake(&self) -> bool {
-        let has_old_version = self.trial.is_some_and(|trial| trial.old == OldVersion::Servers);
-        !self.renewed.is_empty() && !has_old_version && !self.positions.iter().any(Position::is_failing)
+        let has_old_version = self
+            .rollout
+            .trial()
+            .is_some_and(|trial| trial.old() == OldVersion::Servers);
+        self.rollout.wants_servers() && !has_old_version && !self.positions.iter().any(Position::is_failing)
     }
 
     /// Wakes the first sleeping position. Returns whether it could.
     fn wake(&mut self, now: Moment, out: &mut Vec<Action>) -> bool {
         let may_wake = self.may_wake();
-        let canary = self.fallback.and(Some((&mut self.canary, self.latest)));
-        let version = self.fallback.unwrap_or(self.latest);
+        let canary = self
+            .rollout
+            .fallback()
+            .and(Some((&mut self.canary, self.rollout.latest())));
+        let version = self.rollout.fallback().unwrap_or(self.rollout.latest());
         let mut all = canary
             .into_iter()
             .chain(self.positions.iter_mut().map(|position| (position, version)));
@@ -142,17 +148,17 @@ impl Fleet {
 
     /// Keeps the minimum number of positions awake, and puts idle ones to sleep, starting with the last.
     pub(super) fn follow_demand(&mut self, now: Moment, out: &mut Vec<Action>) {
-        let after = match self.latest.policy.shrinking {
-            Some(shrinking) if !self.renewed.is_empty() => shrinking.after,
+        let after = match self.policy().shrinking {
+            Some(shrinking) if self.rollout.wants_servers() => shrinking.after,
             _ => {
                 self.demand_state.look_at = None;
                 return;
             }
         };
         self.wake_minimum(now, out);
-        let keeps_old_servers = match self.trial {
+        let keeps_old_servers = match self.rollout.trial() {
             Some(trial) if trial.needs_old_servers() => true,
-            Some(trial) => trial.old == OldVersion::Servers && self.version_status() == VersionStatus::CannotStart,
+            Some(trial) => trial.old() == OldVersion::Servers && self.version_status() == VersionStatus::CannotStart,
             None => false,
         };
         if !keeps_old_servers {
@@ -199,7 +205,8 @@ impl Fleet {
                 position.sleep(now, out);
             }
         }
-        let is_quiet = self.positions.iter().all(Position::is_asleep) && self.trial.is_some_and(Trial::is_spotless);
+        let is_quiet =
+            self.positions.iter().all(Position::is_asleep) && self.rollout.trial().is_some_and(Trial::is_spotless);
         if is_quiet && self.canary.wakefulness.awake_until() <= now && self.canary.is_idle() {
             self.canary.sleep(now, out);
         }
@@ -212,7 +219,7 @@ impl Fleet {
 
     /// The counts that the broker uses to decide on wakes, or `None` if the fleet never shrinks.
     pub fn demand(&self) -> Option<Demand> {
-        let minimum = self.latest.policy.shrinking?.minimum;
+        let minimum = self.policy().shrinking?.minimum;
         let asleep = self.count(Position::is_asleep) as u32;
         let all = self.positions.iter().chain(self.active_canary());
         // A server on trial takes a single Hit.
@@ -226,7 +233,7 @@ impl Fleet {
             asleep,
             wakeable: if self.may_wake() { asleep } else { 0 },
             minimum,
-            share: self.latest.policy.slots,
+            share: self.policy().slots,
             places: self.positions.iter().map(Position::hits_without_waking).sum::<u32>() + of_canary,
             wakes: self.demand_state.wakes,
         })

@@ -1,17 +1,16 @@
 //! Checks the rules that connect the parts of a fleet, for tests.
 
-use super::trial::OldVersion;
-use super::versions::StartAttempts;
 use super::{Fleet, Position};
 
 impl Fleet {
     /// Panics if the fleet is in a state that no order of events may lead to.
     pub(crate) fn check_invariants(&self) {
         self.all().for_each(Position::check_invariants);
-        self.templates.check_invariants(self.latest.number);
+        self.templates.check_invariants(self.rollout.latest().number);
+        self.rollout.check_invariants();
         self.check_renewals();
         self.check_fallback();
-        let may_shrink = self.policy().shrinking.is_some() && !self.renewed.is_empty();
+        let may_shrink = self.policy().shrinking.is_some() && self.rollout.wants_servers();
         let is_watched = self.demand_state.look_at.is_some() || self.positions.iter().all(Position::is_asleep);
         ensure(
             !may_shrink || is_watched,
@@ -21,7 +20,7 @@ impl Fleet {
     }
 
     fn check_renewals(&self) {
-        let renewed = &self.renewed;
+        let renewed = self.rollout.renewed();
         if renewed.is_empty() {
             let is_wanted = self.all().any(|position| position.wakefulness.is_wanted());
             return ensure(!is_wanted, "a dismissed fleet wants a server", self);
@@ -31,16 +30,16 @@ impl Fleet {
             "a position lacks its entry",
             self,
         );
-        ensure(!self.has_given_up(), "a fleet that gave up still renews", self);
-        let has_one_attempt = self.attempts == StartAttempts::One;
-        ensure(!has_one_attempt || self.trial.is_none(), "an edit is on trial", self);
-        let has_turn = self.turn.is_none_or(|(index, first)| renewed[index] == Some(first));
+        let has_turn = self
+            .rollout
+            .turn()
+            .is_none_or(|(index, first)| renewed[index] == Some(first));
         ensure(has_turn, "a position has the turn without being renewed", self);
         for server in self.summaries() {
-            let is_latest = server.version == self.latest.number;
+            let is_latest = server.version == self.rollout.latest().number;
             let is_renewed = self.renewed_as(server.id).is_some();
             // A canary whose fallback was lost may still be finishing Hits of the latest version.
-            let is_left_over = is_latest && self.canary.owns(server.id) && self.candidate.is_none();
+            let is_left_over = is_latest && self.canary.owns(server.id) && self.rollout.candidate().is_none();
             ensure(
                 is_latest == is_renewed || is_left_over,
                 "a server's id and version disagree",
@@ -50,15 +49,13 @@ impl Fleet {
     }
 
     fn check_fallback(&self) {
-        let Some(fallback) = self.fallback else {
+        let Some(fallback) = self.rollout.fallback() else {
             let is_wanted = self.canary.wakefulness.is_wanted();
             return ensure(!is_wanted, "the canary is wanted without a fallback", self);
         };
-        let is_tried = self.trial.is_some_and(|trial| trial.old == OldVersion::Template);
-        ensure(is_tried, "the trial does not know of the fallback", self);
         let has_template = self.templates.usable(fallback.number).is_some();
         ensure(has_template, "the fallback has no template", self);
-        let is_apart = self.renewed.iter().all(Option::is_none);
+        let is_apart = self.rollout.renewed().iter().all(Option::is_none);
         ensure(is_apart, "a position has left the fallback", self);
     }
 }
@@ -78,17 +75,17 @@ mod tests {
     #[test]
     fn corruption_of_a_rollout_is_noticed() {
         let corruptions: &[Corruption<Fleet>] = &[
-            ("a dismissed fleet wants", |fleet| fleet.renewed.clear()),
+            ("a dismissed fleet wants", |fleet| fleet.rollout.on_drain()),
             ("lacks its entry", |fleet| _ = fleet.positions.pop()),
-            ("gave up still renews", |fleet| fleet.attempts = StartAttempts::GivenUp),
-            ("an edit is on trial", |fleet| fleet.attempts = StartAttempts::One),
-            ("has the turn", |fleet| fleet.turn = Some((1, 3))),
-            ("id and version disagree", |fleet| fleet.renewed[1] = Some(3)),
+            ("has the turn", |fleet| fleet.rollout.on_turn_taken(1, 3)),
+            ("id and version disagree", |fleet| {
+                fleet.rollout.on_position_renewed(1, 3);
+            }),
             ("the canary is wanted", |fleet| {
                 let old = fleet.positions[1].summaries().next().unwrap().version;
                 let version = crate::fleet::Version {
                     number: old,
-                    ..fleet.latest
+                    ..fleet.rollout.latest()
                 };
                 fleet.canary.renew(at(10), version, &mut Vec::new());
             }),
@@ -102,11 +99,10 @@ mod tests {
     #[test]
     fn corruption_of_a_fallback_is_noticed() {
         let corruptions: &[Corruption<Fleet>] = &[
-            ("does not know of the fallback", |fleet| fleet.trial = None),
             ("has no template", |fleet| {
                 fleet.templates = crate::fleet::Templates::default();
             }),
-            ("has left the fallback", |fleet| fleet.renewed[0] = Some(9)),
+            ("has left the fallback", |fleet| fleet.rollout.on_position_renewed(0, 9)),
         ];
         assert_noticed(beside_fallback, Fleet::check_invariants, corruptions);
     }

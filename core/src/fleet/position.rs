@@ -380,7 +380,9 @@ impl Position {
     /// The state that a server enters once it accepts connections.
     fn after_start(&self, now: Moment, id: ServerId) -> State {
         let is_doubted = self.record.doubts(id);
-        let has_fallback = self.trial_of(id).is_some_and(|trial| trial.old == OldVersion::Template);
+        let has_fallback = self
+            .trial_of(id)
+            .is_some_and(|trial| trial.old() == OldVersion::Template);
         match self.trial_of(id) {
             None if !is_doubted => State::Serving { since: now },
             _ if self.current().is_some() || (has_fallback && !self.wakefulness.is_waking()) => State::Resting {

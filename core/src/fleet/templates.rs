@@ -257,13 +257,14 @@ impl Fleet {
             Vec::new()
         };
         if self
-            .fallback
+            .rollout
+            .fallback()
             .is_some_and(|fallback| fallback.number == template.version)
         {
             self.end_fallback(now, out);
         }
         Loss {
-            is_replaceable: template.version == self.latest.number,
+            is_replaceable: template.version == self.rollout.latest().number,
             failed,
         }
     }
@@ -281,7 +282,10 @@ impl Fleet {
 
     fn needs_template(&self, version: u64) -> bool {
         self.templates.wanted == Some(version)
-            || self.fallback.is_some_and(|fallback| fallback.number == version)
+            || self
+                .rollout
+                .fallback()
+                .is_some_and(|fallback| fallback.number == version)
             || self.all().any(|position| position.has_copy_of(version))
     }
 
@@ -295,7 +299,7 @@ impl Fleet {
         }
         for (id, version) in self.templates.waiting.clone() {
             let position = self.position(id);
-            let is_latest = version == self.latest.number;
+            let is_latest = version == self.rollout.latest().number;
             let policy = position.policy();
             match self.templates.usable(version).zip(policy.preload) {
                 _ if !position.is_starting(id) => {}

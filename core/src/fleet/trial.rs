@@ -34,6 +34,12 @@ pub(super) enum OldVersion {
     Gone,
 }
 
+/// What the Hits of a new version have shown, and what is left of the old one.
+///
+/// `failed` and `lost` only grow, and `old` only goes from a template to servers to nothing, so a refusal lasts until
+/// the next version. The positions rely on that: they neither restart a refused version nor give it Hits. What the
+/// `follows_` flags record outlives a reload. Otherwise a second broken reload would let `--max-hits` retire the old
+/// servers that the first refusal had saved, and nothing could start them again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Trial {
     next_hit_at: Moment,
@@ -46,10 +52,10 @@ pub(super) struct Trial {
     /// Whether an earlier version was refused, and none has passed its trial since.
     follows_refusal: bool,
     /// Whether this version or an earlier one could not start, and none has passed its trial since.
-    pub(super) follows_failed_start: bool,
+    follows_failed_start: bool,
     /// Whether the previous version received all Hits, and failed or lost every one.
-    pub(super) follows_failure: bool,
-    pub(super) old: OldVersion,
+    follows_failure: bool,
+    old: OldVersion,
 }
 
 impl Trial {
@@ -63,6 +69,14 @@ impl Trial {
                 .is_some_and(|last| last.follows_failure || (last.old == OldVersion::Gone && !last.is_spotless())),
             ..Self::default()
         }
+    }
+
+    pub(super) const fn old(self) -> OldVersion {
+        self.old
+    }
+
+    pub(super) const fn follows_failure(self) -> bool {
+        self.follows_failure
     }
 
     /// When the new version receives its next Hit, or `None` if it was refused.
@@ -107,6 +121,22 @@ impl Trial {
             && policy.max_hits > Some(1)
     }
 
+    /// The old version has lost its template.
+    pub(super) const fn on_template_lost(&mut self) {
+        self.old = OldVersion::Servers;
+    }
+
+    /// The old version has no template, and none of its servers is serving any more.
+    pub(super) const fn on_old_servers_gone(&mut self) {
+        self.old = OldVersion::Gone;
+    }
+
+    /// The verdict on the new version is that it cannot start.
+    pub(super) const fn on_failed_start(&mut self) {
+        self.follows_failed_start = true;
+    }
+
+    /// A Hit has begun on a server of the new version.
     pub(super) const fn on_hit(&mut self, next_hit_at: Moment) {
         self.next_hit_at = next_hit_at;
         self.open += 1;

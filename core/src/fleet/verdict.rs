@@ -32,15 +32,17 @@ impl Fleet {
     /// The verdict on the latest version.
     pub fn version_status(&self) -> VersionStatus {
         let any = |fits: fn(&Position) -> bool| self.renewed_positions().any(fits);
-        match self.trial {
+        match self.rollout.trial() {
             _ if self.has_given_up() => VersionStatus::CannotStart,
             Some(trial) if trial.is_refused() => VersionStatus::Refused,
-            Some(trial) if trial.old == OldVersion::Gone && trial.has_lost() => VersionStatus::Losing,
+            Some(trial) if trial.old() == OldVersion::Gone && trial.has_lost() => VersionStatus::Losing,
             Some(_) if self.is_renewed() || any(Position::is_on_trial) => VersionStatus::OnTrial,
             None if self.is_renewed() => VersionStatus::Accepted,
             _ if any(|position| position.record.obstacle().is_some()) => VersionStatus::CannotStart,
             // The new version's server is asleep, or is restarting after a Hit.
-            Some(trial) if trial.old != OldVersion::Gone && self.latest.has_worked => VersionStatus::OnTrial,
+            Some(trial) if trial.old() != OldVersion::Gone && self.rollout.latest().has_worked => {
+                VersionStatus::OnTrial
+            }
             _ => VersionStatus::Starting,
         }
     }
@@ -58,7 +60,7 @@ impl Fleet {
 
     /// Whether the version on trial has started, but must keep running a little longer before it accepts its first Hit.
     pub fn is_settling(&self) -> bool {
-        self.trial.is_some_and(Trial::is_untried)
+        self.rollout.trial().is_some_and(Trial::is_untried)
             && self.renewed_positions().any(Position::is_on_trial)
             && self.renewed_positions().all(|position| position.untried().is_none())
     }
@@ -66,31 +68,29 @@ impl Fleet {
     /// Whether a refused version was the only one left, and no Hit has succeeded since. Other workers should then get
     /// the Hits.
     pub const fn is_failing(&self) -> bool {
-        self.is_failing
+        self.rollout.is_failing()
     }
 
-    /// Records the conclusions that must persist after the condition that led to them has passed.
+    /// Tells the trial what the servers look like now.
     pub(super) fn judge(&mut self) {
-        let Some(mut trial) = self.trial else { return };
-        if trial.old == OldVersion::Servers && self.old_positions().next().is_none() {
-            trial.old = OldVersion::Gone;
+        if self.rollout.trial().is_some() {
+            let has_old_servers = self.old_positions().next().is_some();
+            let cannot_start = self.version_status() == VersionStatus::CannotStart;
+            self.rollout.on_judged(has_old_servers, cannot_start);
         }
-        trial.follows_failed_start |= self.version_status() == VersionStatus::CannotStart;
-        self.is_failing |= trial.old == OldVersion::Gone && trial.is_refused();
-        self.trial = Some(trial);
     }
 
     /// Describes what is wrong with a new version's requests, or returns `None` if nothing has gone wrong so far.
     pub fn trouble(&self) -> Option<String> {
-        let trial = self.trial?;
+        let trial = self.rollout.trial()?;
         let Some(harm) = trial.harm() else {
             let text = "neither the previous version nor the new one has served a Hit yet";
-            return trial.follows_failure.then(|| text.to_owned());
+            return trial.follows_failure().then(|| text.to_owned());
         };
         let next = match self.version_status() {
-            _ if trial.old == OldVersion::Gone => format!("and {}", self.end_of_old_version()),
+            _ if trial.old() == OldVersion::Gone => format!("and {}", self.end_of_old_version()),
             VersionStatus::Refused => "so it is refused until the next reload".to_owned(),
-            _ => format!("so it gets one Hit every {}", format_duration(self.latest.policy.grace)),
+            _ => format!("so it gets one Hit every {}", format_duration(self.policy().grace)),
         };
         let old = self
             .fate_of_old_version()
@@ -103,10 +103,11 @@ impl Fleet {
     pub fn with_consequences(&self, id: ServerId, problem: &str) -> String {
         let position = self.position(id);
         let is_new = self.renewed_as(id).is_some();
-        let is_refusal = is_new && self.latest.number > 1 && self.version_status() == VersionStatus::CannotStart;
-        let trial = if is_new { self.trial } else { None };
+        let is_refusal =
+            is_new && self.rollout.latest().number > 1 && self.version_status() == VersionStatus::CannotStart;
+        let trial = if is_new { self.rollout.trial() } else { None };
         let old = match trial {
-            Some(trial) if trial.old == OldVersion::Gone => is_refusal.then(|| self.end_of_old_version().to_owned()),
+            Some(trial) if trial.old() == OldVersion::Gone => is_refusal.then(|| self.end_of_old_version().to_owned()),
             Some(_) => self.fate_of_old_version(),
             None => position.current().map(|_| self.fate_of_server(position)),
         };
@@ -122,7 +123,7 @@ impl Fleet {
     /// Whether an earlier problem with this server still matters.
     pub fn is_unresolved(&self, id: ServerId) -> bool {
         let position = self.position(id);
-        let is_vacated = self.canary.owns(id) && self.fallback.is_none();
+        let is_vacated = self.canary.owns(id) && self.rollout.fallback().is_none();
         if is_vacated {
             return self.renewed_as(id).is_some() && self.version_status() == VersionStatus::CannotStart;
         }
@@ -131,16 +132,16 @@ impl Fleet {
 
     /// The template of a refused version. It keeps using memory until the next reload.
     pub fn refused_template(&self) -> Option<TemplateId> {
-        if self.trial.is_none() || self.renewal() != Outcome::Refused {
+        if self.rollout.trial().is_none() || self.renewal() != Outcome::Refused {
             return None;
         }
-        self.templates.usable(self.latest.number)
+        self.templates.usable(self.rollout.latest().number)
     }
 
     /// Describes an old version that has stopped serving. Its servers may still be finishing their Hits, or exiting.
     fn end_of_old_version(&self) -> &'static str {
         let mut running = self.summaries().filter(|server| server.state != ProcessState::Waiting);
-        if running.any(|server| server.version < self.latest.number) {
+        if running.any(|server| server.version < self.rollout.latest().number) {
             NONE_SERVES
         } else {
             NONE_LEFT
@@ -149,7 +150,7 @@ impl Fleet {
 
     /// Describes how long the old version will keep serving, or returns `None` if it is not serving.
     fn fate_of_old_version(&self) -> Option<String> {
-        if self.fallback.is_none() {
+        if self.rollout.fallback().is_none() {
             return self
                 .old_positions()
                 .next()
@@ -162,7 +163,10 @@ impl Fleet {
     /// Describes how long this position's server will keep serving, given that its successor does not work.
     fn fate_of_server(&self, position: &Position) -> String {
         let policy = position.policy();
-        let is_suspended = self.trial.is_some_and(|trial| trial.suspends_max_hits(policy));
+        let is_suspended = self
+            .rollout
+            .trial()
+            .is_some_and(|trial| trial.suspends_max_hits(policy));
         let limit = if policy.has_keeper { "max_hits" } else { "--max-hits" };
         // A process with several slots serves until its successor works.
         let max_hits = if policy.belongs_to_hit || policy.stops_first {
