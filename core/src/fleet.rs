@@ -13,8 +13,10 @@
 //! | `verdict` | whether a version is refused, and what messages say about it |
 //! | `templates` | when the templates of `--preload` load, fork and end |
 //! | `demand` | when positions sleep and wake (`--min-processes`) |
+//! | `idle_check` | when to look for positions that may sleep |
 
 mod demand;
+mod idle_check;
 #[cfg(test)]
 mod invariants;
 mod position;
@@ -29,6 +31,7 @@ use std::time::Duration;
 
 use self::demand::DemandState;
 pub use self::demand::Shrinking;
+use self::idle_check::IdleCheck;
 pub use self::position::Position;
 pub use self::proof::{HitEvent, Proof};
 use self::proof::{PASS_AFTER, PASS_SOON_AFTER};
@@ -167,6 +170,9 @@ pub struct Fleet {
     rollout: Rollout,
     templates: Templates,
     demand_state: DemandState,
+    idle_check: IdleCheck,
+    /// Set once any server has worked. Until then, the fleet is still starting and does not sleep.
+    has_ever_worked: bool,
 }
 
 impl Fleet {
@@ -179,6 +185,8 @@ impl Fleet {
             rollout: Rollout::default(),
             templates: Templates::default(),
             demand_state: DemandState::default(),
+            idle_check: IdleCheck::default(),
+            has_ever_worked: false,
         }
     }
 
@@ -224,6 +232,11 @@ impl Fleet {
         self.rollout.latest().policy
     }
 
+    /// Whether a server has ever worked.
+    pub const fn has_worked(&self) -> bool {
+        self.has_ever_worked
+    }
+
     /// Handles an event for a server. Returns whether it is news.
     pub fn on(&mut self, now: Moment, id: ServerId, event: Event, out: &mut Vec<Action>) -> bool {
         let gives_up = matches!(event, Event::Failed | Event::Hung) && self.is_only_attempt(id);
@@ -231,7 +244,7 @@ impl Fleet {
             self.offer_to_sleeping_pool(id);
         }
         let is_news = self.position_mut(id).on(now, id, event, out);
-        self.demand_state.has_worked |= is_news && event == Event::Works;
+        self.has_ever_worked |= is_news && event == Event::Works;
         if gives_up {
             self.rollout.on_gave_up();
             self.end_servers(now, out);
@@ -259,14 +272,14 @@ impl Fleet {
     /// get it.
     pub fn drain(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.rollout.on_drain();
-        self.templates.wanted = None;
+        self.templates.on_dismissed();
         self.all_mut().for_each(|position| position.drain(now, out));
     }
 
     /// Stops each server after its last Hit.
     pub fn leave(&mut self, now: Moment, out: &mut Vec<Action>) {
         self.rollout.on_leave();
-        self.templates.wanted = None;
+        self.templates.on_dismissed();
         self.end_servers(now, out);
     }
 
@@ -367,7 +380,7 @@ impl Fleet {
     pub fn next_deadline(&self) -> Option<Moment> {
         let deadlines = self.all().filter_map(Position::next_deadline);
         deadlines
-            .chain(self.demand_state.look_at)
+            .chain(self.idle_check.due_at())
             .chain(self.templates.next_deadline())
             .min()
     }

@@ -37,17 +37,17 @@ pub struct Shrinking {
     pub after: Duration,
 }
 
-/// The state of a fleet that can shrink.
+/// What the broker has ordered.
+///
+/// `wakes` is the highest total that an order has named, whether or not the fleet could follow it. The broker subtracts
+/// it from its own total to learn how many orders are still on their way. If an order that could not be followed were
+/// not counted, the broker would keep waiting for that server, and order no other.
 #[derive(Debug, Default)]
 pub(super) struct DemandState {
     /// Number of wakes that brokers have ordered.
     wakes: u32,
     /// Set if the broker runs an older release that never asks workers to wake servers.
     is_broker_old: bool,
-    /// When to look for idle positions again.
-    pub(super) look_at: Option<Moment>,
-    /// Set once any server has worked. Until then, the fleet is still starting and does not sleep.
-    pub(super) has_worked: bool,
 }
 
 impl Fleet {
@@ -79,7 +79,11 @@ impl Fleet {
         sleepers
             .take(missing)
             .for_each(|position| position.wakefulness.on_woken(now));
-        self.demand_state.look_at = shrinks.then_some(now);
+        if shrinks {
+            self.idle_check.on_servers_starting(now);
+        } else {
+            self.idle_check.on_shrinking_ended();
+        }
     }
 
     /// Called just before a server is marked as working. If it is the first server of a new version and the pool is
@@ -116,7 +120,7 @@ impl Fleet {
         };
         position.wakefulness.on_woken(now);
         position.renew(now, version, out);
-        self.demand_state.look_at = Some(now);
+        self.idle_check.on_servers_starting(now);
         true
     }
 
@@ -150,10 +154,7 @@ impl Fleet {
     pub(super) fn follow_demand(&mut self, now: Moment, out: &mut Vec<Action>) {
         let after = match self.policy().shrinking {
             Some(shrinking) if self.rollout.wants_servers() => shrinking.after,
-            _ => {
-                self.demand_state.look_at = None;
-                return;
-            }
+            _ => return self.idle_check.on_shrinking_ended(),
         };
         self.wake_minimum(now, out);
         let keeps_old_servers = match self.rollout.trial() {
@@ -164,10 +165,9 @@ impl Fleet {
         if !keeps_old_servers {
             self.shrink(now, out);
         }
-        if let Some(look_at) = self.demand_state.look_at
-            && look_at <= now
-        {
-            self.demand_state.look_at = self.next_idle_check(now, after.max(LOOK_PAUSE_MIN));
+        if self.idle_check.due_at().is_some_and(|at| at <= now) {
+            let next = self.next_idle_check(now, after.max(LOOK_PAUSE_MIN));
+            self.idle_check.on_checked(next);
         }
     }
 
@@ -210,11 +210,6 @@ impl Fleet {
         if is_quiet && self.canary.wakefulness.awake_until() <= now && self.canary.is_idle() {
             self.canary.sleep(now, out);
         }
-    }
-
-    /// Whether a server has ever worked.
-    pub const fn has_worked(&self) -> bool {
-        self.demand_state.has_worked
     }
 
     /// The counts that the broker uses to decide on wakes, or `None` if the fleet never shrinks.

@@ -11,7 +11,7 @@ impl Fleet {
         self.check_renewals();
         self.check_fallback();
         let may_shrink = self.policy().shrinking.is_some() && self.rollout.wants_servers();
-        let is_watched = self.demand_state.look_at.is_some() || self.positions.iter().all(Position::is_asleep);
+        let is_watched = self.idle_check.due_at().is_some() || self.positions.iter().all(Position::is_asleep);
         ensure(
             !may_shrink || is_watched,
             "a position is awake, but no idle check is due",
@@ -89,9 +89,7 @@ mod tests {
                 };
                 fleet.canary.renew(at(10), version, &mut Vec::new());
             }),
-            ("no idle check is due", |fleet| {
-                fleet.demand_state = crate::fleet::DemandState::default();
-            }),
+            ("no idle check is due", |fleet| fleet.idle_check.on_shrinking_ended()),
         ];
         assert_noticed(half_renewed, Fleet::check_invariants, corruptions);
     }

@@ -100,12 +100,18 @@ struct PendingFork {
     step_ends_at: Moment,
 }
 
+/// The templates, and the servers that are waiting for one.
+///
+/// A version has at most one template that is loading or usable, and each order is for a waiting server and names the
+/// usable template of that server's version. The worker relies on this to fork each server once, from the right code.
+/// If an order outlived its template, its server would never be ordered from the next one, and would keep starting
+/// forever.
 #[derive(Debug, Default)]
 pub(super) struct Templates {
     /// The version whose template is kept even if it has no servers.
-    pub(super) wanted: Option<u64>,
+    wanted: Option<u64>,
     loaded: BTreeMap<TemplateId, Template>,
-    newest: TemplateId,
+    last_id: TemplateId,
     /// The servers whose process is a template that is still loading, with its version.
     loading: BTreeMap<ServerId, u64>,
     /// The starting servers that have no copy yet, with their version.
@@ -119,6 +125,16 @@ impl Templates {
     pub(super) fn usable(&self, version: u64) -> Option<TemplateId> {
         let mut all = self.loaded.iter();
         all.find_map(|(id, template)| (template.version == version && template.is_usable()).then_some(*id))
+    }
+
+    /// A reload or an edit has begun this version.
+    pub(super) const fn on_version_begun(&mut self, version: u64) {
+        self.wanted = Some(version);
+    }
+
+    /// The fleet drains or leaves, so each template ends after its last copy.
+    pub(super) const fn on_dismissed(&mut self) {
+        self.wanted = None;
     }
 
     /// Forgets a server that failed or exited.
@@ -206,14 +222,14 @@ impl Fleet {
     /// be forked safely, it is stopped, and the server's start must be reported as failed.
     pub fn on_loaded(&mut self, now: Moment, id: ServerId, is_fit: bool, out: &mut Vec<Action>) -> TemplateId {
         let templates = &mut self.templates;
-        templates.newest.0 += 1;
+        templates.last_id.0 += 1;
         let version = templates.loading.remove(&id).unwrap_or(0);
         let state = State::Loaded;
-        templates.loaded.insert(templates.newest, Template { version, state });
+        templates.loaded.insert(templates.last_id, Template { version, state });
         if !is_fit {
-            templates.end(now, templates.newest, out);
+            templates.end(now, templates.last_id, out);
         }
-        templates.newest
+        templates.last_id
     }
 
     /// Records that the copy for this server exists.

@@ -33,7 +33,7 @@ impl Fleet {
             let first = self.canary.renew(now, self.rollout.latest(), out);
             self.rollout.on_canary_renewed(first);
             self.wake_minimum(now, out);
-            self.demand_state.look_at = Some(now);
+            self.idle_check.on_servers_starting(now);
         } else {
             self.wake_for_version(now);
         }
@@ -53,7 +53,7 @@ impl Fleet {
     }
 
     fn begin_version(&mut self, now: Moment, out: &mut Vec<Action>) {
-        self.templates.wanted = Some(self.rollout.latest().number);
+        self.templates.on_version_begun(self.rollout.latest().number);
         self.canary.leave(now, out);
     }
 
