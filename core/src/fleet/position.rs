@@ -144,6 +144,19 @@ impl Server {
     const fn takes_hits(&self) -> bool {
         matches!(self.state, State::Serving { .. } | State::Trying)
     }
+
+    /// An edit has just added this server, which must wait until the files have settled.
+    const fn on_restart(&mut self, start_at: Moment) {
+        self.state = State::Waiting { start_at };
+    }
+
+    /// The trial that applies to this server has changed or ended. A rest that is due at once makes the next tick
+    /// decide again whether the server gets a Hit.
+    fn on_trial_changed(&mut self, now: Moment, has_passed: bool) {
+        if self.state == State::Trying || (has_passed && matches!(self.state, State::Resting { .. })) {
+            self.state = State::Resting { until: now };
+        }
+    }
 }
 
 /// The servers of a position. There are none before the first renewal.
@@ -153,8 +166,10 @@ pub struct Position {
     newest: ServerId,
     /// The difference between the ids of a server and its successor.
     stride: u64,
-    trial: Option<ScopedTrial>,
-    /// The version number and policy for the next server.
+    /// A copy of the fleet's trial. Only `version.rs` changes it, where it also adjusts the servers to the change.
+    scoped_trial: Option<ScopedTrial>,
+    /// The version number and policy for the next server. Both change with each renewal, and when the position begins
+    /// to run a fallback. [`hurry`](Self::hurry) also changes the grace.
     version: u64,
     policy: Policy,
     pub(super) record: TrackRecord,
@@ -298,11 +313,11 @@ impl Position {
 
     /// Whether the next server is trusted without first having to reply.
     const fn is_sure(&self) -> bool {
-        self.trial.is_none() && !self.record.has_doubt()
+        self.scoped_trial.is_none() && !self.record.has_doubt()
     }
 
     fn trial_of(&self, id: ServerId) -> Option<Trial> {
-        let ScopedTrial { first, trial } = self.trial?;
+        let ScopedTrial { first, trial } = self.scoped_trial?;
         (id >= first).then_some(trial)
     }
 
@@ -418,12 +433,22 @@ impl Position {
         for id in self.ids(|_, state| all || !matches!(state, State::Serving { .. })) {
             self.step(now, id, Step::Replaced, out);
         }
+        let server = Server {
+            state: State::Waiting {
+                start_at: now + self.record.pause(),
+            },
+            version: self.version,
+            is_copy: self.policy.preload.is_some(),
+            ..Server::default()
+        };
+        let id = self.issue_id();
+        self.servers.insert(id, server);
+    }
+
+    /// Uses up the next id, for a new server or for a renewal while the position sleeps.
+    const fn issue_id(&mut self) -> ServerId {
         self.newest += self.stride;
-        let start_at = now + self.record.pause();
-        let server = self.servers.entry(self.newest).or_default();
-        server.state = State::Waiting { start_at };
-        server.version = self.version;
-        server.is_copy = self.policy.preload.is_some();
+        self.newest
     }
 
     /// Stops providing servers for new Hits. Running Hits finish, and Hits that are waiting for a starting server still

@@ -52,11 +52,11 @@ impl Position {
         self.set_version(version);
         self.wakefulness.on_renewed(now, self.policy.shrinking);
         self.record.on_renewed();
-        self.trial = None;
+        self.scoped_trial = None;
         if self.is_asleep() {
-            self.newest += self.stride;
-            self.record.on_asleep(self.newest);
-            return self.newest;
+            let id = self.issue_id();
+            self.record.on_asleep(id);
+            return id;
         }
         self.add(now, out);
         self.newest
@@ -72,9 +72,7 @@ impl Position {
     ) -> ServerId {
         self.replace_older(now, ServerId::MAX, out);
         let id = self.renew(now, version, out);
-        self.servers
-            .entry(id)
-            .and_modify(|server| server.state = State::Waiting { start_at });
+        self.servers.entry(id).and_modify(|server| server.on_restart(start_at));
         id
     }
 
@@ -102,19 +100,16 @@ impl Position {
         for id in self.ids(|id, state| id < first && matches!(state, State::Waiting { .. })) {
             self.step(now, id, Step::Replaced, out);
         }
-        let before = std::mem::replace(&mut self.trial, trial);
+        let before = std::mem::replace(&mut self.scoped_trial, trial);
         if before == trial {
             return;
         }
         let Some(ScopedTrial { first, .. }) = before else {
             return;
         };
+        let has_passed = trial.is_none() && !self.record.has_doubt();
         for (_, server) in self.servers.range_mut(first..) {
-            let has_passed =
-                trial.is_none() && !self.record.has_doubt() && matches!(server.state, State::Resting { .. });
-            if has_passed || server.state == State::Trying {
-                server.state = State::Resting { until: now };
-            }
+            server.on_trial_changed(now, has_passed);
         }
     }
 
