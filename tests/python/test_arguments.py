@@ -203,10 +203,9 @@ def test_a_failed_start_needs_no_pickle(site):
 
 
 def test_an_old_ctrl_c_at_the_prompt_cancels_no_job(site):
-    # Newer Pythons end with SIGINT after such a Ctrl-C, even without zhit.
-    plain = subprocess.run(
-        [sys.executable, "-qi"], input=AT_THE_PROMPT.partition("executor")[0].replace(", zhit", ""), text=True, check=False
-    )
+    # Newer Pythons end with SIGINT after such a Ctrl-C, even without zhit. Older ones forget it at the next statement.
+    without_zhit = AT_THE_PROMPT.partition("executor")[0].replace(", zhit", "") + "pass\n"
+    plain = subprocess.run([sys.executable, "-qi"], input=without_zhit, text=True, check=False)
     with site.write("typed", AT_THE_PROMPT).open() as typed:
         equal(site.run(sys.executable, "-qi", stdin=typed, code=plain.returncode).split(), ["done"] * 3)
 
