@@ -32,6 +32,7 @@ impl Position {
             self,
         );
         let is_waking = self.wakefulness.is_waking();
+        ensure(!(is_waking && self.is_asleep()), "a sleeping position is waking", self);
         ensure(
             !is_waking || self.current().is_none(),
             "a waking position takes Hits",
@@ -79,6 +80,11 @@ mod tests {
             }),
             ("has no server", |position| _ = position.servers.remove(&4)),
             ("takes Hits", |position| position.wakefulness.on_woken(at(0))),
+            ("is waking", |position| {
+                position.servers.clear();
+                position.wakefulness.on_fell_asleep();
+                position.wakefulness.on_canary_ready_alone();
+            }),
             ("a future server", |position| position.record.on_proof(6)),
             ("end the doubt", |position| position.record.on_silent(6)),
         ];

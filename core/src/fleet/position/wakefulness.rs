@@ -51,9 +51,11 @@ impl Wakefulness {
         self.is_wanted = false;
     }
 
-    /// A version that may shrink has begun, and the position is not wanted and has no server. It begins asleep.
+    /// A version that may shrink has begun, and the position is not wanted and has no server. It begins asleep,
+    /// even if it was waking when the fleet dismissed it.
     pub(in crate::fleet) const fn on_found_unused(&mut self) {
         self.is_asleep = true;
+        self.is_waking = false;
     }
 
     /// The sleeping position is needed for a waiting Hit, for the minimum, or to start a new version. The caller must

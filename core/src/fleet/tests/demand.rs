@@ -148,3 +148,17 @@ fn a_reload_can_shorten_the_time_without_a_hit() {
     bench.works(2, 6);
     assert!(bench.tick(1002).contains(&Action::Stop(6)));
 }
+
+/// Otherwise the broker would wait for that server instead of ordering a wake.
+#[test]
+fn a_wake_that_was_cut_short_is_forgotten_by_the_next_version() {
+    let mut bench = Bench::one_of_three(shrinking(0));
+    assert_eq!(bench.wakes(1), Some(7));
+    bench.does(|fleet, out| fleet.leave(at(2), out));
+    bench.fails(3, 3);
+    bench.fails(3, 7);
+    bench.renews(10, shrinking(0));
+    assert_eq!(bench.tick(10), [Action::Start(6)]);
+    bench.works(11, 6);
+    assert_eq!(bench.counts(), [1, 0, 2]);
+}
