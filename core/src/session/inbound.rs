@@ -225,7 +225,7 @@ impl Session {
             return self.start_over(now);
         }
         // A broker may remember only that the Hit has ended, and does not give the reason in answer to ATTACH.
-        let is_reattaching = !self.is_opener() && self.phase.open_hit().is_some_and(|hit| hit.is_resuming());
+        let is_reattaching = !self.is_opener() && self.phase.open_hit().is_some_and(OpenHit::is_resuming);
         let is_remembered = closed.reason == ClosedReason::Done
             && closed.note.is_empty()
             && (closed.started == SEQ_UNKNOWN || is_reattaching);

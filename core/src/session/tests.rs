@@ -341,7 +341,7 @@ fn events() -> Vec<(&'static str, Event)> {
             b.receive(closed(b.hit.numbers.attach().0 + 1));
         }),
         ("OCCUPIED, higher", |b| {
-            b.receive(b.occupied(b.hit.numbers.attach().0 + 1))
+            b.receive(b.occupied(b.hit.numbers.attach().0 + 1));
         }),
         ("OCCUPIED, lower", |b| {
             b.receive(b.occupied(b.hit.numbers.attach().0.saturating_sub(1)));

@@ -77,7 +77,7 @@ mod tests {
     fn corruption_of_a_busy_slot_is_noticed() {
         let corruptions: &[Corruption<Slot>] = &[
             ("Registration::", |slot| {
-                slot.registration.me.readiness = Readiness::Ready
+                slot.registration.me.readiness = Readiness::Ready;
             }),
             ("Hit::", |slot| slot.hit().unwrap().awaits_connection = true),
             ("is not registered", |slot| {
@@ -107,7 +107,7 @@ mod tests {
                 slot.registration.broker = None;
             }),
             ("Slot::last_hit", |slot| {
-                slot.last_hit.as_mut().unwrap().set_remains(true)
+                slot.last_hit.as_mut().unwrap().set_remains(true);
             }),
             ("Slot::report_end_at", |slot| slot.last_hit = None),
             ("Slot::report_end_at", |slot| slot.ended_hits.clear()),

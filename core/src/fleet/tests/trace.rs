@@ -87,6 +87,7 @@ impl Trace {
 }
 
 /// Runs the `usual` number of seeds, or `ZHIT_SIM_SEEDS`, and prints the hash of all their traces.
+#[expect(clippy::disallowed_methods, reason = "only this test harness reads the environment")]
 pub(super) fn run_seeds(name: &str, usual: u64, simulate: fn(u64) -> Trace) {
     let seeds = std::env::var("ZHIT_SIM_SEEDS").map_or(usual, |text| text.parse().expect("a number of seeds"));
     let mut all = Trace::EMPTY;

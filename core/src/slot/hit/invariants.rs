@@ -93,7 +93,7 @@ mod tests {
             ("Hit::started", |hit| hit.answered = 1),
             ("Request::left_input", |hit| hit.opened.first_seq = 2),
             ("Request::left_input", |hit| {
-                request(hit).left_input = Some(Receiver::default())
+                request(hit).left_input = Some(Receiver::default());
             }),
             ("Request::left_input", |hit| {
                 end(hit);
