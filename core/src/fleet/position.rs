@@ -134,7 +134,7 @@ struct Server {
 }
 
 impl Server {
-    /// Whether the server has worked for long enough that its next exit counts as a first failure.
+    /// Whether the server has worked for long enough that its exit resets the position's count of failures.
     fn is_steady(&self, now: Moment) -> bool {
         let has_lasted = matches!(self.state, State::Serving { since } if now.since(since) >= STEADY_AFTER);
         has_lasted || self.replied >= STEADY_REPLIES

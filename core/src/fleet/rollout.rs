@@ -86,7 +86,7 @@ impl Rollout {
     }
 
     /// Whether a refused version was the only one left, and no Hit has succeeded since. A reload does not clear this,
-    /// because its version may be just as broken.
+    /// because its version may be just as broken. A success on an older server clears it only until the next verdict.
     pub(super) const fn is_failing(&self) -> bool {
         self.is_failing
     }

@@ -37,9 +37,9 @@ pub(super) enum OldVersion {
 /// What the Hits of a new version have shown, and what is left of the old one.
 ///
 /// `failed` and `lost` only grow, and `old` only goes from a template to servers to nothing, so a refusal lasts until
-/// the next version. The positions rely on that: they neither restart a refused version nor give it Hits. What the
-/// `follows_` flags record outlives a reload. Otherwise a second broken reload would let `--max-hits` retire the old
-/// servers that the first refusal had saved, and nothing could start them again.
+/// the next version. The positions rely on that: while anything is left of the old version, they neither restart a
+/// refused one nor give it Hits, and the `follows_` flags outlive a reload. Otherwise a second broken reload would let
+/// `--max-hits` retire the old servers that the first refusal had saved, and nothing could start them again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Trial {
     next_hit_at: Moment,

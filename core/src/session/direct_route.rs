@@ -22,7 +22,7 @@ pub(super) enum Direct {
     Up,
 }
 
-/// The direct route of an open Hit.
+/// The direct route of an open Hit. It ends with the phase `Open`.
 ///
 /// The route is up only while the slot's latest OPENED came over it, because the slot sends on the route where the Hit
 /// was last resumed, and the client must use the same one (rule R1). If the client switched as soon as it was
@@ -37,6 +37,7 @@ pub(super) struct DirectRoute {
 }
 
 impl DirectRoute {
+    /// The route of a Hit that continues in the thread of its slot.
     pub(super) const UP: Self = Self {
         direct: Direct::Up,
         failures: 0,

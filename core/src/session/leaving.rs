@@ -26,8 +26,8 @@ impl Session {
         self.sent().is_some_and(|sent| sent.request == FirstRequest::Withheld)
     }
 
-    /// Moves on to another host because this one does not answer. The client stays if there is no other host, or if
-    /// this one may be running a request (rule O6).
+    /// Moves on to another host because this one does not answer, or no longer serves the pool. The client stays if
+    /// there is no other host, or if this one may be running a request (rule O6).
     pub(super) fn leave_host(&mut self, now: Moment) {
         if !self.selector.has_others() || !self.may_start_over() || self.ledger().maybe > 0 {
             return;

@@ -9,9 +9,9 @@ use crate::protocol::message::{RefusalReason, WorkState, Working};
 /// A Hit that a slot serves.
 ///
 /// The client times two things apart: how long the slot has been silent, which makes it resume the Hit, and how long
-/// the oldest request has waited, which enforces `--timeout` if the slot cannot. A heartbeat restarts only the first,
-/// and the second runs only while the slot could be working on that request. If it ran from the moment of writing, the
-/// last of ten pipelined requests would miss its deadline although each took only half of its time.
+/// the oldest request has waited, which enforces `--timeout` if the slot cannot. Every message of the slot restarts the
+/// first, whereas the second runs for as long as the slot could be working on that request. If it ran from the moment
+/// of writing, the last of ten pipelined requests would miss its deadline although each took only half of its time.
 #[derive(Debug, Default)]
 pub(super) struct OpenHit {
     /// How long the client has waited for slots in total. `None` if it cannot ask for another slot, because another

@@ -208,7 +208,8 @@ impl Opens {
     }
 
     /// The client asks another host, or this one anew: after a proven refusal, after the broker has withdrawn a repeat
-    /// of a Hit that it does not hold, after leaving a silent or unreachable host, or after its slot has ended.
+    /// of a Hit that it does not hold, after leaving a host that is silent, unreachable or no longer serving the pool,
+    /// or after its slot has ended.
     pub(super) fn on_started_again(&mut self) {
         self.step = Step::Opening;
         self.sent = None;

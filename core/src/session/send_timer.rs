@@ -8,7 +8,7 @@ use crate::protocol::Moment;
 /// Pause before the next OPEN while no broker is connected.
 const REOPEN_WITHOUT_ROUTE: Duration = Duration::from_millis(20);
 
-/// Everything that moves the timer.
+/// The events that restart the timer.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SendEvent {
     /// There is a new connection to a broker.
@@ -45,8 +45,9 @@ pub(super) enum SendEvent {
 ///
 /// Nothing acknowledges these messages, so each phase repeats its own until an answer moves the client on. Every send
 /// therefore schedules the next one, early enough that the broker keeps the client's place and the slot keeps its Hit.
-/// Only `pause_after` chooses the times. If an event that changes the phase did not reach this timer, the new phase
-/// would inherit the old pause: a client whose idle Hit lost its broker would wait two intervals before it resumed.
+/// `pause_after` derives each time from the last event, and only a new request can bring it forward. If an event that
+/// changes the phase did not reach this timer, the new phase would inherit the old pause: a client whose idle Hit lost
+/// its broker would wait two intervals before it resumed.
 #[derive(Debug)]
 pub(super) struct SendTimer {
     due_at: Moment,

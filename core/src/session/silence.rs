@@ -7,10 +7,11 @@ use crate::protocol::Moment;
 
 /// For how long the broker and the slot have owed the client an answer.
 ///
-/// The clock restarts only when the client puts a new question, when an answer shows that its OPEN or its Hit still
-/// exists, or when the client itself was suspended. Repeating a question never restarts it, and neither does a refusal
-/// to resume the Hit. Each phase compares it with its own limit to leave a host, stop withdrawing, or lose the Hit. If
-/// any message counted, a guest whose Hit had ended would be refused every second, and would wait forever (rule N10).
+/// The clock restarts when the client puts a new question, gets an answer that is worth waiting on, or was itself
+/// suspended; resuming a Hit sets it to the slot's last message. Repeating a question never restarts it, and neither
+/// does a refusal to resume the Hit. Each phase compares it with its own limit to leave a host, stop withdrawing, or
+/// lose the Hit. If any message counted, a guest whose Hit had ended would be refused every second, and would wait
+/// forever (rule N10).
 #[derive(Debug)]
 pub(super) struct Silence {
     began_at: Moment,

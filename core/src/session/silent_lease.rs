@@ -40,7 +40,7 @@ impl SilentWorker {
         };
     }
 
-    /// The slot has sent a message, or has ended before the Hit began.
+    /// The slot has sent OPENED, DATA or WORKING for this client, or has ended before the Hit began.
     pub(super) fn on_slot_news(&mut self) {
         self.lease = None;
     }

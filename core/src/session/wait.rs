@@ -10,11 +10,11 @@ use crate::protocol::mutation::{Rule, is_off};
 
 /// A client's wait for a slot, across all the hosts that it asks.
 ///
-/// `--wait` runs from the start, whatever happens. Without it, the client gives up a fixed time after its last *hope*,
-/// which is any sign that the pool has a slot somewhere. A queued client is told its place every interval, so it can
-/// wait forever, whereas a mistyped pool gives no hope and fails soon. The user's error message depends on `why`
-/// keeping the most useful answer. If the last answer always won, a client whose key had reached its limit on the only
-/// host with the pool would be told by its own broker that no worker serves that pool.
+/// `--wait` runs from the start, unless `start_wait` covers a pool that is waking up. Without it, the client gives up a
+/// fixed time after its last *hope*, which is any sign that the pool has a slot somewhere. A queued client is told its
+/// place every interval, so it can wait forever, whereas a mistyped pool gives no hope and fails soon. The user's error
+/// message depends on `why` keeping the most useful answer. If the last answer always won, a client whose key had
+/// reached its limit on the only host with the pool would be told by its own broker that no worker serves that pool.
 #[derive(Debug, Default)]
 pub(super) struct Wait {
     /// If the client starts over, its earlier waits count, too.
@@ -75,8 +75,8 @@ impl Wait {
     }
 
     /// A broker has queued or refused the client, or a slot has said that another client has the Hit. This gives hope
-    /// unless the reason that the client keeps says that there are no slots. `has_hints` is set if the answer named
-    /// other hosts that serve the pool, which always gives hope.
+    /// unless the reason that the client keeps says that there are no slots. `has_hints` gives hope in any case. It
+    /// is set if the answer named other hosts that serve the pool, unless the client's only host has lost its address.
     pub(super) fn on_answer(&mut self, now: Moment, why: NoSlot, has_hints: bool) {
         let says_less = match (&self.why, &why) {
             // This only confirms that the client is no longer waiting.

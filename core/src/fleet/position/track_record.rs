@@ -20,7 +20,8 @@ pub(in crate::fleet) enum Obstacle {
 /// Why a server that has neither exited nor hung needs a successor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Parting {
-    /// It is worn out, held or overdue, has a stuck Hit, has lost its template, or has retired after a Hit.
+    /// It is worn out, held or overdue, has a stuck Hit, has lost its template, has retired after a Hit, or gets its
+    /// spare early.
     Ordinary,
     /// It retired without serving a Hit, so its successor may do the same.
     RetiredUnused,
@@ -99,8 +100,8 @@ impl TrackRecord {
         self.doubted.take_if(|first| id >= *first);
     }
 
-    /// A server that was starting or in use has exited. `was_steady` means that it had been serving for some time, or
-    /// that it belongs to a Hit and had begun a request.
+    /// A server that was starting or in use has exited. `was_steady` means that it was serving, and had either done so
+    /// for some time, sent several replies, or begun a request of the one Hit that it belongs to.
     pub(super) const fn on_failed(&mut self, was_steady: bool) {
         self.count_failure(was_steady);
     }

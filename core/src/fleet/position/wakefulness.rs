@@ -11,10 +11,11 @@ const FIRST_HIT_WITHIN: Duration = Duration::from_secs(1);
 /// Whether a position is asleep, waking or awake, and whether it replaces the servers that it loses.
 ///
 /// A sleeping position is never wanted, so nothing but a wake starts a server in it. A woken position counts as waking
-/// until one of its servers takes Hits, and then stays awake for at least [`FIRST_HIT_WITHIN`]. The broker relies on
-/// both: it counts a waking position as room that is on its way, and orders no other wake for that Hit. Without the
-/// second rule, a `--shrink-after` of 1 ms would put the new server to sleep before the broker has heard of it. The
-/// broker would order another wake, and the caller would wait through one start after another.
+/// until one of its servers takes Hits, and then waits [`FIRST_HIT_WITHIN`] for a Hit or a renewal before it may sleep.
+/// The broker relies on both: it counts a waking position that is not failing as room on its way, and orders no other
+/// wake for that Hit. Without the second rule, a `--shrink-after` of 1 ms would put the new server to sleep before the
+/// broker has heard of it. The broker would order another wake, and the caller would wait through one start after
+/// another.
 #[derive(Debug, Default)]
 pub(in crate::fleet) struct Wakefulness {
     is_asleep: bool,
@@ -51,8 +52,8 @@ impl Wakefulness {
         self.is_wanted = false;
     }
 
-    /// A version that may shrink has begun, and the position is not wanted and has no server. It begins asleep,
-    /// even if it was waking when the fleet dismissed it.
+    /// A version that may shrink has begun or has lost its fallback, and the position is not wanted and has no server.
+    /// It begins asleep, even if it was waking when the fleet dismissed it.
     pub(in crate::fleet) const fn on_found_unused(&mut self) {
         self.is_asleep = true;
         self.is_waking = false;
