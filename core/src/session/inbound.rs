@@ -115,8 +115,8 @@ impl Session {
         let old_route_works =
             matches!(&self.phase, Phase::Open(hit) if !hit.is_resuming() && self.is_direct() != is_direct);
         if let Phase::Asking(asking) = &self.phase {
-            // The slot's deadline starts when the request arrives, so allow for the round trip that OPEN has just taken.
-            // A longer time would be due to an outage or a stopped worker.
+            // The slot's deadline starts when the request arrives, so allow for the round trip that OPEN has just
+            // taken. A longer time would be due to an outage or a stopped worker.
             let round_trip = match asking.opens.sent() {
                 Some(sent) if sent.request == FirstRequest::Withheld => now.since(sent.since),
                 _ => Duration::ZERO,
