@@ -126,26 +126,14 @@ fn netstring_and_u32_carry_any_bytes_and_lines_refuse_a_newline() {
     }
 }
 
+/// An earlier refusal would kill the pipeline's other commands with SIGPIPE.
 #[test]
-fn a_request_is_refused_as_soon_as_it_is_too_long() {
-    const REFUSAL: &str = "longer than 1048576 bytes";
-    for framing in [
-        "--framing=lines",
-        "--framing=netstring",
-        "--framing=u32",
-        "--request-end={mark}",
-    ] {
-        let host = Host::with_script(1, &[framing], "exec tee -a $ROOM/seen");
-        let sh = |script: &str| host.run_program("sh", &["-c", script]).run();
-        sh("yes | zhit client --wait 2m").code(1).says(REFUSAL);
-        let lines = sh("(echo a; yes | tr -d '\\n' | head -c 9000000; echo; echo b) | zhit client --wait 2m --lines");
-        assert_eq!(lines.code(1).says(REFUSAL).text().replace('\n', ""), "ab", "{framing}");
-        let shared = sh("zhit client --wait 2m --hold -- sh -c 'yes | zhit client || zhit client c'");
-        assert_eq!(shared.code(0).says(REFUSAL).text().trim_end(), "c", "{framing}");
-        let seen = std::fs::read(host.room().join("seen")).unwrap();
-        assert!(seen.len() < 1000, "{framing}: the program read {} bytes", seen.len());
-        host.stop();
-    }
+fn a_request_that_is_too_long_is_read_to_its_end() {
+    let host = Host::with_script(1, &["--framing=lines"], "cat");
+    let script = "head -c 30000000 /dev/zero | tee $ROOM/copy | zhit client --wait 2m; echo $? $(wc -c <$ROOM/copy)";
+    let ended = host.run_program("sh", &["-c", script]).run();
+    ended.wrote("1 30000000\n").says("longer than 1048576 bytes");
+    host.stop();
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn has_inner_carriage_return(request: &[u8]) -> bool {
 }
 
 impl Coprocess {
-    /// Frames the arriving request once it is complete. Fails it at its deadline, or as soon as it is too long.
+    /// Frames the arriving request once it is complete, or fails it at its deadline.
     pub(super) fn frame_request(&mut self, now: Moment) {
         let Phase::Receiving(request) = &mut self.phase else {
             return;
@@ -32,14 +32,16 @@ impl Coprocess {
             let note = format!("the deadline of {limit} passed before the whole request arrived");
             return self.reply(now, (Status::Deadline, note));
         }
-        if !request.is_complete && request.body.is_some() {
+        // Needed by: pipelines such as `tee copy | zhit client`. Even a request that is already too long is read to its
+        // end, because an early refusal would kill the commands that feed it.
+        if !request.is_complete {
             return;
         }
         let seq = request.seq;
         let timeout_at = request.timeout_at;
         let Some(body) = request.body.take() else {
             let note = format!(
-                "the request is longer than {} bytes, the co-process limit; raise frame_max in the layout",
+                "the request is longer than {} bytes, the limit for an interactive program; raise frame_max in the layout",
                 self.frame_max
             );
             return self.reply(now, (Status::Refused, note));
