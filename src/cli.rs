@@ -160,8 +160,8 @@ struct Cli {
     /// Show each step on stderr
     ///
     /// -vv adds every protocol message. Lines about a Hit carry its id, as in zhit ping --hits. They contain no
-    /// requests, replies or secrets, and are dropped if nobody reads stderr. Other processes do not inherit this flag,
-    /// so to watch a broker, start one with zhit broker -v.
+    /// requests, replies or secrets. Other processes do not inherit this flag, so to watch a broker, start one with
+    /// zhit broker -v.
     #[arg(short, long, global = true, action = ArgAction::Count)]
     verbose: u8,
     #[command(subcommand)]

@@ -104,7 +104,6 @@ pub(super) fn finish(exit: Exit, stop: &Stop) {
     if exit != Exit::Success {
         steps::repeat_error();
     }
-    steps::end(|| stop.stage() > 0);
     while steps::has_unwritten_messages() && stop.stage() == 0 {
         log::flush(log::HURRIED_FLUSH_MAX);
     }
@@ -129,10 +128,7 @@ impl<S: Subscriber> Layer<S> for StepPrinter {
         };
         event.record(&mut line);
         let prefix = self.screen.paint(Paint::Faint, &line.prefix);
-        steps::print(
-            &format!("{prefix}{}\n", one_line(&without_secrets(&line.text))),
-            clock::now,
-        );
+        steps::print(&format!("{prefix}{}\n", one_line(&without_secrets(&line.text))));
     }
 }
 

@@ -8,12 +8,13 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::os::{PipeWidener, Waker, signals};
 use crate::term::exit::{ExitError, Failure};
-use crate::term::log::{AT_ONCE_BYTES_MAX, takes_at_once};
+use crate::term::log::{self, AT_ONCE_BYTES_MAX, takes_at_once};
 use crate::term::{Bar, Output, steps};
 
 /// The client stops accepting replies when this much output is unwritten.
@@ -151,7 +152,7 @@ fn start(waker: Waker, widens_pipe: bool) -> io::Result<(Sender<Job>, Receiver<W
             }
             if matches!(target, Target::Standard(Output::Stderr)) && steps::are_shown() {
                 // Stderr has a queue now, which would drop text instead of slowing the handler down.
-                steps::wait_for_reader();
+                log::flush(Duration::MAX);
             }
             let result = target.write(&bytes).map(|()| bytes.len());
             let has_failed = result.is_err();

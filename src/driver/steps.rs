@@ -247,7 +247,7 @@ fn describe(placement: &Placement, host: &str) -> Option<String> {
     if others.is_empty() || reason == RefusalReason::Withdrawn {
         Some(format!("{host}: {}", reason.describe()))
     } else {
-        Some(format!("{host} refers the Hit to {}", others.join(" or ")))
+        Some(format!("{host} redirects the Hit to {}", others.join(" or ")))
     }
 }
 
@@ -260,7 +260,7 @@ mod tests {
     #[test]
     fn a_withdrawal_is_not_a_referral() {
         for (reason, expected) in [
-            (RefusalReason::Busy, "alpha refers the Hit to beta"),
+            (RefusalReason::Busy, "alpha redirects the Hit to beta"),
             (RefusalReason::Withdrawn, "alpha: the Hit is no longer in the queue"),
         ] {
             let placement = Placement {

@@ -96,25 +96,6 @@ fn a_stderr_that_nobody_reads_stops_no_command() {
     host.stop();
 }
 
-/// Without `-v`, these few messages would fit into the pipe, and the client would end.
-#[test]
-fn steps_leave_room_for_messages_in_a_pipe_that_is_read_only_at_the_end() {
-    let host = Host::with_script(
-        1,
-        &[],
-        "[ $(cat) = good ] || { echo complaint >&2; exit 1; }; echo fine",
-    );
-    let script = "mkfifo $ROOM/pipe; exec 3<>$ROOM/pipe 4<$ROOM/pipe
-        zhit client -vv --patience 1h $(yes good | head -n 400) bad good 2>&3; echo exit $?; exec 3>&-; cat <&4 >&2";
-    let ended = host.run_program("sh", &["-c", script]).run();
-    let ended = ended.wrote(&("fine\n".repeat(401) + "exit 1\n"));
-    ended
-        .says("steps are missing here")
-        .says("complaint\n")
-        .says("client: request 401: ");
-    host.stop();
-}
-
 #[test]
 fn the_first_line_about_a_hit_names_its_pool_and_label() {
     let mut host = Host::new();
@@ -255,7 +236,7 @@ fn a_call_shows_its_wait_its_move_and_the_death_of_its_broker() {
     let mut steps = steps_of_hit(&ended.stderr).into_iter();
     for expected in [
         "number 1 in the queue of alpha; 1 of 1 slots busy",
-        "alpha refers the Hit to beta",
+        "alpha redirects the Hit to beta",
         "got slot beta/w1/1",
         "lost the connection to the broker of beta",
         "reconnected to the broker of beta",
