@@ -22,6 +22,7 @@ use crate::term::shell::zhit;
 const HOPS_ROUNDS: u32 = 100;
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 #[command(after_help = texts::after_help("ping"), after_long_help = texts::after_long_help("ping"))]
 pub(super) struct PingArgs {
     /// HOST, HOST/wN for the slots of a worker, or HOST/wN/SLOT [default: this host, and a table of the others]
@@ -70,6 +71,9 @@ pub(super) struct PingArgs {
     /// A NAME with a slash, such as ./app.sock, means the private pool of the zhit serve at that socket.
     #[arg(long, value_name = "NAME", value_parser = values::pool_or_socket)]
     pool: Option<String>,
+    /// List the pools of other hosts even if the output is not a terminal
+    #[arg(long, conflicts_with_all = ["target", "hits", "vote", "hops"])]
+    remote_pools: bool,
     /// How to print the answers [default: text]
     #[arg(long, value_name = "FORMAT", default_value = "text", hide_default_value = true, value_parser = choice::<PingFormat>())]
     format: PingFormat,
@@ -143,6 +147,7 @@ pub(super) fn options(
             workers: args.workers,
             pool: args.pool,
             socket,
+            lists_remote_pools: args.remote_pools,
             format,
             ..defaults
         },
@@ -167,6 +172,7 @@ pub(super) fn defaults(place: PlaceInCluster, timing: Timing, layout: &Layout) -
         workers: None,
         pool: None,
         socket: None,
+        lists_remote_pools: false,
         format: Format::Text,
     }
 }

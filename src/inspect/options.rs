@@ -150,6 +150,8 @@ pub struct PingOptions {
     pub pool: Option<String>,
     /// The socket that `--pool` names. Its private pool replaces `pool` before the command runs.
     pub socket: Option<PathBuf>,
+    /// Whether to list the pools of other hosts even if stdout is not a terminal.
+    pub lists_remote_pools: bool,
     /// Whether this machine is outside the cluster, with or without keys.
     pub is_outside: bool,
     /// The command that starts a worker here.

@@ -102,8 +102,13 @@ pub(super) fn run(options: &PingOptions, inquirer: Inquirer<'_>) -> Result<Exit,
     let result = series.run();
     if options.format == Format::Text && options.target.is_none() {
         let layout = options.place.describe_layout();
-        // Needed by: scripts that find lines by their numbers, so the pools come last.
-        let pools = other_pools::table(series.others.pongs(), &series.served_pools, screen);
+        // Needed by: scripts written for 0.13.0 that search the output for a pool, a host or a state. They would take
+        // these rows for local pools or workers.
+        let pools = if screen.is_terminal() || options.lists_remote_pools {
+            other_pools::table(series.others.pongs(), &series.served_pools, screen)
+        } else {
+            String::new()
+        };
         print(&mut Output::Stdout, format!("{}\n{pools}", without_secrets(&layout)))?;
     }
     result

@@ -245,8 +245,13 @@ fn is_host(line: &str) -> bool {
     all.iter().any(|fault| line.trim_start().starts_with(fault.host))
 }
 
+/// In a pipe, the pools of other hosts are listed only on request.
 fn in_pipe(host: &Host, line: &str) -> Process {
-    host.zhit(&line.split(' ').collect::<Vec<_>>()).start()
+    let mut words: Vec<_> = line.split(' ').collect();
+    if matches!(words[..], ["ping"] | ["ping", "--pool", _]) {
+        words.push("--remote-pools");
+    }
+    host.zhit(&words).start()
 }
 
 fn in_terminal(host: &Host, line: &str) -> Process {
@@ -281,7 +286,7 @@ fn every_view_names_the_host_and_the_cause() {
 }
 
 #[test]
-fn a_workstation_sees_a_full_pool_after_the_earlier_output() {
+fn a_workstation_sees_a_full_pool_but_a_script_only_if_it_asks() {
     let site = Site::start(&[FULL]);
     let ping = |from: &str, flags: &[&str]| {
         site.host(from)
@@ -289,7 +294,7 @@ fn a_workstation_sees_a_full_pool_after_the_earlier_output() {
             .run()
     };
     let shown = eventually("an answer from both hosts", || {
-        Some(ping("desk", &[])).filter(|ended| ended.code == 0)
+        Some(ping("desk", &["--remote-pools"])).filter(|ended| ended.code == 0)
     });
     let shown = shown.text();
     let (earlier, added) = shown.split_once("\n\n@").unwrap();
@@ -301,7 +306,12 @@ HOST   POOL     SLOTS  IDLE  BUSY  WAITING  STATE
 @alpha  default      1     1     0        0  ok
 ";
     assert_eq!(added, expected);
-    let found = ping(HEALTHY, &["--pool", "pdf"]).code(0).text();
+    for from in ["desk", HEALTHY] {
+        let piped = ping(from, &[]).code(0).text();
+        assert!(piped.lines().last().unwrap().starts_with("layout "), "{piped}");
+        assert!(!piped.contains("pdf") && !piped.contains("full"), "{piped}");
+    }
+    let found = ping(HEALTHY, &["--pool", "pdf", "--remote-pools"]).code(0).text();
     assert!(FULL.is_named_in(&found) && !found.contains("start a worker"), "{found}");
     let typo = ping(HEALTHY, &["--pool", "pfd"]).code(3).says("did you mean pdf?");
     assert!(!output(&typo).contains("start a worker"), "{typo:?}");
