@@ -49,10 +49,17 @@ pub(super) fn may_mean_target(options: &BroadcastOptions, layout: &Layout) -> bo
 }
 
 /// How long such a broadcast waits after its warning. Call this only if somebody is at the terminal to cancel it.
+///
+/// A warning may rest on a suspicion, but a delay needs proof that the flag is wrong: this machine runs the broker of a
+/// different host. A container or a host whose broker is down names itself with `--host`, and must not wait.
 pub(super) fn time_to_cancel(options: &BroadcastOptions, layout: &Layout) -> Option<Duration> {
+    let place = &options.place;
+    let usual = usual_identity(place, layout);
     let is_mistake = options.config.mode.sends_request()
         && may_mean_target(options, layout)
-        && is_other_machine(&options.place, layout);
+        && is_other_machine(place, layout)
+        && layout.hosts.contains_key(&usual.host)
+        && runs_here(place, &usual.dir);
     is_mistake.then_some(TIME_TO_CANCEL)
 }
 

@@ -91,7 +91,12 @@ fn a_typed_broadcast_with_a_mistaken_host_flag_can_be_cancelled() {
         assert!(!shown.contains(OFFER), "{words}: {shown}");
     }
     assert!(!alpha.wait_for_file("stderr").contains(OFFER));
-    assert_eq!(fs::read_to_string(alpha.room().join("ran")).unwrap(), "bdef");
+    // A machine without a broker may really be beta.
+    let command = format!("ZHIT_HOST=laptop exec zhit broadcast --patience {NEVER} --host beta g");
+    let script = alpha.run_program("script", &["-qec", &command, "/dev/null"]);
+    let shown = script.hold_stdin().start().wait().code(0).text();
+    assert!(!shown.contains(OFFER), "{shown}");
+    assert_eq!(fs::read_to_string(alpha.room().join("ran")).unwrap(), "bdefg");
     cluster.stop();
 }
 
