@@ -121,6 +121,7 @@ pub enum Event {
 
 /// How servers are replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Policy {
     /// The maximum number of concurrent Hits per process.
     pub slots: u32,
@@ -130,6 +131,8 @@ pub struct Policy {
     pub max_hits: Option<u32>,
     /// The old server ends before the new one starts (`--stop-first`).
     pub stops_first: bool,
+    /// A trial is never shortened for the sake of waiting callers (`--full-trial`).
+    pub wants_full_trial: bool,
     /// Set if each process has a single slot, so that zhit may kill the process because of that slot's Hit
     /// (`--processes`).
     pub belongs_to_hit: bool,
@@ -391,13 +394,10 @@ impl Fleet {
     }
 
     /// Whether free slots must wait for the trial: the old servers have retired or are busy, and no template can
-    /// replace them. Once none is left, the new version gets all Hits anyway.
+    /// replace them. Once none is left, the new version gets all Hits anyway. With `--full-trial`, the user has
+    /// accepted the wait, so it doesn't count.
     pub fn is_blocked_by_trial(&self) -> bool {
-        if self
-            .rollout
-            .trial()
-            .is_none_or(|trial| trial.old() != OldVersion::Servers)
-        {
+        if !self.may_shorten_trial() {
             return false;
         }
         let mut all = self.positions.iter().zip(self.rollout.renewed());
@@ -405,32 +405,30 @@ impl Fleet {
         !has_old_room && self.has_free_slot()
     }
 
-    /// Whether a slot of the worker has no Hit. The slots of the position that `--stop-first` has stopped do not count,
-    /// because the user has accepted that a trial takes it out of service.
+    /// Whether a trial is running that may pass early, because the old version has only its running servers.
+    fn may_shorten_trial(&self) -> bool {
+        let trial = self.rollout.trial();
+        !self.policy().wants_full_trial && trial.is_some_and(|trial| trial.old() == OldVersion::Servers)
+    }
+
+    /// Whether a slot of the worker has no Hit.
     fn has_free_slot(&self) -> bool {
         let policy = self.policy();
         // A position exceeds its places while its old and new servers both have Hits.
         let free = |position: &Position| i64::from(policy.slots) - i64::from(position.open_hits());
-        let free_in_all: i64 = self.positions.iter().map(free).sum();
-        let free_in_stopped = match self.rollout.turn() {
-            Some((index, _)) if policy.stops_first => free(&self.positions[index]),
-            _ => 0,
-        };
-        free_in_all > i64::from(policy.surplus) && free_in_all > free_in_stopped
+        self.positions.iter().map(free).sum::<i64>() > i64::from(policy.surplus)
     }
 
     /// What a Hit that begins on this server must show.
     pub fn proof_for(&self, id: ServerId) -> Proof {
-        let Some(trial) = self.rollout.trial() else {
-            return Proof::passing_after(Duration::ZERO);
-        };
-        let pass_after = if self.renewed_as(id).is_none() || is_off(Rule::FirstSuccessPasses) {
-            Duration::ZERO
-        } else if trial.old() == OldVersion::Servers && self.policy().shrinking.is_some() {
-            PASS_SOON_AFTER
-        } else {
-            PASS_AFTER
-        };
+        let pass_after =
+            if self.rollout.trial().is_none() || self.renewed_as(id).is_none() || is_off(Rule::FirstSuccessPasses) {
+                Duration::ZERO
+            } else if self.may_shorten_trial() && self.policy().shrinking.is_some() {
+                PASS_SOON_AFTER
+            } else {
+                PASS_AFTER
+            };
         Proof::passing_after(pass_after)
     }
 }

@@ -59,6 +59,7 @@ impl Bench {
             surplus: 0,
             max_hits: None,
             stops_first,
+            wants_full_trial: false,
             belongs_to_hit: false,
             grace: GRACE,
             has_keeper: self.has_keeper,

@@ -25,6 +25,7 @@ const POLICY: Policy = Policy {
     surplus: 0,
     max_hits: None,
     stops_first: false,
+    wants_full_trial: false,
     belongs_to_hit: false,
     grace: GRACE,
     has_keeper: false,

@@ -90,7 +90,8 @@ fn flag_of(setting: &'static Setting, role: Role) -> Arg {
     arg = match flag.listing {
         // A client needs these flags only with `--local --handler`.
         Listing::Short if role != Role::Local => arg,
-        Listing::Short | Listing::Long => arg.hide_short_help(true),
+        Listing::ShortForServe if role == Role::Serve => arg,
+        Listing::Short | Listing::ShortForServe | Listing::Long => arg.hide_short_help(true),
         Listing::Hidden => arg.hide(true),
     };
     match setting.shape() {

@@ -44,6 +44,8 @@ pub enum Change {
 pub enum Listing {
     /// `-h` and `--help`.
     Short,
+    /// `--help`, and the `-h` of `zhit serve`. Most workers run plain programs, which don't need these flags.
+    ShortForServe,
     /// Only `--help`.
     Long,
     /// Neither.

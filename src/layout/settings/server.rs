@@ -12,6 +12,7 @@ use crate::layout::size::PoolSize;
 
 /// How many processes of a server a worker keeps, when it replaces them, and how it passes on their output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct ServerSettings {
     /// The number of processes. `None` means a single process that is never dedicated to one Hit.
     pub processes: Option<PoolSize>,
@@ -27,6 +28,8 @@ pub struct ServerSettings {
     pub kill_memory: Option<u64>,
     /// Whether the old process stops before the new one starts, because the two cannot run at the same time.
     pub stops_first: bool,
+    /// Whether a trial takes its full time even if callers must wait for it.
+    pub wants_full_trial: bool,
     /// How long a process that is dedicated to one Hit may keep running after a deadline.
     pub kill_after: Option<Duration>,
     /// Whether the processes' output reaches stderr unchanged rather than as log lines.
@@ -56,7 +59,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             ),
         GROUP
             .setting("min_processes", Change::Reload, value::<Count<0, SLOTS_MAX>>("N", |all| &mut all.server.min_processes))
-            .listing(Listing::Short)
+            .listing(Listing::ShortForServe)
             .help("Keep N processes, even 0; start the rest on demand")
             .details(
                 "The worker begins with N processes, and at least one. A process's startup time counts towards --wait, but never towards \
@@ -69,7 +72,7 @@ pub(super) fn declarations() -> Vec<Setting> {
         GROUP
             .setting("max_memory", Change::Reload, value::<MemoryBytes>("SIZE", |all| &mut all.server.max_memory))
             .key(Key::PoolOrServer)
-            .listing(Listing::Short)
+            .listing(Listing::ShortForServe)
             .help("Replace a process whose resident memory exceeds this, such as 500MiB")
             .details(
                 "Its descendants count towards the limit. zhit measures ten times a second, and running Hits finish on the old process. \
@@ -79,7 +82,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .setting("kill_memory", Change::Reload, value::<MemoryBytes>("SIZE", |all| &mut all.server.kill_memory))
             .key(Key::PoolOrServer)
             .for_any_handler()
-            .listing(Listing::Short)
+            .listing(Listing::ShortForServe)
             .help("Kill a process at once if its memory exceeds this, such as 2GiB; its Hits are lost")
             .details(
                 "This also works for programs that are not servers. A process's descendants count towards the limit and are killed with \
@@ -89,7 +92,7 @@ pub(super) fn declarations() -> Vec<Setting> {
         GROUP
             .setting("max_hits", Change::Reload, value::<AtLeastOne>("N", |all| &mut all.server.max_hits))
             .key(Key::PoolOrServer)
-            .listing(Listing::Short)
+            .listing(Listing::ShortForServe)
             .help("Replace a process after N Hits, to contain leaks")
             .details(
                 "Running Hits finish on the old process. It keeps accepting Hits until its replacement is ready, unless each process \
@@ -100,7 +103,7 @@ pub(super) fn declarations() -> Vec<Setting> {
             .help("If each process has one slot: kill it this long after a deadline, losing its Hit [default: 500ms]"),
         GROUP
             .setting("preload", Change::Reload, switch(|all| &mut all.server.preloads))
-            .listing(Listing::Short)
+            .listing(Listing::ShortForServe)
             .help("Load the code once, and fork each process from it")
             .details(
                 "The process that loads the code is the template. A new process then costs milliseconds, and all processes share the \
@@ -114,6 +117,9 @@ pub(super) fn declarations() -> Vec<Setting> {
                 "Use this if the server needs exclusive use of a lock, a port or a licence. New Hits wait in the meantime, or use another \
                  worker. Running Hits may finish within --grace.",
             ),
+        GROUP
+            .setting("full_trial", Change::Reload, switch(|all| &mut all.server.wants_full_trial))
+            .help("Never shorten a new release's trial, even if callers must wait for it"),
         GROUP
             .setting("plain_output", Change::Reload, switch(|all| &mut all.server.has_plain_output))
             .help("Pass the output of the server to stderr unchanged, for example lines of JSON")

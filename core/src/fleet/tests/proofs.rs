@@ -135,12 +135,13 @@ fn a_trial_blocks_the_pool_only_while_no_old_server_has_room_and_none_can_be_for
 }
 
 /// A fleet whose new version is on trial, and has its first Hit.
-fn on_trial(processes: u32, worker_slots: u32, stops_first: bool) -> World {
+fn on_trial(processes: u32, worker_slots: u32, stops_first: bool, wants_full_trial: bool) -> World {
     let slots = worker_slots.div_ceil(processes);
     let policy = Policy {
         slots,
         surplus: slots * processes - worker_slots,
         stops_first,
+        wants_full_trial,
         belongs_to_hit: slots == 1,
         ..POLICY
     };
@@ -156,15 +157,31 @@ fn on_trial(processes: u32, worker_slots: u32, stops_first: bool) -> World {
 
 #[test]
 fn a_trial_does_not_block_a_pool_whose_old_servers_are_merely_busy() {
-    for stops_first in [false, true] {
-        for (processes, worker_slots) in [(2, 2), (2, 3), (2, 4), (2, 6), (3, 4), (3, 5), (3, 7)] {
-            let mut world = on_trial(processes, worker_slots, stops_first);
-            for hits in 1..=worker_slots {
-                let case =
-                    format!("{hits} of {worker_slots} slots in {processes} processes, stops first: {stops_first}");
-                assert!(!world.fleet.is_blocked_by_trial(), "{case}");
-                world.fleet.claim(at(world.now), None, &mut Vec::new());
+    // The processes and slots, and whether the trial's Hit leaves a slot free in the process that was stopped first.
+    let cases = [
+        (2, 2, false),
+        (2, 3, false),
+        (2, 4, true),
+        (2, 6, true),
+        (3, 4, false),
+        (3, 5, false),
+        (3, 7, false),
+    ];
+    for (stops_first, wants_full_trial) in [(false, false), (true, false), (true, true)] {
+        for (processes, worker_slots, has_spare_slot) in cases {
+            let case = format!("{worker_slots} slots in {processes} processes, {stops_first}, {wants_full_trial}");
+            let mut world = on_trial(processes, worker_slots, stops_first, wants_full_trial);
+            let (now, fleet) = (at(world.now), &mut world.fleet);
+            while fleet.vacant(None).is_some() {
+                assert!(!fleet.is_blocked_by_trial(), "{case}");
+                fleet.claim(now, None, &mut Vec::new());
             }
+            let keeps_callers_waiting = stops_first && has_spare_slot;
+            assert_eq!(
+                fleet.is_blocked_by_trial(),
+                keeps_callers_waiting && !wants_full_trial,
+                "{case}"
+            );
         }
     }
 }
@@ -182,7 +199,7 @@ fn a_retired_old_server_blocks_the_pool_only_while_the_worker_has_a_free_slot() 
         (true, 4, 5, false),
     ];
     for case @ (stops_first, processes, worker_slots, has_free_slot) in cases {
-        let mut world = on_trial(processes, worker_slots, stops_first);
+        let mut world = on_trial(processes, worker_slots, stops_first, false);
         let (now, fleet, out) = (at(world.now), &mut world.fleet, &mut Vec::new());
         let last = fleet.summaries().last().unwrap().id;
         fleet.on(now, last, Event::Retired, out);

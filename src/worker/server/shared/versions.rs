@@ -52,6 +52,7 @@ impl Servers {
             surplus: slots * self.context.processes - self.context.slots,
             max_hits: server_settings.max_hits,
             stops_first: server_settings.stops_first,
+            wants_full_trial: server_settings.wants_full_trial,
             belongs_to_hit: server_settings.processes.is_some() && slots == 1,
             grace,
             has_keeper: python_pool::is_python_pool(),
