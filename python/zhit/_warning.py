@@ -64,7 +64,7 @@ def line_of(name: str, text: str) -> str:
 
 
 def warn(name: str, text: str) -> None:
-    """Writes one line to this process's stderr. Every name needs a row in docs/python-warnings.md."""
+    """Writes one line to this process's stderr. Every name must be listed in docs/python-warnings.md."""
     if name not in rules().ignored:
         note_if_error(name, text)
         _write(line_of(name, text))

@@ -35,6 +35,9 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
+# The default `grace` with a `timeout`. Needed by: programs whose jobs leave a thread behind, which keeps the server from exiting.
+TIMEOUT_GRACE_SECONDS = 2
+
 _all_jobs: weakref.WeakSet[jobs.Jobs] = weakref.WeakSet()
 
 # As with `ProcessPoolExecutor`, jobs finish before the `atexit` handlers run, which may delete the jobs' files or read their results.
@@ -57,6 +60,7 @@ class Executor(concurrent.futures.Executor):
     - `sandbox` works as for `zhit.Pool`. A job's module must be in an installed package or be listed in `zhit.Sandbox(read=...)`.
     - `timeout` is the deadline for each job, measured from its start (none by default). A job that exceeds it raises `zhit.Timeout`,
       whereas one that crashes raises `zhit.Lost`.
+    - `grace` is how long a server may take to exit, for example to run its exit handlers (10 s, or 2 s with a `timeout`).
     - `pool="name"` shares the servers between all of your processes whose executors have this name and the same arguments.
     - `import_script=True` runs your script's top level in each server, as multiprocessing's spawn does. `False` skips it, like the default,
       but silences the warning that the servers may miss your script's configuration.
@@ -76,6 +80,7 @@ class Executor(concurrent.futures.Executor):
         min_processes: int | None = None,
         shrink_after: Duration | None = None,
         timeout: Duration | None = None,
+        grace: Duration | None = None,
         max_memory: int | str | None = None,
         kill_memory: int | str | None = None,
         sandbox: Sandbox | bool | None = None,
@@ -120,6 +125,7 @@ class Executor(concurrent.futures.Executor):
             min_processes=min_processes,
             shrink_after=shrink_after,
             timeout=math.inf if timeout is None else timeout,
+            grace=TIMEOUT_GRACE_SECONDS if grace is None and timeout is not None else grace,
         )
         self.__place.lends_stdout = not (pool or sandbox)
         served = Served(origin.name, uses_pickle=True, handles=[])

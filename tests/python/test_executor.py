@@ -284,11 +284,17 @@ def test_a_timeout_fails_only_its_job(engine):
 
 
 @both
-def test_a_timeout_does_not_cut_exit_handlers_short():
+def test_grace_gives_exit_handlers_more_time():
     code = "import atexit, os, time; atexit.register(os.mkdir, 'released'); atexit.register(time.sleep, 3)"
-    with zhit.Executor(1, timeout=PATIENCE) as executor:
+    with zhit.Executor(1, timeout=PATIENCE, grace=PATIENCE) as executor:
         executor.submit(exec, code, {}).result()
     assert os.path.exists("released")
+
+
+def test_with_a_timeout_a_leftover_thread_causes_no_warning(site):
+    job = "executor.submit(exec, 'import threading; threading.Timer(3600, print).start()', {}).result()"
+    source = f"import zhit\nwith zhit.Executor(1, timeout={PATIENCE}) as executor: {job}"
+    site.run(sys.executable, "-c", source, env={"ZHIT_WARNINGS": "error"})
 
 
 @both

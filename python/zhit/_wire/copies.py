@@ -256,7 +256,7 @@ def pickler_class() -> Any:
             if kind is lazy.Import or kind is lazy.PLACEHOLDER:
                 return (value if kind is lazy.Import else lazy.import_of(value)).reduce()
             if kind in symbols.KINDS and not self.has_symbol(value):
-                return symbols.Copier(self._parameters, self.can_copy).reduce(value)
+                return symbols.Copier(self._parameters, self.can_copy, is_local).reduce(value)
             if kind is object and any(value is each for each in list(getattr(sys.modules.get("__main__"), "__dict__", {}).values())):
                 return symbols.with_key(value, object, ())
             if kind in _OF_PARAM_SPEC:
@@ -275,9 +275,9 @@ def pickler_class() -> Any:
                     attributes.pop(name, None)
                 attributes["__annotate__"] = deferred.annotate_of(item, self.can_copy, is_local)
             if type(item) is FunctionType:
-                gaps.complete_function(item, attributes, self.can_copy)
+                gaps.complete_function(item, attributes, is_local)
             elif isinstance(item, enum.EnumMeta):
-                return gaps.complete_enum(item, arguments[3], state, fill, self.can_copy)
+                return gaps.complete_enum(item, arguments[3], state, fill)
             return state, fill
 
         def by_value(self, item: Any, make: Any, arguments: tuple[Any, ...], state: Any, fill: Any) -> Any:

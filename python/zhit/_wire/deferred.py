@@ -7,24 +7,23 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import io
-import pickle
 import sys
 import typing
 from collections.abc import Callable
 from types import FunctionType
 from typing import Any
 
-from zhit._wire import lazy, portable
+from zhit._wire import lazy, mentions, portable
+from zhit._wire.mentions import IsLocal
 
 CanCopy = Callable[[object], bool]
-Part = Callable[..., Any]  # A partial of `portable.evaluate`.
+Part = functools.partial[Any]  # A partial of `portable.evaluate`.
 
 TEXTS_KEPT = 256  # The maximum number of functions whose annotations are cached as text. A closure is copied anew for each job.
 
 
-def annotate_of(item: Any, can_copy: CanCopy, is_local: Callable[[object], bool]) -> Part:
-    """Returns the `__annotate__` for the copy of a function or class. `is_local` says whether an object cannot be pickled by name."""
+def annotate_of(item: Any, can_copy: CanCopy, is_local: IsLocal) -> Part:
+    """Returns the `__annotate__` for the copy of a function or class."""
     library, own = _annotationlib(), item.__annotate__
     annotate = _without_lazy_imports(own, item)
     try:
@@ -37,23 +36,38 @@ def annotate_of(item: Any, can_copy: CanCopy, is_local: Callable[[object], bool]
     parts, texts = {}, _texts(annotate, item)
     for name, value in values.items():
         text = texts[name] if name in texts else library.type_repr(value)
-        # Needed by: programs written for 0.13.0, whose servers did not have to import the modules in a class's annotations.
-        data = _pickled(value, is_local) if isinstance(item, type) else None
-        parts[name] = _part("pickle", data, text) if data else _part_of(value, text, annotate, own, can_copy)
+        if reference := _reference_of(value, text, annotate, own):
+            parts[name] = reference
+        elif isinstance(item, type):
+            parts[name] = _mention_of(value, text, can_copy, is_local)
+        else:  # The classes in a function's annotations have always travelled with it.
+            parts[name] = _copy_of(value, text, can_copy)
     return functools.partial(portable.annotate, parts)
 
 
-def attribute_of(symbol: Any, name: str, can_copy: CanCopy) -> Part:
+def attribute_of(symbol: Any, name: str, can_copy: CanCopy, is_local: IsLocal) -> Part:
     """Returns a function that gives the server the "value", "bound", "constraints" or "default" of an alias or type parameter."""
     own = getattr(symbol, f"evaluate_{name}", None)
     try:
         if (evaluate := _without_lazy_imports(own, None)) is own:
-            return _part_of(getattr(symbol, f"__{name}__"), f"{symbol.__name__}.__{name}__", None, None, can_copy)
-        library = _annotationlib()
-        value, text = (library.call_evaluate_function(evaluate, each) for each in (library.Format.FORWARDREF, library.Format.STRING))
+            value, text = getattr(symbol, f"__{name}__"), f"{symbol.__name__}.__{name}__"
+        else:
+            library = _annotationlib()
+            value, text = (library.call_evaluate_function(evaluate, each) for each in (library.Format.FORWARDREF, library.Format.STRING))
     except Exception as error:  # noqa: BLE001 - it may be any expression
         return _part("error", str(error), "")
-    return _part_of(value, text, evaluate, own, can_copy)
+    if evaluate is not own and (reference := _reference_of(value, text, evaluate, own)):
+        return reference
+    # The classes in a bound have always travelled with their type parameter.
+    if name in ("bound", "constraints") and (found := mentions.pickled(value, is_local)) and found.names_script():
+        return _copy_of(value, text, can_copy)
+    return _mention_of(value, text, can_copy, is_local)
+
+
+def copies_classes(parameter: Any, is_local: IsLocal) -> bool:
+    """Returns whether a type parameter would bring classes of the script along."""
+    names = ("bound", "constraints") if type(parameter) is typing.TypeVar else ()
+    return any(attribute_of(parameter, name, lambda _: True, is_local).args[0] == "value" for name in names)
 
 
 def is_reference(kind: type) -> bool:
@@ -85,14 +99,25 @@ def _part(form: str, content: object, text: str) -> Part:
     return functools.partial(portable.evaluate, form, content, text)
 
 
-def _part_of(value: object, text: str, evaluate: Any, own: Any, can_copy: CanCopy) -> Part:
-    """`evaluate` has produced the value, and is `own` or its variant without lazy imports."""
-    if evaluate and (inner := _unresolved(value)):
-        whole = type(inner)(text, owner=inner.__owner__, is_class=inner.__forward_is_class__)
-        whole.__globals__ = {**(inner.__globals__ if evaluate is own else own.__globals__), **_cells_of(inner)}
-        return _part("reference", whole, text)
-    if can_copy(value):
-        return _part("value", value, text)
+def _reference_of(value: object, text: str, evaluate: Any, own: Any) -> Part | None:
+    """Returns a part if the value has an undefined name. `evaluate` produced it, and is `own` or its variant without lazy imports."""
+    if not (inner := _unresolved(value)):
+        return None
+    whole = type(inner)(text, owner=inner.__owner__, is_class=inner.__forward_is_class__)
+    whole.__globals__ = {**(inner.__globals__ if evaluate is own else own.__globals__), **_cells_of(inner)}
+    return _part("reference", whole, text)
+
+
+def _copy_of(value: object, text: str, can_copy: CanCopy) -> Part:
+    return _part("value", value, text) if can_copy(value) else _uncopied(text)
+
+
+def _mention_of(value: object, text: str, can_copy: CanCopy, is_local: IsLocal) -> Part:
+    found = mentions.pickled(value, is_local)
+    return _part("pickle", tuple(found), text) if found and can_copy(found.parts) else _uncopied(text)
+
+
+def _uncopied(text: str) -> Part:
     return _part("error", f"cannot copy {text} to the server; move it into a module, or pass import_script=True to an Executor", text)
 
 
@@ -138,22 +163,6 @@ def _texts(annotate: Any, owner: Any) -> dict[str, str]:
 @functools.lru_cache(TEXTS_KEPT)
 def _texts_by_code(_: object) -> dict[str, str]:
     return {}
-
-
-def _pickled(value: object, is_local: Callable[[object], bool]) -> bytes | None:
-    """Returns the value as a pickle of its own, provided that the server can import all of its parts."""
-
-    class Pickler(pickle.Pickler):
-        def reducer_override(self, part: object) -> Any:
-            if is_reference(type(part)) or is_local(part):
-                raise pickle.PicklingError
-            return NotImplemented
-
-    try:
-        Pickler(file := io.BytesIO(), pickle.HIGHEST_PROTOCOL).dump(value)
-    except Exception:  # noqa: BLE001 - each type raises its own errors
-        return None
-    return file.getvalue()
 
 
 def has_deferred_annotations(item: Any) -> bool:

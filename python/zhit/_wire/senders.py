@@ -79,6 +79,10 @@ class Sender:
         """Like `reduce`, for a sentinel, an alias or a type variable."""
         if self.has_symbol(symbol):
             return NotImplemented
+        try:
+            _pickler_class()
+        except ImportError:  # Needed by: `in_process` pools without cloudpickle, which find the symbol by its name.
+            return NotImplemented
         with self._own_lock():
             return _receive, (None, self._copy(symbol).data)
 

@@ -12,7 +12,7 @@ import sys
 import typing
 from typing import Any, NamedTuple
 
-from zhit._wire import deferred, portable
+from zhit._wire import deferred, mentions, portable
 from zhit._wire.classes import SYMBOLS
 
 KEPT = 10_000  # The maximum number of symbols with a key in one process. The least recently copied one loses its key.
@@ -53,9 +53,9 @@ def with_key(symbol: object, function: Any, arguments: tuple[Any, ...]) -> tuple
 
 
 class Copier:
-    def __init__(self, parameters: Parameters, can_copy: deferred.CanCopy) -> None:
+    def __init__(self, parameters: Parameters, can_copy: deferred.CanCopy, is_local: mentions.IsLocal) -> None:
         """All symbols of one pickle share `parameters`."""
-        self._parameters, self._can_copy = parameters, can_copy
+        self._parameters, self._can_copy, self._is_local = parameters, can_copy, is_local
 
     def reduce(self, symbol: Any) -> Any:
         if symbol in self._parameters:
@@ -82,7 +82,13 @@ class Copier:
             head = f"{name}[{', '.join(declarations)}]" if declarations else name
             return f"type {head} = {self._deferred(symbol, 'value', parts)}\nresult = {name}"
         names["kind"], (names["arguments"], names["options"]) = type(symbol), _arguments_of(symbol)
-        return f"result = kind({name!r}, *arguments, **options)"
+        source = f"result = kind({name!r}, *arguments, **options)"
+        # Needed by: programs written for 0.13.0, which left the default out. It must neither copy a class nor fail the job.
+        default = mentions.pickled(symbol.__default__, self._is_local) if _has_default(symbol) else None
+        if not default or default.names_script():
+            return source
+        names["default"] = default.loader()
+        return f"with __import__('contextlib').suppress(Exception): options['default'] = default()\n{source}"
 
     def _declaration(self, parameter: Any, parts: dict[str, deferred.Part]) -> str:
         text = _STARS[type(parameter).__name__] + str(parameter.__name__)
@@ -93,7 +99,7 @@ class Copier:
         return f"{text} = {self._deferred(parameter, 'default', parts)}" if _has_default(parameter) else text
 
     def _deferred(self, symbol: Any, attribute: str, parts: dict[str, deferred.Part]) -> str:
-        parts[(key := f"{symbol.__name__}.{attribute}")] = deferred.attribute_of(symbol, attribute, self._can_copy)
+        parts[(key := f"{symbol.__name__}.{attribute}")] = deferred.attribute_of(symbol, attribute, self._can_copy, self._is_local)
         return f"__parts__[{key!r}]()"
 
 
@@ -111,7 +117,7 @@ def _has(parameter: Any, attribute: str) -> bool:
 
 
 def _has_default(symbol: Any) -> bool:
-    return sys.version_info >= (3, 13) and symbol.has_default()
+    return sys.version_info >= (3, 13) and type(symbol).__name__ in _STARS and symbol.has_default()
 
 
 def _arguments_of(symbol: Any) -> tuple[tuple[Any, ...], dict[str, Any]]:
@@ -125,4 +131,4 @@ def _arguments_of(symbol: Any) -> tuple[tuple[Any, ...], dict[str, Any]]:
         return (symbol.__value__,), {"type_params": symbol.__type_params__}
     known = ("bound", "covariant", "contravariant", *(("infer_variance",) if sys.version_info >= (3, 12) else ()))
     options = {name: value for name in known if (value := getattr(symbol, f"__{name}__", None)) is not None and value is not False}
-    return getattr(symbol, "__constraints__", ()), {**options, "default": symbol.__default__} if _has_default(symbol) else options
+    return getattr(symbol, "__constraints__", ()), options
