@@ -90,7 +90,7 @@ impl Refusal {
             Self::UnknownKey => {
                 format!(
                     "{host} does not know your key{key}; add it to the layout on {host} (a guest's key under access, a host's under hosts), \
-                     and run zhit reload there"
+                     and run zhit reload --layout-only there"
                 )
             }
             Self::OtherKey => format!(

@@ -26,8 +26,6 @@ const SHORT_EXAMPLES: usize = 2;
 /// columns.
 const EXAMPLES: &str = "\
 zhit
-Serve your library to a web application from four processes
-zhit serve --listen pdf.sock --processes 4 -- ./pdf-server
 Send three requests to one thread, without starting a worker
 zhit client --local --builtin whoami a b c
 Start a worker that runs four copies of a program at a time
@@ -36,6 +34,8 @@ Send it a request
 zhit client < names.txt
 Show the worker and its broker
 zhit ping
+Serve your library to a web application from four processes
+zhit serve --listen pdf.sock --processes 4 -- ./pdf-server
 
 serve
 Serve four callers at a time, each in its own process
@@ -142,6 +142,8 @@ End a Hit that zhit ping --hits shows
 zhit client --close 1933f5b764407117
 
 broadcast
+Run each worker's --on-broadcast, with this request on its stdin
+zhit broadcast clear-cache
 List the workers that a broadcast would ask, and run nothing
 zhit broadcast --dry-run
 Run --on-broadcast on four workers at a time; stop after two failures
@@ -197,9 +199,10 @@ pub(super) fn layout_reference() -> &'static str {
     file.split_once('\n').map_or(file, |(_, reference)| reference)
 }
 
-/// The first examples, below the flags in `-h`.
+/// The first examples, below the flags in `-h`. `zhit -h` has few flags, and shows its whole overview.
 pub(super) fn after_help(command: &str) -> String {
-    listed(examples(command).take(SHORT_EXAMPLES))
+    let count = if command == "zhit" { usize::MAX } else { SHORT_EXAMPLES };
+    listed(examples(command).take(count))
 }
 
 /// All examples, shown below the flags in `--help`. `zhit --help` also lists the exit codes, and the other commands

@@ -169,6 +169,9 @@ pub fn parse_bytes(text: &str) -> Result<u64, &'static str> {
         "mib" | "mi" => 1 << 20,
         "gib" | "gi" => 1 << 30,
         "tib" | "ti" => 1 << 40,
+        "k" if !number.is_empty() => return Err("K could mean KiB or KB; write one of these"),
+        "m" if !number.is_empty() => return Err("M could mean MiB or MB; write one of these"),
+        "g" if !number.is_empty() => return Err("G could mean GiB or GB; write one of these"),
         _ => return Err(NO_SIZE),
     };
     let number: Option<u64> = number.parse().ok();
@@ -185,7 +188,7 @@ impl Kind for FrameBytes {
         let bytes = parse_bytes(text).map_err(|expected| format!("invalid size {}: {expected}", quoted(text)))?;
         if !(1..=COPROCESS_REQUEST_BYTES_MAX).contains(&bytes) {
             return Err(format!(
-                "invalid size {}: a request to a co-process can range from 1 byte to {}MiB",
+                "invalid size {}: a request to an interactive program can range from 1 byte to {}MiB",
                 quoted(text),
                 COPROCESS_REQUEST_BYTES_MAX >> 20
             ));

@@ -203,7 +203,11 @@ impl fmt::Display for Broker {
         match self {
             Self::Starting(pid) => write!(f, "pid {pid}, just starting"),
             Self::Recorded(state) => {
-                let how = if state.elected { "elected" } else { "started by hand" };
+                let how = if state.elected {
+                    "started by a worker"
+                } else {
+                    "started by hand"
+                };
                 write!(f, "pid {}, term {}, {how}", state.pid, state.term)
             }
         }

@@ -62,7 +62,7 @@ fn clients_of_a_full_host_use_idle_slots_of_other_hosts() {
     assert_eq!(slots.len(), 6, "each Hit has its own slot: {slots:?}");
     let full = alpha.client(&["--wait", AMPLE, "x"]).run().code(5).wrote("");
     full.says(
-        "no slot of pool default became free within --wait: 2 of 2 are leased, with 0 clients ahead in the queue",
+        "no slot of pool default became free within --wait: 2 of 2 on this host are leased, with 0 clients ahead in the queue",
     );
     // This client waits in alpha's queue, and gets the slot that becomes free there.
     let waiting = alpha.client(&["--wait", "20s", "mine"]).start();

@@ -41,6 +41,10 @@ fn first_phrase(text: &str) -> (String, usize) {
     if let Some((quoted, _)) = text.strip_prefix('\'').and_then(|rest| rest.split_once('\'')) {
         return (format!("`'{quoted}'`"), quoted.len() + 2);
     }
+    if let Some((script, _)) = text.strip_prefix("-- sh -c '").and_then(|rest| rest.split_once('\'')) {
+        let command = format!("-- sh -c '{script}'");
+        return (format!("`{command}`"), command.len());
+    }
     let word = first_word(text);
     if let Some(page) = word.strip_suffix("(1").or_else(|| word.strip_suffix("(5"))
         && page.starts_with("zhit")
@@ -57,8 +61,9 @@ fn first_phrase(text: &str) -> (String, usize) {
     let mut last = word;
     while let Some(rest) = text[phrase.len()..].strip_prefix(' ') {
         let next = first_word(rest);
-        let is_flag_of_command = phrase.starts_with("zhit ") && next.starts_with("--");
-        if !is_flag_of_command && !PAIRS.contains(&format!("{last} {next}")) {
+        let is_flag_of_command = phrase.starts_with("zhit ") && is_flag(next);
+        let is_number_of_flag = is_flag(last) && next.parse::<u32>().is_ok();
+        if !is_flag_of_command && !is_number_of_flag && !PAIRS.contains(&format!("{last} {next}")) {
             break;
         }
         phrase = &text[..phrase.len() + 1 + next.len()];
@@ -76,10 +81,15 @@ fn first_word(text: &str) -> &str {
     word.trim_end_matches([',', '.', ';', ':', ')', ']', '"'])
 }
 
-/// Whether a word is a flag, a variable, a path, a placeholder or a key.
+fn is_flag(word: &str) -> bool {
+    let letters = word.strip_prefix('-');
+    letters.is_some_and(|letters| letters.starts_with(|first: char| first == '-' || first.is_ascii_alphabetic()))
+}
+
+/// Whether a word is a flag, a variable, a path, a placeholder, a key or an argument of a call.
 fn is_code(word: &str) -> bool {
-    let starts = ["--", "$", "/", "~/", "./", "{", "@", "zhit."];
-    starts.iter().any(|start| word.starts_with(start)) || word.contains(['_', '='])
+    let starts = ["$", "/", "~/", "./", "{", "zhit."];
+    is_flag(word) || starts.iter().any(|start| word.starts_with(start)) || word.contains(['_', '=', '@'])
 }
 
 fn escaped(text: &str) -> String {
@@ -98,6 +108,14 @@ fn commands_and_keys_become_code() {
     assert_eq!(
         markup("Run zhit ping --format json, or set max_hits [default: $HOME]; zhit checks 'a b'."),
         "Run `zhit ping --format json`, or set `max_hits` \\[default: `$HOME`]; zhit checks `'a b'`."
+    );
+}
+
+#[test]
+fn a_span_does_not_end_in_the_middle_of_what_the_reader_types() {
+    assert_eq!(
+        markup("Use zhit broker -v, --workers 1, name@FILE or -- sh -c 'TEXT'."),
+        "Use `zhit broker -v`, `--workers 1`, `name@FILE` or `-- sh -c 'TEXT'`."
     );
 }
 

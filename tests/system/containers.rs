@@ -79,7 +79,7 @@ fn a_broker_replaces_an_elected_broker_that_runs_in_a_container() {
     let script = "$ZHIT worker & until [ -e $ROOM/stop ]; do sleep 0.05; done; kill $!; wait $!";
     let container = start_inside(&host, script).start();
     host.wait_for_slots(1);
-    assert!(host.start_broker(&[]).has_said(", elected"));
+    assert!(host.start_broker(&[]).has_said(", started by a worker"));
     host.client(&["x"]).run().code(0).wrote("World\n");
     host.make_file("stop");
     container.wait().code(0);

@@ -217,11 +217,16 @@ fn no_slot(why: &NoSlot, session: &Session, advice: &dyn Display, zhit: &str) ->
             )
         }
         NoSlot::Queued { ahead, slots, busy } => {
-            let at = session.host().map_or_else(String::new, |host| format!(" of {host}"));
+            // The numbers are those of the host in whose queue the client waited.
+            let at = match session.host() {
+                Some(host) => format!(" on {host}"),
+                None if session.selector.has_others() => " on this host".to_owned(),
+                None => String::new(),
+            };
             let ahead = count((*ahead).into(), "client");
             format!(
                 "no slot of pool {pool} became free within --wait: {busy} of {slots}{at} are leased, with {ahead} ahead in \
-                 the queue; wait longer (--wait 1m), add slots, or run {zhit} ping to find hung ones"
+                 the queue; wait longer (--wait 1m), or add slots"
             )
         }
         NoSlot::Refused(RefusalReason::Leaving) if session.host().is_some() => {

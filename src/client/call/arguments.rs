@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use bytes::{Buf as _, Bytes};
-use zhit_core::text::{one_line, quoted};
+use zhit_core::text::{one_line, quoted, without_secrets};
 
 use super::data::{self, marker};
 use super::json::Json;
@@ -16,6 +16,9 @@ use crate::client::wire::{LINE_BYTES, MESSAGE_BYTES};
 
 /// Some editors put this at the start of a file.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
+
+/// Linux's `PATH_MAX`. A longer argument names no file.
+const PATH_BYTES_MAX: usize = 4096;
 
 const FORMS: &str = "write name=TEXT, name:=JSON, name@FILE for bytes, or name@- to stream stdin; \
                      omit the name for a positional argument, as in =hello or :=6";
@@ -54,7 +57,7 @@ impl Arguments {
         let mut arguments = Self::default();
         for word in words {
             let added = arguments.add(word.as_bytes(), read);
-            added.map_err(|why| format!("cannot use the argument {}: {why}", quoted(&word.to_string_lossy())))?;
+            added.map_err(|why| format!("cannot use the argument {}: {why}", shown(&word.to_string_lossy())))?;
         }
         Ok(arguments)
     }
@@ -186,4 +189,15 @@ fn dict(fields: Vec<(Bytes, Json)>) -> Json {
         .into_iter()
         .map(|(key, value)| Json::Array(vec![Json::Text(key), value]));
     marker("dict", Json::Array(pairs.collect()))
+}
+
+/// Quotes an argument for an error. One that names a file is not shortened, because the name is at its end.
+fn shown(word: &str) -> String {
+    let before_path = word.split_once('@').map(|(start, _)| start);
+    let names_file = before_path.is_some_and(|start| !start.strip_suffix(":=").unwrap_or(start).contains('='));
+    if names_file && word.len() <= PATH_BYTES_MAX {
+        format!("{:?}", without_secrets(word))
+    } else {
+        quoted(word)
+    }
 }

@@ -117,12 +117,13 @@ fn report(hosts: &Inquiry, slots: &Inquiry, format: Format, screen: Screen) -> S
             progress(state).into(),
         ]);
     }
-    let hits = count(hits.len() as u64, "Hit");
-    format!(
-        "{}{hits}; to end one: {} client --close HIT\n",
-        table.render(screen),
-        shell::zhit()
-    )
+    // A slot that doesn't answer shows no id that `--close` could take.
+    let advice = if hits.iter().any(|hit| hit.answer.is_some()) {
+        format!("; to end one: {} client --close HIT", shell::zhit())
+    } else {
+        String::new()
+    };
+    format!("{}{}{advice}\n", table.render(screen), count(hits.len() as u64, "Hit"))
 }
 
 #[cfg(test)]
@@ -208,6 +209,10 @@ HIT               SLOT        POOL   STATE        FOR   HELD  CLIENT            
             report(&hosts, &Inquiry::new([]), Format::Text, Screen::PLAIN),
             "no Hits\n"
         );
+        let mut silent = Inquiry::new([("beta".to_owned(), Question::Slot(SlotId::new(WorkerId(7), 1)))]);
+        silent.give_up(Duration::from_secs(5));
+        let silent = report(&hosts, &silent, Format::Text, Screen::PLAIN);
+        assert!(silent.ends_with("no answer\n1 Hit\n"), "{silent}");
     }
 
     #[test]

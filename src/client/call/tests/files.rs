@@ -38,3 +38,15 @@ fn text_that_names_a_file_stays_text_with_a_warning() {
         assert_eq!(warning(word), None, "{word}");
     }
 }
+
+#[test]
+fn an_error_shows_the_whole_name_of_a_file_but_only_the_start_of_a_value() {
+    let path = format!("{}order.json", "folder/".repeat(20));
+    let error = arguments(&[&format!("a:=@{path}")]).unwrap_err();
+    assert!(
+        error.starts_with(&format!("cannot use the argument \"a:=@{path}\": ")),
+        "{error}"
+    );
+    let error = arguments(&[&format!("a:=ann@{path}")]).unwrap_err();
+    assert!(error.contains("…\": "), "{error}");
+}
