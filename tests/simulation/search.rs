@@ -52,11 +52,15 @@ fn expect_no_failure(search: &Search) -> Coverage {
     })
 }
 
-/// Searches all scenarios on two threads.
+/// Searches all scenarios on two threads, or only the one that `ZHIT_SIM_SCENARIO` names.
 fn search_all(depth: usize) {
+    let chosen = std::env::var("ZHIT_SIM_SCENARIO").ok();
+    let mut scenarios = scenario::ALL.to_vec();
+    scenarios.retain(|scenario| chosen.as_ref().is_none_or(|name| name == scenario.name));
+    assert!(!scenarios.is_empty(), "cannot read ZHIT_SIM_SCENARIO: no such scenario");
     let next = AtomicUsize::new(0);
     let work = || {
-        while let Some(&scenario) = scenario::ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
+        while let Some(&scenario) = scenarios.get(next.fetch_add(1, Ordering::Relaxed)) {
             let coverage = expect_no_failure(&Search::of_all_faults(scenario, depth));
             println!("{}: {coverage:?}", scenario.name);
             let fits = coverage.runs.iter().all(|runs| *runs <= COMPLETE_RUNS_MAX);
@@ -78,6 +82,13 @@ fn one_fault_breaks_no_promise() {
         return replay(&plan);
     }
     search_all(1);
+}
+
+/// One host has lost its worker, and the other has vanished when the client turns to it for a last attempt.
+#[test]
+fn a_client_may_give_up_after_a_last_attempt_at_a_host_that_is_gone() {
+    let plan = "remote KillWorker@4 PauseBroker(Short)@5 ReuseAddress@6";
+    replay(&plan.parse().unwrap());
 }
 
 #[test(wide("many runs"))]

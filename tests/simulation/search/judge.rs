@@ -107,7 +107,10 @@ impl Judge {
         self.heard_at = now;
         self.news = match message {
             Message::Placement(placement) => match placement.refusal {
-                Some(RefusalReason::Withdrawn) if self.news == News::NoWorker => News::NoWorker,
+                // Neither answer says that the pool has a worker, so neither restarts the client's 5 s.
+                Some(RefusalReason::Withdrawn | RefusalReason::Leaving) if self.news == News::NoWorker => {
+                    News::NoWorker
+                }
                 Some(RefusalReason::NoWorker) => News::NoWorker,
                 Some(_) => News::NotAccepted,
                 None if placement.ahead.is_some() && placement.slots == 0 => News::NoWorker,
