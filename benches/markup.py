@@ -1,7 +1,8 @@
-"""The Markdown that the page and the README share."""
+"""The Markdown that the pages and the README share."""
 
 from __future__ import annotations
 
+import re
 import textwrap
 from collections.abc import Iterable, Sequence
 
@@ -19,8 +20,8 @@ def listing(names: Sequence[str]) -> str:
     return f"{', '.join(names[:-1])} and {names[-1]}" if len(names) > 1 else names[0]
 
 
-def link(heading: str, text: str = "") -> str:
-    return f"[{text or heading}](#{heading.lower().replace(' ', '-')})"
+def anchor(heading: str) -> str:
+    return "#" + re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
 
 
 def paragraph(words: str) -> str:

@@ -11,7 +11,9 @@ from statistics import NormalDist, median
 CONFIDENCE = 0.95
 LEAST_ROUNDS = 6  # With fewer, no interval reaches this confidence.
 NARROW = 0.05  # Two ratios with this spread that differ by a tenth do not overlap.
-FASTER, UNCLEAR, SLOWER = VERDICTS = ("faster", "no clear difference", "slower")
+ENOUGH = 0.1  # With this spread, a difference of a fifth is hardly ever missed.
+FIFTH = 1.2  # A margin that includes 1, but no difference of this size, shows that two subjects are about as fast.
+FASTER, SIMILAR, UNCLEAR, SLOWER = "faster", "about the same", "unclear", "slower"
 
 
 class Figure(float):
@@ -50,15 +52,21 @@ class Ratio:
 
     @property
     def verdict(self) -> str:
-        """Judges a ratio of times. The ends are rounded as in `text`, so a margin that is printed never includes 1."""
-        return FASTER if round(self.high, 2) < 1 else SLOWER if round(self.low, 2) > 1 else UNCLEAR
+        """Judges a ratio of times. The ends are rounded as in `text`, so that the verdict agrees with the printed margin."""
+        low, high = round(self.low, 2), round(self.high, 2)
+        if high < 1:
+            return FASTER
+        if low > 1:
+            return SLOWER
+        return SIMILAR if 1 / FIFTH < low and high < FIFTH else UNCLEAR
 
     @property
     def text(self) -> str:
         """The form for readers. It gives both ends of the margin, because a wide one is far from symmetric."""
         if not self.has_margin:
             return f"{self.value:.2f} (no margin)"
-        return UNCLEAR if self.verdict == UNCLEAR else f"{self.value:.2f} ({self.low:.2f}–{self.high:.2f})"
+        value = f"{self.value:.2f}" if self.verdict in (FASTER, SLOWER) else self.verdict
+        return f"{value} ({self.low:.2f}–{self.high:.2f})"
 
     @property
     def spread(self) -> float:

@@ -1,45 +1,24 @@
-"""The costs in the README. They come from the same records as docs/benchmarks.md, so both always agree.
-
-If you add a row, make its section measure it at full length, with `Plan.for_row`.
-"""
+"""The costs in the README. They are the headline rows of docs/benchmarks.md, so both always agree."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Sequence
 
-from markup import duration, paragraph, table
-from ratios import UNCLEAR, Ratio
-from records import Record
-from rounds import Figures
-from rpc import measure as rpc
-from shell import measure as shell
+import summary
+from markup import duration, table
+from questions import QUESTIONS
+from tally import Comparison
 
 BEGIN = "<!-- benches/run.py writes the rest of this section. -->\n"
 NEXT_SECTION = "\n## "
-SECTIONS = {"rpc", "shell"}  # The README needs these.
 
 
-def line(title: str, times: Figures, rival: str) -> list[str]:
-    ratio = Ratio.of(times["zhit"], times[rival])
-    shown = ratio.text if ratio.verdict == UNCLEAR else f"{ratio.value:.2f}"
-    return [title, duration(times["zhit"]), f"{rival} {duration(times[rival])}", shown]
-
-
-def lines(records: Mapping[str, Record]) -> Iterator[list[str]]:
-    from_python, commands, sizes = records["rpc"].results[rpc.PYTHON], records["shell"].results, records["shell"].sizes
-    broadcast = shell.broadcast_title(sizes.broadcast_workers)
-    yield line("shell command that calls `cat`", commands[shell.CALL], shell.GEARMAN)
-    yield line(broadcast, commands[broadcast], shell.PDSH)
-    yield line(f"web request with {rpc.CALLS} calls from Python to C++", from_python[rpc.WEB_REQUEST], rpc.ICE)
-
-
-def costs(records: Mapping[str, Record]) -> str:
-    blocks = [
-        "In these [benchmarks](docs/benchmarks.md), a ratio below 1 means that zhit is faster.",
-        table(["zhit", "alternative", "ratio"], lines(records), corner="time per"),
-        paragraph("In the last row, both reuse their threads, which is not zhit's default. Ice uses TCP, and zhit a Unix socket."),
-    ]
-    return "\n\n".join(blocks)
+def costs(comparisons: Sequence[Comparison]) -> str:
+    lines = []
+    for question in QUESTIONS:
+        best = summary.best_alternative(question.task, question.rows[0], comparisons)
+        lines.append([question.unit, duration(best.ours), f"{best.peer} {duration(best.theirs)}"])
+    return table(["zhit", "best alternative"], lines, corner="time per")
 
 
 def with_costs(readme: str, text: str) -> str:

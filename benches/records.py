@@ -1,4 +1,4 @@
-"""Saves the figures of every round as JSON. The page, its chart and the README's table are written from this file alone."""
+"""Saves the figures of every round as JSON. Both pages, the chart and the README's table are written from this file alone."""
 
 from __future__ import annotations
 
@@ -28,7 +28,6 @@ class Record:
     conditions: tuple[str, ...]  # The date with the options, zhit's version, and the machine.
     peers: tuple[str, ...]  # With their versions.
     was_busy: bool
-    limits: dict[str, float]  # The time limit that each group of rows had.
     sizes: Sizes
     results: Any
 

@@ -5,20 +5,21 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from statistics import mean
 from typing import TypeVar
 
-from ratios import LEAST_ROUNDS, NARROW, Figure, Ratio
+from ratios import ENOUGH, LEAST_ROUNDS, NARROW, Figure, Ratio
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "zhit")
 SMALL_BYTES = 64
 MEDIUM_BYTES = 500_000  # An image, or a document.
-MOST_ROUNDS = 30
-ROW_SECONDS = 30  # After this time, a row gets no further rounds.
-OTHER_ROWS, README_ROWS = "other rows", "the README's rows"  # Groups of rows that share a time limit.
+MOST_ROUNDS = 100
+ROW_SECONDS = 5  # After this time, a row gets no further rounds, unless it is a main row.
+LEAST_MAIN_ROUNDS = 10  # With fewer, one lucky run of rounds can look like a narrow margin.
+MAIN_ROW_SECONDS = 90  # A main row whose margin is still too wide gives up after this time.
 TIMEOUT_SECONDS = 1  # The deadline of a call that hangs.
 PATIENCE_SECONDS = 60
 FAULTS = ("crash", "hang")
@@ -38,6 +39,10 @@ def rate(ends: Iterable[float]) -> float:
     """
     times = sorted(ends)
     return (len(times) - GROUP_PAGES) / (mean(times[-GROUP_PAGES:]) - mean(times[:GROUP_PAGES]))
+
+
+def widest_spread(results: Mapping[S, Sequence[float]], pairs: Iterable[tuple[S, S]]) -> float:
+    return max((Ratio.of(Figure.of(results[ours]), Figure.of(results[theirs])).spread for ours, theirs in pairs), default=0)
 
 
 @dataclass(frozen=True)
@@ -62,7 +67,7 @@ class Sizes:
     heavy_modules: tuple[str, ...] = ("numpy", "pypdfium2")
     slow_modules: tuple[str, ...] = ("pandas",)
     model_bytes: int = 500_000_000
-    broadcast_workers: int = 20
+    broadcast_workers: tuple[int, ...] = (3, 20, 100)
     most_libraries: int | None = None  # How many real libraries to measure; None: all.
     has_large_requests: bool = True  # Whether each real library also gets its large request.
     has_all_starts: bool = True  # Whether each row about new processes has all peers. Otherwise only two rows have.
@@ -90,7 +95,7 @@ TINY = Sizes(
     heavy_modules=("colorsys",),
     slow_modules=("colorsys",),
     model_bytes=1_000_000,
-    broadcast_workers=2,
+    broadcast_workers=(2,),
     most_libraries=1,
     has_large_requests=False,
     has_all_starts=False,
@@ -107,43 +112,41 @@ class Plan:
     scale: float  # The factor for the length of a turn.
     sizes: Sizes = Sizes()
     row_seconds: float = ROW_SECONDS
-    group: str = OTHER_ROWS  # The page uses this name for the rows that have this limit.
-    limits: dict[str, float] = field(default_factory=dict)  # Records the limit that each group really had. Copies of a plan share it.
+    main_rows: frozenset[str] = frozenset()  # The titles of the rows that docs/benchmarks.md shows.
 
-    def for_row(self, is_in_readme: bool) -> Plan:
-        """The README's rows run at full length, even if the others are shortened. A single round stays as it is."""
-        if not is_in_readme or self.rounds == 1:
-            return self
-        return replace(self, scale=max(self.scale, 1), row_seconds=max(self.row_seconds, ROW_SECONDS), group=README_ROWS)
+    def has_enough(self, title: str, rounds: int, seconds: float, spread: float) -> bool:
+        """Whether a row may stop. Only an even number of rounds has both orders equally often."""
+        is_main = title in self.main_rows
+        if rounds < (LEAST_MAIN_ROUNDS if is_main else LEAST_ROUNDS) or rounds % 2:
+            return False
+        if is_main and spread > ENOUGH:
+            return seconds > max(self.row_seconds, MAIN_ROW_SECONDS)
+        return spread <= NARROW or seconds > self.row_seconds
 
     def in_turns(
-        self, title: str, subjects: Iterable[S], turn: Callable[[S], T], is_settled: Callable[[dict[S, list[T]]], bool] = lambda _: True
+        self, title: str, subjects: Iterable[S], turn: Callable[[S], T], spread: Callable[[dict[S, list[T]]], float] = lambda _: 0
     ) -> dict[S, list[T]]:
         """Returns the result of each round for each subject. Every second round has the reverse order."""
         results: dict[S, list[T]] = {subject: [] for subject in subjects}
-        print(f"measuring {title}" + (" at full length" if self.group == README_ROWS else ""), file=sys.stderr)
-        self.limits[self.group] = self.row_seconds
-        end = time.monotonic() + self.row_seconds
+        print(f"measuring {title}" + (" (a main row)" if title in self.main_rows else ""), file=sys.stderr)
+        start = time.monotonic()
         for number in range(self.rounds):
-            if number >= LEAST_ROUNDS and number % 2 == 0 and (time.monotonic() > end or is_settled(results)):
-                break
             for subject in list(results)[:: -1 if number % 2 else 1]:
                 results[subject].append(turn(subject))
+            if self.has_enough(title, number + 1, time.monotonic() - start, spread(results)):
+                break
         return results
 
     def medians(self, title: str, subjects: Iterable[S], turn: Callable[[S], float], pairs: Sequence[tuple[S, S]]) -> dict[S, Figure]:
         """Goes on until the ratio of each pair is narrow, if the limits allow that."""
+        results = self.in_turns(title, subjects, turn, lambda results: widest_spread(results, pairs))
+        return {subject: Figure.of(values) for subject, values in results.items()}
 
-        def is_settled(results: dict[S, list[float]]) -> bool:
-            return all(Ratio.of(Figure.of(results[ours]), Figure.of(results[theirs])).spread <= NARROW for ours, theirs in pairs)
-
-        return {subject: Figure.of(values) for subject, values in self.in_turns(title, subjects, turn, is_settled).items()}
-
-    def table(self, turns: Turns, peer: str) -> dict[str, Figures]:
-        """Measures one row after the other, to compare zhit with this peer."""
+    def table(self, turns: Turns) -> dict[str, Figures]:
+        """Measures one row after the other, to compare zhit with all its peers."""
 
         def figures(row: str) -> Figures:
             cells = {subject: turn for (title, subject), turn in turns.items() if title == row}
-            return self.medians(row, cells, lambda subject: cells[subject](), [("zhit", peer)])
+            return self.medians(row, cells, lambda subject: cells[subject](), [("zhit", peer) for peer in cells if peer != "zhit"])
 
         return {row: figures(row) for row in dict.fromkeys(row for row, _ in turns)}

@@ -1,26 +1,27 @@
 #!/usr/bin/env python3
-"""Measures zhit beside its peers, writes docs/benchmarks.md, docs/rpc.svg and the README's table, and compares the figures with the aims.
+"""Measures zhit beside its peers, writes the pages with the results, and compares the figures with the aims.
 
-Build PROGRAM from this checkout, because the page names the checkout's commit. All sections take up to an hour, and need two cores
-without other work. `--row-seconds 3 --turn-scale 0.4` roughly halves that, at the price of wider margins. Neither option shortens the
-README's rows, and the section real keeps its full turns. If you name sections, the others keep their figures, dates and versions.
+benches/results.md gets every row. docs/benchmarks.md, its chart and the README's table get the main rows, which questions.py lists. These
+are measured until their margins can tell a difference of 20%; --row-seconds gives the other rows more time.
 
-The figures of every round are saved in benches/results.json; commit it with the page. After a change to the wording, --render rewrites
-the page, the chart and the README's table from that file.
+Build PROGRAM from this checkout, because the pages name the checkout's commit. All sections take about 40 minutes, and need two cores
+without other work. If you name sections, the others keep their figures, dates and versions.
+
+The figures of every round are saved in benches/results.json; commit it with the pages. After a change to the wording, --render rewrites
+them from that file.
 
 The sections python, recovery, real, full, jobs and starts install pool/requirements.txt into ~/.cache/zhit/benches-python. The section rpc
 keeps its builds in ~/.cache/zhit/benches-rpc, and needs the SDK of .NET. All but python, recovery, real and jobs need some of the Debian
 packages in benches/packages.txt. .ci/install installs these packages and the SDK. The section programs installs two peers from PyPI and npm
 into ~/.cache/zhit/benches-programs, and omits a peer that it cannot install.
 
---smoke only tests that the sections work. It also accepts a debug build and a busy machine, and keeps the page only if you pass --page.
+--smoke only tests that the sections work. It also accepts a debug build and a busy machine, and keeps the pages only if you pass --page.
 """
 
 from __future__ import annotations
 
 import argparse
 import compileall
-import dataclasses
 import os
 import platform
 import re
@@ -37,15 +38,19 @@ from pathlib import Path
 import page
 import readme
 import records
+import summary
 from c_server.measure import cores
 from pool.measure import Exited
+from questions import MAIN_ROWS
 from records import Record
 from rounds import CACHE, MOST_ROUNDS, ROW_SECONDS, TINY, Plan
 from rpc import chart
 from sections import SECTIONS, Section, version
+from tally import Comparison
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGE, README, RESULTS = ROOT / "docs/benchmarks.md", ROOT / "README.md", ROOT / "benches/results.json"
+SUMMARY, CHART, README = ROOT / "docs/benchmarks.md", ROOT / "docs" / chart.FILE, ROOT / "README.md"
+PAGE = ROOT / "benches/results.md"
 QUICK_SCALE, SMOKE_SCALE = 0.25, 0.02
 IDLE_SECONDS = 1  # How long to watch the machine before a section.
 LEAST_IDLE_SHARE = 0.8  # With less idle time, the page says that the machine was busy.
@@ -80,7 +85,7 @@ def release(program: str) -> str:
 def conditions_of(plan: Plan) -> tuple[str, ...]:
     """Returns the date and the method, zhit's version, and the machine."""
     commit = git("rev-parse", "--short", "HEAD") or "unknown commit"
-    if git("status", "--porcelain", "--untracked-files=no", "--", ".", ":!*.md", ":!*.svg", f":!{RESULTS.relative_to(ROOT)}"):
+    if git("status", "--porcelain", "--untracked-files=no", "--", ".", ":!*.md", ":!*.svg", f":!{results_of(PAGE).relative_to(ROOT)}"):
         commit += " with changes"
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
@@ -105,24 +110,28 @@ def missing(zhit: str, sections: list[Section]) -> Iterator[str]:
 
 
 def results_of(file: Path) -> Path:
-    return RESULTS if file.resolve() == PAGE else file.with_suffix(".json")
+    return file.with_suffix(".json")
+
+
+def write_page(saved: dict[str, Record]) -> tuple[str, list[Comparison]]:
+    return page.write([page.Part(section.heading, section.write, saved[name]) for name, section in SECTIONS.items() if name in saved])
 
 
 def texts(saved: dict[str, Record], file: Path) -> Iterator[tuple[Path, str]]:
-    """Yields each generated file with its text. For another page than the manual's, the README's part gets a file of its own."""
-    yield file, page.text([page.Part(section.heading, section.write, saved[name]) for name, section in SECTIONS.items() if name in saved])
+    """Yields each generated file with its text. For another page than the repository's, the other files go beside it."""
+    is_ours = file.resolve() == PAGE
+    text, comparisons = write_page(saved)
+    yield file, text
     if "rpc" in saved:
-        yield file.with_name(chart.FILE), chart.draw(saved["rpc"].results)
-    if readme.SECTIONS <= saved.keys():
-        costs = readme.costs(saved)
-        if file.resolve() == PAGE:
-            yield README, readme.with_costs(README.read_text(), costs)
-        else:
-            yield file.with_suffix(".costs.md"), f"{costs}\n"
+        yield CHART if is_ours else file.with_name(chart.FILE), chart.draw(saved["rpc"].results)
+    if summary.is_complete(comparisons):
+        yield SUMMARY if is_ours else file.with_suffix(".summary.md"), summary.write(comparisons, list(saved.values()))
+        costs = readme.costs(comparisons)
+        yield (README, readme.with_costs(README.read_text(), costs)) if is_ours else (file.with_suffix(".costs.md"), f"{costs}\n")
 
 
 def stale_files() -> list[str]:
-    saved = records.load(RESULTS)
+    saved = records.load(results_of(PAGE))
     return [path.name for path, text in texts(saved, PAGE) if path.read_text() != text] if saved else []
 
 
@@ -132,17 +141,19 @@ def render(file: Path) -> None:
     for path, text in texts(saved, file):
         path.write_text(text)
         print(f"wrote {path}")
+    for doubt in summary.doubts(write_page(saved)[1]):
+        print(f"warning: {doubt}", file=sys.stderr)
 
 
 def measure(plan: Plan, section: Section, conditions: tuple[str, ...]) -> Record:
     was_busy = plan.sizes is not TINY and is_machine_busy()
-    plan, start = dataclasses.replace(plan, limits={}), time.monotonic()
+    start = time.monotonic()
     report = section.measure(plan)
     lines = [*([] if plan.sizes is TINY else report.aims), f"finished in {time.monotonic() - start:.0f} s"]
     if was_busy:
         lines.append("the machine was busy, and the page says so")
     print(*(f"{section.label}: {line}" for line in lines), sep="\n", flush=True)
-    return Record(conditions, tuple(report.peers), was_busy, plan.limits, plan.sizes, report.results)
+    return Record(conditions, tuple(report.peers), was_busy, plan.sizes, report.results)
 
 
 def run(plan: Plan, sections: dict[str, Section], file: Path) -> None:
@@ -169,10 +180,10 @@ def main() -> None:
     parser.add_argument("program", nargs="?", metavar="PROGRAM", help="a release build of zhit, such as target/release/zhit")
     parser.add_argument("names", nargs="*", metavar="SECTION", help=f"measure and rewrite only these: {', '.join(SECTIONS)} [default: all]")
     parser.add_argument(
-        "--page", type=Path, metavar="FILE", help="write the page here, and the other files beside it [default: docs/benchmarks.md]"
+        "--page", type=Path, metavar="FILE", help="write the page here, and the other files beside it [default: benches/results.md]"
     )
     parser.add_argument(
-        "--row-seconds", type=int, default=ROW_SECONDS, metavar="N", help="stop adding rounds to a row after N s [default: %(default)s]"
+        "--row-seconds", type=int, default=ROW_SECONDS, metavar="N", help="add rounds to every row for up to N s [default: %(default)s]"
     )
     parser.add_argument("--turn-scale", type=float, default=1, metavar="F", help="multiply the length of each turn by F [default: 1]")
     length = parser.add_mutually_exclusive_group()
@@ -192,7 +203,7 @@ def main() -> None:
     if options.page and not options.page.parent.is_dir():
         parser.error(f"cannot find the folder {options.page.parent}; create it first")
     if options.smoke and (stale := stale_files()):
-        sys.exit(f"cannot confirm the figures in {', '.join(stale)}: they differ from {RESULTS.name}; run benches/run.py --render")
+        sys.exit(f"cannot confirm the figures in {', '.join(stale)}: they differ from {results_of(PAGE).name}; run benches/run.py --render")
     if unknown := [name for name in options.names if name not in SECTIONS]:
         parser.error(f"cannot find the section {unknown[0]}; choose from {', '.join(SECTIONS)}")
     sections = {name: section for name, section in SECTIONS.items() if name in (options.names or SECTIONS)}
@@ -213,7 +224,11 @@ def main() -> None:
     elif options.quick:
         run(Plan(program, 1, QUICK_SCALE), sections, options.page or PAGE)
     else:
-        run(Plan(program, MOST_ROUNDS, options.turn_scale, row_seconds=options.row_seconds), sections, options.page or PAGE)
+        run(
+            Plan(program, MOST_ROUNDS, options.turn_scale, row_seconds=options.row_seconds, main_rows=MAIN_ROWS),
+            sections,
+            options.page or PAGE,
+        )
 
 
 if __name__ == "__main__":

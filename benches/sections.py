@@ -1,7 +1,7 @@
-"""The sections of docs/benchmarks.md: what each one needs and measures, and its aims.
+"""The sections of benches/results.md: what each one needs and measures, and its aims.
 
 To add one, add an entry to `SECTIONS` and run `benches/run.py PROGRAM NAME`. A section is measured as a whole and has its own date and
-versions, so rows that you want to measure separately belong in a section of their own.
+versions, so rows that you want to measure separately belong in a section of their own. questions.py picks the rows for the manual.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from c_server import measure as c
 from forwarded import measure as forwarded
 from full import measure as full
 from jobs import measure as jobs
-from markup import duration
+from markup import duration, megabytes
 from pool import measure as pool
 from pool import recovery
 from programs import measure as programs
@@ -190,7 +190,7 @@ def report_starts(plan: Plan) -> Report:
     aims.append(aim("preload, jobs a second, zhit / fork", Ratio.of(job["fork"], job["zhit"]), "at least", 0.8))
     aims.append(aim("preload, extra ms for the first request after a crash", crash["zhit"] * 1000, "below", 20))
     aims.append(aim("preload, MB of eight servers", memory["zhit"] / 1e6, "below", 800))
-    return Report(python_peers(python, "loky", "Pebble"), (rows, in_c, preloaded), aims)
+    return Report(python_peers(python, "loky", "Pebble"), (rows, in_c[starts.ALONE], preloaded), aims)
 
 
 def report_programs(plan: Plan) -> Report:
@@ -201,6 +201,11 @@ def report_programs(plan: Plan) -> Report:
         aim("zhit serve / a direct pipe", Ratio.of(serve, seconds[programs.PIPE]), "at most", 1.3),
         aim("zhit client, with / without --reuse", seconds[programs.CLIENT] / seconds[programs.FRESH], "at most", 0.1),
     ]
+    (early, first), (late, last) = (pick(results.snapshots.items()) for pick in (min, max))
+    aims.append(
+        f"over {late - early:,} Hits, zhit grew by {megabytes(last.zhit_bytes - first.zhit_bytes)} and "
+        f"{last.zhit_files - first.zhit_files} open files, and exiftool by {megabytes(last.program_bytes - first.program_bytes)}"
+    )
     peers = [f"exiftool {version('exiftool', '-ver')}", f"Python {version(sys.executable, '--version')}"]
     peers += [f"{name} {number}" for name, number in results.peers.items()]
     if VENDORED in seconds:
@@ -236,16 +241,16 @@ def report_shell(plan: Plan) -> Report:
 def report_rpc(plan: Plan) -> Report:
     results = rpc.measure(plan)
     aims = [
-        aim(f"{language}, {row}, zhit / {rpc.peer_name(language, rpc.ICE)}", Ratio.of(times["zhit"], times[rpc.ICE]), "at most", 1)
-        for language, rows in results.items()
-        for row, times in rows.items()
+        aim(f"{rpc.title(row, language)}, zhit / {rpc.ICE}", Ratio.of(times["zhit"], times[rpc.ICE]), "at most", 1)
+        for language in rpc.COMPARED
+        for row, times in results[language].items()
     ]
     python, grpcio = python_peers(Path(build.PYTHON), "grpcio", requirements=build.REQUIREMENTS)
     peers = [
         f"Ice {version('slice2cpp', '--version')}",
         f"gRPC {version('pkg-config', '--modversion', 'grpc++')} for C++",
         f"gRPC {version('dpkg-query', '--show', 'libgrpc-java')} for Java",
-        f"{python} for Ice and gRPC",
+        python,
         grpcio,
         f"Java {version('java', '--version')}",
         f".NET {version('dotnet', '--list-runtimes')}",

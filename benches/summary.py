@@ -1,86 +1,116 @@
-"""Counts zhit's wins and losses against every peer on the page, so that its summary always agrees with its tables."""
+"""Writes docs/benchmarks.md: for each question, its rows with the best alternative, the worst of all its comparisons, and the verdict."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from math import log
+from collections.abc import Iterator, Sequence
 
-from markup import link, paragraph, table
-from ratios import FASTER, SLOWER, UNCLEAR, VERDICTS, Figure, Ratio
+import page
+from markup import anchor, duration, paragraph, table
+from questions import QUESTIONS, Question, Row
+from ratios import CONFIDENCE, ENOUGH, FIFTH, SIMILAR
+from records import Record
+from rounds import LEAST_MAIN_ROUNDS, MAIN_ROW_SECONDS
+from tally import Comparison, Task
 
-
-@dataclass(frozen=True)
-class Comparison:
-    heading: str
-    baseline: str
-    name: str
-    ratio: Ratio  # zhit's time divided by the baseline's.
+ALL_ROWS = "../benches/results.md"
 
 
-@dataclass(frozen=True)
-class Tally:
-    """The comparisons of one section. `times` and `rates` record one, and return the text for its cell."""
-
-    heading: str
-    comparisons: list[Comparison] = field(default_factory=list)
-
-    def times(self, name: str, baseline: str, ours: Figure, theirs: Figure) -> str:
-        ratio = Ratio.of(ours, theirs)
-        self.comparisons.append(Comparison(self.heading, baseline, name, ratio))
-        return ratio.text
-
-    def rates(self, name: str, baseline: str, ours: Figure, theirs: Figure) -> str:
-        """Twice the rate is half the time."""
-        return self.times(name, baseline, theirs, ours)
-
-    def other_times(self, name: str, ours: Figure, times: Mapping[str, Figure], peers: Iterable[str]) -> None:
-        """Counts peers whose ratio the table does not print. Those without a figure in this row are skipped."""
-        for peer in peers:
-            if peer in times:
-                self.times(name, peer, ours, times[peer])
-
-    def other_rates(self, name: str, ours: Figure, rates: Mapping[str, Figure], peers: Iterable[str]) -> None:
-        for peer in peers:
-            if peer in rates:
-                self.rates(name, peer, ours, rates[peer])
+def alternatives(task: Task, row: Row, comparisons: Sequence[Comparison]) -> list[Comparison]:
+    found = (one for one in comparisons if (one.task, one.title, one.subject) == (task, row.title, row.subject))
+    return [one for one in found if not row.peers or one.peer in row.peers]
 
 
-def having(verdict: str, comparisons: Sequence[Comparison]) -> list[Comparison]:
-    return [one for one in comparisons if one.ratio.verdict == verdict]
+def best_alternative(task: Task, row: Row, comparisons: Sequence[Comparison]) -> Comparison:
+    return max(alternatives(task, row, comparisons), key=lambda one: one.ratio.value)
 
 
-def cell(verdict: str, comparisons: Sequence[Comparison]) -> str:
-    """Gives the number of wins or losses, and names the largest."""
-    found = having(verdict, comparisons)
-    if not found or verdict == UNCLEAR:
-        return str(len(found) or "–")
-    largest = max(found, key=lambda one: abs(log(one.ratio.value)))
-    factor = max(largest.ratio.value, 1 / largest.ratio.value)
-    digits = 2 if factor < 1.1 else 1 if factor < 10 else 0
-    return f"{len(found)}, {'up to' if len(found) > 1 else 'by'} {factor:.{digits}f}× ({link(largest.heading, largest.name)})"
+def is_complete(comparisons: Sequence[Comparison]) -> bool:
+    """False if a section is missing, or was measured with other sizes."""
+    return all(alternatives(question.task, row, comparisons) for question in QUESTIONS for row in question.rows)
 
 
-def overall(comparisons: Sequence[Comparison]) -> str:
-    wins, losses = (len(having(verdict, comparisons)) for verdict in (FASTER, SLOWER))
-    return (
-        f"Of {len(comparisons)} comparisons, zhit wins {wins} and loses {losses}. The table counts them for each peer, and names the "
-        "largest win and loss. A plain socket, a lock and the work alone don't count as peers."
+def doubts(comparisons: Sequence[Comparison]) -> Iterator[str]:
+    """Names the figures that a verdict no longer fits."""
+    for question in QUESTIONS if is_complete(comparisons) else ():
+        for row in question.rows:
+            best = best_alternative(question.task, row, comparisons)
+            least, most = row.assumed
+            if not least <= best.ratio.value <= most:
+                yield (
+                    f'the verdict on "{question.task.value}" assumes a ratio from {least:.2f} to {most:.2f} for "{row.label}", but '
+                    f"{best.peer} gives {best.ratio.value:.2f}; revise it in benches/questions.py"
+                )
+
+
+def label_of(unlisted: Comparison) -> str:
+    """The question has no label for this row, so a link explains it."""
+    subject = "" if unlisted.subject == "zhit" else f", {page.NAMES.get(unlisted.subject, unlisted.subject)}"
+    return f"[{unlisted.title}{subject}]({ALL_ROWS}{anchor(unlisted.heading)})"
+
+
+def answer(question: Question, comparisons: Sequence[Comparison]) -> Iterator[str]:
+    def line(label: str, one: Comparison) -> list[str]:
+        ratio = f"**{one.ratio.text}**" if one is worst else one.ratio.text
+        return [label, duration(one.ours), f"{one.peer} {duration(one.theirs)}", ratio]
+
+    worst = max((one for one in comparisons if one.task == question.task), key=lambda one: one.ratio.value)
+    shown = [(row.label, best_alternative(question.task, row, comparisons)) for row in question.rows]
+    if not any(one is worst for _, one in shown):
+        shown.append((label_of(worst), worst))
+    yield f"## {question.task.value}"
+    yield paragraph(question.setup)
+    yield table(("zhit", "best alternative", "ratio"), (line(label, one) for label, one in shown), corner="time per")
+    yield paragraph(question.verdict)
+    if question.picture:
+        yield question.picture
+
+
+def overview(comparisons: Sequence[Comparison]) -> str:
+    def line(question: Question) -> list[str]:
+        task, best = question.task.value, best_alternative(question.task, question.rows[0], comparisons)
+        return [
+            f"[{task}]({anchor(task)})",
+            f"{question.unit}: {duration(best.ours)} ({best.peer}: {duration(best.theirs)})",
+            question.gist,
+        ]
+
+    return table(("one figure", "zhit is"), map(line, QUESTIONS), corner="task")
+
+
+def method(records: Sequence[Record]) -> Iterator[str]:
+    conditions = page.usual_conditions(records)
+    yield paragraph(f"Measured by `benches/run.py` on {'; '.join(conditions)}.")
+    if any(record.conditions != conditions for record in records):
+        yield f"Some sections were measured separately, as [their results]({ALL_ROWS}) say."
+    if any(record.was_busy for record in records):
+        yield f"**The machine was busy during [some sections]({ALL_ROWS}), so their times are inflated and noisy.**"
+    yield paragraph(
+        f"The programs take turns, and the tables show the medians. Each row gets at least {LEAST_MAIN_ROUNDS} rounds, and more until its "
+        f"margin against the main alternatives is within {ENOUGH:.0%} or {MAIN_ROW_SECONDS} s have passed. The margin covers the noise within one run at about "
+        f"{CONFIDENCE:.0%} confidence, and *{SIMILAR}* means that it includes 1 but rules out a difference of {FIFTH - 1:.0%}. Ratios "
+        "compare figures from the same round, so they can differ from the ratio of the medians."
+    )
+    yield paragraph(
+        "Each web request is simulated and uses one [Hit](glossary.md). With several requests or jobs at once, a time is the wall time "
+        "divided by their number."
     )
 
 
-def blocks(comparisons: Sequence[Comparison]) -> Iterator[str]:
-    def balance(baseline: str) -> float:
-        """Runs from -1 for wins without losses to 1 for losses without wins."""
-        wins, losses = (len(having(verdict, groups[baseline])) for verdict in (FASTER, SLOWER))
-        return (losses - wins) / max(1, losses + wins)
-
-    def line(baseline: str, ones: Sequence[Comparison]) -> list[str]:
-        return [baseline, *(cell(verdict, ones) for verdict in VERDICTS)]
-
-    groups: dict[str, list[Comparison]] = {}
-    for one in comparisons:
-        groups.setdefault(one.baseline, []).append(one)
-    if ranked := {baseline: groups[baseline] for baseline in sorted(groups, key=balance)}:
-        yield paragraph(overall(comparisons))
-        yield table((f"zhit is {FASTER}", UNCLEAR, f"zhit is {SLOWER}"), (line(*entry) for entry in ranked.items()), corner="peer")
+def write(comparisons: Sequence[Comparison], records: Sequence[Record]) -> str:
+    blocks = [
+        "<!-- benches/run.py writes this page. Edit benches/questions.py or benches/summary.py instead. -->\n# Benchmarks",
+        paragraph(
+            "zhit's overhead matters most for short Hits: each one opens two connections, and each call is a round trip. Find your task "
+            "below to see what that costs, and when another tool is the better choice."
+        ),
+        overview(comparisons),
+        paragraph(
+            "In the following tables, a *ratio* is zhit's time divided by the alternative's, so below 1, zhit is faster. Its margin of "
+            f"error is in parentheses. The ratio in **bold** is zhit's worst in [all results]({ALL_ROWS}) for that task. A plain "
+            "socket, a lock and the work alone are faster still, but don't count as alternatives."
+        ),
+        *(block for question in QUESTIONS for block in answer(question, comparisons)),
+        "## Method",
+        *method(records),
+    ]
+    return "\n\n".join(blocks) + "\n"

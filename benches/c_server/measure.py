@@ -72,6 +72,10 @@ class Results:
     longest_beside_hang: dict[str, float]
 
 
+def title(load: str) -> str:
+    return f"{load} in C"
+
+
 def cores() -> list[int]:
     return sorted(os.sched_getaffinity(0))
 
@@ -204,7 +208,7 @@ def measure(plan: Plan) -> Results:
             for subject in sites:
                 turn(SMALL_LOADS["web request"], subject)  # Warms up.
             loads = {**SMALL_LOADS, "large body": Load(plan.sizes.large_bytes, 1, 2)}
-            times = {name: plan.medians(f"a {name} in C", sites, partial(turn, load), PAIRS) for name, load in loads.items()}
+            times = {name: plan.medians(title(name), sites, partial(turn, load), PAIRS) for name, load in loads.items()}
             peak = {subject: site.memory("VmHWM") for subject, site in proxies.items()}
             play = partial(sites[PROCESSES].play_beside_hang, plan.sizes.beside_seconds)
             beside = plan.in_turns("web requests beside a hang", ("without", "beside"), lambda name: play(name == "beside"))

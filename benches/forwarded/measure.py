@@ -13,6 +13,7 @@ from servers import LOOPBACK, Servers
 HERE = Path(__file__).resolve().parent
 C_SERVER = HERE.with_name("c_server")
 SUBJECTS = (HAPROXY, "zhit")
+CONNECTION = "Redis connection"
 CLIENTS = 50
 SLOTS = CLIENTS + 2  # redis-benchmark first asks for the settings of the server.
 REQUESTS, CONNECTIONS, CALLS, BODY_MILLISECONDS = 50_000, 5000, 5000, 500  # For each turn.
@@ -46,14 +47,14 @@ def redis_turns(plan: Plan, site: Servers) -> Turns:
     redis = site.folder / "redis.sock"
     site.start("redis-server", "--port", 0, "--unixsocket", redis, "--save", "", at=redis)
     fronts = start_proxies(plan, site, redis)
-    loads = {"Redis request": (REQUESTS, True), "Redis connection": (CONNECTIONS, False)}
+    loads = {"Redis request": (REQUESTS, True), CONNECTION: (CONNECTIONS, False)}
     return {(row, subject): partial(turn, front, *load) for row, load in loads.items() for subject, front in fronts.items()}
 
 
 def body_turns(plan: Plan, site: Servers, server: Path) -> Turns:
     pages, load = site.compile(C_SERVER / "pages.c"), (BODY_MILLISECONDS * plan.scale, plan.sizes.large_bytes, 1)
     fronts = start_proxies(plan, site, server)
-    return {("large body", subject): partial(site.median, pages, front, *load) for subject, front in fronts.items()}
+    return {("forwarded large body", subject): partial(site.median, pages, front, *load) for subject, front in fronts.items()}
 
 
 def remote_turns(plan: Plan, site: Servers, program: Path, server: Path) -> Turns:
@@ -81,4 +82,4 @@ def measure(plan: Plan) -> dict[str, Figures]:
         program, server = site.compile(C_SERVER / "server.c"), site.folder / "server.sock"
         site.start(program, server, at=server)
         turns = redis_turns(plan, site) | body_turns(plan, site, server) | remote_turns(plan, site, program, server)
-        return plan.table(turns, HAPROXY)
+        return plan.table(turns)

@@ -48,6 +48,10 @@ PYTHON_LOADS = (Load(1, 0), *(Load(8, milliseconds) for milliseconds in MILLISEC
 WARM_UP = Load(8, 2)
 
 
+def title(load: Load, language: str) -> str:
+    return f"{load}, in {language}"
+
+
 def in_turns(
     plan: Plan, language: str, loads: Sequence[Load], subjects: Sequence[str], play: Callable[[str, Load, float], float]
 ) -> dict[Load, Figures]:
@@ -57,7 +61,7 @@ def in_turns(
 
     def row(load: Load) -> Figures:
         pairs = [(subjects[0], peer) for peer in subjects[1:]]
-        return plan.medians(f"{load} in {language}", subjects, lambda subject: play(subject, load, TURN_SECONDS * plan.scale), pairs)
+        return plan.medians(title(load, language), subjects, lambda subject: play(subject, load, TURN_SECONDS * plan.scale), pairs)
 
     return {load: row(load) for load in loads if load.pages <= plan.sizes.most_pages}
 

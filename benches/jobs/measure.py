@@ -15,7 +15,7 @@ OURS = ("zhit", "zhit.Executor")
 BASELINE = "ProcessPoolExecutor"
 THEIRS = ("pebble", BASELINE)
 PEERS = OURS + THEIRS
-PAIRS = tuple((ours, BASELINE) for ours in OURS)
+PAIRS = tuple(("zhit.Executor", theirs) for theirs in THEIRS)
 CHUNKSIZE = 64
 
 
@@ -54,7 +54,7 @@ def measure(plan: Plan, python: Path) -> dict[Batch, Figures]:
             return float(everyone[peer].ask("batch", *batch._replace(jobs=math.ceil(batch.jobs * scale))))
 
         def row(batch: Batch) -> Figures:
-            return plan.medians(f"{batch} in Python", PEERS, partial(turn, batch, plan.scale), PAIRS)
+            return plan.medians(str(batch), PEERS, partial(turn, batch, plan.scale), PAIRS)
 
         for peer in PEERS:
             turn(BATCHES[0], plan.scale / 4, peer)  # Warms up.

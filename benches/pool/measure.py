@@ -28,6 +28,18 @@ PACKAGES = HERE.parents[1] / "python"
 PINNED = "pinned pebble"
 PEERS = ("zhit", PINNED, "pebble", "ProcessPoolExecutor", "managers", "Pyro5", "RPyC", "lock")
 TURN_SECONDS = {"call": 0.15, "web request": 0.2, "reply": 0.15, "large": 0.2, "pdfium": 0.8}
+TITLES = {
+    "call": "call in Python",
+    "web request": "web request in Python",
+    "reply": "medium reply in Python",
+    "large": "large body in Python",
+    "pdfium": "rendered PDF",
+    "rows": "list of small dicts",
+    "frame": "large DataFrame",
+    "dict": "large body in a dict",
+}
+STATEFUL = (PINNED, "managers", "Pyro5", "RPyC")  # These keep an object between calls, as zhit does.
+STATELESS = ("pebble", "ProcessPoolExecutor")  # These run a whole web request as one job.
 PAIR = ("zhit", "pebble")  # Only these get large results.
 FULL = ("zhit", PINNED, "pebble")  # Only these get full pools.
 SANDBOXED = "zhit with a sandbox"
@@ -40,7 +52,7 @@ class Results:
     speed: dict[str, Figures]  # For each of `TURN_SECONDS`; "pdfium" has requests a second.
     fetches: dict[str, Figures]  # For each kind of large result.
     memory: dict[str, dict[str, int]]  # For each peer, for each kind of process.
-    tuples: Figures | None = None  # With and without a sandbox. None in records that predate this row.
+    tuples: Figures  # With and without a sandbox.
 
 
 class Exited(Exception):
@@ -111,7 +123,18 @@ def measure_speed(plan: Plan, everyone: dict[str, Pages], row: str, *arguments: 
 
     for peer in everyone:
         turn(plan.scale / 4, peer)  # Warms up.
-    return plan.medians(f"{row} in Python", everyone, partial(turn, plan.scale), [("zhit", PINNED)])
+    return plan.medians(
+        TITLES[row], everyone, partial(turn, plan.scale), [("zhit", peer) for peer in (PINNED, "Pyro5", "managers", "pebble")]
+    )
+
+
+def measure_fetch(plan: Plan, everyone: dict[str, Pages], kind: str, size: int) -> Figures:
+    def turn(seconds: float, peer: str) -> float:
+        return float(everyone[peer].ask("fetch", seconds, kind, size))
+
+    for peer in PAIR:
+        turn(0, peer)  # Every process builds the result.
+    return plan.medians(TITLES[kind], PAIR, partial(turn, RESULT_SECONDS * plan.scale), [PAIR])
 
 
 def measure_tuples(plan: Plan, python: Path) -> Figures:
@@ -136,12 +159,5 @@ def measure(plan: Plan, python: Path) -> Results:
         memory = {peer: pages.ask("memory", plan.sizes.large_bytes) for peer, pages in everyone.items()}
         speed["large"] = measure_speed(plan, everyone, "large", plan.sizes.large_bytes)
         sizes = {"rows": plan.sizes.rows, "frame": plan.sizes.frame_rows, "dict": plan.sizes.large_bytes}
-        fetches = {
-            (kind, peer): partial(everyone[peer].ask, "fetch", RESULT_SECONDS * plan.scale, kind, size)
-            for kind, size in sizes.items()
-            for peer in PAIR
-        }
-        for kind, peer in fetches:
-            everyone[peer].ask("fetch", 0, kind, sizes[kind])
-        times = plan.table(dict(fetches), PAIR[1])
-    return Results(speed, times, memory, measure_tuples(plan, python))
+        fetches = {kind: measure_fetch(plan, everyone, kind, size) for kind, size in sizes.items()}
+    return Results(speed, fetches, memory, measure_tuples(plan, python))

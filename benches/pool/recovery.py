@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import itertools
 import math
 import signal
@@ -12,19 +11,25 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Union
 
-from ratios import LEAST_ROUNDS, Figure
-from rounds import FAULTS, ROW_SECONDS, TIMEOUT_SECONDS, Plan
+from ratios import Figure
+from rounds import FAULTS, TIMEOUT_SECONDS, Plan, widest_spread
 
 from . import measure as pool
 
 PRELOADED = "zhit with preload"
-PEERS = ("zhit", PRELOADED, *pool.PEERS[1:])
+OURS = ("zhit", PRELOADED)
+PEERS = (*OURS, *pool.PEERS[1:])
 # pebble checks its processes at this interval. A fault right after the start of the pool would always wait for a whole interval.
 CHECK_SECONDS = 0.1
-PAUSES = [CHECK_SECONDS * (number + 0.5) / LEAST_ROUNDS for number in range(LEAST_ROUNDS)]  # Before the fault, one for each round.
+# Before the fault, one for each round. Rounds come in pairs, and each pair of pauses averages half an interval.
+PAUSES = [CHECK_SECONDS * twelfths / 12 for twelfths in (1, 11, 3, 9, 5, 7)]
 
 Outcome = Union[float, str]  # The seconds until a replacement has served a request, or what happens instead.
 Results = dict[str, dict[str, Outcome]]  # For each fault and peer.
+
+
+def title(fault: str) -> str:
+    return f"recovery from a {fault}"
 
 
 def recover(caller: pool.Pages, fault: str, seconds: float) -> Outcome:
@@ -55,13 +60,13 @@ def measure_fault(plan: Plan, python: Path, fault: str) -> dict[str, Outcome]:
             outcome = recover(caller, fault, plan.sizes.fault_seconds)
         return math.inf if isinstance(outcome, str) else outcome
 
+    def spread(results: dict[str, list[float]]) -> float:
+        """pebble is left out, because its time depends mostly on the pause."""
+        steady = {peer: times for peer, times in results.items() if "pebble" not in peer and math.inf not in times}
+        return widest_spread(steady, [(ours, theirs) for ours in steady if ours in OURS for theirs in steady if theirs not in OURS])
+
     recovering = [peer for peer, outcome in outcomes.items() if not isinstance(outcome, str)]
-    # After a crash, pebble's time depends mostly on the pause. Only many rounds, with each pause equally often, give a useful margin.
-    # A shortened run uses each pause once.
-    runs_all_rounds = fault == "crash" and plan.row_seconds >= ROW_SECONDS
-    if runs_all_rounds:
-        plan = dataclasses.replace(plan, row_seconds=math.inf, group="a crash in Python")
-    for peer, times in plan.in_turns(f"a {fault} in Python", recovering, turn, is_settled=lambda _: not runs_all_rounds).items():
+    for peer, times in plan.in_turns(title(fault), recovering, turn, spread).items():
         failures = times.count(math.inf)
         outcomes[peer] = f"no recovery in {failures} of the rounds" if failures else Figure.of(times)
     return outcomes

@@ -27,6 +27,7 @@ from . import peers
 HERE = Path(__file__).resolve().parent
 PROCESS, FRESH, CLIENT, SERVE, PIPE = "a process per call", "zhit client", "zhit client with reuse", "zhit serve", "a direct pipe"
 SLOW = (PROCESS, FRESH)  # These start exiftool for each call, so they get only one round.
+TITLE = "calls of an exiftool that keeps running"
 RECIPE = ("--exit-wait", "0s", "--request-end", "-execute{mark}", "--reply-end", "{ready{mark}}")
 EXIFTOOL = ("exiftool", "-stay_open", "True", "-@", "-")
 SLOTS = 4  # Of the long run.
@@ -184,8 +185,8 @@ def measure(plan: Plan) -> Results:
 
         print("measuring a new exiftool for each call", file=sys.stderr)
         seconds = {subject: Figure.of([turn(subject)]) for subject in SLOW}
-        pairs = [(subject, PIPE) for subject in (CLIENT, SERVE, *others)]
-        seconds.update(plan.medians("an exiftool that stays alive", (CLIENT, SERVE, PIPE, *others), turn, pairs))
+        pairs = [(subject, PIPE) for subject in (CLIENT, SERVE)]
+        seconds.update(plan.medians(TITLE, (CLIENT, SERVE, PIPE, *others), turn, pairs))
         stops = tuple(SLOTS * math.ceil(hits * plan.scale / SLOTS) for hits in sizes.exiftool_hits)
         print(f"measuring {stops[-1]:,} Hits", file=sys.stderr)
         snapshots = subjects.long_run(stops)

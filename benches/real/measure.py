@@ -18,7 +18,6 @@ STANDARD = "ProcessPoolExecutor"
 PEERS = (*OURS, STANDARD)
 DIRECT = "the work alone"
 TURN_SECONDS = 0.35
-ROW_SECONDS = 12
 
 
 class Library(NamedTuple):
@@ -36,11 +35,13 @@ class Load(NamedTuple):
         return f"{self.library.name}, {self.size:,} {self.library.unit}"
 
 
+MATPLOTLIB = Library("matplotlib", "points", 50, 500)
+SMALL_CHART = Load(MATPLOTLIB, MATPLOTLIB.small)
 LIBRARIES = (
     Library("BeautifulSoup", "links", 25, 250),  # --smoke runs only the first, which imports quickly.
     Library("openpyxl", "rows", 160, 2200),
     Library("Pillow", "pixels wide", 400, 1200),
-    Library("matplotlib", "points", 50, 500),
+    MATPLOTLIB,
     Library("pandas", "rows", 2000, 50_000),
 )
 
@@ -63,7 +64,7 @@ def measure_row(plan: Plan, callers: dict[str, pool.Pages], load: Load) -> Figur
 
 
 def measure(plan: Plan, python: Path) -> dict[Load, Figures]:
-    plan, rows = replace(plan, row_seconds=min(plan.row_seconds, ROW_SECONDS)), {}
+    rows = {}
     if plan.rounds > 1:  # Short turns would favour zhit, which frees the last instances of a turn after its clock has stopped.
         plan = replace(plan, scale=max(plan.scale, 1))
     for library in LIBRARIES[: plan.sizes.most_libraries]:

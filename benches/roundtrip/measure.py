@@ -10,7 +10,7 @@ import servers
 from rounds import PATIENCE_SECONDS, SMALL_BYTES, Figures, Plan, Turns
 
 CALLS = 3000
-DIRECT, BROKER = "direct", "through a broker"
+DIRECT, BROKER = "direct round trip", "round trip through a broker"
 BASELINE = "libzmq"
 
 
@@ -43,4 +43,4 @@ def measure(plan: Plan) -> dict[str, Figures]:
             (BROKER, "NATS"): partial(site.median, peers, "nats-call", port, count, text),
             (BROKER, "zhit"): partial(zhit, "handler"),
         }
-        return plan.table(turns, BASELINE)
+        return plan.table(turns)

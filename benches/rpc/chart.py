@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from math import log
 
-from ratios import SLOWER, UNCLEAR, Ratio
+from ratios import SIMILAR, SLOWER, UNCLEAR, Ratio
 from rounds import Figures
 
-from rpc.measure import PEERS, Results, peer_name
+from rpc.measure import COMPARED, PEERS, Results
 
 FILE = "rpc.svg"
 TITLE = "zhit's time divided by the time of Ice and gRPC"
 # In pixels.
-MARGIN, LABELS, PLOT, PANEL, TOP, ROW, LINE, DOT = 16, 184, 112, 264, 112, 38, 16, 4
-TICKS = (0.01, 0.1, 1, 10, 100)
+MARGIN, LABELS, PLOT, PANEL, TOP, ROW, LINE, DOT = 16, 184, 176, 392, 112, 38, 16, 4
+TICKS = (0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30, 100)
 # The picture has its own background, because a site's theme may differ from the system's.
 STYLE = """
 text { font: 12px system-ui, sans-serif; fill: #1f2328 } .head { font-size: 15px; font-weight: bold }
@@ -37,17 +37,16 @@ def box(x: float, y: float, width: float, height: float, kind: str) -> str:
 def legend(left: float, language: str) -> Iterator[str]:
     yield text(left, TOP - 32, f"from {language}", "head")
     for peer in PEERS:
-        name = peer_name(language, peer)
         yield box(left, TOP - 21, 10, 10, peer)
-        yield text(left + 14, TOP - 12, name)
-        left += 32 + 6 * len(name)
+        yield text(left + 14, TOP - 12, peer)
+        left += 32 + 6 * len(peer)
 
 
 def mark(ratio: Ratio, peer: str, axis: float, scale: float, left: float, y: float) -> Iterator[str]:
     if ratio.has_margin:
         yield box(axis + log(ratio.low) * scale, y - 1, log(ratio.high / ratio.low) * scale, 2, peer)
     yield f'<circle cx="{axis + log(ratio.value) * scale:.1f}" cy="{y}" r="{DOT}" class="{peer}"/>'
-    yield text(left + PLOT + 3 * DOT, y + 4, ratio.text, {SLOWER: "slower", UNCLEAR: "unclear"}.get(ratio.verdict, ""))
+    yield text(left + PLOT + 3 * DOT, y + 4, ratio.text, {SLOWER: "slower", SIMILAR: "unclear", UNCLEAR: "unclear"}.get(ratio.verdict, ""))
 
 
 def panel(rows: dict[str, Figures], left: float, least: float, most: float) -> Iterator[str]:
@@ -64,11 +63,12 @@ def panel(rows: dict[str, Figures], left: float, least: float, most: float) -> I
             yield from mark(Ratio.of(times["zhit"], times[peer]), peer, axis, scale, left, y)
 
 
-def draw(results: Results) -> str:
+def draw(measured: Results) -> str:
+    results = {language: measured[language] for language in COMPARED}
     names = list(next(iter(results.values())))
     ratios = [Ratio.of(times["zhit"], times[peer]) for rows in results.values() for times in rows.values() for peer in PEERS]
     ends = [end for ratio in ratios for end in ((ratio.low, ratio.high) if ratio.has_margin else (ratio.value,))]
-    least, most = min(0.5, *ends), max(2, *ends)
+    least, most = min(0.3, *ends), max(3, *ends)
     width, height = LABELS + PANEL * len(results), TOP + ROW * len(names) + 2 * MARGIN
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}" role="img">',

@@ -26,10 +26,11 @@ PYTHON, JAVA, DOTNET = "Python", "Java", ".NET"
 ICE, GRPC = PEERS = ("Ice", "gRPC")
 SUBJECTS = ("zhit", *PEERS)
 CALL, WEB_REQUEST = "call", "web request"
+COMPARED = (PYTHON, JAVA)  # Debian has no .NET packages for the peers.
 CLIENTS = {PYTHON: SUBJECTS, JAVA: SUBJECTS, DOTNET: ("zhit",)}
 
 Client = tuple[str, str]  # Its language and subject.
-Results = dict[str, dict[str, Figures]]  # For each language and row. .NET has the times of Java's peers.
+Results = dict[str, dict[str, Figures]]  # For each language and row.
 
 
 @dataclass(frozen=True)
@@ -37,6 +38,10 @@ class Load:
     name: str
     size: int
     jit_seconds: float = 0.5  # Java and .NET run it for so long before the first round.
+
+
+def title(row: str, language: str) -> str:
+    return f"{row}, from {language}"
 
 
 def loads(sizes: Sizes) -> dict[str, Load]:
@@ -93,22 +98,17 @@ def measure(plan: Plan) -> Results:
         for row, load in loads(plan.sizes).items():
             for languages in (PYTHON,), (JAVA, DOTNET):
                 group = {key: client for key, client in clients.items() if key[0] in languages}
-                row_plan = plan.for_row(PYTHON in languages and row == WEB_REQUEST)
-                times = measure_row(row_plan, f"{row} from {' and '.join(languages)}", load, group)
+                times = measure_row(plan, title(row, languages[0]), load, group)
                 for language in languages:
-                    results[language][row] = {"zhit": times[language, "zhit"], **{peer: times[languages[0], peer] for peer in PEERS}}
+                    results[language][row] = {subject: times[language, subject] for subject in CLIENTS[language]}
     return results
 
 
-def measure_row(plan: Plan, title: str, load: Load, clients: dict[Client, Pages]) -> dict[Client, Figure]:
+def measure_row(plan: Plan, row: str, load: Load, clients: dict[Client, Pages]) -> dict[Client, Figure]:
     for (language, _), client in clients.items():
         warm_up = partial(client.ask, load.name, min(load.size, WARM_STREAM_BYTES))
         warm_up(0, True)
         if language != PYTHON:  # Short turns need the compiled code as much as long ones.
             warm_up(load.jit_seconds * (plan.scale if plan.sizes is TINY else 1), False)
-    pairs = [(ours, theirs) for ours in clients for theirs in clients if ours[1] == "zhit" and theirs[1] in PEERS]
-    return plan.medians(title, clients, lambda key: clients[key].ask(load.name, load.size, TURN_SECONDS * plan.scale, False), pairs)
-
-
-def peer_name(language: str, peer: str) -> str:
-    return f"Java's {peer}" if language == DOTNET else peer
+    pairs = [((language, "zhit"), (language, ICE)) for language, subject in clients if subject == ICE]
+    return plan.medians(row, clients, lambda key: clients[key].ask(load.name, load.size, TURN_SECONDS * plan.scale, False), pairs)

@@ -9,7 +9,9 @@ import select
 import socket
 import subprocess
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from statistics import median
 
@@ -19,7 +21,8 @@ from rounds import PATIENCE_SECONDS, SMALL_BYTES, Figures, Plan
 from servers import LOOPBACK, Servers
 
 GEARMAN, RELAYED, SOCAT, PDSH = PEERS = ("gearman", "socat with a relay", "socat", "pdsh")
-CALL, FROM_FILE = "call through `cat`", "large body from a file"
+XARGS = "the shells alone"  # It reaches no workers, so it is not a peer.
+CALL, FROM_FILE, PIPED, ENCRYPTED = "call through `cat`", "large body from a file", "large body between two pipes", "large body, encrypted"
 SOCAT_BUFFER_BYTES = 65_536  # Its default of 8 KiB would slow it down.
 SHORT_RUNS, LONG_RUNS = 30, 5  # Of a command in one turn.
 BROKER_PORTS = range(24_000, 25_000)  # zhit refuses the ephemeral ports that `free_port` returns.
@@ -57,7 +60,6 @@ class Row:
     reply: bytes  # Each command prints this,
     replies: int = 1  # so many times.
     runs: int = LONG_RUNS
-    is_in_readme: bool = False
 
 
 def broadcast_title(workers: int) -> str:
@@ -91,7 +93,7 @@ def call_rows(plan: Plan, site: Servers) -> list[Row]:
     site.start(*gearman, "-w", "--", "cat")
     start_pool(site, (plan.program,))
     commands = {"zhit": Command((plan.program, "client", request)), GEARMAN: Command((*gearman, request))}
-    return [Row(CALL, commands, request.encode(), runs=SHORT_RUNS, is_in_readme=True)]
+    return [Row(CALL, commands, request.encode(), runs=SHORT_RUNS)]
 
 
 def body_rows(plan: Plan, site: Servers) -> list[Row]:
@@ -107,7 +109,7 @@ def body_rows(plan: Plan, site: Servers) -> list[Row]:
     }
     piped = {subject: command.between_pipes() for subject, command in commands.items()}
     reply = body.read_bytes()
-    return [Row(FROM_FILE, commands, reply), Row("large body between two pipes", piped, reply)]
+    return [Row(FROM_FILE, commands, reply), Row(PIPED, piped, reply)]
 
 
 def encrypted_rows(plan: Plan, site: Servers) -> list[Row]:
@@ -132,17 +134,20 @@ def encrypted_rows(plan: Plan, site: Servers) -> list[Row]:
         "zhit": Command((*env_of("guest"), plan.program, "client"), body),
         SOCAT: Command((*SOCAT_COMMAND, "-", f"OPENSSL:{LOOPBACK}:{port},{tls}"), body),
     }
-    return [Row("large body, encrypted", commands, body.read_bytes())]
+    return [Row(ENCRYPTED, commands, body.read_bytes())]
 
 
-def broadcast_rows(plan: Plan, site: Servers) -> list[Row]:
-    script, workers = "echo finished", plan.sizes.broadcast_workers
+def broadcast_rows(workers: int, plan: Plan, site: Servers) -> list[Row]:
+    """zhit asks all workers at once, so the others get the same fan-out."""
+    script, numbers = "echo finished", site.folder / "numbers"
+    numbers.write_text("".join(f"{number}\n" for number in range(workers)))
     start_pool(site, (plan.program,), "--on-broadcast", script, workers=workers)
     commands = {
         "zhit": Command((plan.program, "broadcast", "run")),
-        PDSH: Command(("pdsh", "-R", "exec", "-w", f"node[1-{workers}]", "sh", "-c", script)),
+        PDSH: Command(("pdsh", "-f", workers, "-R", "exec", "-w", f"node[1-{workers}]", "sh", "-c", script)),
+        XARGS: Command(("xargs", "-P", workers, "-n", 1, "sh", "-c", script), numbers),
     }
-    return [Row(broadcast_title(workers), commands, b"finished", replies=workers, is_in_readme=True)]
+    return [Row(broadcast_title(workers), commands, b"finished", replies=workers)]
 
 
 def measure_row(plan: Plan, site: Servers, row: Row) -> Figures:
@@ -156,13 +161,15 @@ def measure_row(plan: Plan, site: Servers, row: Row) -> Figures:
         return median(row.commands[subject].run(site) for _ in range(math.ceil(row.runs * plan.scale)))
 
     ours, *peers = row.commands
-    return plan.medians(row.title, row.commands, turn, [(ours, peer) for peer in peers])
+    return plan.medians(row.title, row.commands, turn, [(ours, peer) for peer in peers if peer in PEERS])
 
 
 def measure(plan: Plan) -> dict[str, Figures]:
     results = {}
-    for start in (call_rows, body_rows, encrypted_rows, broadcast_rows):
+    starts: list[Callable[[Plan, Servers], list[Row]]] = [call_rows, body_rows, encrypted_rows]
+    starts += [partial(broadcast_rows, workers) for workers in plan.sizes.broadcast_workers]
+    for start in starts:
         with servers.temporary() as site:
             for row in start(plan, site):
-                results[row.title] = measure_row(plan.for_row(row.is_in_readme), site, row)
+                results[row.title] = measure_row(plan, site, row)
     return results

@@ -22,9 +22,14 @@ from pool import PROCESSES
 from pool.measure import Exited
 from rounds import LEAST_PAGES, PATIENCE_SECONDS, SMALL_BYTES, Figures, Plan, Sizes, rate
 
+from .program import PRELOADED
+
 HERE = Path(__file__).resolve().parent
-PEERS = ("zhit", "spawn", "forkserver", "loky", "pebble")
-BASELINE = "spawn"  # It starts new interpreters, as zhit does.
+OURS = ("zhit", PRELOADED)
+THEIRS = ("spawn", "forkserver", "loky", "pebble")
+PEERS = OURS + THEIRS
+BASELINES = {"zhit": "spawn", PRELOADED: "forkserver"}  # Each pair starts its processes in the same way.
+FIRST, NEW_PROCESS, PDF_JOB = "first result", "a new process for each job", "PDF job in a new process"
 RENEWING = tuple(peer for peer in PEERS if peer != "loky")  # These can replace a process after each job.
 SHORT_JOBS = 100  # Of a short program.
 TURN_SECONDS = 0.5  # Of the server in C.
@@ -41,7 +46,6 @@ class Row(NamedTuple):
     peers: tuple[str, ...] = PEERS
     modules: tuple[str, ...] = ()  # Each job imports these.
     is_whole: bool = False  # Whether the time lasts from the start of Python until its exit.
-    sleepers: int = 0  # So many other processes exist meanwhile.
     program: str = "program.py"
 
 
@@ -52,19 +56,18 @@ class Preloaded(NamedTuple):
 
 
 def rows(sizes: Sizes) -> list[Row]:
-    new = Row("a new process for each job", "new process", 20, "spawn", peers=RENEWING)
-    first = Row("first result", "results", 1, "loky", aim=2)
+    new = Row(NEW_PROCESS, "new process", 20, "spawn", peers=RENEWING)
+    first = Row(FIRST, "results", 1, "loky", aim=2)
     every = [
-        Row("import", "import", 0, "pebble", aim=1),
+        Row("import", "import", 0, "pebble", aim=1, peers=("zhit", *THEIRS)),
         first,
         Row(f"a whole program with {SHORT_JOBS} jobs", "results", SHORT_JOBS, "loky", is_whole=True),
         new,
-        new._replace(title=f"the same beside {sizes.sleepers:,} sleeping processes", sleepers=sizes.sleepers),
         new._replace(title="a new process for each job that imports numpy and pypdfium2", jobs=8, modules=sizes.heavy_modules),
     ]
     if sizes.has_all_starts:
         return every
-    return [row if row in (first, new) else row._replace(peers=("zhit", *sorted({BASELINE, row.rival}))) for row in every]
+    return [row if row in (first, new) else row._replace(peers=("zhit", *sorted({BASELINES["zhit"], row.rival}))) for row in every]
 
 
 @contextlib.contextmanager
@@ -118,14 +121,14 @@ def measure(plan: Plan, python: Path) -> dict[Row, Figures]:
     results = {}
     with installed(plan.program) as packages:
         for row in rows(plan.sizes):
-            with sleeping(row.sleepers):
-                results[row] = plan.medians(row.title, row.peers, partial(turn, plan, python, packages, row), [("zhit", BASELINE)])
+            pairs = [pair for pair in (*BASELINES.items(), ("zhit", "pebble")) if set(pair) <= set(row.peers)]
+            results[row] = plan.medians(row.title, row.peers, partial(turn, plan, python, packages, row), pairs)
     return results
 
 
 def measure_preload(plan: Plan, python: Path) -> Preloaded:
     sizes = plan.sizes
-    job = Row("a copy for each job", "job", 100, "fork", peers=FORKING, modules=sizes.heavy_modules, program="preloaded.py")
+    job = Row(PDF_JOB, "job", 50, "fork", peers=FORKING, modules=sizes.heavy_modules, program="preloaded.py")
     crash = job._replace(
         title="the first web request after a crash", measure="crash", jobs=2, peers=("zhit", WITHOUT), modules=sizes.slow_modules
     )
@@ -133,7 +136,7 @@ def measure_preload(plan: Plan, python: Path) -> Preloaded:
     with installed(plan.program) as packages:
         play = partial(turn, plan, python, packages)
         return Preloaded(
-            plan.medians(job.title, job.peers, partial(play, job), [("zhit", "forkserver")]),
+            plan.medians(job.title, job.peers, partial(play, job), [("zhit", "forkserver"), ("zhit", "fork")]),
             plan.medians(crash.title, crash.peers, partial(play, crash), []),
             {peer: play(memory, peer) for peer in memory.peers if peer == "zhit" or sizes.has_all_starts},
         )

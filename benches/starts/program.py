@@ -13,14 +13,20 @@ if TYPE_CHECKING:
     from typing import Any
 
 PROCESSES = 2
+PRELOADED = "zhit with preload"
+
+
+def preload_of(peer: str) -> list[str] | bool:
+    """The template holds only the jobs' own module, because the peers that fork have not imported anything else either."""
+    return ["starts.work"] if peer == PRELOADED else False
 
 
 def load(peer: str) -> Callable[..., Any]:
     """Imports the peer, and returns a function that makes its executor."""
-    if peer == "zhit":
+    if peer in ("zhit", PRELOADED):
         from zhit import Executor
 
-        return lambda: Executor(PROCESSES)
+        return lambda: Executor(PROCESSES, preload=preload_of(peer))
     if peer == "loky":
         import loky
 
@@ -48,10 +54,10 @@ def submitter(peer: str, executor: Any) -> Callable[..., Any]:
 
 def with_new_processes(peer: str) -> Any:
     """`max_tasks_per_child` of `ProcessPoolExecutor` can hang, so spawn and forkserver use `multiprocessing.Pool`."""
-    if peer == "zhit":
+    if peer in ("zhit", PRELOADED):
         from zhit import Executor
 
-        return Executor(PROCESSES, max_tasks_per_child=1)
+        return Executor(PROCESSES, max_tasks_per_child=1, preload=preload_of(peer))
     if peer == "pebble":
         import pebble
 

@@ -4,9 +4,8 @@ import dataclasses
 import importlib
 import math
 import random
-from collections.abc import Callable
+import re
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -46,6 +45,24 @@ def test_rounds_go_on_until_the_ratio_is_narrow_or_the_limit_is_reached(benches)
     assert max(calm.spread, usual.spread) <= ratios.NARROW < wild.spread
     assert str(calm) == "2.00 ± 0 %"
     assert race(benches, 1, 2, 0.5, row_seconds=-1)[1] == ratios.LEAST_ROUNDS
+
+
+def test_a_main_row_runs_past_its_time_until_it_can_tell_a_fifth(benches):
+    ratios, rounds = benches
+
+    def found(factor, **limits):
+        return [race(benches, seed, factor, 0.12, row_seconds=-1, **limits) for seed in range(100)]
+
+    main, equal, other = found(1.2, main_rows={""}), found(1, main_rows={""}), found(1.2)
+    assert all(ratio.spread <= ratios.ENOUGH and count >= rounds.LEAST_MAIN_ROUNDS for ratio, count in main)
+    assert sum(ratio.verdict == ratios.SLOWER for ratio, _ in main) >= 90 > sum(ratio.verdict == ratios.SLOWER for ratio, _ in other)
+    assert sum(ratio.verdict == ratios.SIMILAR for ratio, _ in equal) >= 85
+
+
+def test_a_main_row_gives_up_in_the_end(benches):
+    _, rounds = benches
+    plan = rounds.Plan("", rounds.MOST_ROUNDS, 1, main_rows=frozenset(["wild"]))
+    assert [plan.has_enough("wild", 20, rounds.MAIN_ROW_SECONDS + extra, 0.5) for extra in (-1, 1)] == [False, True]
 
 
 def test_too_few_rounds_claim_no_spread(benches):
@@ -91,11 +108,11 @@ def test_a_survivor_does_not_count_as_a_recovery(load):
     [
         ((0.7, 0.58, 0.85), "faster", "0.70 (0.58–0.85)"),
         ((1.66, 1.1, 2.76), "slower", "1.66 (1.10–2.76)"),
-        ((1.13, 0.9, 1.59), "no clear difference", "no clear difference"),
-        ((0.53, 0.3, 1.04), "no clear difference", "no clear difference"),
-        ((0.98, 0.97, 0.996), "no clear difference", "no clear difference"),
-        ((1.02, 1.004, 1.03), "no clear difference", "no clear difference"),
-        ((3, 0, math.inf), "no clear difference", "3.00 (no margin)"),
+        ((1.13, 0.9, 1.59), "unclear", "unclear (0.90–1.59)"),
+        ((0.53, 0.3, 1.04), "unclear", "unclear (0.30–1.04)"),
+        ((0.98, 0.97, 0.996), "about the same", "about the same (0.97–1.00)"),
+        ((1.02, 1.004, 1.03), "about the same", "about the same (1.00–1.03)"),
+        ((3, 0, math.inf), "unclear", "3.00 (no margin)"),
     ],
 )
 def test_a_ratio_wins_or_loses_only_if_its_margin_excludes_1(load, numbers, verdict, text):
@@ -103,127 +120,112 @@ def test_a_ratio_wins_or_loses_only_if_its_margin_excludes_1(load, numbers, verd
     assert (ratio.verdict, ratio.text) == (verdict, text)
 
 
-def test_the_summary_counts_for_each_baseline_and_names_the_extremes(load):
-    summary, figure = load("summary"), load("ratios").Figure.of
-    tally = summary.Tally("Some jobs")
-    for name, seconds in {"small win": 0.8, "large win": 0.25, "tie": 1, "loss": 1.04}.items():
-        tally.times(name, "one", figure([seconds] * 6), figure([1] * 6))
-    assert tally.rates("rate", "other", figure([10] * 6), figure([20] * 6)) == "2.00 (2.00–2.00)"
-    opening, table = summary.blocks(tally.comparisons)
-    assert opening.startswith("Of 5 comparisons, zhit wins 2 and loses 2.")
-    assert table.splitlines()[2:] == [
-        "| one | 2, up to 4.0× ([large win](#some-jobs)) | 1 | 1, by 1.04× ([loss](#some-jobs)) |",
-        "| other | – | – | 1, by 2.0× ([rate](#some-jobs)) |",
-    ]
-
-
-def test_the_summary_counts_a_peer_whose_ratio_is_not_printed(load: Callable[[str], Any]) -> None:
-    tally, figure = load("summary").Tally("Round trips"), load("ratios").Figure.of
+def test_a_peer_counts_even_if_its_ratio_is_not_printed(load):
+    tally, figure = load("tally").Tally("Round trips"), load("ratios").Figure.of
     times = {"zhit": figure([2] * 6), "baseline": figure([4] * 6), "other": figure([1] * 6)}
-    load("page").times_table(tally, {"call": times}, "baseline", "other", "not measured")
-    assert {one.baseline: one.ratio.verdict for one in tally.comparisons} == {"baseline": "faster", "other": "slower"}
-
-
-def test_the_rows_of_the_readme_run_at_full_length_and_a_plan_records_its_limits(benches):
-    _, rounds = benches
-    plan = rounds.Plan("", rounds.MOST_ROUNDS, 0.4, row_seconds=3)
-    assert [plan.for_row(is_in_readme).scale for is_in_readme in (False, True)] == [0.4, 1]
-    for is_in_readme in False, True:
-        plan.for_row(is_in_readme).in_turns("", ["zhit"], len)
-    assert plan.limits == {rounds.OTHER_ROWS: 3, rounds.README_ROWS: rounds.ROW_SECONDS}
-
-
-@pytest.mark.parametrize(
-    ("limits", "expected"),
-    [
-        ({"A": {"other rows": 3}, "B": {"other rows": 3}}, "3 s"),
-        ({"A": {"other rows": 3, "the README's rows": 30}, "B": {"other rows": 3}}, "30 s for the README's rows and 3 s for other rows"),
-        (
-            {"A": {"other rows": 12}, "B": {"other rows": 30, "a crash": math.inf}, "C": {"other rows": 30}},
-            "unlimited for a crash and 30 s for other rows (but 12 s in [A](#a))",
-        ),
-    ],
-)
-def test_the_method_states_the_limits_that_the_rows_had(load, limits, expected):
-    assert load("page").time_limits(limits) == f"The time allowed was {expected}."
+    load("page").times_table(tally, load("tally").Task.SHELL, {"call": times}, "baseline", "other", "not measured")
+    assert {one.peer: one.ratio.verdict for one in tally.comparisons} == {"baseline": "faster", "other": "slower"}
 
 
 def simulated_records(load, factor, noise=0.0, rounds=6):
-    """Returns records for the README's sections, in which zhit takes `factor` times as long as each peer."""
-    rpc, pool, jobs, shell = (load(f"{name}.measure") for name in ("rpc", "pool", "jobs", "shell"))
-    sizes, figure = load("rounds").Sizes(), load("ratios").Figure.of
+    """Returns the saved records with other figures: in every row, zhit takes `factor` times as long as each peer."""
+    figure, full = load("ratios").Figure, load("full.measure")
+    our_times = [factor * (1 + noise) ** (-1) ** number / 1000 for number in range(rounds)]
 
-    def figures(subjects, power=1):
-        ours = [factor * (1 + noise) ** (-1) ** number / 1000 for number in range(rounds)]
-        return {name: figure([one**power for one in (ours if "zhit" in name else [1 / 1000] * rounds)]) for name in subjects}
+    def rebuilt(value, is_rate, key=""):
+        if isinstance(value, figure):
+            times = our_times if str(key).startswith(("zhit", "--")) else [1 / 1000] * rounds
+            return figure.of([1 / one if is_rate else one for one in times])
+        if isinstance(value, full.Turn):
+            return value._replace(rate=rebuilt(value.rate, True, key))
+        if isinstance(value, dict):
+            return {name: rebuilt(one, is_rate or name == "pdfium", name) for name, one in value.items()}
+        if dataclasses.is_dataclass(value):
+            return type(value)(**rebuilt(vars(value), is_rate))
+        if isinstance(value, tuple):
+            return getattr(value, "_make", tuple)(rebuilt(one, is_rate) for one in value)
+        return value
 
-    results = {
-        "rpc": {language: {row: figures(rpc.SUBJECTS) for row in rpc.loads(sizes)} for language in rpc.CLIENTS},
-        "python": pool.Results(
-            {row: figures(pool.PEERS, -1 if row == "pdfium" else 1) for row in pool.TURN_SECONDS},
-            {kind: figures(pool.PAIR) for kind in ("rows", "frame", "dict")},
-            {peer: {"caller": sizes.large_bytes} for peer in pool.PEERS},
-        ),
-        "jobs": {batch: figures(jobs.PEERS, -1) for batch in jobs.BATCHES},
-        "shell": {
-            shell.CALL: figures(["zhit", shell.GEARMAN]),
-            shell.FROM_FILE: figures(["zhit", shell.SOCAT]),
-            shell.broadcast_title(sizes.broadcast_workers): figures(["zhit", shell.PDSH]),
-        },
+    return {
+        name: dataclasses.replace(record, conditions=("today", "zhit 1"), results=rebuilt(record.results, name in ("jobs", "full")))
+        for name, record in saved_records(load).items()
     }
-    record = load("records").Record
-    return {name: record(("today", "zhit 1"), ("peer 1",), False, {"other rows": 3}, sizes, one) for name, one in results.items()}
+
+
+def saved_records(load):
+    run = load("run")
+    return load("records").load(run.results_of(run.PAGE))
 
 
 def generated(load, records):
-    """Returns the page, the chart and the README's part."""
+    """Returns the page with all rows, the chart, the summary and the README's part."""
     return [text for _, text in load("run").texts(records, Path("page.md"))]
 
 
+def table_rows(summary, heading):
+    section = summary.partition(f"## {heading}\n")[2].partition("\n## ")[0]
+    return [line for line in section.splitlines() if line.startswith("|")][2:]
+
+
 @pytest.mark.parametrize(
-    ("factor", "noise", "cell", "opening"),
-    [
-        (0.5, 0, "0.50 (0.50–0.50)", "zhit wins 120 and loses 0."),
-        (2, 0, "2.00 (2.00–2.00)", "zhit wins 0 and loses 120."),
-        (1.13, 0.4, "no clear difference", "zhit wins 0 and loses 0."),
-    ],
+    ("factor", "noise", "cell", "time"),
+    [(0.5, 0, "0.50 (0.50–0.50)", "500 µs"), (2, 0, "2.00 (2.00–2.00)", "2.0 ms"), (1.13, 0.4, "unclear (0.81–1.58)", "1.2 ms")],
 )
-def test_the_page_the_chart_and_the_readme_give_the_same_verdict(load, factor, noise, cell, opening):
-    page, chart, costs = generated(load, simulated_records(load, factor, noise))
-    summary, _, sections = page.partition("## Method")
-    assert f"Of 120 comparisons, {opening}" in summary
-    peers = [line.split("|")[1].strip() for line in summary.splitlines() if line.startswith("|")][2:]
-    assert ", ".join(peers) == "Ice, gRPC, pinned pebble, pebble, ProcessPoolExecutor, managers, Pyro5, RPyC, gearman, socat, pdsh"
-    assert sections.count(f"| {cell} ") == 30
-    assert chart.count(f">{cell}<") == 48
+def test_the_pages_the_chart_and_the_readme_give_the_same_verdict(load, factor, noise, cell, time):
+    page, chart, summary, costs = generated(load, simulated_records(load, factor, noise))
+    ratios = re.findall(r"[\w.]+ \([\d.]+–[\d.]+\)(?= \|)", page)
+    assert len(ratios) > 100
+    assert set(ratios) == {cell, "same (1.00–1.00)"}  # The second compares two peers of exiftool with the pipe.
+    for question in load("questions").QUESTIONS:
+        rows = table_rows(summary, question.task.value)
+        assert len(rows) >= len(question.rows)
+        assert all(cell in row for row in rows)
+        assert sum("**" in row for row in rows) == 1
+    assert chart.count(f">{cell}<") == 32
     assert ('class="slower"' in chart) == (factor == 2)
-    without_margin = cell.partition(" (")[0]
-    assert [line.endswith(f"| {without_margin} |") for line in costs.splitlines() if line.startswith("|")][2:] == [True] * 3
-    assert len(costs.split()) <= 110
+    assert [f"| {time} |" in line for line in costs.splitlines()][2:] == [True] * 5
+    assert len(costs.split()) <= 90
 
 
-def test_the_page_shows_ordinary_results_once_they_are_measured(load: Callable[[str], Any]) -> None:
+def test_the_summary_names_the_fastest_alternative(load):
     records, figure = simulated_records(load, 2), load("ratios").Figure.of
-    assert "| `map`, 0 ms, `chunksize=64`, dataclasses |" in (page := generated(load, records)[0])
-    assert "tuples" not in page
-    tuples = {load("pool.measure").SANDBOXED: figure([0.2] * 6), "zhit": figure([0.01] * 6)}
-    records["python"] = dataclasses.replace(records["python"], results=dataclasses.replace(records["python"].results, tuples=tuples))
-    assert "20,000 tuples of three values takes 200 ms with a sandbox and 10 ms without" in generated(load, records)[0].replace("\n", " ")
+    records["rpc"].results["Python"]["web request"]["gRPC"] = figure([0.0005] * 6)
+    *_, summary, costs = generated(load, records)
+    assert "| web request, from Python | 2.0 ms | gRPC 500 µs | **4.00 (4.00–4.00)** |" in summary
+    assert "| web request from Python to C++ | 2.0 ms | gRPC 500 µs |" in costs
+
+
+def test_the_summary_shows_the_worst_row_even_if_no_question_lists_it(load):
+    records, figure = simulated_records(load, 0.5), load("ratios").Figure.of
+    records["forwarded"].results["call over TLS"]["zhit"] = figure([0.009] * 6)
+    rows = table_rows(generated(load, records)[2], "C or C++ behind a web application")
+    assert rows[-1] == "| [call over TLS](../benches/results.md#forwarded-bytes) | 9.0 ms | HAProxy 1.0 ms | **9.00 (9.00–9.00)** |"
+
+
+def test_dotnet_is_not_compared_with_java(load):
+    records, figure = simulated_records(load, 0.5), load("ratios").Figure.of
+    before = generated(load, records)
+    records["rpc"].results[".NET"]["call"]["zhit"] = figure([9] * 6)
+    assert [old == new for old, new in zip(before, generated(load, records))] == [False, True, True, True]
+
+
+def test_figures_that_contradict_a_verdict_are_reported(load):
+    doubts = "\n".join(load("summary").doubts(load("run").write_page(simulated_records(load, 2))[1]))
+    assert 'the verdict on "Broadcasts" assumes a ratio from 0.00 to 1.00 for "broadcast to 20 workers", but pdsh gives 2.00' in doubts
+    assert "call through `cat`" not in doubts
 
 
 def test_too_few_rounds_print_no_margin(load):
-    assert all("2.00 (no margin)" in text for text in generated(load, simulated_records(load, 2, rounds=1)))
+    assert all("2.00 (no margin)" in text for text in generated(load, simulated_records(load, 2, rounds=1))[:3])
 
 
-def test_the_readme_shows_the_rival_of_each_row_and_keeps_its_other_text(load):
+def test_the_readme_keeps_its_other_text(load):
     readme = load("readme")
-    assert "| broadcast to 20 workers | 500 µs | pdsh 1.0 ms |" in readme.costs(simulated_records(load, 0.5))
     assert readme.with_costs(f"a\n{readme.BEGIN}\nold\n\n## b\n", "new") == f"a\n{readme.BEGIN}\nnew\n\n## b\n"
 
 
 def test_saved_records_give_the_same_files(load, tmp_path):
-    records, saved = load("records"), simulated_records(load, 0.5, 0.25)
-    saved["jobs"] = dataclasses.replace(saved["jobs"], limits={"other rows": math.inf})
+    records, saved = load("records"), saved_records(load)
     records.save(tmp_path / "results.json", saved)
     assert generated(load, records.load(tmp_path / "results.json")) == generated(load, saved)
 
@@ -237,20 +239,26 @@ def test_a_run_keeps_the_figures_and_versions_of_other_sections_and_survives_a_f
     def fail(_):
         raise SystemExit("cannot measure")
 
-    def succeed(plan):
-        plan.in_turns("", [], len)
+    def succeed(_):
         return sections.Report(["peer 2"], simulated_records(load, 2)["jobs"].results, [])
 
     chosen = {name: dataclasses.replace(sections.SECTIONS[name], measure=how) for name, how in (("rpc", fail), ("jobs", succeed))}
     with pytest.raises(SystemExit, match="these sections: rpc;"):
         run.run(rounds.Plan("", 1, 1, rounds.TINY), chosen, file)
     old, new = (dict(part.split("\n", 1) for part in text.split("\n## ")[1:]) for text in (generated(load, before)[0], file.read_text()))
-    assert [heading for heading in old if old[heading] != new[heading]] == ["Method", "Jobs"]
+    assert [heading for heading in old if old[heading] != new[heading]] == ["Jobs"]
     assert "This section was measured separately: tomorrow. Its peers were peer 2." in new["Jobs"]
-    assert "3 s for other rows (but 30 s in [Jobs](#jobs))" in new["Method"].replace("\n", " ")
+    assert "Some sections were measured separately" in file.with_suffix(".summary.md").read_text()
 
 
-def test_the_page_the_chart_and_the_readme_agree_with_the_saved_results(load):
-    run = load("run")
-    assert load("records").load(run.RESULTS).keys() == run.SECTIONS.keys(), "measure the missing sections with benches/run.py"
+def test_the_published_files_agree_with_the_saved_results(load):
+    run, saved = load("run"), saved_records(load)
+    assert saved.keys() == run.SECTIONS.keys(), "measure the missing sections with benches/run.py"
     assert run.stale_files() == [], "run benches/run.py --render"
+    _, comparisons = run.write_page(saved)
+    assert load("summary").is_complete(comparisons)
+    assert list(load("summary").doubts(comparisons)) == []
+    main = [one for one in comparisons if one.title in load("questions").MAIN_ROWS]
+    assert [one.title for one in main if len(one.ours.rounds) < load("rounds").LEAST_MAIN_ROUNDS] == [], (
+        "they were measured under other titles"
+    )

@@ -1,0 +1,178 @@
+"""The five questions that docs/benchmarks.md answers: their rows, and the verdicts that we draw from them."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+
+from c_server import measure as c
+from forwarded import measure as forwarded
+from full import measure as full
+from jobs import measure as jobs
+from pool import CALLS, recovery
+from pool import measure as pool
+from programs import measure as programs
+from real import measure as real
+from rounds import Sizes
+from roundtrip import measure as roundtrip
+from rpc import chart
+from rpc import measure as rpc
+from shell import measure as shell
+from starts import measure as starts
+from starts import program
+from tally import Task
+
+# The ranges of a ratio that a verdict may take for granted. A test fails if new figures leave them, so that someone rewrites the verdict.
+ANY, FASTER, CLOSE, SLOWER = (0, math.inf), (0, 1), (2 / 3, 3 / 2), (1, math.inf)
+SIZES = Sizes()
+EXECUTOR = "zhit.Executor"
+LARGE = f"{SIZES.large_bytes / 1e6:g} MB"
+
+
+@dataclass(frozen=True)
+class Row:
+    label: str
+    title: str  # The name under which it is measured.
+    assumed: tuple[float, float] = ANY
+    subject: str = "zhit"
+    peers: tuple[str, ...] = ()  # The fastest of these is the best alternative. By default, all peers of the row compete.
+
+
+@dataclass(frozen=True)
+class Question:
+    task: Task
+    unit: str  # What the first row measures. That row is the headline, in the opening table and in the README.
+    gist: str  # The verdict in a few words.
+    setup: str
+    rows: tuple[Row, ...]
+    verdict: str
+    picture: str = ""
+
+
+def from_client(label: str, row: str, language: str, assumed: tuple[float, float] = ANY) -> Row:
+    return Row(f"{label}, from {language}", rpc.title(row, language), assumed)
+
+
+NATIVE = Question(
+    Task.NATIVE,
+    unit="web request from Python to C++",
+    gist="about as fast as Ice, and faster than gRPC",
+    setup=(
+        f"zhit, ZeroC Ice and gRPC serve the same C++ class, and each web request reserves a thread for {rpc.CALLS} calls. All three "
+        "[reuse their threads](c.md#reuse-threads), which is not zhit's default. Ice and Java's gRPC client use loopback TCP, while the "
+        "others use Unix sockets. The rows in C compare a server that speaks its own protocol behind zhit and behind HAProxy."
+    ),
+    rows=(
+        from_client("web request", rpc.WEB_REQUEST, rpc.PYTHON, CLOSE),
+        from_client(f"web request, {rpc.PAGES} at a time", f"web request, {rpc.PAGES} at a time", rpc.PYTHON, SLOWER),
+        from_client("one call", rpc.CALL, rpc.PYTHON, FASTER),
+        from_client(f"{rpc.RECORDS:,} records", f"{rpc.RECORDS:,} records", rpc.PYTHON),
+        from_client(f"echo of {LARGE}", f"echo of {LARGE}", rpc.PYTHON, FASTER),
+        from_client("web request", rpc.WEB_REQUEST, rpc.JAVA, CLOSE),
+        from_client("one call", rpc.CALL, rpc.JAVA, FASTER),
+        Row("web request in C", c.title("web request"), CLOSE, c.PROCESSES),
+        Row("one call in C", c.title("call"), FASTER, c.PROCESSES),
+        Row("2 ms web request in C, with a full pool", full.title(full.Load(8, 2), "C"), CLOSE),
+        Row("new connection to an unchanged Redis", forwarded.CONNECTION, SLOWER),
+    ),
+    verdict=(
+        "Reserving a thread costs zhit a little for each web request, and it earns that back on the calls, except that Python callers lose to Ice "
+        "when many threads call at once. **Choose Ice or gRPC** if your "
+        "library is thread-safe and doesn't crash, or if your callers use a language for which zhit has no client. **Choose HAProxy** if "
+        "you only need to spread many short connections over servers that manage themselves."
+    ),
+    picture=f"![{chart.TITLE}]({chart.FILE})",
+)
+
+CLASS = Question(
+    Task.CLASS,
+    unit="web request to a Python object",
+    gist="close to the tools that keep state; one pebble job is faster",
+    setup=(
+        f"A web request creates an object, makes {CALLS} calls and closes it. pebble and ProcessPoolExecutor keep no state, so they run "
+        "all of that *as one job*. Only *pinned pebble*, our wrapper that reserves a pebble process, gives the same guarantee as "
+        "`zhit.Pool`. Pyro5 and `multiprocessing.managers` keep all objects in one process, and don't replace it after a crash. RPyC "
+        "forks for each web request, so its counterpart is [`preload`](preload.md)."
+    ),
+    rows=(
+        Row("web request with empty calls", pool.TITLES["web request"], CLOSE, peers=pool.STATEFUL),
+        Row("the same, against one job", pool.TITLES["web request"], SLOWER, peers=pool.STATELESS),
+        Row("one empty call", pool.TITLES["call"], peers=pool.STATEFUL),
+        Row("2 ms calls in a full pool, keeping state", full.title(full.SHORT_PAGES, "Python"), CLOSE, peers=pool.STATEFUL),
+        Row("web request that renders a PDF", pool.TITLES["pdfium"], CLOSE),
+        Row(f"DataFrame of {SIZES.frame_rows:,} rows", pool.TITLES["frame"], FASTER),
+        Row("small matplotlib chart, against one job", str(real.SMALL_CHART), SLOWER),
+        Row("the same, with [`gc.freeze()`](python-reference.md#reference-cycles)", str(real.SMALL_CHART), subject=real.FROZEN),
+        Row("recovery from a crash", recovery.title("crash"), SLOWER),
+        Row("the same, with `preload`", recovery.title("crash"), subject=recovery.PRELOADED),
+    ),
+    verdict=(
+        "The overhead hardly shows once a web request takes tens of milliseconds, as a PDF does. **Choose pebble** if the whole request "
+        "fits into one short function. **Choose Pyro5** if your class is thread-safe and doesn't crash, and **a plain lock** if it is also "
+        "rarely busy."
+    ),
+)
+
+JOBS = Question(
+    Task.JOBS,
+    unit="2 ms job, on two processes",
+    gist="close to a process pool from 2 ms per job, but slower to start",
+    setup=(
+        "`zhit.Executor` runs jobs on two processes. By default, it starts new interpreters, as spawn does. With `preload`, it forks a "
+        "template, as forkserver does. pebble and *fork* copy the caller itself."
+    ),
+    rows=(
+        Row("2 ms job in `map`", str(jobs.Batch("map", 2, 1, 0)), CLOSE, EXECUTOR),
+        Row("25 ms job in `map`", str(jobs.Batch("map", 25, 1, 0)), CLOSE, EXECUTOR),
+        Row("empty job in `map`", str(jobs.Batch("map", 0, 1, 0)), subject=EXECUTOR),
+        Row(f"the same with `chunksize={jobs.CHUNKSIZE}`", str(jobs.Batch("map", 0, jobs.CHUNKSIZE, 0)), SLOWER, EXECUTOR),
+        Row("empty `submit(f).result()`", str(jobs.Batch("submit(f).result()", 0, 1, 0)), SLOWER, EXECUTOR),
+        Row("first result of a new pool", starts.FIRST, SLOWER),
+        Row("the same, with `preload`", starts.FIRST, SLOWER, program.PRELOADED),
+        Row("job in a new process, without forking", starts.NEW_PROCESS, SLOWER, peers=("spawn",)),
+        Row("job in a new process, with `preload`", starts.NEW_PROCESS, subject=program.PRELOADED),
+        Row("PDF job in a new process, with `preload` and a sandbox", starts.PDF_JOB),
+    ),
+    verdict=(
+        "**Choose ProcessPoolExecutor or pebble** for jobs of less than a millisecond, and for scripts that finish within a second. "
+        "pebble also survives crashes and enforces deadlines. zhit is worth its overhead if you need a [sandbox](sandbox.md), "
+        "[memory limits](memory.md) or one pool for several programs."
+    ),
+)
+
+SHELL = Question(
+    Task.SHELL,
+    unit="shell command that calls `cat`",
+    gist="slower than gearman and socat",
+    setup=(
+        "The first rows time a whole command against a running server, which starts `cat` for each call or body. exiftool "
+        "[keeps running](programs.md) instead, and the round trip leaves out the command's start."
+    ),
+    rows=(
+        Row("call through `cat`", shell.CALL, SLOWER),
+        Row(f"{LARGE} from a file", shell.FROM_FILE, SLOWER),
+        Row(f"{LARGE} between two pipes", shell.PIPED, SLOWER),
+        Row(f"{LARGE}, encrypted", shell.ENCRYPTED, CLOSE),
+        Row(f"{SIZES.exiftool_calls} calls of exiftool, in CPU time", programs.TITLE, subject=programs.CLIENT),
+        Row("round trip through a broker", roundtrip.BROKER, SLOWER),
+    ),
+    verdict=(
+        "**Choose socat** to move bytes to one known server, **gearman** for background jobs that may safely run again, and **NATS** for "
+        "plain messages. Choose zhit if scripts should share a program that is slow to start, or if a request must never run twice."
+    ),
+)
+
+BROADCASTS = Question(
+    Task.BROADCASTS,
+    unit=f"broadcast to {SIZES.broadcast_workers[1]} workers",
+    gist="faster than pdsh, but needs running workers",
+    setup="`zhit broadcast` and pdsh both run `echo` in local shells, so the times include neither SSH nor a network.",
+    rows=tuple(Row(title, title, FASTER) for title in (shell.broadcast_title(SIZES.broadcast_workers[index]) for index in (1, 0, 2))),
+    verdict=(
+        "**Choose pdsh** if your hosts don't run zhit anyway, because it needs only SSH. Choose zhit to reach every worker rather than "
+        "every host, and to learn which ones froze or died."
+    ),
+)
+
+QUESTIONS = (NATIVE, CLASS, JOBS, SHELL, BROADCASTS)
+MAIN_ROWS = frozenset(row.title for question in QUESTIONS for row in question.rows)
