@@ -66,8 +66,8 @@ def names_in_source():
 
 
 def test_the_manual_lists_each_name_once():
-    table = (ROOT / "docs/python-warnings.md").read_text().partition("\n## Names")[2]
-    equal(sorted(re.findall(r"^\| `([a-z0-9-]+)` \|", table, re.MULTILINE)), sorted(set(names_in_source())))
+    section = (ROOT / "docs/python-warnings.md").read_text().partition("\n## Names")[2]
+    equal(sorted(re.findall(r"`([a-z0-9-]+)`", section)), sorted(set(names_in_source())))
 
 
 @pytest.mark.parametrize("rules", ["", "ignore:stray-copy", "ignore:of-a-later-release"])

@@ -23,6 +23,7 @@ use crate::{name_of, named, test};
 const PYTHON_LIBRARY: &str = include_str!("../../libraries/python/README.md");
 const DEPLOY: &str = include_str!("../../docs/deploy.md");
 const SHELL: &str = include_str!("../../docs/shell.md");
+const README: &str = include_str!("../../README.md");
 const RECIPES: &str = include_str!("recipes.md");
 
 /// Words after `sh` that control when a script runs, instead of naming a tool.
@@ -92,14 +93,14 @@ impl Script {
 
 pub(crate) fn trials() -> Vec<Test> {
     let mut documents = manual();
-    let readme = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/README.md")).expect("the README");
-    documents.push(("readme".to_owned(), &*readme.leak()));
+    documents.push(("readme".to_owned(), README));
     documents.push(("python_library".to_owned(), PYTHON_LIBRARY));
     documents.push(("recipes".to_owned(), RECIPES));
     let scripts = documents.iter().flat_map(|(name, text)| scripts(name, text));
     let sessions = documents.iter().flat_map(|(name, text)| sessions::trials(name, text));
     let others = [
         test(&[], every_recipe_is_tested).default_tier(),
+        test(&[], the_readme_shows_the_output_of_its_first_command).default_tier(),
         test(&["php"], the_php_example_answers_503_if_no_listener_runs),
         test(
             &["python3", "kubectl", "kubernetes-validate"],
@@ -213,6 +214,21 @@ fn the_php_example_answers_503_if_no_listener_runs() {
     );
     let host = Host::new();
     bash(&host, &script).code(0).wrote("503").says("No such file");
+    host.stop();
+}
+
+fn the_readme_shows_the_output_of_its_first_command() {
+    let blocks = blocks(README);
+    let first = blocks[0].text.lines().next().expect("a command");
+    let arguments = first.strip_prefix("cargo run -- ").expect("a call of zhit");
+    let host = Host::new();
+    let printed = bash(&host, &format!("ZHIT_HOST=laptop zhit {arguments}"))
+        .code(0)
+        .text();
+    // A thread's number may have any length.
+    let thread = |text: &str| format!(" {} ", text.split_whitespace().nth(2).expect("a thread"));
+    let shown = &blocks[1].text;
+    assert_eq!(printed, shown.replace(&thread(shown), &thread(&printed)));
     host.stop();
 }
 

@@ -71,7 +71,7 @@ fn refuse_newer_calls(errno: i32) {
 fn the_manuals_clusters_work_on_linux_4_18() {
     refuse_newer_calls(libc::ENOSYS);
     sessions::run_below("## In a cluster", include_str!("../../README.md"));
-    sessions::run_below("## Start a broker and a worker", include_str!("../../docs/start.md"));
+    sessions::run_below("## Start a worker", include_str!("../../docs/start.md"));
 }
 
 fn a_host_serves_on_linux_4_18() {

@@ -1,6 +1,6 @@
 //! Runs the examples that readers paste into a terminal. A session consists of an `sh session` block and the
 //! `sh continued` blocks after it, which all run in one shell. Each block must succeed and print the `text` block that
-//! follows it, if any, by the rules in [`output`].
+//! follows it, if any, by the rules in [`output`]. Other words after `sh session` name the tools that it needs.
 
 use harness::Test;
 use rustix::process::Signal;
@@ -20,12 +20,11 @@ export ZHIT_HOST=laptop
 trap 'kill -KILL $(jobs -p) 2>/dev/null || :' EXIT
 ";
 
+/// Where the sessions expect the reader's clone. The room stands in for it, because it links to `libraries`.
+const CLONE: &str = "~/zhit";
+
 /// Printed on stdout and stderr after each block.
 const SEPARATOR: &str = "--- end of block ---";
-
-/// On a busy machine, the workers may elect a broker before the session's own has started. The takeover is harmless,
-/// but would show up in the output of a later command.
-const AWAIT_BROKER: &str = "until zhit ping \"$ZHIT_HOST\" >/dev/null 2>&1; do sleep 0.05; done";
 
 /// A layout setting that keeps `zhit ping` from reporting a worker that a busy machine has stalled.
 const PATIENT_TIMING: &str = "timing: {liveness: 30, patience: 30s}";
@@ -44,7 +43,11 @@ pub(super) fn trials(document: &str, text: &'static str) -> Vec<Test> {
     let mut trials = Vec::new();
     for (first, steps) in sessions(&blocks(text)) {
         let name = format!("manual::{document}::{}", name_of(first.heading));
-        let mut trial = named(name, &[], move || run(&steps));
+        let words = first.kind.split_whitespace();
+        let needs: Vec<_> = words
+            .filter(|word| !["sh", FIRST, DEFAULT_TIER].contains(word))
+            .collect();
+        let mut trial = named(name, &needs, move || run(&steps));
         if first.has_mark(DEFAULT_TIER) {
             trial = trial.default_tier();
         }
@@ -107,9 +110,7 @@ fn script(steps: &[Step]) -> String {
     for step in steps {
         for line in step.commands.lines() {
             lines.push(line);
-            if line.starts_with("zhit broker &") {
-                lines.push(AWAIT_BROKER);
-            } else if line.starts_with("cluster: ") && !awaits_hang {
+            if line.starts_with("cluster: ") && !awaits_hang {
                 lines.push(PATIENT_TIMING);
             }
         }
@@ -117,5 +118,6 @@ fn script(steps: &[Step]) -> String {
     }
     let reserved = addresses(&["laptop"]);
     let (address, _) = reserved[0].split_once(':').expect("a port");
-    lines.join("\n").replace("127.0.0.1", address)
+    let script = lines.join("\n").replace("127.0.0.1", address);
+    script.replace(CLONE, "$ROOM")
 }
