@@ -3157,7 +3157,7 @@ static inline int zhitm_read_keys_(zhit_call *call) {
     const char *end = *object == '{' ? zhitm_skip_value_(object, ZHIT_DEPTH_MAX) : NULL;
     if (!end || zhitm_skip_spaces_(end) != line_end) {
         return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
-                             "cannot read the request: its line must be one JSON object, nested at most %d deep%s",
+                             "cannot read the request: its line must be one object of JSON, nested at most %d deep%s",
                              ZHIT_DEPTH_MAX, ZHITM_USE_CALL_);
     }
     zhitm_find_members_(object, keys, call->request, ZHITM_KEYS_);

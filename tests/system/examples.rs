@@ -235,6 +235,11 @@ const CASES: &[Case] = &[
         WATCH_NEW_WORKER,
         "default: 1 host, 1 slot: 1 idle, 0 busy; 0 waiting\ndefault: 1 host, 3 slots: 3 idle, 0 busy; 0 waiting\n",
     ),
+    ends(
+        "zhit broadcast clear-cache",
+        "zhit worker --on-broadcast cat & zhit ping --wait-ready 20s >/dev/null",
+        "alpha/w1: clear-cache",
+    ),
     ends("zhit broadcast --dry-run", WEB, "alpha/w"),
     ends(
         "zhit broadcast --pool web --batch 4 --stop-after 2 reload",
