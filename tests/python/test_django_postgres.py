@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 from support import equal, eventually
 
-pytestmark = pytest.mark.needs("psql", "pg_ctlcluster")
+# Connection pools came with Django 5.1, which requires Python 3.10.
+pytestmark = [pytest.mark.needs("psql", "pg_ctlcluster"), pytest.mark.since(3, 10)]
 
 PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"), default=Path())  # Debian keeps them out of PATH.
 SETTINGS = """
