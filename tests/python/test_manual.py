@@ -44,6 +44,10 @@ def test_the_python_reference(site):
     run_examples(site, "docs/python-reference.md")
 
 
+def test_the_python_notes(site):
+    run_examples(site, "libraries/python/notes.md")
+
+
 def test_the_guide_to_untrusted_input(site):
     run_examples(site, "docs/sandbox.md")
 
