@@ -215,7 +215,9 @@ def test_gunicorn_stops_its_gevent_workers(site, flags):
     site.write("engine.py", ENGINE)
     site.write("web.py", POOL + APPLICATION)
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        flags = [*flags, f"--bind=fd://{listener.fileno()}", "--no-control-socket", "--timeout=600", "--graceful-timeout=600"]
+        if sys.version_info >= (3, 10):  # The last gunicorn for Python 3.9 has no control socket.
+            flags = [*flags, "--no-control-socket"]
+        flags = [*flags, f"--bind=fd://{listener.fileno()}", "--timeout=600", "--graceful-timeout=600"]
         gunicorn = site.start(sys.executable, "-m", "gunicorn", "-k", "gevent", *flags, "web", log="web", pass_fds=[listener.fileno()])
         with socket.create_connection(listener.getsockname(), PATIENCE) as client, client.makefile("rb") as reply:
             client.sendall(b"GET / HTTP/1.0\r\n\r\n")

@@ -210,7 +210,8 @@ def test_jobs_wait_longer_than_wait_and_can_be_cancelled(impatient, Model):
     equal(events(), ["hold 1", "last"])
 
 
-@also_patched
+# Since Python 3.14, `wrap_future` doesn't wake its loop if a greenlet completes the future. That hangs with any executor.
+@(also_patched if sys.version_info < (3, 14) else pytest.mark.modes("program", "children"))
 def test_asyncio_gathers_jobs(impatient, Model):
     async def gather():
         return await asyncio.gather(*(asyncio.wrap_future(impatient.submit(Model.add, number)) for number in range(100)))

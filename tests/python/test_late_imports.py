@@ -113,18 +113,24 @@ def run(site, source, *words, **more):
     return site.run(sys.executable, site.write("script.py", site.patch + source), *words, **more)
 
 
+def imported_by_python(site):
+    """Since Python 3.14, every NamedTuple imports ast. On 3.14 alone, traceback also imports dataclasses and inspect."""
+    return set(
+        site.run(sys.executable, "-c", "import sys, traceback, typing\nclass A(typing.NamedTuple): a: int\nprint(*sys.modules)").split()
+    )
+
+
 @pytest.mark.modes("program", "python39")
 def test_an_executor_and_its_server_import_nothing_slow(site):
     source = "import json, zhit, lib\nwith zhit.Executor(1) as executor: print(json.dumps([executor.submit(lib.modules).result(), lib.modules()]))"
-    # Since Python 3.14, every NamedTuple imports annotationlib, which imports ast.
-    bare = set(site.run(sys.executable, "-c", "import sys, typing\nclass A(typing.NamedTuple): a: int\nprint(*sys.modules)").split())
+    bare = imported_by_python(site)
     server, page = (set(names) - bare for names in json.loads(run(site, source)))
     equal(page & {*SLOW - {"shutil"}, "zhit._children", "zhit._serve.session", "zhit._wire.guards", "zhit._caller.logs"}, set())
     equal(server & {*SLOW, "ast", "hashlib", "zhit._caller", "zhit._launch", "zhit._load.script"}, set())
 
 
 def test_the_server_of_a_class_and_the_keeper_import_nothing_slow(site):
-    equal(SLOW & set(User(site, "'lib:Lib'")("call(pool, 'run', 'result = list(sys.modules)')")), set())
+    equal(SLOW & set(User(site, "'lib:Lib'")("call(pool, 'run', 'result = list(sys.modules)')")) - imported_by_python(site), set())
     code = "import sys; from zhit._launch import plan; print(plan._KEEPER)"
     start = site.run(sys.executable, "-c", code).strip() + "; from zhit import keeper; print(*sys.modules)"
     keeper = set(site.run(sys.executable, "-ISB", "-c", start, ROOT / "python/zhit/keeper.py").split())
@@ -245,7 +251,7 @@ with zhit.Pool("lib:Lib", processes=1, pickle=False).open() as page:
 
 def test_a_server_in_a_sandbox_imports_late_and_its_reply_imports_nothing(site):
     user = User(site, "'lib:Lib', sandbox=True")
-    equal(user("call(pool, 'run', 'result = \"inspect\" in sys.modules')"), False)
+    equal(user("call(pool, 'run', 'result = \"inspect\" in sys.modules')"), "inspect" in imported_by_python(site))
     equal(user("pool.call('run', 'import zhit._wire.classes as c; result = c.signatures(sys.modules[\"lib\"].Lib)')")[0], "ask()")
     before = user("list(sys.modules)")
     equal(user("str(call(pool, 'run', 'import pathlib; result = pathlib.Path(\"a\")'))"), "a")
