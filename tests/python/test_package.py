@@ -96,7 +96,7 @@ def test_the_installed_wheel_serves_a_page_on_a_system_like_windows(run_page):
 # Exactly the lines with a comment must fail.
 TYPED = """
 from collections.abc import AsyncIterator, Iterator
-from typing import Any
+from typing import Any, Union
 from typing_extensions import assert_type
 import zhit
 
@@ -128,7 +128,7 @@ pdfs.ask_all(Pdf.count, 1)  # error
 assert_type(pdfs.call(Pdf.render, page=3), bytes)
 assert_type(pdfs.submit(Pdf.render, 3).result(), bytes)
 assert_type(pdfs.map(Pdf.render, range(3)), Iterator[bytes])
-assert_type(pdfs.map(Pdf.render, range(3), return_exceptions=True), Iterator[bytes | Exception])
+assert_type(pdfs.map(Pdf.render, range(3), return_exceptions=True), Iterator[Union[bytes, Exception]])
 pdfs.call(Pdf.render, "3")  # error
 pdfs.submit(Pdf.render)  # error
 

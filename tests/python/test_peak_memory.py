@@ -13,11 +13,13 @@ BASE = 40 * MIB  # More than an interpreter needs.
 PEAKS = """
 import mmap, os, subprocess, sys
 
+POPULATE = 0x8000  # Python 3.9 lacks mmap.MAP_POPULATE.
+
 def touch(mebibytes):
-    mmap.mmap(-1, mebibytes << 20, mmap.MAP_PRIVATE | mmap.MAP_POPULATE).close()
+    mmap.mmap(-1, mebibytes << 20, mmap.MAP_PRIVATE | POPULATE).close()
 
 def touch_and_exit(mebibytes):
-    block = mmap.mmap(-1, mebibytes << 20, mmap.MAP_PRIVATE | mmap.MAP_POPULATE)
+    block = mmap.mmap(-1, mebibytes << 20, mmap.MAP_PRIVATE | POPULATE)
     os._exit(0)
 
 def touch_in_child(mebibytes):
