@@ -91,7 +91,7 @@ def c_section(results: c.Results, sizes: Sizes, tally: Tally) -> Iterator[str]:
     yield f"The next table shows the recovery time, and how many of {c.SLOTS - 1} other Hits are lost:"
     subjects = c.THREADS, c.PROCESSES
     yield table(FAULTS, ([f"`{one}`", *(recovered(results.recoveries[fault][one]) for fault in FAULTS)] for one in subjects))
-    yield f"While one process hangs, the ratio of a web request on another to its usual time is {beside.text}."
+    yield f"While one process hangs, the time of a web request on another, relative to its usual time, is {beside.text}."
 
 
 def rpc_section(results: rpc.Results, sizes: Sizes, tally: Tally) -> Iterator[str]:
