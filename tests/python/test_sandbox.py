@@ -295,6 +295,8 @@ def test_jobs_broadcasts_and_asyncio_work(parsers, pool):
 
 
 def test_an_exception_arrives_as_its_nearest_allowed_base(parsers, parser):
+    group = "ExceptionGroup('a', [ExceptionGroup('b', [Foreign()]), OSError()])"
+    groups = [(group, builtins.ExceptionGroup, "a (2 sub-exceptions)")] if sys.version_info >= (3, 11) else []
     for code, kind, text in [
         ("Broken('bad', Size(1))", parsers.Broken, "('bad', Size(width=1))"),
         ("VeryBroken('bad')", parsers.Broken, "parsers.VeryBroken: bad"),
@@ -302,7 +304,7 @@ def test_an_exception_arrives_as_its_nearest_allowed_base(parsers, parser):
         ("OSError(2, 'gone', '/a')", FileNotFoundError, "[Errno 2] gone: '/a'"),
         ("UnicodeDecodeError('ascii', b'a', 0, 1, 'bad')", UnicodeDecodeError, "'ascii' codec can't decode byte 0x61 in position 0: bad"),
         ("__import__('zhit').Busy('full')", zhit.Failed, "zhit.client.Busy: full"),
-        ("ExceptionGroup('a', [ExceptionGroup('b', [Foreign()]), OSError()])", builtins.ExceptionGroup, "a (2 sub-exceptions)"),
+        *groups,
         ("SystemExit(1)", zhit.Failed, "SystemExit: 1"),
     ]:
         with raises(kind) as caught:

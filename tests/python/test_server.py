@@ -4,12 +4,15 @@ zhit.py and server.py work without the package: as programs, and as modules."""
 
 import platform
 import sys
+import sysconfig
 from contextlib import closing
 
 import pytest
 import zhit
 from common import Page, command_reports_each_outcome, stop
 from support import LIBRARIES, equal, eventually
+
+IS_FREE_THREADED = bool(sysconfig.get_config_var("Py_GIL_DISABLED"))  # That build allocates with mimalloc.
 
 SERVER = """
 import gc, logging, os, resource, signal, socket, sys, threading, time
@@ -147,11 +150,14 @@ def test_a_reply_that_is_cut_short_fails(address):
 
 
 def test_a_state_is_freed_on_its_thread(address):
-    for value in ("Bound()", "Cycle()", "[Cycle()]", "(Bound(), state)", "(Bound(), lambda state=state: 0)"):
+    # The free-threaded build can miss a cycle through a function, as libraries/python/notes.md says.
+    through_function = [] if IS_FREE_THREADED else ["(Bound(), lambda state=state: 0)"]
+    for value in ("Bound()", "Cycle()", "[Cycle()]", "(Bound(), state)", *through_function):
         ask(address, f"state.update(value={value}) or ''")
-        equal(ask(address, "take_events()"), "freed")
+        equal((value, ask(address, "take_events()")), (value, "freed"))
 
 
+@pytest.mark.skipif(IS_FREE_THREADED, reason="this build causes needless collections")
 def test_a_state_without_a_cycle_needs_no_collection(address):
     count = "str(gc.get_stats()[2]['collections'])"
     before = ask(address, count)
@@ -181,7 +187,7 @@ def test_long_texts_and_buffers_pass(address):
         equal(len(hit.ask("bytes(20_000_000)")), 20_000_000)
 
 
-@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="other allocators have other rules")
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc" or IS_FREE_THREADED, reason="other allocators have other rules")
 @pytest.mark.parametrize(
     ("flags", "variables", "keeps"),
     [
