@@ -53,6 +53,7 @@ EXCLUDED = {
 }
 
 COMPARES_IDENTITIES = "the refusal of == without a server broke programs of 0.4.0, and is a warning now"
+LACKS_MAX_WAITING = ('{"self", "target"}', '{"self", "target", "max_waiting"}', "it lists all arguments of Pool, and one is new")
 
 # These tests run with a change: their name, the old text, the new text, and the reason.
 CHANGED = [
@@ -60,9 +61,11 @@ CHANGED = [
     (
         "0.7.0/python/arguments",
         '{"self", "target"}',
-        '{"self", "target", "preload", "min_processes", "shrink_after"}',
-        "it lists all arguments of Pool, and three are new",
+        '{"self", "target", "preload", "min_processes", "shrink_after", "max_waiting"}',
+        "it lists all arguments of Pool, and four are new",
     ),
+    ("0.[89].0/python/arguments", *LACKS_MAX_WAITING),
+    ("0.1[0-3].0/python/arguments", *LACKS_MAX_WAITING),
     (
         "0.7.0/python/sandbox_lies",
         '(guards, "DECODE_SECONDS", -1)\n    with raises(ValueError, "DECODE_SECONDS")',
