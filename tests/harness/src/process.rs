@@ -47,10 +47,13 @@ const FOREIGN: [&str; 9] = [
 ];
 
 /// Variables that configure the tests themselves, and are therefore passed on.
-pub(crate) const FOR_TESTS: [&str; 8] = [
+pub(crate) const FOR_TESTS: [&str; 11] = [
     "ZHIT_GENERATE",
     "ZHIT_LAYOUTS_WRITE",
     "ZHIT_SCALE",
+    "ZHIT_SIM_FIRST_SEED",
+    "ZHIT_SIM_PLAN",
+    "ZHIT_SIM_SCENARIO",
     "ZHIT_SIM_SEED",
     "ZHIT_SIM_SEEDS",
     "ZHIT_STORM",
