@@ -107,6 +107,12 @@ def raises(kind: type[BaseException], text: str = "") -> Iterator[list[Any]]:
     assert caught, f"expected {kind.__name__}: {text}"
 
 
+def note_progress() -> None:
+    """Restarts the time limit that `cargo test` gives a test."""
+    if room := os.environ.get("ROOM_OF_TEST"):
+        Path(room, "next-case").touch()
+
+
 def free_port() -> int:
     """Returns a TCP port of 127.0.0.1 that refuses connections. Until this process exits, the kernel gives it to no other program, but a
     server that names it can listen there with `SO_REUSEADDR`."""
@@ -193,8 +199,7 @@ class Site:
 
     def start(self, *command: Word, log: str = "other", env: Mapping[str, str] | None = None, **more: Any) -> subprocess.Popen[Any]:
         """Starts a program in the background. Its output goes to the log, unless `more` has other arguments for `Popen`."""
-        if room := os.environ.get("ROOM_OF_TEST"):
-            Path(room, "next-case").touch()  # For tests/harness, this is progress.
+        note_progress()
         with (self.folder / f"{log}.log").open("ab") as file:
             arguments = {"cwd": self.folder, "stdin": subprocess.DEVNULL, "stdout": file, "stderr": file, **more}
             process = subprocess.Popen(command, env={**self.env, **(env or {})}, **arguments)

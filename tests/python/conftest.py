@@ -4,10 +4,9 @@ import importlib.util
 import os
 import sys
 import traceback
-from pathlib import Path
 
 import pytest
-from support import ROOT, Site, has
+from support import ROOT, Site, has, note_progress
 
 pytest.register_assert_rewrite("pools")
 import elsewhere
@@ -54,8 +53,7 @@ def pytest_collection_modifyitems(config, items):
 
 
 def pytest_runtest_setup(item):
-    if room := os.environ.get("ROOM_OF_TEST"):  # Under `cargo test`, each case gets the whole time limit.
-        Path(room, "next-case").touch()
+    note_progress()  # Each case gets the whole time limit.
     for need in (need for mark in item.iter_markers("needs") for need in mark.args):
         if need == "bridges" and not has("ip"):  # CI excuses a kernel without bridges, but not a missing program.
             pytest.skip("needs ip")

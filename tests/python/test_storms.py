@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 import zhit
-from support import PATIENCE, equal, eventually
+from support import PATIENCE, equal, eventually, note_progress
 from zhit._keeper import life
 
 SEED = int(os.environ.get("ZHIT_STORM_SEED", "1"))
@@ -204,6 +204,7 @@ def test_no_job_runs_twice_or_gets_lost_while_servers_sleep_wake_and_reload(here
             if burst % 4 == 1:
                 os.kill(pool._place.running()["pid"], signal.SIGHUP)
             results += [future.result(PATIENCE) for future in futures]
+            note_progress()
             if burst % 4 == 3:
                 eventually("all servers sleep", lambda: pool.ask_all(Worker.is_here).asleep == 4)
             else:
