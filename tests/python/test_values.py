@@ -7,11 +7,13 @@ import decimal
 import enum
 import fractions
 import functools
+import gc
 import json
 import math
 import pathlib
 import random
 import sys
+import sysconfig
 import threading
 import tracemalloc
 import types
@@ -328,10 +330,12 @@ def test_a_message_has_a_largest_size(page):
 
 @both_formats
 @pytest.mark.modes("in_process", "python39", "python314", "children")
-def test_only_living_handles_count_for_the_limit(page):
+def test_only_living_handles_count_for_the_limit(page, mode):
     fails(ValueError, "(HANDLES)", page.queues, handles.HANDLES + 1)
     for _ in range(2):  # Neither a failed call nor dropped handles keep their places, also if the next request is refused.
         equal(len(page.queues(handles.HANDLES)), handles.HANDLES)
+        if mode == "children" and sysconfig.get_config_var("Py_GIL_DISABLED"):
+            gc.collect()  # The pool's thread parsed this reply, and the free-threaded build leaves it to that thread to free it.
         fails(TypeError, "cannot send", page.echo, threading.Lock())
 
 
