@@ -54,7 +54,7 @@ def pytest_collection_modifyitems(config, items):
 
 def pytest_runtest_setup(item):
     note_progress()  # Each case gets the whole time limit.
-    for need in (need for mark in item.iter_markers("needs") for need in mark.args):
+    for need in (str(need) for mark in item.iter_markers("needs") for need in mark.args):
         if need == "bridges" and not has("ip"):  # CI excuses a kernel without bridges, but not a missing program.
             pytest.skip("needs ip")
         if not (importlib.util.find_spec(need.removeprefix("module ")) if need.startswith("module ") else has(need)):

@@ -80,7 +80,10 @@ fn trials_of(file: &Path) -> Vec<Test> {
         let marks = format!("release and not ({})", MODES.join(" or "));
         trials.push(trial(name, file, marks).release("repetitions of Python tests"));
     }
-    trials.extend(PYTHONS.into_iter().flat_map(|version| trials_on(version, name, file)));
+    // That file tests the interpreter of Windows, whichever Python runs pytest.
+    if name != "windows" {
+        trials.extend(PYTHONS.into_iter().flat_map(|version| trials_on(version, name, file)));
+    }
     if source.lines().any(|line| line == "# alone") {
         return trials.into_iter().map(Test::alone).collect();
     }
