@@ -209,19 +209,20 @@ def test_a_listener_that_dies_causes_no_sigpipe(site):
 
 @pytest.mark.parametrize("place", ["tcp", "tls"], indirect=True)
 def test_a_large_request_that_waits_too_long_names_the_tcp_limit(place: dict) -> None:
-    def shorten_limit(connection: socket.socket) -> None:
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 100)
+    def shorten_limit(hit) -> None:
+        # Like the real limit, it must expire while the client waits. During a write, the ssl module of older Pythons drops the errno.
+        hit._on_silence = lambda: hit.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 100)
 
     async def ask() -> None:
         async with zhit.AsyncHit(**place) as hit:
-            shorten_limit(hit.socket)
+            shorten_limit(hit)
             await hit.ask(endless)
 
     endless = itertools.repeat(bytes(100_000))
     with zhit.Hit(**place) as holder:
         holder.ask("first")
         with zhit.Hit(**place) as hit, raises(zhit.Lost, "no data for 60 s"):
-            shorten_limit(hit.socket)
+            shorten_limit(hit)
             hit.ask(endless)
         with raises(zhit.Lost, "no data for 60 s"):
             asyncio.run(ask())
