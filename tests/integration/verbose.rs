@@ -96,6 +96,15 @@ fn a_stderr_that_nobody_reads_stops_no_command() {
     host.stop();
 }
 
+#[test(wide("real time"))]
+fn a_reader_that_starts_late_gets_every_step() {
+    let host = Host::serving(1, &["--builtin", "echo"]);
+    // The steps overflow the pipe. Like a pager, the reader then leaves it unread for a few seconds.
+    let script = "seq 1000 | zhit client -v --lines --wait 1m 2>&1 >replies | { sleep 3; grep -c 'received reply'; }";
+    host.run_program("sh", &["-c", script]).run().code(0).wrote("1000\n");
+    host.stop();
+}
+
 #[test]
 fn the_first_line_about_a_hit_names_its_pool_and_label() {
     let mut host = Host::new();
