@@ -33,6 +33,9 @@ const OPENS: [u32; 2] = [2, 1];
 /// The search fails beyond this many states, because it would take too long.
 const STATES_MAX: usize = 400_000;
 
+/// The search reports progress after this many states, so that a busy machine cannot fail it.
+const STATES_PER_PROGRESS: usize = 10_000;
+
 /// A broker, and the actions that it still has to carry out.
 #[derive(Clone, Debug)]
 struct Broker {
@@ -534,6 +537,9 @@ fn search(start: &World) -> (usize, Option<Vec<String>>) {
                 continue;
             }
             steps.push((from, event));
+            if steps.len() % STATES_PER_PROGRESS == 0 {
+                harness::note_progress();
+            }
             if is_broken {
                 return (seen.len(), Some(describe(start, &steps)));
             }
