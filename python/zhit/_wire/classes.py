@@ -33,7 +33,13 @@ _ON_DEMAND = {
 KEYS: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
 BY_KEY: weakref.WeakValueDictionary[str, Any] = weakref.WeakValueDictionary()
 SYMBOLS: dict[str, Any] = {}  # The same for sentinels and aliases (symbols.py), which don't support weak references.
+_planned: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
 _preloaded: weakref.WeakSet[Target] = weakref.WeakSet()  # Only for these classes is `preload` a hook rather than an ordinary name.
+
+
+def planned_key(item: object) -> str:
+    """Returns the key that a definition has, or will have once it is copied. An annotation may mention it before that (mentions.py)."""
+    return KEYS.get(item) or _planned.setdefault(item, os.urandom(8).hex())
 
 
 def name_of(cls: type) -> str:

@@ -11,7 +11,6 @@ import contextlib
 import enum
 import functools
 import io
-import os
 import pickle
 import sys
 import typing
@@ -52,7 +51,7 @@ class Copy:
 
     def __init__(self, cls: Target) -> None:
         pickler = dump(cls, lambda extras: pickler_class()(cls, extras))
-        keyed = {KEYS.setdefault(item, os.urandom(8).hex()): item for item in pickler.copied}
+        keyed = {KEYS.setdefault(item, classes.planned_key(item)): item for item in pickler.copied}
         pickler.dump(keyed)
         BY_KEY.update(keyed)
         self.keys, self.data = set(keyed), pickler.file.getvalue()
@@ -271,9 +270,13 @@ def pickler_class() -> Any:
             """Returns the state and its setter, with everything that cloudpickle has left out."""
             attributes = state[1] if type(item) is FunctionType else state[0]
             if deferred.has_deferred_annotations(item):
+                evaluated = attributes.get("__annotations_cache__")
                 for name in "__annotations__", "__annotations_cache__", "__annotate_func__":
                     attributes.pop(name, None)
                 attributes["__annotate__"] = deferred.annotate_of(item, self.can_copy, is_local)
+                # Needed by: programs written for 0.13.0, which copied the annotations that the caller had evaluated, with their classes.
+                if evaluated is not None and self.can_copy(evaluated):
+                    attributes["__annotations_cache__"] = evaluated  # This comes last, because setting `__annotate__` clears it.
             if type(item) is FunctionType:
                 gaps.complete_function(item, attributes, is_local)
             elif isinstance(item, enum.EnumMeta):

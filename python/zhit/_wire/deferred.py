@@ -27,10 +27,7 @@ def annotate_of(item: Any, can_copy: CanCopy, is_local: IsLocal) -> Part:
     library, own = _annotationlib(), item.__annotate__
     annotate = _without_lazy_imports(own, item)
     try:
-        if annotate is own:
-            values = library.get_annotations(item, format=library.Format.FORWARDREF)
-        else:
-            values = library.call_annotate_function(annotate, library.Format.FORWARDREF, owner=item)
+        values = _values(item, annotate, own)
     except Exception as error:  # noqa: BLE001 - an annotation may be any expression
         return functools.partial(portable.annotate, {"": _part("error", f"the annotations of {item.__qualname__} raised {error!r}", "")})
     parts, texts = {}, _texts(annotate, item)
@@ -93,6 +90,17 @@ def reduce_reference(reference: Any, can_copy: CanCopy) -> Any:
 
 def _annotationlib() -> Any:
     return __import__("annotationlib")
+
+
+def _values(item: Any, annotate: Any, own: Any) -> Any:
+    """Evaluates annotations without filling a class's cache. Otherwise its next copy would take them for the caller's, and copy more."""
+    library = _annotationlib()
+    if annotate is own:
+        if not isinstance(item, type) or "__annotations_cache__" in vars(item):
+            return library.get_annotations(item, format=library.Format.FORWARDREF)
+        with contextlib.suppress(Exception):  # An undefined name needs the slower way.
+            return annotate(library.Format.VALUE)
+    return library.call_annotate_function(annotate, library.Format.FORWARDREF, owner=item)
 
 
 def _part(form: str, content: object, text: str) -> Part:

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from types import FunctionType
 from typing import Any, NamedTuple
 
-from zhit._wire import portable
+from zhit._wire import classes, portable
 
 IsLocal = Callable[[object], bool]  # Whether an object belongs to a module that servers cannot import.
 
@@ -73,7 +73,8 @@ def _part_for(item: Any, is_local: IsLocal, is_whole: bool) -> functools.partial
     if kind.__name__ in _SHALLOW_KINDS or (has_content and _has_plain_content(item)):
         return functools.partial(portable.evaluate, "value", item, "")
     if is_definition or (has_content and is_local(item)):
-        return functools.partial(portable.mentioned, item.__module__, getattr(item, "__qualname__", item.__name__))
+        key = classes.planned_key(item) if is_definition else None
+        return functools.partial(portable.mentioned, item.__module__, getattr(item, "__qualname__", item.__name__), key)
     if is_local(kind) and not is_whole and (instance := pickled(item, is_local)):  # Its class may have stayed behind.
         return functools.partial(portable.try_load, instance.loader())
     return None
@@ -94,6 +95,8 @@ def is_plain(value: object, known: type | None = None) -> bool:
 
         def reducer_override(self, part: Any) -> Any:
             if callable(part) and str(getattr(part, "__module__", "")).partition(".")[0] not in _PLAIN_MODULES:
+                raise pickle.PicklingError
+            if type(part) is typing.TypeVar and not _has_plain_content(part):  # pickle writes only its name, but a copy has its bound.
                 raise pickle.PicklingError
             return NotImplemented
 

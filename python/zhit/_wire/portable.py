@@ -34,14 +34,15 @@ def evaluate(form: str, content: Any, text: str, format: int = 1) -> Any:
         return __import__("annotationlib").ForwardRef(text)
 
 
-def mentioned(module: str, qualname: str) -> Any:
+def mentioned(module: str, qualname: str, key: str | None) -> Any:
     """Returns the definition that an annotation names. If no job has brought it here, returns a stand-in with its name."""
     copies, name = __import__("sys").modules["zhit.copies"], qualname.rpartition(".")[2]
 
     def is_meant(item: Any) -> bool:
-        """The copy of a nested class has only its own name."""
-        own = getattr(item, "__qualname__", getattr(item, "__name__", None))
-        return own in (qualname, name) and item.__module__ == module
+        """Lambdas and nested classes can share a name, so only a symbol goes by it."""
+        if key:
+            return copies.BY_KEY.get(key) is item
+        return getattr(item, "__name__", None) == name and item.__module__ == module
 
     def refuse(*_: object, **__: object) -> None:
         advice = "name it in your code, move it into a module, or pass import_script=True to an Executor"

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from zhit._wire import copies, gaps, symbols
 from zhit._wire.aliases import travels_in
-from zhit._wire.classes import BY_KEY, KEYS
+from zhit._wire.classes import BY_KEY, KEYS, planned_key
 from zhit._wire.markers import CannotReceive
 
 KEPT_COPIES = 1024  # The maximum number of copies that a server caches. Evicted ones are loaded again when needed.
@@ -194,7 +194,7 @@ def _pickler_class() -> Any:
             return super().reducer_override(value)
 
         def by_value(self, item: Any, make: Any, arguments: tuple[Any, ...], state: Any, fill: Any) -> Any:
-            key = KEYS.setdefault(item, os.urandom(8).hex())
+            key = KEYS.setdefault(item, planned_key(item))
             BY_KEY[key] = item
             bindings = {}
             if type(item) is FunctionType:
