@@ -144,7 +144,7 @@ struct HitUseArgs {
         help = "Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit",
         long_help = "Run a command: zhit client --hold -- CMD. All clients that it starts use the same Hit, through $ZHIT_HIT\n\nThe \
                      Hit ends with the command, and zhit exits with its code: 127 if the command was not found, 126 if it could not be \
-                     started."
+                     started. If the Hit is lost or closed first, zhit stops the command and the programs that it started."
     )]
     #[arg(long, conflicts_with_all = ["lines", "local", "open", "hit", "close"], requires = "requests")]
     hold: bool,

@@ -1,5 +1,6 @@
 //! The modes of `zhit client`. A mode supplies the requests, interprets the replies and chooses the exit code.
 
+use std::cell::OnceCell;
 use std::ffi::OsString;
 
 use zhit_core::Exit;
@@ -41,7 +42,11 @@ pub(super) enum Mode {
 pub(super) enum Hold {
     /// The command's words, until the Hit is open.
     Waiting(Vec<OsString>),
-    Running(Command),
+    Running {
+        command: Command,
+        /// Set once the client has reported that the Hit ended first. An exit code in it replaces the command's.
+        reported_end: OnceCell<Option<Exit>>,
+    },
 }
 
 impl Mode {

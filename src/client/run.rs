@@ -1,5 +1,6 @@
 //! The loop of `zhit client`, which every [`Mode`] shares.
 
+use std::cell::OnceCell;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
@@ -223,13 +224,14 @@ impl Client {
     /// Returns the exit code once everything has finished and all messages are printed.
     fn ended(&mut self, stop: &Stop) -> Result<Option<Exit>, Failure> {
         let session = &self.driver.session;
-        if let Mode::Hold(Hold::Running(command)) = &mut self.mode {
+        if let Mode::Hold(Hold::Running { command, reported_end }) = &mut self.mode {
             if session.outcome().is_some() {
-                // The command's Hit no longer exists, so stop the command.
+                // The command's Hit no longer exists, so stop the command. That can take a while, so say why now.
                 command.end();
+                reported_end.get_or_init(|| report::explain_end(&self.driver, &mut self.broker));
             }
             let exit = command.turn(stop);
-            let exit = exit.map(|exit| report::explain_end(&self.driver, &mut self.broker).unwrap_or(exit));
+            let exit = exit.map(|exit| reported_end.get().copied().flatten().unwrap_or(exit));
             let exit = exit.or_else(|| (stop.stage() > 1).then(|| Exit::of_signal(stop.signal())));
             if exit.is_some() {
                 self.driver.abandon(&mut self.broker)?;
@@ -255,7 +257,10 @@ impl Client {
             if started.is_err() {
                 self.driver.abandon(&mut self.broker)?;
             }
-            self.mode = Mode::Hold(Hold::Running(started?));
+            self.mode = Mode::Hold(Hold::Running {
+                command: started?,
+                reported_end: OnceCell::new(),
+            });
             return Ok(None);
         }
         self.mode.finish(&self.driver, &mut self.broker).map(Some)
@@ -360,7 +365,7 @@ impl Client {
         let mut poll = Poll::new();
         let woken = poll.fd(waker, Interest::READ);
         let readable = poll.fd(&input, Interest::READ.when(reads_stdin));
-        if let Mode::Hold(Hold::Running(command)) = &self.mode {
+        if let Mode::Hold(Hold::Running { command, .. }) = &self.mode {
             poll.fd(command, Interest::READ);
         }
         let ready = self.driver.wait(&mut self.broker, poll, TURN_MAX)?;

@@ -1,5 +1,7 @@
 //! Runs the command of `client --hold` or `listen` alongside zhit.
 
+mod descendants;
+
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -10,6 +12,7 @@ use nix::unistd::{self, getpgid, getpgrp};
 use rustix::process::{Pid, Signal, kill_process};
 use zhit_core::Exit;
 
+use self::descendants::Descendants;
 use crate::os::signals::Stop;
 use crate::os::{exec, signals, spawn, watch_child};
 use crate::term::exit::{ExitError, Failure};
@@ -29,6 +32,8 @@ pub(crate) struct Command {
     /// The strongest signal sent so far: 1 for SIGINT, which the command may survive; 2 for a terminating signal; 3 for
     /// SIGKILL.
     last_stage: u8,
+    /// Set from [`end`](Self::end) until they have been stopped, too.
+    descendants: Option<Descendants>,
 }
 
 impl Command {
@@ -63,6 +68,7 @@ impl Command {
                 child,
                 end,
                 last_stage: 0,
+                descendants: None,
             }),
             Err(error) => {
                 // Without a descriptor, this client would not notice when the command exits.
@@ -73,8 +79,11 @@ impl Command {
         }
     }
 
-    /// Asks the command to exit.
+    /// Asks the command to exit. [`turn`](Self::turn) later stops the programs that it leaves running.
     pub(crate) fn end(&mut self) {
+        if self.last_stage < 2 && matches!(self.child.try_wait(), Ok(None)) {
+            self.descendants = Some(Descendants::of(self.child.id()));
+        }
         self.signal_once(2, Signal::TERM);
     }
 
@@ -93,6 +102,10 @@ impl Command {
             (_, _) => self.signal_once(3, Signal::KILL),
         }
         let exit = self.child.try_wait().ok().flatten().map(exit_of);
+        let is_over = exit.is_some() || self.last_stage == 3;
+        if let Some(descendants) = self.descendants.take_if(|descendants| is_over || descendants.is_due()) {
+            descendants.stop();
+        }
         // A command in another process group, such as timeout(1), does not receive keyboard signals itself. We use nix
         // here because, in a container, the group may have no id in this namespace, and rustix does not handle that
         // case.

@@ -170,7 +170,7 @@ fn orphans() -> BTreeSet<u32> {
 
 /// The process group of a process, even if `/proc` hides it; `None`: it has ended, or its group is outside this
 /// container.
-fn group_of(pid: u32) -> Option<u32> {
+pub(super) fn group_of(pid: u32) -> Option<u32> {
     // The rustix equivalent panics in the second case.
     let group = getpgid(Some(nix::unistd::Pid::from_raw(i32::try_from(pid).ok()?))).ok()?;
     u32::try_from(group.as_raw()).ok().filter(|group| *group > 0)

@@ -5,6 +5,7 @@ mod ending_clients;
 mod ending_servers;
 mod hung;
 mod killed;
+mod lost_holds;
 mod one_broker;
 mod reconnections;
 mod removed_files;

@@ -1,0 +1,80 @@
+//! Stops the programs that a command has started. A shell that receives SIGTERM exits without them.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+use rustix::process::Signal;
+use zhit_core::protocol::Moment;
+
+use crate::os::family::{group_of, outlives_handler, started_by};
+use crate::os::{clock, is_running, signal_process, start_ticks};
+
+/// How long a command has to stop its programs itself. Signalling them at once would break a trap that still needs one,
+/// such as the `tee` that writes its log. The wait needs a limit, because a shell runs no trap until its foreground
+/// program has exited.
+const COMMAND_STOPS_WITHIN: Duration = Duration::from_secs(10);
+
+/// The processes that were doing a command's work when it was asked to exit.
+pub(super) struct Descendants {
+    /// Their pids and start times.
+    listed: BTreeSet<(u32, u64)>,
+    /// If so, all its descendants inherit that, and ignoring SIGHUP says nothing about them.
+    command_ignores_hangup: bool,
+    stop_at: Moment,
+}
+
+impl Descendants {
+    /// Call this before signalling the command. Once it has exited, nothing shows whose children they were.
+    pub(super) fn of(command: u32) -> Self {
+        let mut descendants = Self {
+            listed: BTreeSet::new(),
+            command_ignores_hangup: ignores_hangup(command),
+            stop_at: clock::now() + COMMAND_STOPS_WITHIN,
+        };
+        descendants.listed = descendants.below(command).collect();
+        descendants
+    }
+
+    /// Whether the command has had its time.
+    pub(super) fn is_due(&self) -> bool {
+        clock::now() >= self.stop_at
+    }
+
+    /// Sends SIGTERM to those that still run, and to the processes that they have started since.
+    pub(super) fn stop(self) {
+        // Check again, because a process may have been about to start a daemon when it was listed.
+        let still_works = |(pid, started): &(u32, u64)| is_running(*pid, *started) && !self.is_spared(*pid);
+        let mut all: BTreeSet<_> = self.listed.iter().copied().filter(still_works).collect();
+        let new: Vec<_> = all.iter().flat_map(|(pid, _)| self.below(*pid)).collect();
+        all.extend(new);
+        // Parents come first. A script would go on with its next step if its program ended before it did.
+        let mut all = Vec::from_iter(all);
+        all.sort_by_key(|(pid, started)| (*started, *pid));
+        for (pid, started) in all {
+            signal_process(pid, started, Signal::TERM);
+        }
+    }
+
+    fn below(&self, ancestor: u32) -> impl Iterator<Item = (u32, u64)> {
+        let pids = started_by(ancestor).into_iter().filter(|pid| !self.is_spared(*pid));
+        pids.filter_map(|pid| Some((pid, start_ticks(pid)?)))
+    }
+
+    /// Whether the process is meant to outlive the command: it has left this process group, has `ZHIT_KEEP`, or runs
+    /// under nohup(1).
+    fn is_spared(&self, pid: u32) -> bool {
+        group_of(pid) != group_of(std::process::id())
+            || outlives_handler(pid)
+            || (!self.command_ignores_hangup && ignores_hangup(pid))
+    }
+}
+
+fn ignores_hangup(pid: u32) -> bool {
+    // The program's name comes first, and need not be UTF-8.
+    let status = fs::read(format!("/proc/{pid}/status")).unwrap_or_default();
+    let status = String::from_utf8_lossy(&status);
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = ignored.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    ignored.is_some_and(|mask| mask & 1 << (Signal::HUP.as_raw() - 1) != 0)
+}

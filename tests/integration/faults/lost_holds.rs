@@ -1,0 +1,108 @@
+//! When the Hit of `zhit client --hold` ends first, the client stops the command's work, and spares its daemons.
+
+use rustix::process::Signal;
+use support::host::{Host, Process, eventually, signal};
+use zhit::os::family::is_alive;
+
+/// Creates the script `work NAME`, which writes its pid to that file and never ends. It closes the client's pipes.
+const WORK: &str = "echo 'echo $$ >$ROOM/$1; exec sleep 1000 >/dev/null 2>&1' >$ROOM/work";
+
+fn hold(host: &Host, script: &str) -> Process {
+    let script = format!("{WORK}; {script}");
+    host.patient_client(&["--hold", "--", "bash", "-c", &script]).start()
+}
+
+fn pid_of(host: &Host, name: &str) -> u32 {
+    host.wait_for_file(name).parse().unwrap()
+}
+
+fn wait_for_end(pid: u32) {
+    eventually("the end of the command's program", || (!is_alive(pid)).then_some(()));
+}
+
+/// Checks that nothing has sent the process SIGTERM: it would not stop any more.
+fn assert_spared(pid: u32) {
+    signal(pid, Signal::STOP);
+    eventually("a process that is still there to stop", || {
+        zhit::os::Stat::of(pid).filter(|stat| stat.state == 'T')
+    });
+}
+
+#[test]
+fn a_lost_hit_stops_the_programs_of_a_script_but_not_its_daemons() {
+    let mut host = Host::serving(1, &[]);
+    let script = "ZHIT_KEEP=1 sh $ROOM/work kept & nohup sh $ROOM/work nohup >/dev/null 2>&1 & \
+                  set -m; sh $ROOM/work own-group & set +m; \
+                  sh $ROOM/work background & sh -c 'sh $ROOM/work grandchild; :'; echo finished";
+    let holder = hold(&host, script);
+    let programs = ["background", "grandchild"].map(|name| pid_of(&host, name));
+    let daemons = ["kept", "nohup", "own-group"].map(|name| pid_of(&host, name));
+    host.take_worker().end_by(Signal::KILL);
+    holder.wait().code(6).wrote("");
+    programs.into_iter().for_each(wait_for_end);
+    daemons.into_iter().for_each(assert_spared);
+}
+
+#[test]
+fn a_closed_hit_stops_the_programs_of_a_script_that_ignores_sighup() {
+    let host = Host::serving(1, &[]);
+    let holder = hold(
+        &host,
+        "trap '' HUP; echo $ZHIT_HIT >$ROOM/hit; sh $ROOM/work program; :",
+    );
+    let program = pid_of(&host, "program");
+    host.client(&["--close", &host.wait_for_file("hit")]).run().code(0);
+    holder.wait();
+    wait_for_end(program);
+    host.stop();
+}
+
+#[test]
+fn a_trap_can_use_the_scripts_programs_and_the_loss_is_reported_meanwhile() {
+    let mut host = Host::serving(1, &[]);
+    let script = "exec > >(tee $ROOM/log); \
+                  trap 'until [ -e $ROOM/go ]; do sleep 0.02; done; echo cleaned; \
+                        until [ -s $ROOM/log ]; do sleep 0.02; done; exit' TERM; \
+                  sh $ROOM/work program & wait $!";
+    let mut holder = hold(&host, script);
+    let program = pid_of(&host, "program");
+    host.take_worker().end_by(Signal::KILL);
+    holder.wait_for_stderr("the Hit was lost");
+    host.make_file("go");
+    let ended = holder.wait().code(6);
+    assert_eq!(ended.stderr.matches("the Hit was lost").count(), 1);
+    assert_eq!(host.wait_for_file("log"), "cleaned");
+    wait_for_end(program);
+}
+
+/// A shell runs no trap until its foreground program has exited. This one starts its child after the Hit was lost.
+#[test(wide("real time"))]
+fn a_program_that_keeps_the_trap_from_running_is_stopped_with_its_new_child() {
+    let mut host = Host::serving(1, &[]);
+    let script = "trap 'echo cleaned; exit' TERM; \
+                  sh -c 'echo >$ROOM/started; until [ -e $ROOM/go ]; do sleep 0.02; done; sh $ROOM/work late; :'";
+    let mut holder = hold(&host, script);
+    host.wait_for_file("started");
+    host.take_worker().end_by(Signal::KILL);
+    holder.wait_for_stderr("the Hit was lost");
+    host.make_file("go");
+    let late = pid_of(&host, "late");
+    holder.wait().code(6).wrote("cleaned\n");
+    wait_for_end(late);
+}
+
+#[test]
+fn a_normal_exit_and_a_forwarded_signal_leave_the_scripts_programs_alone() {
+    let host = Host::serving(1, &[]);
+    hold(
+        &host,
+        "sh $ROOM/work first & until [ -s $ROOM/first ]; do sleep 0.02; done",
+    )
+    .wait()
+    .code(0);
+    assert_spared(pid_of(&host, "first"));
+    let holder = hold(&host, "sh $ROOM/work second; :");
+    let second = pid_of(&host, "second");
+    holder.end_by(Signal::TERM);
+    assert_spared(second);
+}
