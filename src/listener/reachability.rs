@@ -1,4 +1,5 @@
-//! Checks whether callers can still connect: the socket's file must exist, and the certificate must be valid.
+//! Checks whether callers can still connect: the socket's file must exist, and the certificate must be valid. Also
+//! keeps the file young, so that programs which delete old files spare it.
 
 use std::ffi::OsStr;
 use std::io::ErrorKind;
@@ -8,7 +9,7 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, UTIME_NOW, utimensat};
 use tracing::{info, warn};
 use zhit_core::protocol::message::SocketState;
 
@@ -18,6 +19,10 @@ use crate::sockets::Listening;
 
 /// How early to warn that a certificate expires. Automatic renewals happen earlier, and this outlasts most holidays.
 const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
+
+/// The age at which the socket's file is touched. systemd-tmpfiles spares only the sockets that the kernel lists under
+/// their path, and this one was bound under a temporary name.
+const TOUCH_AFTER: Duration = Duration::from_secs(3600);
 
 pub(super) struct Reachability {
     /// The socket's file; `None` for TCP, or if this process could never see the file, as with some sockets from a
@@ -63,6 +68,9 @@ impl Reachability {
 
     /// Checks the socket, and logs a change. Both times are in seconds since 1970.
     pub(super) fn check(&mut self, now: u64, certificate_expires_at: Option<u64>) {
+        if let Some(file) = &self.file {
+            file.touch_if_old(now);
+        }
         let (trouble, is_unreachable) = if self.file.as_ref().is_some_and(SocketFile::is_gone) {
             let trouble = "its socket file is gone, so no caller can connect; restart the listener";
             (trouble.to_owned(), true)
@@ -147,6 +155,24 @@ impl SocketFile {
     fn is_gone(&self) -> bool {
         let is_deleted = rustix::fs::fstat(&self.handle).is_ok_and(|file| file.st_nlink == 0);
         is_deleted && !may_be_socket(&self.path) && !self.path_when_deleted().as_deref().is_some_and(may_be_socket)
+    }
+
+    /// Touches the file through its descriptor, so never another one that has taken its path. A missing file is not
+    /// recreated, because people remove a socket in order to replace its server.
+    fn touch_if_old(&self, now: u64) {
+        let modified_at = self.link().metadata().map(|file| file.mtime());
+        if modified_at.is_ok_and(|at| now.cast_signed().abs_diff(at) > TOUCH_AFTER.as_secs()) {
+            let now = Timespec {
+                tv_sec: 0,
+                tv_nsec: UTIME_NOW,
+            };
+            let times = Timestamps {
+                last_access: now,
+                last_modification: now,
+            };
+            // If this fails, the next check tries again.
+            let _ = utimensat(CWD, self.link(), &times, AtFlags::empty());
+        }
     }
 
     /// A link to the file, wherever it is now.

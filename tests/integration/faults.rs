@@ -9,6 +9,7 @@ mod lost_holds;
 mod one_broker;
 mod reconnections;
 mod removed_files;
+mod returning_resources;
 mod stopped;
 mod storm;
 

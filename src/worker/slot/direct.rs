@@ -1,22 +1,42 @@
 //! The slot's own sockets, which clients use instead of the broker ("The direct route" in core/src/slot/README.md).
 
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use tracing::{debug, warn};
 use zhit_core::protocol::limits::DIRECT_PORTS_TRIED_MAX;
 use zhit_core::protocol::route::handover_endpoint;
-use zhit_core::protocol::{Message, Peer, SlotId, Timing};
+use zhit_core::protocol::{Message, Moment, Peer, SlotId, Timing};
 
 use crate::layout::SLOTS_MAX;
 use crate::net::link::decode;
-use crate::net::{DROPPED_PER_CALL_MAX, NetError, Router, Sent, endpoint, endpoint_at};
+use crate::net::{DROPPED_PER_CALL_MAX, NetError, Remote, Router, Sent, endpoint, endpoint_at};
+use crate::os::clock;
 use crate::sockets::handover::{Handover, Inbox};
 use crate::worker::shared::WorkerShared;
 
 /// The maximum number of messages that a client may leave unread on a direct connection: 32 MB if all of them are full.
 const UNREAD_MESSAGES_MAX: i32 = 4096;
+
+/// The pause between two searches for a port. A lease waits for each search, and the range may stay full.
+const PORT_RETRY: Duration = Duration::from_secs(5);
+
+/// The slot's port for clients on other hosts.
+#[derive(Clone, Copy)]
+enum Port {
+    Wanted { search_at: Moment, has_warned: bool },
+    Bound,
+}
+
+/// Why a search found no port.
+enum NoPort {
+    /// The host's addresses are unknown. The broker logs the reason.
+    NoAddress,
+    AllTaken,
+}
 
 /// The two sockets: one for messages, and one for connections that listeners pass to the slot.
 pub(super) struct DirectSockets {
@@ -29,6 +49,7 @@ pub(super) struct DirectSockets {
     /// The extension of the second socket's path. It differs for every new socket, even across worker restarts, so a
     /// listener that has not noticed that the previous socket closed receives an error and asks for another slot.
     extension: u16,
+    port: Port,
 }
 
 impl DirectSockets {
@@ -40,32 +61,68 @@ impl DirectSockets {
             router: None,
             inbox: None,
             extension,
+            port: Port::Wanted {
+                search_at: Moment::ZERO,
+                has_warned: false,
+            },
         }
     }
 
     /// Creates any missing sockets. Returns whether one was missing.
     pub(super) fn listen(&mut self, worker: &WorkerShared) -> bool {
-        if self.inbox.is_some() {
-            return false;
-        }
+        let lacks_inbox = self.inbox.is_none();
         if self.router.is_none() {
             let slot = self.slot;
             let warn = |error: &NetError| warn!(%slot, %error, "cannot listen for clients; they reach this slot through the broker");
             self.router = self.bind(worker).inspect_err(warn).ok();
         }
-        self.renew_inbox();
-        true
+        if lacks_inbox {
+            self.renew_inbox();
+        }
+        self.open_port(worker) || lacks_inbox
     }
 
-    /// Listens on the path and, for clients on other hosts, on a port in the worker's range.
+    /// Listens on the path.
     fn bind(&self, worker: &WorkerShared) -> Result<(Router, Vec<String>), NetError> {
         let mut router = Router::new(&worker.context)?;
         // If a client leaves more unread, the slot drops the rest, and the client resumes the Hit through the broker.
         router.drop_unread(UNREAD_MESSAGES_MAX)?;
         router.bind(&self.path)?;
-        let mut addresses = vec![endpoint(&self.path)?];
-        addresses.extend(bind_port(self.slot, worker, &mut router).map(endpoint_at));
-        Ok((router, addresses))
+        Ok((router, vec![endpoint(&self.path)?]))
+    }
+
+    /// Searches for a port, if the host has a range and a search is due. Returns whether the slot has a new port.
+    fn open_port(&mut self, worker: &WorkerShared) -> bool {
+        let (
+            Port::Wanted {
+                search_at,
+                mut has_warned,
+            },
+            Some((remote, ports)),
+            Some((router, addresses)),
+        ) = (self.port, &worker.fixed.direct, &mut self.router)
+        else {
+            return false;
+        };
+        if clock::now() < search_at {
+            return false;
+        }
+        match bind_port(self.slot, remote, ports, worker.fixed.timing, router) {
+            Ok(address) => {
+                addresses.push(endpoint_at(address));
+                self.port = Port::Bound;
+                return true;
+            }
+            Err(NoPort::AllTaken) if !has_warned => {
+                let (slot, from, to) = (self.slot, ports.start(), ports.end());
+                warn!(%slot, "no free port in {from}-{to}; clients on other hosts reach this slot only through its broker");
+                has_warned = true;
+            }
+            Err(_) => {}
+        }
+        let search_at = clock::now() + PORT_RETRY;
+        self.port = Port::Wanted { search_at, has_warned };
+        false
     }
 
     /// The addresses to announce in OPENED.
@@ -144,14 +201,17 @@ impl DirectSockets {
     }
 }
 
-/// Listens on a free port in the host's range, if it has one. All slots on the host share the range, and each starts
-/// searching at a different port. Returns the address for OPENED; clients combine its port with the broker's IP
-/// address.
-fn bind_port(slot: SlotId, worker: &WorkerShared, router: &mut Router) -> Option<SocketAddr> {
-    let (remote, ports) = worker.fixed.direct.as_ref()?;
-    let Timing { interval, liveness, .. } = worker.fixed.timing;
-    // If the addresses are unknown, the broker logs the reason.
-    let places = remote.places().ok()?.addresses;
+/// Listens on a free port in the host's range. All slots on the host share the range, and each starts searching at a
+/// different port. Returns the address for OPENED; clients combine its port with the broker's IP address.
+fn bind_port(
+    slot: SlotId,
+    remote: &Remote,
+    ports: &RangeInclusive<u16>,
+    timing: Timing,
+    router: &mut Router,
+) -> Result<SocketAddr, NoPort> {
+    let Timing { interval, liveness, .. } = timing;
+    let places = remote.places().map_err(|_| NoPort::NoAddress)?.addresses;
     let shown = remote.address.addresses().ok().and_then(|all| all.first().copied());
     let count = usize::from(ports.end() - ports.start()) + 1;
     let first = (slot.worker.0 as usize)
@@ -170,12 +230,11 @@ fn bind_port(slot: SlotId, worker: &WorkerShared, router: &mut Router) -> Option
             }
         }
         if is_bound {
-            return Some(SocketAddr::new(shown.or(places.first().copied())?.ip(), port));
+            let shown = shown.or(places.first().copied()).ok_or(NoPort::NoAddress)?;
+            return Ok(SocketAddr::new(shown.ip(), port));
         }
     }
-    let (from, to) = (ports.start(), ports.end());
-    warn!(%slot, "no free port in {from}-{to}; clients on other hosts reach this slot only through its broker");
-    None
+    Err(NoPort::AllTaken)
 }
 
 #[cfg(test)]
