@@ -18,7 +18,6 @@ mod connections;
 mod discovery;
 mod drain_store;
 mod final_messages;
-mod groups;
 mod notices;
 mod options;
 mod run;

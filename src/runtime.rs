@@ -12,16 +12,19 @@
 //!     layout              a link to the broker's layout (`layout_link.rs`)
 //!     members/w3.…        the state file of worker w3 (`state/worker.rs`), also for a while after its death
 //!     members/w3.2        the socket of its slot 2
-//!     scratch/w3.…/       directories for its handlers ($ZHIT_DIR)
+//!     scratch/w3.…/       directories for its handlers ($ZHIT_DIR); its lock shows that the worker lives
 //!     failed-starts/      notes about Python pools that cannot start (`inspect/query/failed_starts.rs`)
 //!     crashes/w3-….txt    reports about servers that crashed or hung (`worker/crashes/`)
 //! ```
+//!
+//! `leftovers.rs` says who owns each of these, and who removes it when its owner is killed.
 
 mod dir;
 mod drained;
 mod files;
 mod identity;
 mod layout_link;
+mod leftovers;
 mod lock;
 mod log;
 mod presence;
@@ -29,6 +32,7 @@ mod running;
 mod services;
 pub mod state;
 mod temporary;
+mod worker_dir;
 
 use dir::DIR_BYTES_MAX;
 pub use dir::{RuntimeDir, RuntimePath};
@@ -36,12 +40,18 @@ pub use drained::{read_drain, store_drain};
 pub use files::{DeviceAndInode, PlacedFile};
 pub use identity::Identity;
 pub use layout_link::{layout_of_broker, link_layout};
+pub use leftovers::{
+    AbandonedHost, FailedRemovals, MayLackSpace, SWEEP_EVERY, Sweeper, clean_up_after, dead_workers_without_file,
+    has_groups, kill_handlers_of, kill_handlers_of_ended_workers, life_of_worker, remove_state_file,
+    remove_unfinished_files, with_space,
+};
 pub use lock::{HostLock, Role, RoleLock, broker_of, expects_broker, has_workers};
 pub use log::HostLog;
-pub use presence::{Presence, Workers, clean_up_after, dead_workers_without_file, life_of_worker, remove_state_file};
+pub use presence::{Presence, Workers};
 pub use running::{START_WORKER, advice_without_broker, other_brokers, rivals, running_clusters};
 pub use services::announce_start;
 pub use temporary::TemporaryBase;
+pub use worker_dir::WorkerDir;
 
 use std::io;
 use std::path::PathBuf;

@@ -28,7 +28,7 @@ use crate::layout::{Allowed, Handler, PlaceInCluster};
 use crate::os::confinement::{Confinement, Grant, Guards, PathGrant};
 use crate::os::spawn::{FIRST_OTHER_FD, KEEPER_VARIABLE};
 use crate::os::{path_of, remove_tree, signals, start_dir};
-use crate::runtime::TemporaryBase;
+use crate::runtime::{RuntimePath, TemporaryBase, with_space};
 
 /// A sandbox inherits these variables, and each variable that begins with `LC_`.
 const VARIABLES: [&str; 3] = ["PATH", "LANG", "TZ"];
@@ -96,7 +96,12 @@ impl Sandbox {
     ///
     /// # Errors
     /// If this system cannot enforce it, or a path of `--allow-home` is unusable.
-    pub fn new(allowed: &Allowed, handler: &Handler, place: &PlaceInCluster, runtime: &Path) -> Result<Self, String> {
+    pub fn new(
+        allowed: &Allowed,
+        handler: &Handler,
+        place: &PlaceInCluster,
+        runtime: &RuntimePath,
+    ) -> Result<Self, String> {
         let guards = Guards::new(allowed.network, allowed.ignores_chmod);
         let guards = guards.map_err(|why| format!("cannot use a sandbox: {why}"))?;
         let user_home = std::env::home_dir().filter(|dir| dir.is_absolute()).unwrap_or_default();
@@ -114,7 +119,7 @@ impl Sandbox {
         };
         let base = parent
             .canonicalize()
-            .and_then(|parent| Ok((TemporaryBase::for_sandboxes(&parent)?, parent)));
+            .and_then(|parent| Ok((with_space(runtime, || TemporaryBase::for_sandboxes(&parent))?, parent)));
         let (base, parent) = base.map_err(|error| {
             let parent = parent.display();
             format!("cannot create the sandbox's directory in {parent}: {error}; set TMPDIR to a writable directory")
@@ -138,7 +143,7 @@ impl Sandbox {
             has_advised: Once::new(),
         };
         sandbox.check_links()?;
-        for doubt in doubts::of(&sandbox, handler, place, runtime, base.path()) {
+        for doubt in doubts::of(&sandbox, handler, place, runtime.path(), base.path()) {
             // `zhit client --local` has no log.
             if tracing::dispatcher::has_been_set() {
                 warn!("{doubt}");
@@ -207,6 +212,12 @@ impl Sandbox {
     /// The directory that contains the private directories.
     pub fn parent(&self) -> &Path {
         &self.parent
+    }
+
+    /// Returns a function that removes the private directories that are left over, including those of dead workers.
+    pub fn sweep(&self) -> impl FnOnce() + Send + use<> {
+        let base = Arc::clone(&self.base.lock().unwrap_or_else(PoisonError::into_inner));
+        move || base.sweep_sandboxes()
     }
 
     /// Removes all private directories, as dropping the sandbox would. A crash report's thread may still hold it when
@@ -404,14 +415,15 @@ impl Home {
 impl Drop for Home {
     fn drop(&mut self) {
         // After a cleaner has removed the base, this path may lead to the files of another user.
-        if !self.is_in_place() {
+        let Some(base) = self.base.upgrade().filter(|base| base.is_in_place()) else {
             return;
-        }
-        // Removing many or large files would block the loop for too long (rule A1). Any files that remain are removed
-        // when the base is dropped.
+        };
         if fs::remove_dir(&self.path).is_err() {
-            let path = std::mem::take(&mut self.path);
-            let _ = signals::spawn("remover", move || _ = remove_tree(&path));
+            // Removing many or large files would block the loop for too long (rule A1).
+            let (removals, path) = (Arc::clone(base.failed_removals()), self.path.clone());
+            if signals::spawn("remover", move || _ = removals.remove(&path)).is_err() {
+                base.failed_removals().add(&self.path);
+            }
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Removes what dead workers leave behind: their handlers' processes and their files. This runs in a separate thread,
 //! because scanning all processes or files can take longer than the broker's loop is allowed to block (rule A1).
+//! `runtime/leftovers.rs` decides what may be removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -7,21 +8,24 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tracing::{info, warn};
+use tracing::warn;
 use zhit_core::protocol::limits::TTL;
 use zhit_core::protocol::{Moment, WorkerInstance};
 use zhit_core::state::WorkerState;
-use zhit_core::text::human::count;
 
-use super::groups::kill_groups;
 use crate::os::{Life, Waker, clock, signals};
 use crate::runtime::state::WorkerFile;
 use crate::runtime::{
-    RuntimeDir, RuntimeError, Workers, clean_up_after, dead_workers_without_file, life_of_worker, remove_state_file,
+    AbandonedHost, RuntimeDir, RuntimeError, SWEEP_EVERY, Sweeper, Workers, clean_up_after, dead_workers_without_file,
+    kill_handlers_of, life_of_worker, remove_state_file, remove_unfinished_files,
 };
 use crate::term::exit::Failure;
 
-/// A dead worker whose processes are gone. Nothing remains of it, except possibly its state file.
+/// How long another host must have been without a broker before it is swept. If it is only restarting, its clients
+/// still need its leases for this long (rule O4).
+const ABANDONED_AFTER: Duration = TTL.saturating_mul(2);
+
+/// A dead worker whose processes are gone. Only its state file and its empty directory may remain.
 pub(super) struct ClearedWorker {
     pub(super) member: WorkerInstance,
     /// The content of its state file; `None` if that is missing or damaged.
@@ -103,23 +107,30 @@ fn run(
     cleared: &Sender<ClearedWorker>,
     waker: &Waker,
 ) {
-    let mut old = OldFiles::default();
-    let mut prune_at = clock::now() + interval;
+    let mut files = DeadWorkersFiles::default();
+    let mut sweeper = Sweeper::default();
+    let mut sweep_at = clock::now() + interval;
     loop {
-        let first = ended.recv_timeout(prune_at.since(clock::now()));
+        let first = ended.recv_timeout(sweep_at.since(clock::now()));
         let is_last = first == Err(RecvTimeoutError::Disconnected);
         // Workers often die together, so read the processes and the files once for all of them.
         let dead: BTreeSet<WorkerInstance> = first.into_iter().chain(ended.try_iter()).collect();
         let dead = dead.into_iter().map(|member| ClearedWorker::read(dir, member, false));
         let mut dead: Vec<ClearedWorker> = dead.collect();
-        if is_last || clock::now() >= prune_at {
-            prune_at = clock::now() + TTL;
-            match old.prune(dir, clock::now()) {
-                Ok(found) => dead.extend(found),
+        let mut to_remove: Vec<WorkerInstance> = dead.iter().map(|one| one.member).collect();
+        let is_due = clock::now() >= sweep_at;
+        if is_last || is_due {
+            sweep_at = clock::now() + SWEEP_EVERY;
+            match files.prune(dir, clock::now()) {
+                Ok(found) => {
+                    dead.extend(found.new);
+                    to_remove.extend(found.all);
+                }
                 Err(error) => warn!(%error, "cannot clean up after earlier workers"),
             }
         }
-        clear(dir, &dead);
+        kill_handlers_of(dead.iter().filter_map(|one| one.state.as_ref()));
+        files.remove(dir, &to_remove);
         for one in dead {
             // This fails after the loop has ended, when the result is no longer needed.
             let _ = cleared.send(one);
@@ -128,47 +139,54 @@ fn run(
         if is_last {
             return;
         }
+        if is_due {
+            remove_unfinished_files(dir);
+            sweep_other_hosts(dir, &mut sweeper);
+        }
     }
 }
 
-/// Kills the remaining processes of dead workers' handlers (rule O9), and removes the workers' files.
-fn clear(dir: &RuntimeDir, dead: &[ClearedWorker]) {
-    if dead.is_empty() {
-        return;
-    }
-    let killed = kill_groups(dead.iter().filter_map(|one| one.state.as_ref()));
-    if killed > 0 {
-        let killed = count(killed as u64, "process");
-        info!("killed {killed} that dead workers had started");
-    }
-    let members: Vec<WorkerInstance> = dead.iter().map(|one| one.member).collect();
-    if let Err(error) = clean_up_after(dir, &members) {
-        warn!(%error, "cannot remove the files of dead workers");
+/// Uses another thread, so that another host's large files cannot delay the news of a dead worker.
+fn sweep_other_hosts(dir: &RuntimeDir, sweeper: &mut Sweeper) {
+    let hosts = AbandonedHost::beside(dir.place(), ABANDONED_AFTER);
+    if !hosts.is_empty() {
+        sweeper.start(move || hosts.into_iter().for_each(AbandonedHost::sweep));
     }
 }
 
-/// The state files of dead workers, and when this thread first saw each one. They are kept for twice the ttl after
-/// that, because they tell clients which requests ran (rule O4).
+/// The dead workers that have left files.
+struct Found {
+    all: Vec<WorkerInstance>,
+    /// Those that the broker's loop may not know about yet.
+    new: Vec<ClearedWorker>,
+}
+
 #[derive(Default)]
-struct OldFiles(BTreeMap<WorkerInstance, Moment>);
+struct DeadWorkersFiles {
+    /// When this thread first saw each state file. The files are kept for twice the ttl after that, because they tell
+    /// clients which requests ran (rule O4).
+    found_at: BTreeMap<WorkerInstance, Moment>,
+    /// The warnings of the last removal. A removal that keeps failing is logged only once.
+    warnings: Vec<String>,
+}
 
-impl OldFiles {
-    /// Deletes old files. Returns dead workers that this thread has not seen before.
-    fn prune(&mut self, dir: &RuntimeDir, now: Moment) -> Result<Vec<ClearedWorker>, RuntimeError> {
-        let files = Workers::with_file(dir)?;
-        self.0.retain(|member, _| files.contains(member));
+impl DeadWorkersFiles {
+    /// Finds the dead workers, and deletes their old state files.
+    fn prune(&mut self, dir: &RuntimeDir, now: Moment) -> Result<Found, RuntimeError> {
+        let mut all = Workers::with_file(dir)?;
+        self.found_at.retain(|member, _| all.contains(member));
+        // A worker that cannot be checked may be alive, even if its file is unreadable.
+        all.retain(|member| life_of_worker(dir, *member) == Life::Ended);
+        // These died before they registered, or their state files were removed.
+        let without_file = dead_workers_without_file(dir)?;
         let mut new = Vec::new();
-        for member in files {
-            // A worker that cannot be checked may be alive, even if its file is unreadable.
-            if life_of_worker(dir, member) != Life::Ended {
-                continue;
-            }
+        for &member in &all {
             let one = ClearedWorker::read(dir, member, true);
             let slots = one.state.iter().flat_map(|state| &state.slots);
             let ttls = slots.filter_map(|slot| Some(slot.last.as_ref()?.ttl_ms));
             let longest = Duration::from_millis(ttls.max().unwrap_or(0).into()).max(TTL);
-            let is_new = !self.0.contains_key(&member);
-            let found_at = *self.0.entry(member).or_insert(now);
+            let is_new = !self.found_at.contains_key(&member);
+            let found_at = *self.found_at.entry(member).or_insert(now);
             // A file that is damaged or from before a reboot is useless.
             if one.state.is_none() || now.since(found_at) > longest * 2 {
                 // If this fails, the next call tries again.
@@ -176,9 +194,26 @@ impl OldFiles {
             }
             new.extend(is_new.then_some(one));
         }
-        // Workers without a state file: they died before they registered, or their files were removed.
-        let without_file = dead_workers_without_file(dir)?.into_iter();
-        new.extend(without_file.map(|member| ClearedWorker::read(dir, member, true)));
-        Ok(new)
+        new.extend(
+            without_file
+                .iter()
+                .map(|member| ClearedWorker::read(dir, *member, true)),
+        );
+        all.extend(without_file);
+        Ok(Found { all, new })
+    }
+
+    /// Removes the other files of these workers. Each sweep repeats this, in case it has failed.
+    fn remove(&mut self, dir: &RuntimeDir, dead: &[WorkerInstance]) {
+        let warnings = clean_up_after(dir, dead)
+            .unwrap_or_else(|error| vec![format!("cannot remove the files of dead workers: {error}")]);
+        let new: BTreeSet<_> = warnings.iter().filter(|one| !self.warnings.contains(one)).collect();
+        for warning in new {
+            warn!(
+                "{warning}; trying again every {}",
+                humantime::format_duration(SWEEP_EVERY)
+            );
+        }
+        self.warnings = warnings;
     }
 }

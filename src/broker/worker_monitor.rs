@@ -9,12 +9,11 @@ use zhit_core::protocol::{Moment, Peer, WorkerInstance};
 
 use super::cleanup::Cleanup;
 use super::final_messages::FinalMessages;
-use super::groups::has_groups;
 use super::worker_exits::WorkerExits;
 use crate::net::{Interest, Key, Poll, Ready};
 use crate::os::{Life, clock};
 use crate::runtime::state::WorkerFile;
-use crate::runtime::{RuntimeDir, Workers};
+use crate::runtime::{RuntimeDir, Workers, has_groups};
 use crate::term::exit::Failure;
 
 /// The monitor's entries in a [`Poll`].

@@ -327,9 +327,12 @@ fn key_of(place: &PlaceInCluster) -> Option<KeyPair> {
     place.key.as_ref().map(|(_, pair)| pair.clone())
 }
 
-/// Opens the host's runtime directory, or creates it.
+/// Opens the host's runtime directory, or creates it, for a process that is about to take a role.
 fn open(place: &PlaceInCluster) -> Result<RuntimeDir, RuntimeError> {
-    RuntimeDir::open(&runtime::RuntimePath::from_env(&place.cluster, &place.dir)?)
+    let path = runtime::RuntimePath::from_env(&place.cluster, &place.dir)?;
+    let dir = runtime::with_space(&path, || RuntimeDir::open(&path))?;
+    runtime::Identity::remove_ended(&path);
+    Ok(dir)
 }
 
 /// The path of the host's runtime directory, for a command that only sends requests.

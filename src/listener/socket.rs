@@ -1,5 +1,6 @@
 //! The socket to which the clients of a listener connect, and who may reach it.
 
+use std::mem;
 use std::os::unix::fs::MetadataExt as _;
 
 use tracing::warn;
@@ -7,6 +8,7 @@ use tracing::warn;
 use super::options::ListenOptions;
 use crate::layout::ServerAddress;
 use crate::os::spawn::InheritedSocket;
+use crate::runtime::{RuntimePath, with_space};
 use crate::sockets::{Listening, own_address};
 use crate::term::exit::Failure;
 
@@ -17,7 +19,7 @@ const GROUP_MAY_CONNECT: u32 = 0o020;
 const OTHERS_MAY_CONNECT: u32 = 0o002;
 
 /// Creates the socket of a listener, or uses one that another process has passed to this one.
-pub(super) fn open_socket(options: &ListenOptions, inherited: Vec<InheritedSocket>) -> Result<Listening, Failure> {
+pub(super) fn open_socket(options: &ListenOptions, mut inherited: Vec<InheritedSocket>) -> Result<Listening, Failure> {
     let check_address = |path, port| {
         if Listening::has_moved(&inherited, path, port) {
             let address = &options.address;
@@ -30,7 +32,10 @@ pub(super) fn open_socket(options: &ListenOptions, inherited: Vec<InheritedSocke
     let address = match &options.address {
         ServerAddress::Path(path) => {
             check_address(Some(path), 0)?;
-            let socket = Listening::new(path, options.mode, options.group.as_deref(), inherited)?;
+            // The socket often shares its volume with the runtime directory.
+            let runtime = RuntimePath::from_env(&options.place.cluster, &options.place.dir)?;
+            let listen = || Listening::new(path, options.mode, options.group.as_deref(), mem::take(&mut inherited));
+            let socket = with_space(&runtime, listen)?;
             if let Some(group) = &options.group
                 && options.mode & GROUP_MAY_CONNECT == 0
             {

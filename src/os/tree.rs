@@ -24,11 +24,20 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
         if path.is_symlink() {
             return fs::remove_file(path);
         }
-        let top = open(&CWD, path)?;
-        while empty(&top, &top, 0)? {}
+        empty_tree(path)?;
         fs::remove_dir(path)
     };
     ignore_missing(remove()).map(drop)
+}
+
+/// Removes the contents of a directory, which must not be a symlink.
+///
+/// # Errors
+/// The first system error.
+pub fn empty_tree(path: &Path) -> io::Result<()> {
+    let top = open(&CWD, path)?;
+    while empty(&top, &top, 0)? {}
+    Ok(())
 }
 
 /// Empties `dir`, and returns whether any directory was moved to `top`.

@@ -1,13 +1,13 @@
 //! Finds or creates the runtime directory of a host, checks its owner and mode, and keeps it open.
 
-use std::env;
 use std::ffi::OsStr;
-use std::fs::{DirBuilder, File, TryLockError, read_to_string};
+use std::fs::{DirBuilder, File, TryLockError, read_dir, read_to_string};
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
+use std::{env, io};
 
 use rustix::fs::{Access, AtFlags, CWD, FileType, Mode, OFlags, fstat, fstatfs, mkdirat, openat, statat};
 use rustix::io::Errno;
@@ -39,6 +39,9 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// Magic numbers of in-memory file systems (statfs(2)).
 const TMPFS_MAGIC: u64 = 0x0102_1994;
 const RAMFS_MAGIC: u64 = 0x8584_58f6;
+
+/// Magic numbers of file systems that only one kernel uses: ext4, XFS, Btrfs, F2FS, ZFS and overlayfs.
+const LOCAL_MAGICS: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x2fc1_2fc1, 0x794c_7630];
 
 /// Id of this boot of the machine.
 static BOOT: LazyLock<Option<u128>> = LazyLock::new(|| {
@@ -222,6 +225,16 @@ impl RuntimeDir {
         PathBuf::from(format!("/proc/self/fd/{}", self.dir.as_raw_fd()))
     }
 
+    /// The names in a subdirectory; none if it was removed.
+    pub(super) fn names(&self, room: &str) -> Result<Vec<String>, RuntimeError> {
+        let entries = match read_dir(self.open_path().join(room)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries.map_err(RuntimeError::io("list", self.path().join(room)))?,
+        };
+        let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+        Ok(names.collect())
+    }
+
     /// Path of the broker's socket.
     pub fn broker_socket(&self) -> PathBuf {
         self.place.broker_socket()
@@ -238,6 +251,13 @@ impl RuntimeDir {
         let unknown = || RuntimeError::NoBootId(self.path().to_owned());
         let zero = || self.is_in_memory().then_some(0);
         BOOT.map(|id| id as u64).or_else(zero).ok_or_else(unknown)
+    }
+
+    /// Whether every process that uses the directory shares its locks. With NFS or FUSE, some may be invisible.
+    pub(super) fn shows_all_locks(&self) -> bool {
+        #[allow(clippy::cast_sign_loss, reason = "the field's type depends on the architecture")]
+        let magic = fstatfs(&self.dir).map(|system| system.f_type as u32);
+        self.is_in_memory() || magic.is_ok_and(|magic| LOCAL_MAGICS.contains(&magic))
     }
 
     /// Whether a reboot empties the directory, which means that all its files date from this boot.

@@ -1,6 +1,6 @@
 //! Opens and creates small files, and directories that belong to a process.
 
-use std::fs::{self, DirBuilder, File, Metadata};
+use std::fs::{self, DirBuilder, File, Metadata, TryLockError};
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
@@ -11,6 +11,12 @@ use rustix::io::Errno;
 
 /// Only the owner may read and write the files.
 const OWNER_ONLY: Mode = Mode::RUSR.union(Mode::WUSR);
+
+/// How many times to try an operation on files that another process is changing at the same time.
+pub(super) const TRIES: u32 = 5;
+
+/// The prefix of a file's name until the file is complete.
+const UNFINISHED: &str = ".unfinished-";
 
 /// Opens a file, or creates it if the flags say so; `None`: it does not exist. Anything but a regular file is an error,
 /// because opening or reading a FIFO could block forever.
@@ -31,16 +37,43 @@ pub(super) fn open(dir: impl AsFd, name: &str, flags: OFlags) -> io::Result<Opti
 /// Creates a file atomically: `fill` writes it before it is linked under its name. If the name already exists, that
 /// file is kept.
 pub(super) fn create<T>(dir: impl AsFd, name: &str, fill: impl FnOnce(&File) -> io::Result<T>) -> io::Result<T> {
-    let hidden = format!(".{:016x}", getrandom::u64()?);
-    let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-    let created = File::from(openat(&dir, &hidden, flags, OWNER_ONLY)?);
+    // A sweep may mistake the new file for a dead writer's and remove it. If so, try again.
+    let created = (0..TRIES).find_map(|_| create_unfinished(&dir).transpose());
+    let (hidden, created) = created.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()))?;
     let made = fill(&created).and_then(|made| match linkat(&dir, &hidden, &dir, name, AtFlags::empty()) {
         Ok(()) | Err(Errno::EXIST) => Ok(made),
         Err(errno) => Err(errno.into()),
     });
-    // If this fails, the file is left behind under its random name, which is harmless.
+    // If this fails, a sweep removes the temporary name.
     let _ = unlinkat(&dir, &hidden, AtFlags::empty());
+    // A mapping of the file would keep the lock.
+    let _ = created.unlock();
     made
+}
+
+/// Creates a locked file under a random name; `None` if it was removed before it was locked.
+fn create_unfinished(dir: impl AsFd) -> io::Result<Option<(String, File)>> {
+    let name = format!("{UNFINISHED}{:016x}", getrandom::u64()?);
+    let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+    let file = File::from(openat(dir, &name, flags, OWNER_ONLY)?);
+    // On a file system without locks, no sweep can lock the file either.
+    let is_being_removed = matches!(file.try_lock(), Err(TryLockError::WouldBlock));
+    Ok((!is_being_removed && file.metadata()?.nlink() > 0).then_some((name, file)))
+}
+
+/// Whether [`create`] uses this name while it writes a file.
+pub(super) fn is_unfinished(name: &str) -> bool {
+    name.starts_with(UNFINISHED)
+}
+
+/// Removes this file if it is unfinished and its writer has ended. If that fails, the next sweep tries again.
+pub(super) fn remove_if_abandoned(dir: impl AsFd, name: &str) {
+    if is_unfinished(name)
+        && let Ok(Some(file)) = open(&dir, name, OFlags::RDWR)
+        && file.try_lock().is_ok()
+    {
+        let _ = unlinkat(&dir, name, AtFlags::empty());
+    }
 }
 
 /// Identifies a file regardless of its path.
@@ -98,7 +131,7 @@ impl PlacedFile {
     }
 }
 
-fn id(found: &Metadata) -> DeviceAndInode {
+pub(super) fn id(found: &Metadata) -> DeviceAndInode {
     DeviceAndInode {
         device: found.dev(),
         inode: found.ino(),

@@ -57,14 +57,14 @@ impl Identity {
         })
     }
 
-    /// Records that this machine is `host`, and that its processes use the directory `place`. Removes old records of
-    /// containers that have ended.
+    /// Records that this machine is `host`, and that its processes use the directory `place`.
     pub fn record(host: &str, place: &RuntimePath) {
         let path = record(place);
         let write = || {
-            let new = path.with_file_name(format!(".{:016x}", getrandom::u64()?));
+            // If this process is killed before the rename, the prefix lets `remove_ended` find the link.
+            let new = path.with_file_name(format!("{RECORD}{:016x}", getrandom::u64()?));
             symlink(format!("{}/{}/{host}", place.cluster(), place.host()), &new)?;
-            fs::rename(new, &path)
+            fs::rename(&new, &path).inspect_err(|_| _ = fs::remove_file(&new))
         };
         let written: io::Result<()> = write();
         if let Err(error) = written {
@@ -73,11 +73,15 @@ impl Identity {
                 path.display()
             );
         }
-        let others = path.parent().and_then(|parent| fs::read_dir(parent).ok());
-        for other in others.into_iter().flatten().flatten() {
+    }
+
+    /// Removes the records of directories that are not in use. Call this before taking a role, which would make an old
+    /// record count again: the kernel may have given the number of its namespace to another container.
+    pub fn remove_ended(place: &RuntimePath) {
+        for other in fs::read_dir(place.base()).into_iter().flatten().flatten() {
             let is_record = other.file_name().to_string_lossy().starts_with(RECORD);
             if is_record && Self::read(&other.path()).is_none() {
-                // If this fails, the stale record remains, but nothing uses it.
+                // If this fails, the next start tries again.
                 let _ = fs::remove_file(other.path());
             }
         }
@@ -126,7 +130,8 @@ mod tests {
             assert_eq!(Identity::recorded(&place), None, "{text}");
             fs::rename(&path, path.with_file_name(format!("{RECORD}0"))).unwrap();
             Identity::record("vm", &place);
-            assert!(!path.with_file_name(format!("{RECORD}0")).exists(), "{text}");
+            Identity::remove_ended(&place);
+            assert!(!path.with_file_name(format!("{RECORD}0")).is_symlink(), "{text}");
             fs::remove_file(path).unwrap();
         }
     }

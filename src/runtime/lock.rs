@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use nix::errno::Errno;
@@ -19,7 +19,7 @@ use zhit_core::protocol::WorkerId;
 
 use super::dir::{RuntimeDir, RuntimePath};
 use super::files::{self, PlacedFile};
-use super::{RuntimeError, services};
+use super::{RuntimeError, services, with_space};
 
 const LOCK: &str = "host.lock";
 
@@ -74,7 +74,7 @@ pub struct RoleLock {
 impl HostLock {
     /// Opens the lock file, or creates it.
     pub fn open(dir: &RuntimeDir) -> Result<Self, RuntimeError> {
-        let opened = Self::open_with(dir, OFlags::RDWR | OFlags::CREATE)?;
+        let opened = with_space(dir.place(), || Self::open_with(dir, OFlags::RDWR | OFlags::CREATE))?;
         opened.ok_or_else(|| RuntimeError::io("create", dir.path().join(LOCK))(Errno::ENOENT))
     }
 
@@ -104,6 +104,25 @@ impl HostLock {
         }));
         opened.push(file);
         Ok(Some(Self(file)))
+    }
+
+    pub(super) fn path_in(dir: &RuntimeDir) -> PathBuf {
+        dir.open_path().join(LOCK)
+    }
+
+    /// Whether it is certain that no process has a role. Unlike [`find`](Self::find), this keeps no descriptor, so it
+    /// suits any number of other hosts' directories.
+    pub(super) fn is_unused(dir: &RuntimeDir) -> bool {
+        let opened = OPENED.lock().unwrap_or_else(PoisonError::into_inner);
+        // Rule L1. Compare files instead of paths, because a copy of this host's directory may contain a hard link.
+        let id = Self::path_in(dir).symlink_metadata().ok().as_ref().map(files::id);
+        if let Some(known) = opened.iter().find(|file| Some(file.place.id()) == id) {
+            return matches!(Self(known).is_in_use(), Ok(false));
+        }
+        let mut lock = range(libc::F_WRLCK, 0, Role::worker(WorkerId(WORKERS_MAX)).0);
+        let is_free =
+            |file: File| fcntl(&file, FcntlArg::F_GETLK(&mut lock)).is_ok() && i32::from(lock.l_type) == libc::F_UNLCK;
+        files::open(dir, LOCK, OFlags::RDWR).is_ok_and(|file| file.is_none_or(is_free))
     }
 
     fn own_bytes(self) -> MutexGuard<'static, BTreeSet<u32>> {

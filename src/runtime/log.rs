@@ -7,7 +7,7 @@ use std::process::Stdio;
 use rustix::fs::{AtFlags, OFlags, fstat, renameat, statat};
 
 use super::dir::RuntimeDir;
-use super::{RuntimeError, files};
+use super::{RuntimeError, files, with_space};
 
 const LOG: &str = "broker.log";
 
@@ -29,7 +29,7 @@ pub struct HostLog {
 impl HostLog {
     /// Opens or creates the log.
     pub fn open(dir: &RuntimeDir) -> Result<Self, RuntimeError> {
-        let file = open(dir).map_err(RuntimeError::io("open", dir.path().join(LOG)))?;
+        let file = with_space(dir.place(), || open(dir)).map_err(RuntimeError::io("open", dir.path().join(LOG)))?;
         let dir = dir.clone();
         Ok(Self {
             dir,

@@ -1,24 +1,20 @@
-//! A worker's entry on its host: its number, its state file, and a directory for its handlers. Also reads and cleans up
-//! the entries of other workers.
+//! A worker's entry on its host: its number, its state file, and a directory for its handlers. Also reads the entries
+//! of other workers.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, TryLockError};
-use std::io;
-use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use zhit_core::protocol::{Incarnation, WorkerId, WorkerInstance};
 use zhit_core::state::WorkerState;
 
-use super::RuntimeError;
 use super::dir::RuntimeDir;
-use super::files::LockedDir;
+use super::files::TRIES;
+use super::leftovers::{clean_up_number, life_of_worker, with_space};
 use super::lock::{HostLock, Role, RoleLock, WORKERS_MAX};
 use super::state::{WorkerFile, WorkerInfo, worker_name, worker_of};
+use super::{RuntimeError, WorkerDir};
 use crate::os::Life;
 use crate::os::clock::pause;
-
-/// How many times to try an operation on files that another process is changing at the same time.
-const TRIES: u32 = 5;
 
 /// The entry of this process as a worker. Dropping it removes the entry.
 #[derive(Debug)]
@@ -26,8 +22,7 @@ pub struct Presence {
     member: WorkerInstance,
     lock: HostLock,
     file: WorkerFile,
-    /// Its lock shows that this worker is alive, even if the state file is missing.
-    scratch: LockedDir,
+    scratch: Arc<WorkerDir>,
     // Dropped last, so that another worker can take the number only after the files are gone.
     #[expect(dead_code, reason = "other processes see the lock")]
     role: RoleLock,
@@ -37,24 +32,26 @@ impl Presence {
     /// Registers this process as a worker, with the lowest free number.
     pub fn enter(dir: &RuntimeDir, info: &WorkerInfo) -> Result<Self, RuntimeError> {
         let lock = HostLock::open(dir)?;
+        with_space(dir.place(), || Self::enter_with(lock, dir, info))
+    }
+
+    fn enter_with(lock: HostLock, dir: &RuntimeDir, info: &WorkerInfo) -> Result<Self, RuntimeError> {
         for number in 1..=WORKERS_MAX {
             let id = WorkerId(number);
             let Some(role) = lock.try_take(Role::worker(id))? else {
                 continue;
             };
+            clean_up_number(dir, id, &role);
             let random = getrandom::u64().map_err(RuntimeError::io("get random bytes for", dir.path()))?;
             // Zero means "no incarnation" elsewhere.
             let member = WorkerInstance::new(id, Incarnation(random.max(1)));
             let path = dir.path().join("scratch").join(worker_name(member));
-            // A broker may mistake the new directory for a dead worker's and remove it. If so, try again.
-            let make = |_| LockedDir::make(path.clone(), |dir| dir.lock().is_ok()).transpose();
-            let scratch = (0..TRIES).find_map(make);
-            let scratch = scratch.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()));
+            let scratch = WorkerDir::make(path.clone()).map_err(RuntimeError::io("create", path))?;
             return Ok(Self {
                 member,
                 lock,
-                scratch: scratch.map_err(RuntimeError::io("create", path))?,
                 file: WorkerFile::create(dir, member, info)?,
+                scratch: Arc::new(scratch),
                 role,
             });
         }
@@ -71,9 +68,9 @@ impl Presence {
         &self.file
     }
 
-    /// The directory for the worker's handlers. No other worker uses the same name.
-    pub fn scratch(&self) -> &Path {
-        self.scratch.path()
+    /// The directory for the worker's handlers.
+    pub const fn scratch(&self) -> &Arc<WorkerDir> {
+        &self.scratch
     }
 
     /// Finds a living worker of this pool that runs [something else](WorkerFile::set_program), and what that is.
@@ -88,16 +85,17 @@ impl Presence {
         })
     }
 
-    /// Whether other processes can see this worker. If not, its files were removed and it must register again (rule
-    /// L22).
+    /// Whether other processes can see this worker. If not, its files were removed or replaced, and it must register
+    /// again (rule L22).
     pub fn is_in_place(&self) -> bool {
-        self.lock.is_in_place() && self.file.is_in_place()
+        self.lock.is_in_place() && self.file.is_in_place() && !self.scratch.is_replaced()
     }
 }
 
 impl Drop for Presence {
     fn drop(&mut self) {
         self.file.leave();
+        self.scratch.remove();
     }
 }
 
@@ -149,126 +147,7 @@ impl Workers {
 
     /// All workers that have a state file, dead ones included.
     pub fn with_file(dir: &RuntimeDir) -> Result<Vec<WorkerInstance>, RuntimeError> {
-        let names = names(dir, "members")?;
+        let names = dir.names("members")?;
         Ok(names.iter().filter_map(|name| worker_of(name)).collect())
     }
-}
-
-/// Whether a worker is alive. Its locks show this even if it runs in another container.
-///
-/// A free byte in the lock file does not prove that the worker has exited: another program may have removed the file,
-/// leaving the lock on the removed one. The lock on the worker's own directory therefore takes precedence. If that
-/// directory was removed too, this checks the process itself.
-pub fn life_of_worker(dir: &RuntimeDir, member: WorkerInstance) -> Life {
-    let error = match File::open(scratch_of(dir, member)) {
-        Ok(scratch) => {
-            return match scratch.try_lock_shared() {
-                Ok(()) => Life::Ended,
-                Err(TryLockError::WouldBlock) => Life::Runs,
-                Err(TryLockError::Error(error)) => Life::Unknown(error.to_string()),
-            };
-        }
-        Err(error) => error,
-    };
-    let role = Role::worker(member.worker);
-    let holder = HostLock::find(dir).and_then(|lock| lock.map(|lock| lock.process_with(role)).transpose());
-    match holder {
-        Ok(Some(None)) if WorkerFile::has_process(dir, member) => Life::Runs,
-        Ok(Some(None)) if error.kind() == io::ErrorKind::NotFound => Life::Ended,
-        // A worker removes its directory when it exits.
-        _ if WorkerFile::has_left(dir, member) => Life::Ended,
-        Err(error) => Life::Unknown(error.to_string()),
-        // A worker with this number is alive, but it may be a later one.
-        Ok(_) => Life::Unknown(format!("its scratch directory cannot be opened: {error}")),
-    }
-}
-
-fn scratch_of(dir: &RuntimeDir, member: WorkerInstance) -> PathBuf {
-    dir.open_path().join("scratch").join(worker_name(member))
-}
-
-/// Dead workers that have a directory in `scratch/`, but whose state file was removed.
-pub fn dead_workers_without_file(dir: &RuntimeDir) -> Result<Vec<WorkerInstance>, RuntimeError> {
-    let files = Workers::with_file(dir)?;
-    let rooms = names(dir, "scratch")?;
-    let owners = rooms.iter().filter_map(|name| worker_of(name));
-    let is_dead = |owner: &WorkerInstance| !files.contains(owner) && life_of_worker(dir, *owner) == Life::Ended;
-    Ok(owners.filter(is_dead).collect())
-}
-
-/// Removes the state file of a dead worker.
-///
-/// # Errors
-/// As unlink(2).
-pub fn remove_state_file(dir: &RuntimeDir, member: WorkerInstance) -> io::Result<()> {
-    fs::remove_file(dir.open_path().join("members").join(worker_name(member)))
-}
-
-/// Removes everything that dead workers have left, except their state files. One call reads the directories once for
-/// all of them.
-///
-/// # Errors
-/// [`RuntimeError::Io`] if a directory cannot be read.
-pub fn clean_up_after(dir: &RuntimeDir, dead: &[WorkerInstance]) -> Result<(), RuntimeError> {
-    // If there is no lock file, the owners of the sockets are unknown. The next worker with the same number replaces
-    // them.
-    let lock = HostLock::find(dir)?;
-    for room in ["scratch", "members"] {
-        for name in names(dir, room)? {
-            let path = dir.open_path().join(room).join(&name);
-            // Another worker may have taken the number by now, in which case the sockets are in use. Otherwise, hold
-            // the number until the socket is removed, so that no worker takes it in the meantime.
-            let held_number = if let Some(lock) = lock
-                && let Some(id) = socket_of(&name)
-                && dead.iter().any(|member| member.worker == id)
-            {
-                lock.try_take(Role::worker(id))?
-            } else {
-                None
-            };
-            if held_number.is_some() || (room == "scratch" && has_dead_owner(dir, &name, dead)) {
-                remove(&path, &dir.path().join(room).join(&name));
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Whether the entry with this name belongs to one of the `dead` workers, and that worker has really exited.
-fn has_dead_owner(dir: &RuntimeDir, name: &str, dead: &[WorkerInstance]) -> bool {
-    let Some(owner) = worker_of(name) else { return false };
-    dead.contains(&owner) && life_of_worker(dir, owner) == Life::Ended
-}
-
-/// Removes a file or directory. `shown` is its path in messages.
-fn remove(path: &Path, shown: &Path) {
-    let removed = fs::remove_file(path).or_else(|_| crate::os::remove_tree(path));
-    if let Err(error) = removed
-        && error.kind() != io::ErrorKind::NotFound
-    {
-        tracing::warn!(
-            "cannot remove {}, which a dead worker left behind: {error}",
-            shown.display()
-        );
-    }
-}
-
-/// The worker that owns the socket with this name. Slot sockets are named like `w3.2` or `w3.2.01ab`, and server
-/// sockets like `w3.s1`.
-fn socket_of(name: &str) -> Option<WorkerId> {
-    let (id, slot) = name.strip_prefix('w')?.split_once('.')?;
-    let slot = slot.split_once('.').map_or(slot, |(slot, _)| slot);
-    let slot = slot.strip_prefix('s').unwrap_or(slot);
-    let is_slot = (1..=5).contains(&slot.len()) && slot.bytes().all(|digit| digit.is_ascii_digit());
-    is_slot.then_some(WorkerId(id.parse().ok()?))
-}
-
-/// The names in a subdirectory; none if it was removed.
-fn names(dir: &RuntimeDir, room: &str) -> Result<Vec<String>, RuntimeError> {
-    let entries = match fs::read_dir(dir.open_path().join(room)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries.map_err(RuntimeError::io("list", dir.path().join(room)))?,
-    };
-    let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-    Ok(names.collect())
 }

@@ -10,6 +10,7 @@ mod worker;
 
 use rustix::fs::OFlags;
 
+pub(super) use broker::FILE as BROKER_FILE;
 pub use broker::{BrokerFile, BrokerState, next_term};
 pub use slots::{HitStage, ServedHit, SlotFile};
 pub use worker::{WorkerFile, WorkerInfo, WorkerTotals};

@@ -1,18 +1,20 @@
 //! The temporary runtime directory of `zhit client --local`, and the parent of a worker's sandbox directories.
 //!
-//! A process that is killed leaves its directory behind. The next client removes it, unless it may still be in use: its
-//! owner holds a lock on it, and the handlers' processes have a `$ZHIT_DIR` in it.
+//! A process that is killed leaves its directory behind. The next one removes it, unless it is still in use: its owner
+//! holds a lock on it, or the handlers' processes have a `$ZHIT_DIR` in it.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::Arc;
 
 use rustix::process::geteuid;
 
+use super::FailedRemovals;
 use super::files::{LockedDir, PlacedFile};
-use crate::os::{Stat, remove_tree};
+use crate::os::remove_tree;
 
 /// The prefix of each directory's name, which is followed by the owner's pid.
 const PREFIX: &str = "zhit-local-";
@@ -23,7 +25,10 @@ const TRIES: u32 = 16;
 
 /// The directory of this process. Dropping it removes the directory and its files.
 #[derive(Debug)]
-pub struct TemporaryBase(LockedDir);
+pub struct TemporaryBase {
+    dir: LockedDir,
+    failed_removals: Arc<FailedRemovals>,
+}
 
 impl TemporaryBase {
     /// Removes the directories of dead processes in `parent`, and creates one for this process.
@@ -40,14 +45,24 @@ impl TemporaryBase {
     }
 
     fn named(parent: &Path, prefix: &str) -> io::Result<Self> {
-        for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
-            let name = entry.file_name();
-            let name = name.to_str().unwrap_or_default();
-            if let Some(pid) = owner(name, prefix) {
-                clear(&entry.path(), name, pid);
-            }
-        }
+        remove_unused(parent, prefix);
         Self::create(parent, prefix, format!("{prefix}{}", std::process::id()))
+    }
+
+    /// Removes the sandbox directories of dead workers beside this one, and what this worker has failed to remove.
+    pub fn sweep_sandboxes(&self) {
+        // After a cleaner has removed this directory, its path may lead to the files of another user.
+        if self.is_in_place() {
+            self.failed_removals.retry();
+        }
+        if let Some(parent) = self.path().parent() {
+            remove_unused(parent, SANDBOX_PREFIX);
+        }
+    }
+
+    /// The directories in this one that nothing uses any more.
+    pub const fn failed_removals(&self) -> &Arc<FailedRemovals> {
+        &self.failed_removals
     }
 
     /// Replaces a sandbox directory that was removed. Other users have seen the old name, so the new one is random.
@@ -58,8 +73,9 @@ impl TemporaryBase {
     /// Creates the directory. Tries `name` first, and random names after that.
     fn create(parent: &Path, prefix: &str, mut name: String) -> io::Result<Self> {
         for _ in 0..TRIES {
-            if let Some(made) = LockedDir::make(parent.join(&name), |dir| dir.try_lock_shared().is_ok())? {
-                return Ok(Self(made));
+            if let Some(dir) = LockedDir::make(parent.join(&name), |dir| dir.try_lock_shared().is_ok())? {
+                let failed_removals = Arc::default();
+                return Ok(Self { dir, failed_removals });
             }
             name = random_name(prefix)?;
         }
@@ -69,17 +85,17 @@ impl TemporaryBase {
     /// Whether this path has the name of such a directory.
     pub(super) fn is_base(path: &Path) -> bool {
         let name = path.file_name().and_then(OsStr::to_str);
-        name.is_some_and(|name| owner(name, PREFIX).is_some())
+        name.is_some_and(|name| is_named(name, PREFIX))
     }
 
     /// Path of the directory.
     pub fn path(&self) -> &Path {
-        self.0.path()
+        self.dir.path()
     }
 
     /// Whether the directory still exists. After its removal, another user could create a directory with its name.
     pub fn is_in_place(&self) -> bool {
-        self.0.is_in_place()
+        self.dir.is_in_place()
     }
 }
 
@@ -91,25 +107,32 @@ fn random_name(prefix: &str) -> io::Result<String> {
     ))
 }
 
-/// The pid in a directory's name.
-fn owner(name: &str, prefix: &str) -> Option<u32> {
-    name.strip_prefix(prefix)?.split('.').next()?.parse().ok()
+/// Whether a name consists of the prefix and a pid, and perhaps random digits.
+fn is_named(name: &str, prefix: &str) -> bool {
+    let pid = name.strip_prefix(prefix).and_then(|rest| rest.split('.').next());
+    pid.is_some_and(|pid| pid.parse::<u32>().is_ok())
+}
+
+fn remove_unused(parent: &Path, prefix: &str) {
+    for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+        if let Some(name) = entry.file_name().to_str().filter(|name| is_named(name, prefix)) {
+            remove_if_unused(&entry.path(), name);
+        }
+    }
 }
 
 /// Removes the directory of a dead process, if it belongs to this user and is not in use.
-fn clear(path: &Path, name: &str, pid: u32) {
+fn remove_if_unused(path: &Path, name: &str) {
     let belongs_to_user = |found: fs::Metadata| found.is_dir() && found.uid() == geteuid().as_raw();
-    // A directory with this process's pid was left by an earlier process with the same pid.
-    let may_live = pid != std::process::id() && Stat::of(pid).is_some_and(|stat| !stat.has_ended());
-    if may_live || !path.symlink_metadata().is_ok_and(belongs_to_user) {
+    if !path.symlink_metadata().is_ok_and(belongs_to_user) {
         return;
     }
-    // The owner may run in another container, under another pid, but its lock is still visible here.
+    // The pid in the name proves nothing: it may be from another container, or another process may have it by now.
     let Ok(dir) = File::open(path) else { return };
     // A symbolic link at this path may lead elsewhere.
     let is_here = |found: fs::Metadata| PlacedFile::new(path.to_owned(), &found).is_in_place();
     if dir.try_lock().is_ok() && dir.metadata().is_ok_and(is_here) && !has_handlers(name) {
-        // If this fails, a temporary directory stays. The next client tries again.
+        // If this fails, a temporary directory stays. The next start or sweep tries again.
         let _ = remove_tree(path);
     }
 }
@@ -168,8 +191,8 @@ mod tests {
             chown(&foreign, Some(1), None).unwrap();
         }
         let mut living = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
-        let of_living = format!("{PREFIX}{}", living.id());
-        fs::create_dir(at(&of_living)).unwrap();
+        let with_reused_pid = format!("{PREFIX}{}", living.id());
+        fs::create_dir(at(&with_reused_pid)).unwrap();
 
         let base = TemporaryBase::make(parent.path()).unwrap();
         assert_eq!(base.path(), at(&format!("{PREFIX}{}", std::process::id())));
@@ -179,7 +202,7 @@ mod tests {
             let stays = is_root || *what != "another user's";
             assert_eq!(left.contains(name), stays, "{what}");
         }
-        assert!(left.contains(&of_living) && at("elsewhere").exists());
+        assert!(!left.contains(&with_reused_pid) && at("elsewhere").exists());
         assert!(!left.contains(&dead("")) && !left.contains(&dead(".00ff")), "{left:?}");
         drop(base);
         assert_eq!(names(parent.path()).len(), left.len() - 1);

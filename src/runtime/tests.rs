@@ -7,7 +7,7 @@ use std::path::Path;
 use std::{fs, process};
 
 use tempfile::TempDir;
-use zhit_core::protocol::{Incarnation, SlotId, WorkerId, WorkerInstance};
+use zhit_core::protocol::{SlotId, WorkerId};
 
 use super::state::{BrokerFile, WorkerInfo};
 use super::*;
@@ -250,7 +250,7 @@ fn workers_take_the_lowest_free_number() {
             .all(|worker| worker.alive && worker.pid == process::id() && worker.votes)
     );
 
-    let scratch = two.scratch().to_owned();
+    let scratch = two.scratch().path().to_owned();
     drop(two);
     assert!(!scratch.exists());
     assert_eq!(
@@ -279,7 +279,7 @@ fn a_worker_notices_that_its_files_were_removed() {
     let third = Presence::enter(&anew, &worker_info()).unwrap();
     assert_eq!(third.member().worker, first.member().worker);
     drop(first);
-    assert!(third.is_in_place() && third.scratch().exists());
+    assert!(third.is_in_place() && third.scratch().path().exists());
 }
 
 /// The worker's byte is then locked only in the removed file. A broker that mistook the worker for dead would kill its
@@ -298,45 +298,6 @@ fn a_worker_lives_on_if_its_lock_file_was_replaced() {
     assert_eq!(life_of_worker(&dir, member), Life::Ended);
 }
 
-#[test]
-fn only_files_of_dead_workers_are_removed() {
-    let (_base, dir) = opened();
-    let path = |name: &str| dir.path().join(name);
-    let living = Presence::enter(&dir, &worker_info()).unwrap();
-    let dead = WorkerInstance::new(WorkerId(2), Incarnation(255));
-    for file in [
-        "members/w2.1",
-        "members/w2.1.01ab",
-        "members/w20.1",
-        "members/w1.1",
-        "members/w2.00000000000000ff",
-    ] {
-        fs::write(path(file), "").unwrap();
-    }
-    fs::create_dir_all(path("scratch/w2.00000000000000ff/1-hit/below")).unwrap();
-    fs::create_dir(path("scratch/w2.00000000000000fe")).unwrap();
-    fs::create_dir(path("outside")).unwrap();
-    symlink(path("outside"), path("scratch/w2.00000000000000ff/link")).unwrap();
-    clean_up_after(&dir, &[dead, living.member()]).unwrap();
-    for gone in ["members/w2.1", "members/w2.1.01ab", "scratch/w2.00000000000000ff"] {
-        assert!(!path(gone).exists(), "{gone}");
-    }
-    for kept in [
-        "members/w20.1",
-        "members/w1.1",
-        "members/w2.00000000000000ff",
-        "scratch/w2.00000000000000fe",
-        "outside",
-    ] {
-        assert!(path(kept).exists(), "{kept}");
-    }
-    assert!(living.scratch().exists());
-    assert_eq!(
-        dead_workers_without_file(&dir).unwrap(),
-        [WorkerInstance::new(WorkerId(2), Incarnation(254))]
-    );
-}
-
 /// A broker may continue for a while after its directory was removed.
 #[test]
 fn a_process_in_a_removed_directory_does_not_touch_files_of_the_next_one() {
@@ -351,7 +312,7 @@ fn a_process_in_a_removed_directory_does_not_touch_files_of_the_next_one() {
     assert_eq!(dead_workers_without_file(&old).unwrap(), []);
     assert!(remove_state_file(&old, member).is_err());
     clean_up_after(&old, &[member]).unwrap();
-    assert!(worker.is_in_place() && worker.scratch().exists() && socket.exists());
+    assert!(worker.is_in_place() && worker.scratch().path().exists() && socket.exists());
     assert_eq!(Workers::with_file(&next).unwrap(), [member]);
 }
 

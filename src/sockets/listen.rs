@@ -22,7 +22,7 @@ use rustix::process::geteuid;
 
 use crate::net::{Address, is_own};
 use crate::os::spawn::InheritedSocket;
-use crate::runtime::{DeviceAndInode, PlacedFile, RuntimeError};
+use crate::runtime::{DeviceAndInode, MayLackSpace, PlacedFile, RuntimeError};
 use crate::term::shell;
 
 /// The maximum number of connections waiting to be accepted.
@@ -62,6 +62,12 @@ pub enum ListenError {
     NotAMember { group: String, user: String },
     #[error(transparent)]
     Io(#[from] RuntimeError),
+}
+
+impl MayLackSpace for ListenError {
+    fn lacks_space(&self) -> bool {
+        matches!(self, Self::Io(error) if error.lacks_space())
+    }
 }
 
 /// Resolves `address` to the first address that belongs to this machine. IPv4 is preferred, since most clients try

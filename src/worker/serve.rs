@@ -29,7 +29,7 @@ use crate::os::{
     Archive, Waker, WatchedProcess, WatchedThread, clock, family, notify, raise_descriptor_limit, signals,
 };
 use crate::runtime::state::WorkerInfo;
-use crate::runtime::{Presence, RuntimeDir, RuntimeError};
+use crate::runtime::{Presence, RuntimeDir, RuntimeError, SWEEP_EVERY, Sweeper, kill_handlers_of_ended_workers};
 use crate::sandbox::Sandbox;
 use crate::term::exit::Failure;
 use crate::worker::{Foreground, WorkerOptions};
@@ -192,9 +192,11 @@ impl Entry {
             pool: fixed.pool.clone(),
             votes: fixed.elects,
         };
+        // This comes first, because those processes may use up space by keeping removed files open.
+        kill_handlers_of_ended_workers(&dir);
         let sandbox = match fixed.settings.sandbox() {
             Some(allowed) => {
-                let sandbox = Sandbox::new(allowed, &reloadable.handler, &fixed.place, dir.path())?;
+                let sandbox = Sandbox::new(allowed, &reloadable.handler, &fixed.place, dir.place())?;
                 Some(Arc::new(sandbox))
             }
             None => None,
@@ -213,7 +215,7 @@ impl Entry {
         let health = Arc::new(SharedHealth::new(reloadable.grace, directories, control_waker.clone()));
         let journals = Journals::start(fixed, Arc::clone(&health))?;
         if let Some(log) = &journals.access_log {
-            log.add_lost_hits(&dir, presence.member(), &fixed.pool);
+            log.add_lost_hits(&dir, &fixed.pool);
         }
         let reports = CrashReports::new(
             crash_archive(fixed.settings.records().crashes.as_deref(), &dir)?,
@@ -284,6 +286,8 @@ impl Entry {
         let place = &worker.fixed.place;
         place.record(self.dir.place());
         let mut check_files_at = clock::now() + interval;
+        let mut sweep_at = clock::now() + SWEEP_EVERY;
+        let mut sweeper = Sweeper::default();
         let mut may_change_host = true;
         while stop.stage() == 0 && worker.failed_slots.load(Ordering::Acquire) == 0 {
             self.start_slots(tickets)?;
@@ -311,6 +315,10 @@ impl Entry {
                     may_change_host = false;
                     must_reload = true;
                 }
+            }
+            if clock::now() >= sweep_at {
+                sweep_at = clock::now() + SWEEP_EVERY;
+                sweep(&worker, &mut sweeper);
             }
             if must_reload {
                 self.control.reloads.reload(&reload);
@@ -449,6 +457,20 @@ impl Entry {
             0 => Ok(()),
             failed => Err(format!("{} failed; see the log for the causes", count(failed.into(), "slot")).into()),
         }
+    }
+}
+
+/// Repeats the removals that have failed, and removes the sandbox directories of dead workers.
+fn sweep(worker: &WorkerShared, sweeper: &mut Sweeper) {
+    let scratch = Arc::clone(worker.presence.scratch());
+    let sweep_sandboxes = worker.sandbox.as_deref().map(Sandbox::sweep);
+    if sweep_sandboxes.is_some() || !scratch.failed_removals().is_empty() {
+        sweeper.start(move || {
+            scratch.failed_removals().retry();
+            if let Some(sweep) = sweep_sandboxes {
+                sweep();
+            }
+        });
     }
 }
 

@@ -1,5 +1,7 @@
 //! Runs workers and clients in containers, where they may have pid 1.
 
+mod healing;
+
 use harness::Test;
 use rustix::process::Signal;
 use support::host::{Ended, Host, Start};
@@ -8,7 +10,8 @@ use support::site::{Client, Reply, listen, text};
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {
-    vec![
+    let mut trials = healing::trials();
+    trials.extend([
         test(&["containers"], worker_and_client_find_each_other_in_a_container),
         test(
             &["containers"],
@@ -28,7 +31,8 @@ pub(crate) fn trials() -> Vec<Test> {
             &["containers"],
             clients_notice_when_the_container_with_the_only_broker_dies,
         ),
-    ]
+    ]);
+    trials
 }
 
 /// Runs a script as process 1 of a container.

@@ -9,10 +9,9 @@ use zhit_core::state::LeaseRecord;
 
 use super::{Shape, StateFile, WorkerFile, head};
 use crate::os::{Life, MappedWords, clock, number_in_its_container};
-use crate::runtime::presence::{Workers, life_of_worker};
-use crate::runtime::{HostLock, Role, RoleLock, RuntimeDir, RuntimeError};
+use crate::runtime::{HostLock, Role, RoleLock, RuntimeDir, RuntimeError, Workers, life_of_worker, with_space};
 
-const FILE: &str = "broker.state";
+pub(in crate::runtime) const FILE: &str = "broker.state";
 
 /// "ZHITBRK" and the version.
 const MAGIC: u64 = 0x5a48_4954_4252_4b01;
@@ -66,7 +65,7 @@ impl BrokerFile {
         // Remove a damaged file. If there is none, this has no effect.
         let _ = std::fs::remove_file(dir.open_path().join(FILE));
         let begin = |file: &StateFile| file.words.store(MADE, clock::now().as_micros());
-        StateFile::create(dir, FILE, SHAPE, begin).map(Self)
+        with_space(dir.place(), || StateFile::create(dir, FILE, SHAPE, begin)).map(Self)
     }
 
     /// Opens the file for reading; `None`: it does not exist.

@@ -10,9 +10,8 @@ use zhit_core::state::{RanBroadcast, WorkerState};
 
 use super::slots::{ServedHit, SlotFile, read_slot};
 use super::{Shape, StateFile, head, slots};
-use crate::os::{Container, Life, MappedWords, Stat, is_running};
-use crate::runtime::presence::life_of_worker;
-use crate::runtime::{RuntimeDir, RuntimeError};
+use crate::os::{Container, Life, MappedWords, Stat, is_running, life_of};
+use crate::runtime::{RuntimeDir, RuntimeError, life_of_worker};
 
 /// "ZHITWRK" and the version. Additional words do not need a new version.
 const MAGIC: u64 = 0x5a48_4954_5752_4b01;
@@ -129,14 +128,12 @@ impl WorkerFile {
         file.ok().flatten().is_some_and(|file| file.header().load(LEFT) != 0)
     }
 
-    /// Whether the process named in the file is known to be running, and has not given up this entry.
-    pub(in crate::runtime) fn has_process(dir: &RuntimeDir, member: WorkerInstance) -> bool {
-        let file = StateFile::open(dir, &path(member), MAGIC, |_| false).ok().flatten();
-        let state = file
-            .map(Self)
-            .filter(Self::is_in_this_container)
-            .and_then(|file| file.state(member));
-        state.is_some_and(|state| !state.left && is_running(state.pid, state.start_ticks))
+    /// What `/proc` says about the worker's process; `None` if the file is missing, is from another boot or container,
+    /// or the worker has given up this entry.
+    pub(in crate::runtime) fn process(dir: &RuntimeDir, member: WorkerInstance) -> Option<Life> {
+        let file = StateFile::open(dir, &path(member), MAGIC, |_| false).ok()??;
+        let state = Some(Self(file)).filter(Self::is_in_this_container)?.state(member)?;
+        (!state.left).then(|| life_of(state.pid, state.start_ticks))
     }
 
     /// Whether this is the worker's current entry. A worker whose files were removed creates a new one.
@@ -347,8 +344,7 @@ impl WorkerFile {
             state.slots.iter_mut().for_each(|slot| slot.group = None);
         }
         let alive = match life_of_worker(dir, member) {
-            // The broker has cleaned up after this worker and a newer worker may have taken its number, so check the
-            // process itself.
+            // The worker's directory is gone and a newer worker may have taken its number, so check the process itself.
             Life::Unknown(_) if file.is_in_this_container() => is_running(state.pid, state.start_ticks),
             life => life != Life::Ended,
         };

@@ -113,7 +113,7 @@ const fn context<'a>(scratch: &'a Arc<Scratch>, limits: &Limits) -> RequestConte
 impl Bench {
     fn start(handler: &Handler, limits: &Limits) -> Self {
         let room = TestDir::new();
-        let scratch = Arc::new(Scratch::new(&room.0, SLOT, "", &HIT));
+        let scratch = Arc::new(Scratch::in_dir(&room.0, SLOT, &HIT));
         let context = context(&scratch, limits);
         // Before the start, so that the measured time is never too short.
         let began = now();

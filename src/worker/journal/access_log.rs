@@ -27,7 +27,6 @@ use crate::os::{clock, program_name, user_name, user_of};
 use crate::runtime::RuntimeDir;
 use crate::worker::options::FixedOptions;
 use crate::worker::python_pool;
-use zhit_core::protocol::WorkerInstance;
 
 /// The maximum number of bytes queued for the disk.
 const QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -141,10 +140,10 @@ impl AccessLog {
         self.add(ended_at, &Arc::new(client), Event::NoSlot);
     }
 
-    /// Logs the Hits that this pool's workers were serving when they died. `own` is the calling worker.
-    pub(in crate::worker) fn add_lost_hits(&self, dir: &RuntimeDir, own: WorkerInstance, pool: &str) {
+    /// Logs the Hits that this pool's workers were serving when they died.
+    pub(in crate::worker) fn add_lost_hits(&self, dir: &RuntimeDir, pool: &str) {
         let add = |at, client, event| self.add(at, &Arc::new(client), event);
-        if let Err(error) = lost::find(dir, own, pool, &add) {
+        if let Err(error) = lost::find(dir, pool, &add) {
             warn!("cannot add the Hits of dead workers to the access log: {error}");
         }
     }

@@ -292,6 +292,29 @@ fn a_hit_outlives_the_removal_of_both_locks_of_its_worker() {
     host.stop();
 }
 
+/// An operator frees space with `rm -rf scratch/*`. Both a broker and a new worker look for dead workers' handlers.
+#[test]
+fn a_hit_outlives_the_replacement_of_its_workers_directory() {
+    let mut host = Host::new();
+    host.start_broker(&[]);
+    host.start_worker(&["--", "sh", "-c", WAITS_FOR_GO]);
+    host.wait_for_slots(1);
+    let client = host.patient_client(&["x"]).start();
+    host.wait_for_file("started");
+    for entry in fs::read_dir(host.runtime_dir().join("scratch")).unwrap().flatten() {
+        fs::remove_dir_all(entry.path()).unwrap();
+        fs::create_dir(entry.path()).unwrap();
+    }
+    host.worker().wait_for_stderr("registering anew");
+    host.start_worker(&["--pool", "other"]).wait_for_stderr("serves pool");
+    // A broker cleans up before it exits.
+    host.take_broker().end_by(Signal::TERM).code(0);
+    host.make_file("go");
+    client.wait().code(0).wrote("x\n");
+    host.wait_for_slots(2);
+    host.stop();
+}
+
 /// Removes files like systemd-tmpfiles, but regardless of their age. Skips locked files, and locked directories with
 /// their contents.
 fn clean(path: &Path) {

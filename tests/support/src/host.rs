@@ -424,7 +424,7 @@ impl Host {
 
     /// Returns the pid and command line of every process on this host, including handlers and any processes that they
     /// left behind. They are recognised by the host's runtime directory in their environment.
-    fn processes(&self) -> Vec<(u32, String)> {
+    pub fn processes(&self) -> Vec<(u32, String)> {
         let pids = harness::processes_with("ZHIT_RUNTIME_DIR", &self.runtime_base());
         let command = |pid: u32| {
             let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
@@ -486,9 +486,12 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Whether a clean shutdown removes this file, which is true of sockets and scratch directories. The lock and the state
-/// files remain, because a new broker needs the workers' files for two ttls (rule O4).
+/// files remain, because a new broker needs the workers' files for two ttls (rule O4). A killed worker's directory
+/// stays as long as its state file, but must be empty.
 fn must_be_removed(path: &Path) -> bool {
     let kind = fs::symlink_metadata(path).map(|found| found.file_type());
     let parent = path.parent().and_then(Path::file_name).unwrap_or_default();
-    kind.is_ok_and(|kind| kind.is_socket()) || parent == "scratch"
+    let state_file = || Some(path.parent()?.with_file_name("members").join(path.file_name()?));
+    let is_kept = || state_file().is_some_and(|file| file.exists()) && path.is_dir() && files(path).is_empty();
+    kind.is_ok_and(|kind| kind.is_socket()) || (parent == "scratch" && !is_kept())
 }

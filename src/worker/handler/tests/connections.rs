@@ -38,7 +38,7 @@ fn ask(connection: &mut ServerConnection, now: Moment, body: Bytes) {
 
 fn begin(connection: &mut ServerConnection, now: Moment) {
     let room = TestDir::new();
-    let scratch = Arc::new(Scratch::new(&room.0, SLOT, "", &HIT));
+    let scratch = Arc::new(Scratch::in_dir(&room.0, SLOT, &HIT));
     let limits = Limits {
         timeout: Some(TIMEOUT),
         ..NO_LIMITS

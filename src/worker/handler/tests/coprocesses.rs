@@ -32,7 +32,7 @@ impl Served {
 
     fn with_lifecycle(script: &str, framing: Ends, limits: Limits, lifecycle: Lifecycle) -> Self {
         let dir = TestDir::new();
-        let scratch = Arc::new(Scratch::new(&dir.0, SLOT, "", &HIT));
+        let scratch = Arc::new(Scratch::in_dir(&dir.0, SLOT, &HIT));
         let handler = Handler::Coprocess {
             program: Box::new(shell_handler(script)),
             framing,

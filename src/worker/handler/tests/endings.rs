@@ -95,7 +95,7 @@ fn the_note_on_a_missing_command_says_what_to_do() {
 #[test]
 fn the_note_on_a_missing_scratch_directory_names_it() {
     let room = TestDir::new();
-    let scratch = Arc::new(Scratch::new(&room.0.join("file"), SLOT, "", &HIT));
+    let scratch = Arc::new(Scratch::in_dir(&room.0.join("file"), SLOT, &HIT));
     std::fs::write(room.0.join("file"), "").unwrap();
     let (pool, host, grace) = ("default", "alpha", Duration::ZERO);
     let context = RequestContext {

@@ -9,20 +9,13 @@ use crate::os::Life;
 use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
 use crate::runtime::{RuntimeDir, RuntimeError, Workers, life_of_worker};
 
-/// Calls `add` for each Hit that a worker of this pool was serving when it died. `own` is the calling worker.
-pub(super) fn find(
-    dir: &RuntimeDir,
-    own: WorkerInstance,
-    pool: &str,
-    add: &impl Fn(Moment, Client, Event),
-) -> Result<(), RuntimeError> {
-    let is_dead = |member: &WorkerInstance| {
-        if member.worker == own.worker {
-            // This member has the calling worker's number, so it is dead unless it is the calling worker itself.
-            *member != own
-        } else {
-            life_of_worker(dir, *member) == Life::Ended
-        }
+/// Calls `add` for each Hit that a worker of this pool was serving when it died.
+pub(super) fn find(dir: &RuntimeDir, pool: &str, add: &impl Fn(Moment, Client, Event)) -> Result<(), RuntimeError> {
+    let is_dead = |member: &WorkerInstance| match life_of_worker(dir, *member) {
+        Life::Ended => true,
+        Life::Runs => false,
+        // The worker's directory is gone, but its process may be visible here.
+        Life::Unknown(_) => WorkerFile::read(dir, *member).is_some_and(|state| !state.alive),
     };
     let mut dead = Workers::with_file(dir)?.into_iter().filter(is_dead);
     dead.try_for_each(|member| find_hits_of(dir, member, pool, add))

@@ -5,11 +5,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use tracing::warn;
+use tracing::{info, warn};
 use zhit_core::state::WorkerState;
+use zhit_core::text::human::count;
 
+use super::life_of_worker;
 use crate::os::family::{all_processes, belongs_to_worker, outlives_handler};
-use crate::os::{Signalled, Stat, clock, is_running, signal_process};
+use crate::os::{Life, Signalled, Stat, clock, is_running, signal_process};
+use crate::runtime::state::WorkerFile;
+use crate::runtime::{RuntimeDir, Workers};
 
 /// The maximum number of scans for a group's processes. Each scan catches processes forked during the previous one.
 const SCANS_MAX: u32 = 8;
@@ -17,13 +21,32 @@ const SCANS_MAX: u32 = 8;
 /// How long to wait for the processes killed by one scan to exit.
 const END_WAIT: Duration = Duration::from_millis(500);
 
+/// Kills what the handlers of this container's dead workers have left running. A worker calls this before it registers,
+/// because a broker in another container cannot see those processes.
+pub fn kill_handlers_of_ended_workers(dir: &RuntimeDir) {
+    // If the directory cannot be read, registering reports that.
+    let members = Workers::with_file(dir).unwrap_or_default().into_iter();
+    let ended = members.filter(|member| life_of_worker(dir, *member) == Life::Ended);
+    let ended: Vec<_> = ended.filter_map(|member| WorkerFile::read(dir, member)).collect();
+    kill_handlers_of(&ended);
+}
+
+/// Kills the remaining processes of these dead workers' handlers, and waits until they are gone.
+pub fn kill_handlers_of<'a>(dead: impl IntoIterator<Item = &'a WorkerState>) {
+    let killed = kill_groups(dead);
+    if killed > 0 {
+        let killed = count(killed as u64, "process");
+        info!("killed {killed} that dead workers had started");
+    }
+}
+
 /// Kills the process groups listed in the state files of dead workers, and returns the number of killed processes.
 /// There may be hundreds of groups, so they share each scan of `/proc`.
 ///
 /// The kernel does not reuse a group id while any process in the group is alive. So if the process with that id has a
 /// different start time from the group's leader, the id belongs to another group, which must not be killed. If there is
 /// no such process, the session distinguishes the group from a later one with the same id.
-pub(super) fn kill_groups<'a>(dead: impl IntoIterator<Item = &'a WorkerState>) -> usize {
+fn kill_groups<'a>(dead: impl IntoIterator<Item = &'a WorkerState>) -> usize {
     let dead: Vec<_> = dead.into_iter().filter(|worker| has_groups(worker)).collect();
     if dead.is_empty() {
         return 0;
@@ -91,7 +114,7 @@ fn groups_of(worker: &WorkerState) -> impl Iterator<Item = Group> {
 }
 
 /// Whether a dead worker's state file lists any process groups. If so, their processes may still be running.
-pub(super) fn has_groups(dead: &WorkerState) -> bool {
+pub fn has_groups(dead: &WorkerState) -> bool {
     groups_of(dead).next().is_some()
 }
 
