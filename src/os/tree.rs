@@ -3,19 +3,20 @@
 use std::ffi::CString;
 use std::fs::{self, Permissions};
 use std::io;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, openat, renameat, unlinkat};
 use rustix::io::Errno;
+use rustix::path::Arg;
 
 /// The recursion limit. Each level needs a descriptor and some stack space, so directories below this depth are moved
 /// to the top level first.
 const DEPTH_MAX: usize = 32;
 
 /// Removes a directory and its contents, if it exists. Never follows symlinks: if `path` is one, only the link is
-/// removed.
+/// removed. Never enters a mount point either, because its files may belong to somebody else.
 ///
 /// # Errors
 /// The first system error.
@@ -24,8 +25,11 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
         if path.is_symlink() {
             return fs::remove_file(path);
         }
-        empty_tree(path)?;
-        fs::remove_dir(path)
+        if !remove_if_empty(&CWD, path)? {
+            empty_tree(path)?;
+            fs::remove_dir(path)?;
+        }
+        Ok(())
     };
     ignore_missing(remove()).map(drop)
 }
@@ -40,22 +44,34 @@ pub fn empty_tree(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Empties `dir`, and returns whether any directory was moved to `top`.
+/// Returns whether the directory is gone. Fails for a mount point, which the kernel reports even if it has files.
+fn remove_if_empty(parent: &impl AsFd, name: impl Arg) -> io::Result<bool> {
+    match unlinkat(parent, name, AtFlags::REMOVEDIR) {
+        Err(Errno::BUSY) => Err(Errno::BUSY.into()),
+        removed => Ok(removed.is_ok()),
+    }
+}
+
+/// Removes as much as possible from `dir`, and returns whether any directory was moved to `top`.
 fn empty(dir: &OwnedFd, top: &OwnedFd, depth: usize) -> io::Result<bool> {
-    let mut has_moved = false;
+    let mut has_moved = Ok(false);
     for entry in Dir::read_from(dir)? {
         let name = entry?.file_name().to_owned();
         if name.as_c_str() != c"." && name.as_c_str() != c".." {
-            has_moved |= ignore_missing(remove_entry(dir, &name, top, depth))?;
+            let removed = ignore_missing(remove_entry(dir, &name, top, depth));
+            has_moved = has_moved.and_then(|before| Ok(removed? || before));
         }
     }
-    Ok(has_moved)
+    has_moved
 }
 
 fn remove_entry(dir: &OwnedFd, name: &CString, top: &OwnedFd, depth: usize) -> io::Result<bool> {
     match unlinkat(dir, name, AtFlags::empty()) {
         Err(Errno::ISDIR) => {}
         removed => return Ok(removed.map(|()| false)?),
+    }
+    if remove_if_empty(dir, name)? {
+        return Ok(false);
     }
     let below = open(dir, name)?;
     if depth == DEPTH_MAX {
@@ -68,7 +84,7 @@ fn remove_entry(dir: &OwnedFd, name: &CString, top: &OwnedFd, depth: usize) -> i
 }
 
 /// Opens a directory, and gives its owner all permissions.
-fn open(parent: &impl std::os::fd::AsFd, name: impl rustix::path::Arg) -> io::Result<OwnedFd> {
+fn open(parent: &impl AsFd, name: impl Arg) -> io::Result<OwnedFd> {
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let found = openat(parent, name, flags | OFlags::PATH, Mode::empty())?;
     if rustix::fs::fstat(&found)?.st_mode & 0o700 != 0o700 {

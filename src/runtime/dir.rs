@@ -37,8 +37,8 @@ const CLEANER_WAIT: Duration = Duration::from_secs(1);
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// Magic numbers of in-memory file systems (statfs(2)).
-const TMPFS_MAGIC: u64 = 0x0102_1994;
-const RAMFS_MAGIC: u64 = 0x8584_58f6;
+const TMPFS_MAGIC: u32 = 0x0102_1994;
+const RAMFS_MAGIC: u32 = 0x8584_58f6;
 
 /// Magic numbers of file systems that only one kernel uses: ext4, XFS, Btrfs, F2FS, ZFS and overlayfs.
 const LOCAL_MAGICS: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x2fc1_2fc1, 0x794c_7630];
@@ -253,17 +253,9 @@ impl RuntimeDir {
         BOOT.map(|id| id as u64).or_else(zero).ok_or_else(unknown)
     }
 
-    /// Whether every process that uses the directory shares its locks. With NFS or FUSE, some may be invisible.
-    pub(super) fn shows_all_locks(&self) -> bool {
-        #[allow(clippy::cast_sign_loss, reason = "the field's type depends on the architecture")]
-        let magic = fstatfs(&self.dir).map(|system| system.f_type as u32);
-        self.is_in_memory() || magic.is_ok_and(|magic| LOCAL_MAGICS.contains(&magic))
-    }
-
     /// Whether a reboot empties the directory, which means that all its files date from this boot.
     pub(super) fn is_in_memory(&self) -> bool {
-        let system = fstatfs(&self.dir).map(|system| u64::try_from(system.f_type));
-        matches!(system, Ok(Ok(TMPFS_MAGIC | RAMFS_MAGIC)))
+        matches!(magic_of(self), Some(TMPFS_MAGIC | RAMFS_MAGIC))
     }
 }
 
@@ -271,6 +263,16 @@ impl AsFd for RuntimeDir {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.dir.as_fd()
     }
+}
+
+/// Whether every process that uses this directory shares its locks. With NFS or FUSE, some may be invisible.
+pub(super) fn shows_all_locks(dir: impl AsFd) -> bool {
+    magic_of(dir).is_some_and(|magic| matches!(magic, TMPFS_MAGIC | RAMFS_MAGIC) || LOCAL_MAGICS.contains(&magic))
+}
+
+#[allow(clippy::cast_sign_loss, reason = "the field's type depends on the architecture")]
+fn magic_of(dir: impl AsFd) -> Option<u32> {
+    Some(fstatfs(dir).ok()?.f_type as u32)
 }
 
 /// Opens one level of the directory. It must be a real directory (not a symlink) that belongs to this user and is not

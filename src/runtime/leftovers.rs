@@ -5,11 +5,13 @@
 //! - **An owner has ended if its lock is free, or its pidfd says so.** Nothing else counts as evidence: pids and
 //!   namespace numbers are reused, and any process can sleep for longer than a timer. A later worker with the same
 //!   number proves nothing either, because the lock file may have been replaced.
-//! - **A process that still runs vetoes a free lock.** It must have the same container, pid and start time.
+//! - **A process that still runs vetoes a free lock.** It must have the same container, pid and start time, which
+//!   a worker's state file records. Temporary directories have no such file, but nothing recreates them without a lock.
 //! - **The lock is the last of an owner's traces to go.** Without it, nobody could tell that the others are leftovers.
 //! - **Whatever cannot be removed or bound now is tried again later.** Daemons *sweep* every [`SWEEP_EVERY`].
 //!
-//! When in doubt, a leftover stays. `docs/guarantees.md` tells users which ones do.
+//! When in doubt, a leftover stays, and `man/source/notes/broker.txt` tells users so. In particular, no sweep trusts
+//! the locks of a network file system, and no removal enters a mount point.
 //!
 //! # What zhit creates
 //!

@@ -13,8 +13,9 @@ use std::sync::Arc;
 use rustix::process::geteuid;
 
 use super::FailedRemovals;
+use super::dir::shows_all_locks;
 use super::files::{LockedDir, PlacedFile};
-use crate::os::remove_tree;
+use crate::os::{family, remove_tree};
 
 /// The prefix of each directory's name, which is followed by the owner's pid.
 const PREFIX: &str = "zhit-local-";
@@ -55,7 +56,8 @@ impl TemporaryBase {
         if self.is_in_place() {
             self.failed_removals.retry();
         }
-        if let Some(parent) = self.path().parent() {
+        // On a network file system, a worker on another machine would look dead at each sweep.
+        if let Some(parent) = self.path().parent().filter(|parent| has_reliable_locks(parent)) {
             remove_unused(parent, SANDBOX_PREFIX);
         }
     }
@@ -85,7 +87,7 @@ impl TemporaryBase {
     /// Whether this path has the name of such a directory.
     pub(super) fn is_base(path: &Path) -> bool {
         let name = path.file_name().and_then(OsStr::to_str);
-        name.is_some_and(|name| is_named(name, PREFIX))
+        name.is_some_and(|name| owner(name, PREFIX).is_some())
     }
 
     /// Path of the directory.
@@ -107,15 +109,27 @@ fn random_name(prefix: &str) -> io::Result<String> {
     ))
 }
 
-/// Whether a name consists of the prefix and a pid, and perhaps random digits.
-fn is_named(name: &str, prefix: &str) -> bool {
-    let pid = name.strip_prefix(prefix).and_then(|rest| rest.split('.').next());
-    pid.is_some_and(|pid| pid.parse::<u32>().is_ok())
+/// The pid in a directory's name; `None` if zhit did not choose this name.
+fn owner(name: &str, prefix: &str) -> Option<u32> {
+    let rest = name.strip_prefix(prefix)?;
+    let (pid, random) = rest.split_once('.').unwrap_or((rest, "0"));
+    u16::from_str_radix(random, 16).ok()?;
+    pid.parse().ok()
+}
+
+fn has_reliable_locks(parent: &Path) -> bool {
+    File::open(parent).is_ok_and(shows_all_locks)
 }
 
 fn remove_unused(parent: &Path, prefix: &str) {
+    // A pid proves little: it may be from another container, or another process may have it by now. It is asked only
+    // where the owner's lock might be invisible.
+    let asks_pid = !has_reliable_locks(parent);
+    let may_live = |pid: u32| asks_pid && pid != std::process::id() && family::is_alive(pid);
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
-        if let Some(name) = entry.file_name().to_str().filter(|name| is_named(name, prefix)) {
+        if let Some(name) = entry.file_name().to_str()
+            && owner(name, prefix).is_some_and(|pid| !may_live(pid))
+        {
             remove_if_unused(&entry.path(), name);
         }
     }
@@ -127,7 +141,6 @@ fn remove_if_unused(path: &Path, name: &str) {
     if !path.symlink_metadata().is_ok_and(belongs_to_user) {
         return;
     }
-    // The pid in the name proves nothing: it may be from another container, or another process may have it by now.
     let Ok(dir) = File::open(path) else { return };
     // A symbolic link at this path may lead elsewhere.
     let is_here = |found: fs::Metadata| PlacedFile::new(path.to_owned(), &found).is_in_place();
@@ -177,8 +190,16 @@ mod tests {
         let dead = |more: &str| format!("{PREFIX}{GONE}{more}");
         fs::create_dir_all(at(&dead("")).join("c/h")).unwrap();
         fs::create_dir(at(&dead(".00ff"))).unwrap();
-        let kept = ["a file", "a link", "locked", "another user's"].map(|what| (what, dead(&format!(".{what}"))));
-        let [file, link, locked, foreign] = kept.each_ref().map(|(_, name)| at(name));
+        let kept = [
+            ("a file", ".0001"),
+            ("a link", ".0002"),
+            ("locked", ".0003"),
+            ("another user's", ".0004"),
+            ("a user's copy", ".saved"),
+        ];
+        let kept = kept.map(|(what, suffix)| (what, dead(suffix)));
+        let [file, link, locked, foreign, copy] = kept.each_ref().map(|(_, name)| at(name));
+        fs::create_dir(copy).unwrap();
         fs::write(&file, "").unwrap();
         fs::create_dir(at("elsewhere")).unwrap();
         symlink("elsewhere", &link).unwrap();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -15,10 +16,15 @@ use crate::os::{clock, is_running, signal_process, start_ticks};
 /// program has exited.
 const COMMAND_STOPS_WITHIN: Duration = Duration::from_secs(10);
 
+/// How long a program that logs the command's output has to write the last lines. It normally ends with its input.
+const LOGGER_ENDS_WITHIN: Duration = Duration::from_secs(1);
+
 /// The processes that were doing a command's work when it was asked to exit.
 pub(super) struct Descendants {
     /// Their pids and start times.
     listed: BTreeSet<(u32, u64)>,
+    /// The command's stdout and stderr, as `/proc` names them.
+    outputs: Vec<PathBuf>,
     /// If so, all its descendants inherit that, and ignoring SIGHUP says nothing about them.
     command_ignores_hangup: bool,
     stop_at: Moment,
@@ -29,6 +35,7 @@ impl Descendants {
     pub(super) fn of(command: u32) -> Self {
         let mut descendants = Self {
             listed: BTreeSet::new(),
+            outputs: [1, 2].into_iter().filter_map(|fd| pipe_at(command, fd)).collect(),
             command_ignores_hangup: ignores_hangup(command),
             stop_at: clock::now() + COMMAND_STOPS_WITHIN,
         };
@@ -51,9 +58,23 @@ impl Descendants {
         // Parents come first. A script would go on with its next step if its program ended before it did.
         let mut all = Vec::from_iter(all);
         all.sort_by_key(|(pid, started)| (*started, *pid));
-        for (pid, started) in all {
-            signal_process(pid, started, Signal::TERM);
+        let loggers = self.loggers_among(&all);
+        let (loggers, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|(pid, _)| loggers.contains(pid));
+        terminate(&others);
+        let until = clock::now() + LOGGER_ENDS_WITHIN;
+        while clock::now() < until && loggers.iter().any(|(pid, started)| is_running(*pid, *started)) {
+            clock::pause();
         }
+        terminate(&loggers);
+    }
+
+    /// The processes that read the command's output, as after `exec > >(tee log)`, and their descendants.
+    fn loggers_among(&self, all: &[(u32, u64)]) -> BTreeSet<u32> {
+        let reads_output = |pid: &u32| pipe_at(*pid, 0).is_some_and(|input| self.outputs.contains(&input));
+        let readers = all.iter().map(|(pid, _)| *pid).filter(reads_output);
+        readers
+            .flat_map(|pid| started_by(pid).into_iter().chain([pid]))
+            .collect()
     }
 
     fn below(&self, ancestor: u32) -> impl Iterator<Item = (u32, u64)> {
@@ -68,6 +89,18 @@ impl Descendants {
             || outlives_handler(pid)
             || (!self.command_ignores_hangup && ignores_hangup(pid))
     }
+}
+
+fn terminate(processes: &[(u32, u64)]) {
+    for (pid, started) in processes {
+        signal_process(*pid, *started, Signal::TERM);
+    }
+}
+
+/// The name of the pipe at this descriptor of a process; `None` for any other kind of file.
+fn pipe_at(pid: u32, fd: u8) -> Option<PathBuf> {
+    let target = fs::read_link(format!("/proc/{pid}/fd/{fd}")).ok()?;
+    target.to_str()?.starts_with("pipe:").then_some(target)
 }
 
 fn ignores_hangup(pid: u32) -> bool {

@@ -10,6 +10,7 @@ use rustix::process::geteuid;
 
 use super::workers::{empty_directories_of_ended, remove_unfinished_files};
 use crate::os::clock;
+use crate::runtime::dir::shows_all_locks;
 use crate::runtime::state::{BROKER_FILE, BrokerFile};
 use crate::runtime::{HostLock, RuntimeDir, RuntimeError, RuntimePath, files};
 
@@ -95,7 +96,7 @@ impl AbandonedHost {
         let held = File::open(dir.open_path()).ok()?;
         // Root can open other users' directories, too.
         let is_ours = held.metadata().ok()?.uid() == geteuid().as_raw();
-        if !(is_ours && dir.shows_all_locks() && held.try_lock().is_ok() && HostLock::is_unused(&dir)) {
+        if !(is_ours && shows_all_locks(&dir) && held.try_lock().is_ok() && HostLock::is_unused(&dir)) {
             return None;
         }
         let last_turn = BrokerFile::find(&dir).ok()?.map(|file| file.turned_at());

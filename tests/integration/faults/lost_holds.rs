@@ -75,6 +75,19 @@ fn a_trap_can_use_the_scripts_programs_and_the_loss_is_reported_meanwhile() {
     wait_for_end(program);
 }
 
+/// The logger writes only after the shell has exited and its other program was stopped.
+#[test(wide("real time"))]
+fn a_logger_can_write_the_last_lines_of_a_trap() {
+    let mut host = Host::serving(1, &[]);
+    let script = "exec > >(read -r line; read -r _; echo $line >$ROOM/log); trap 'echo cleaned; exit' TERM; \
+                  sh -c 'echo >$ROOM/started; exec sleep 1000' & wait $!";
+    let holder = hold(&host, script);
+    host.wait_for_file("started");
+    host.take_worker().end_by(Signal::KILL);
+    holder.wait().code(6);
+    assert_eq!(host.wait_for_file("log"), "cleaned");
+}
+
 /// A shell runs no trap until its foreground program has exited. This one starts its child after the Hit was lost.
 #[test(wide("real time"))]
 fn a_program_that_keeps_the_trap_from_running_is_stopped_with_its_new_child() {

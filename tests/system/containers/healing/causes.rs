@@ -45,24 +45,24 @@ fn a_worker_starts_on_a_volume_that_a_killed_request_has_filled() {
     container(&host, &[], script).env("JOB", job).run().code(0);
 }
 
-/// Nobody can remove a directory while something is mounted in it.
+/// Nobody can remove a directory while something is mounted in it, and the mounted files are not zhit's.
 fn a_failed_removal_is_repeated() {
     let host = Host::new();
-    let script = r#"set -e
+    let script = r"set -e
         export TMPDIR=$ROOM
-        zhit worker --sandbox --framing lines -- sh -c 'while read -r _; do echo $ZHIT_DIR $HOME; done' &
+        mkdir $ROOM/data
+        echo kept >$ROOM/data/file
+        zhit worker --sandbox --framing lines -- sh -c 'while read -r _; do echo $ZHIT_DIR $HOME; done' 2>$ROOM/log &
         hit=$(zhit client --wait 1m --open --ttl 1m)
         dirs=$(zhit client --hit $hit x)
-        for dir in $dirs; do mkdir $dir/busy; mount -t tmpfs none $dir/busy; touch $dir/busy/file; done
+        for dir in $dirs; do mkdir $dir/busy; mount --bind $ROOM/data $dir/busy; touch $dir/upload; done
         zhit client --close $hit
-        for dir in $dirs; do while [ -e $dir/busy/file ]; do sleep 0.02; done; done
-        zhit client --wait 1m x
+        for dir in $dirs; do while [ -e $dir/upload ]; do sleep 0.02; done; done
+        until grep -q 'cannot remove scratch directory' $ROOM/log; do sleep 0.02; done
         for dir in $dirs; do umount $dir/busy; done
-        for dir in $dirs; do while [ -e $dir ]; do sleep 0.1; done; done"#;
-    container(&host, &[], script)
-        .run()
-        .code(0)
-        .says("cannot remove scratch directory");
+        for dir in $dirs; do while [ -e $dir ]; do sleep 0.1; done; done
+        cat $ROOM/data/file";
+    container(&host, &[], script).run().code(0).wrote("kept\n");
 }
 
 /// Beta restarts in another network namespace, and then alpha starts in beta's old one.
