@@ -3,85 +3,14 @@
 import subprocess
 import sys
 import textwrap
+from pathlib import Path
 
 import pytest
 from support import equal
 
-DEFINITIONS = """
-import dataclasses, enum, functools, os, typing, zhit
-
-class Colour(enum.Enum):
-    RED = 1
-
-@dataclasses.dataclass
-class Point:
-    x: int
-    def label(self):
-        return LABEL
-
-class Pair(typing.NamedTuple):
-    colour: Colour
-    point: Point
-
-class Refused(Exception):
-    pass
-
-class Part:
-    def pid(self):
-        return os.getpid()
-
-@functools.lru_cache(maxsize=None)
-def total(n):
-    return n and n + total(n - 1)
-
-class Engine:
-    handles = (Part,)
-    step = 0
-    @classmethod
-    def setup(cls):
-        cls.step = total(4)
-    @functools.cached_property
-    def colour(self):
-        return Colour.RED
-    def shift(self, point):
-        return Pair(self.colour, Point(point.x + self.step))
-    def refuse(self):
-        raise Refused("no")
-    def part(self):
-        return Part()
-    def echo(self, value):
-        return value
-
-LABEL = "old"
-"""
-USES = """
-pool = zhit.Pool(Engine)
-with pool.open() as engine:
-    method, LABEL = Point.label, "new"
-    pair = engine.shift(Point(1))
-    assert type(pair) is Pair and pair == (Colour.RED, Point(11)), pair
-    assert Point.label is method and pair.point.label() == "new"
-    pid = engine.part().pid()
-    assert pid != os.getpid()
-    try:
-        engine.refuse()
-    except Refused as error:
-        assert type(error) is Refused
-
-    # The copy lacks this class. Its own copy must not reset `Engine.step`.
-    @dataclasses.dataclass
-    class Later:
-        point: Point
-        def engine(self):
-            return Engine
-    assert engine.echo(Later(Point(2))) == Later(Point(2)) and engine.shift(Point(1)).point.x == 11
-with zhit.Pool(Engine, pickle=False) as plain, plain.open() as other:
-    assert other.shift(Point(1)) == Pair(Colour.RED, Point(11))
-del pool, engine
-__import__("pools").wait_for_end(pid)
-print("ok")
-"""
-BODY = textwrap.indent(DEFINITIONS + USES, "    ")
+PROGRAMS = Path(__file__).parent / "programs/test_copies"
+ENGINE = (PROGRAMS / "engine.py").read_text()
+BODY = textwrap.indent(ENGINE, "    ")
 SPAWN = """
 import multiprocessing, zhit
 def helper():
@@ -115,13 +44,13 @@ LOCKED = "import threading, zhit\nLOCK = threading.Lock()\nclass Locked:\n    de
 SCRIPTS = {
     "local": f"def main():\n{BODY}\nmain()",
     "guarded": f"if __name__ == '__main__':\n{BODY}",
-    "reloaded": "main = __import__('sys').modules.pop('__main__')" + DEFINITIONS + USES,
+    "reloaded": "main = __import__('sys').modules.pop('__main__')\n" + ENGINE,
     "spawn": SPAWN,
 }
 
 
 def test_a_class_without_a_file_is_copied(site):
-    equal(site.run(sys.executable, "-c", DEFINITIONS + USES), "ok\n")
+    equal(site.run(sys.executable, "-c", ENGINE), "ok\n")
 
 
 @pytest.mark.parametrize("name", SCRIPTS)

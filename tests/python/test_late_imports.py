@@ -5,11 +5,13 @@ import os
 import shutil
 import socket
 import sys
+from pathlib import Path
 
 import pytest
 from pools import User
 from support import ROOT, equal, eventually
 
+PROGRAMS = Path(__file__).parent / "programs/test_late_imports"
 SLOW = {"ssl", "inspect", "dataclasses", "tempfile", "shutil", "random", "hmac", "zhit._keeper.protocol"}
 
 LIB = """
@@ -41,34 +43,6 @@ def modules():
 
 RAISE_SSL = "import ssl; raise ssl.SSLError(1, 'bad')"
 
-UPGRADE = """
-import asyncio, glob, io, json, sys, zhit, lib
-
-async def call_async(pool):
-    return await pool.call_async("run", "result = 1")
-
-if __name__ == "__main__":
-    user = eval(sys.argv[1])
-    user.submit(*([lib.run] if hasattr(user, "shutdown") else ["run"]), "").result()
-    for path in glob.glob("package/zhit/**/*.py", recursive=True):
-        with open(path, "w") as file:
-            file.write("raise SystemExit(f'{__name__} was imported after the upgrade')")
-    zhit.Raised, zhit.Stream, zhit.Into, zhit.Sandbox, zhit.AsyncProxy
-    if hasattr(user, "shutdown"):
-        assert list(user.map(lambda number: [number], [1, 2], chunksize=2)) == [[1], [2]]
-        assert type(user.submit(lib.run, "1 / 0").exception()) is ZeroDivisionError
-        user.shutdown()
-    else:
-        with user.open() as page:
-            page.log()
-            page.copy(zhit.Stream(io.BytesIO(b"data")), zhit.Into(copy := io.BytesIO()))
-            assert copy.getvalue() == b"data"
-            assert "types" in page._caller.ask({"do": "list", "accept": ["types"]})
-        assert isinstance(answers := user.ask_all("ask"), zhit.Answers) and list(answers.results.values()) == [1]
-        assert asyncio.run(call_async(user)) == 1
-        assert type(user.submit("run", "1 / 0").exception()) is ZeroDivisionError
-        user.close()
-"""
 
 # The thread stays in its import until the main thread has begun to fork.
 FORK = """
@@ -304,7 +278,7 @@ def test_a_fork_waits_for_a_late_import(site, cause):
 )
 def test_a_running_pool_imports_nothing_of_an_upgraded_package(site, user):
     shutil.copytree(ROOT / "python/zhit", site.folder / "package/zhit", ignore=shutil.ignore_patterns("__pycache__"))
-    run(site, UPGRADE, user, env={"PYTHONPATH": str(site.folder / "package")})
+    run(site, (PROGRAMS / "upgrade.py").read_text(), user, env={"PYTHONPATH": str(site.folder / "package")})
     assert "upgrade" not in site.log("run")
 
 

@@ -2,10 +2,13 @@
 
 import shutil
 import sys
+from pathlib import Path
 
 import pytest
+import support
 from support import ROOT, equal
 
+PROGRAMS = Path(__file__).parent / "programs/test_mixed_releases"
 PREVIOUS = (ROOT / "tests/commit-of-previous-release").read_text().split()[-1]
 COMMITS = {
     "0.4.0": "f3f2e052",
@@ -68,59 +71,6 @@ class Lib:
     def version(cls): return 1
 """
 
-PAGE = """
-import contextlib, io, subprocess, sys
-import zhit
-from lib import *
-from support import equal, raises
-
-address, own, other, release = sys.argv[1:]
-has_oldest_server = release == "0.4.0" and address.endswith("old_server.sock")
-with zhit.Pool(Lib, address=address, pickle=True, slots=1) as pool:
-    chunks = {"chunksize": 3} if hasattr(zhit, "Executor") else {}
-    items = [*range(10), *([n] * n for n in range(10)), Point(1), bytes(100_000), None]
-    equal(list(pool.map(Lib.echo, items, **chunks)), items)
-    equal([future.result() for future in [pool.submit(Lib.echo, value=item) for item in items]], items)
-    equal(type(pool.submit(Lib.refuse).exception()), Refusal)
-    equal([type(each) for each in pool.map(Lib.save, range(4), return_exceptions=True, **chunks)], [AttributeError] * 4)
-with zhit.Pool(Lib, address=address, pickle=True).open() as lib:
-    assert zhit.__file__.startswith(own) and lib.home().startswith(other)
-    length, tally = Meters(2), Tally("aab")
-    length.unit = tally.unit = "m"
-    values = [Color.RED, length, tally, Point(1), bytes(100_000)]
-    *copies, error = lib.echo([*values, Refusal(7, Color.RED)])
-    equal([(type(copy), copy) for copy in copies], [(type(value), value) for value in values])
-    equal([copies[1].unit, copies[2].unit, type(error), str(error), error.color], ["m", "m", Refusal, "page 7", Color.RED])
-    equal(lib.echo(lib.parts())[0].size(), 3)
-    equal(type(lib.answers()), zhit.Answers)
-    with contextlib.redirect_stderr(io.StringIO()) as stderr:
-        equal([lib.save(file := io.BytesIO()), file.getvalue()], [5, b"" if release == "0.4.0" else b"saved"])
-    equal("too old to copy it back" in stderr.getvalue(), has_oldest_server)
-
-    class OnlyHere: pass
-    part = lib.parts()[0]
-    equal([len(part), part == lib.parts()[0], part != 1, part == "x"], [3, True, True, "a rule"])
-    equal([part == map(str, []), part == OnlyHere()], [False, False])
-    if has_oldest_server:
-        with raises(TypeError, "too old"):
-            part != "x"
-        with raises(AttributeError, "too old"):
-            part.title = "x"
-
-    with raises(Refusal, "page 7") as caught:
-        lib.refuse()
-    equal([caught[0].color, type(caught[0].__cause__)], [Color.RED, ServerTraceback])
-    assert other not in str(caught[0].__cause__), "the traceback begins in zhit"
-    with raises(zhit.Raised, "GlpkError: no basis"):
-        lib.native()
-    with raises(TypeError, "convert it to a list") as caught:
-        lib.lazy()
-    equal(type(caught[0]).__name__, "_Refused")
-
-    # A process that has not imported zhit opens what the other release has stored.
-    show = "import pickle, sys; print(*(type(item).__name__ for item in pickle.load(sys.stdin.buffer)))"
-    equal(subprocess.check_output([sys.executable, "-c", show], input=lib.stored()), b"Raised ServerTraceback Answers\\n")
-"""
 
 # These functions are in pickles only if numpy or cloudpickle is installed.
 NAMES = """
@@ -129,29 +79,6 @@ zhit.Pool
 for name in "pickles._records copies.find copies._fill_once copies._cached_property copies._cache_wrapper".split():
     lines = "zhit.{}\\n{}\\n".format(*name.split(".")).encode()
     assert pickle.dumps(pickle.loads(b"c" + lines + b"."), 0).startswith(b"c" + lines), name
-"""
-
-# The package is replaced under a process that runs. Its keeper starts new servers, and it starts a new keeper.
-UPGRADE = """
-import os, shutil, sys
-import zhit
-from lib import Lib
-from support import equal, raises
-
-class Fresh(Lib):
-    def is_new(self): return os.path.exists(os.path.join(os.path.dirname(self.home()), "new"))
-    def crash(self): os._exit(1)
-
-if __name__ == "__main__":
-    running = zhit.Pool(Fresh, processes=1, wait=60)
-    equal(running.submit(Fresh.is_new).result(), False)
-    os.rename("site/zhit", "site/previous")
-    os.rename("next", "site/zhit")
-    with raises(zhit.Lost), running.open() as lib:
-        lib.crash()
-    for pool in running, zhit.Pool(Fresh, processes=1, isolated=True):
-        equal(pool.submit(Fresh.is_new).result(), True)
-        pool.close()
 """
 
 
@@ -207,7 +134,7 @@ def previous(site, release):
 
 
 def using(package):
-    return {"PYTHONPATH": f"{package}:{ROOT / 'tests/libraries'}"}
+    return {"PYTHONPATH": f"{package}:{Path(support.__file__).parent}"}
 
 
 @pytest.mark.parametrize("name", ["old_page", "old_server"])
@@ -216,38 +143,15 @@ def test_the_releases_understand_each_other(site, previous, release, name):
     host = (sys.executable, "-m", "zhit.host", "--pickle", *["--share-hits"] * (release != "0.4.0"), "lib:Lib")
     site.worker("--pool", name, "--server", "--", *host, env=using(server))
     address = site.listener("--pool", name, "--wait", "60s", address=f"{name}.sock")
-    site.run(sys.executable, site.write("page.py", PAGE), address, page, server, release, env=using(page))
+    site.run(sys.executable, shutil.copy(PROGRAMS / "page.py", site.folder), address, page, server, release, env=using(page))
     equal(site.run(sys.executable, "-c", NAMES, env=using(page)), "")
-
-
-COPIED = """
-import dataclasses, enum, sys, typing, zhit
-T, MISSING = typing.TypeVar("T"), object()
-
-class Planet(enum.Enum):
-    EARTH = HOME = 6
-    def __init__(self, mass): self.mass = mass
-
-class Row(typing.TypedDict):
-    planet: Planet
-
-@dataclasses.dataclass
-class Box(typing.Generic[T]):
-    item: T
-
-def job(box: Box[Row], other=MISSING):
-    return box.item, other is MISSING, Planet.HOME.mass, typing.get_type_hints(Row)
-
-with zhit.Pool("apply:Apply", address=sys.argv[1], pickle=True) as pool:
-    assert pool.call("apply", job, Box(1)) == (1, True, 6, {"planet": Planet})
-"""
 
 
 @pytest.mark.parametrize("release", previous_and())
 def test_an_old_server_loads_all_parts_of_a_copy(site, previous):
     site.write("apply.py", "class Apply:\n    def apply(self, function, *args): return function(*args)")
     site.worker("--server", "--", sys.executable, "-m", "zhit.host", "--pickle", "apply:Apply", env=using(previous))
-    site.run(sys.executable, "-c", COPIED, site.listener("--wait", "60s"))
+    site.run(sys.executable, "-c", (PROGRAMS / "copied.py").read_text(), site.listener("--wait", "60s"))
 
 
 def test_functions_keep_their_names_in_pickles(site):
@@ -262,7 +166,7 @@ def replace(site, first, second, script):
 
 
 def test_the_package_is_replaced_under_a_running_process(site, previous):
-    replace(site, previous, CURRENT, UPGRADE)
+    replace(site, previous, CURRENT, (PROGRAMS / "upgrade.py").read_text())
 
 
 @pytest.mark.parametrize("release", previous_and("0.5.0", "0.7.0", "0.9.0", "0.10.0", "0.11.0"))

@@ -1,10 +1,12 @@
 """With OpenTelemetry, pages and calls are spans, and the spans of the class are children of their call."""
 
 import sys
+from pathlib import Path
 
 import pytest
 from support import eventually
 
+PROGRAMS = Path(__file__).parent / "programs/test_pool_traces"
 LIB = """
 import contextvars, os, time
 from opentelemetry import context, trace
@@ -31,57 +33,7 @@ class Lib:
 """
 
 # Each case continues this script, because a process sets its tracer provider only once.
-PAGE = """
-import asyncio, sys, time, zhit
-from support import equal, raises
-
-route = sys.argv[1]
-pool = zhit.Pool("lib:Lib", **{"own": {}, "address": {"address": "page.sock"}, "here": {"in_process": True}}[route])
-if route != "here":
-    pool.call("leak")
-    equal([pool.call("parent"), pool.call("kept"), "opentelemetry" in sys.modules], [None, "stays", False])
-
-from opentelemetry import trace
-from opentelemetry.sdk.trace import TracerProvider, export
-from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-equal(pool.call("parent"), None)
-exporter, provider = InMemorySpanExporter(), TracerProvider()
-provider.add_span_processor(export.SimpleSpanProcessor(exporter))
-trace.set_tracer_provider(provider)
-tracer = trace.get_tracer("page")
-
-def taken(parents):
-    spans = exporter.get_finished_spans()
-    exporter.clear()
-    names = {span.context.span_id: span.name for span in spans}
-    equal(sorted((span.name, span.parent and names[span.parent.span_id]) for span in spans), sorted(parents.items()))
-    return {span.name: span for span in spans}
-def ids(span):
-    return [span.context.trace_id, span.context.span_id]
-def page(parent, *calls):
-    return {"zhit.page": parent, "zhit.wait": "zhit.page", **{f"zhit.call {name}": "zhit.page" for name in calls}}
-"""
-WAIT = """
-with pool.open():
-    exporter.clear()
-    with raises(zhit.Busy):
-        pool.options(wait=0.1).call("now")
-    equal({span.attributes["error.type"] for span in taken(page(None, "now")).values()}, {"Busy"})
-    waiting = pool.options(wait=60).submit("now")
-    for _ in range(2):
-        still_full_at = time.time_ns()
-        with raises(zhit.Busy):
-            pool.options(wait=0.2).call("now")
-waiting.result()
-(wait,) = [span for span in exporter.get_finished_spans() if span.name == "zhit.wait" and span.status.is_ok]
-assert wait.start_time < still_full_at < wait.end_time
-"""
-FUNCTION_OF_JOB = """
-with zhit.Executor(1) as executor:
-    for name, chunksize in ("abs", 1), ("hex", 2):
-        list(executor.map(eval(name), range(chunksize), chunksize=chunksize))
-        equal(taken(page(None, "run"))["zhit.call run"].attributes["zhit.function"], name)
-"""
+PAGE = (PROGRAMS / "page.py").read_text()
 
 
 @pytest.fixture(scope="module")
@@ -97,8 +49,10 @@ def run_page(site, route, code):
 
 
 @pytest.mark.parametrize("route", ["here", "own", "address"])
-def test_pages_calls_jobs_and_waits_are_spans(site, route):
+def test_pages_calls_and_jobs_are_spans(site, route):
     code = """
+import asyncio
+from support import raises
 with tracer.start_as_current_span("request"), pool.options(label="/a").open() as lib:
     with tracer.start_as_current_span("step"):
         parent = lib.parent()
@@ -116,9 +70,41 @@ for job in pool.call, lambda name: pool.submit(name).result(), lambda name: asyn
         parent = job("parent")
     equal(parent, ids(taken({"request": None, **page("request", "parent")})["zhit.call parent"]))
 """
-    trace = run_page(site, route, code + (FUNCTION_OF_JOB if route == "here" else WAIT))
+    trace = run_page(site, route, code)
     if route == "address":
         eventually("the access log has the trace", lambda: trace in (site.folder / "access.json").read_text())
+
+
+@pytest.mark.parametrize("route", ["own", "address"])
+def test_the_wait_for_a_slot_is_a_span(site, route):
+    code = """
+import time
+from support import raises
+with pool.open():
+    exporter.clear()
+    with raises(zhit.Busy):
+        pool.options(wait=0.1).call("now")
+    equal({span.attributes["error.type"] for span in taken(page(None, "now")).values()}, {"Busy"})
+    waiting = pool.options(wait=60).submit("now")
+    for _ in range(2):
+        still_full_at = time.time_ns()
+        with raises(zhit.Busy):
+            pool.options(wait=0.2).call("now")
+waiting.result()
+(wait,) = [span for span in exporter.get_finished_spans() if span.name == "zhit.wait" and span.status.is_ok]
+assert wait.start_time < still_full_at < wait.end_time
+"""
+    run_page(site, route, code)
+
+
+def test_the_span_of_an_executors_job_names_its_function(site):
+    code = """
+with zhit.Executor(1) as executor:
+    for name, chunksize in ("abs", 1), ("hex", 2):
+        list(executor.map(eval(name), range(chunksize), chunksize=chunksize))
+        equal(taken(page(None, "run"))["zhit.call run"].attributes["zhit.function"], name)
+"""
+    run_page(site, "here", code)
 
 
 def test_only_real_errors_count(site):
@@ -136,6 +122,7 @@ class Book:
     site.write("book.py", book)
     code = """
 import json
+from support import raises
 exporter.clear()
 with zhit.Pool("book:Book", access_log="books") as books, books.open() as book:
     equal([a + b for a in book for b in book], ["aa", "ab", "ba", "bb"])

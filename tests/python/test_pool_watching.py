@@ -5,6 +5,7 @@ import json
 import os
 import re
 import shlex
+import shutil
 import signal
 import sys
 from pathlib import Path
@@ -14,6 +15,7 @@ import zhit
 from pools import User
 from support import eventually
 
+PROGRAMS = Path(__file__).parent / "programs/test_pool_watching"
 LIB = """
 import ctypes, os, resource, zhit
 resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
@@ -216,33 +218,8 @@ class Engine:
     def rows(self):
         yield os._exit(1)
 """
-PAGE = """
-import zhit
-from engine import Engine, convert
-
-def check(name, function):
-    try:
-        function()
-    except zhit.Lost as error:
-        assert f"during {name}, the server" in str(error), error
-    else:
-        raise AssertionError(name)
-
-def page(use, *args):
-    with pool.open(*args) as engine:
-        use(engine)
-
-with zhit.Pool(Engine, processes=1) as pool:
-    assert pool.call("command")[2] == "zhit=engine:Engine"
-    check("__init__", lambda: page(id, True))
-    check("size", lambda: page(lambda engine: engine.size))
-    check("next(rows)", lambda: page(lambda engine: list(engine.rows())))
-with zhit.Executor(1) as executor:
-    check("convert", executor.submit(convert, 1).result)
-    check("convert", lambda: list(executor.map(convert, range(4), chunksize=4)))
-"""
 
 
 def test_a_crash_names_what_has_run(site):
     site.write("engine.py", ENGINE)
-    site.run(sys.executable, site.write("page.py", PAGE), seconds=150)
+    site.run(sys.executable, shutil.copy(PROGRAMS / "crashes.py", site.folder), seconds=150)

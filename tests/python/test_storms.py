@@ -9,6 +9,7 @@ import contextlib
 import importlib
 import os
 import random
+import shutil
 import signal
 import sys
 import threading
@@ -19,6 +20,7 @@ import zhit
 from support import PATIENCE, equal, eventually, note_progress
 from zhit._keeper import life
 
+PROGRAMS = Path(__file__).parent / "programs/test_storms"
 SEED = int(os.environ.get("ZHIT_STORM_SEED", "1"))
 FAULTS, JOBS = (200, 20_000) if os.environ.get("ZHIT_STORM") == "full" else (30, 5000)
 LONG = pytest.mark.release
@@ -44,40 +46,6 @@ class Counter:
             file.write(name + "\\n")
         self.count += 1
         return MODEL, name, self.count
-"""
-WEB = """
-import itertools, os, random, signal, sys, threading, traceback, zhit
-
-arguments = {"preload": True, "max_hits": 2} if sys.argv[2] == "True" else {}
-pool, rng = zhit.Pool("counter:Counter", processes=2, wait=60, **arguments), random.Random(sys.argv[1])
-
-def note(text):
-    with open("pages", "a") as file:
-        file.write(f"{os.getpid()} {text}\\n")
-
-def pages(name):
-    for page in itertools.count():
-        if os.path.exists("stop"):
-            return note("ends")
-        try:
-            with pool.open() as counter:
-                for number in 1, 2:
-                    call = f"{name}/{page}/{number}"
-                    assert counter.add(call) == (os.environ["MODEL"], call, number)
-            note("served")
-        except zhit.Error:
-            note("failed")
-        except BaseException:
-            note("wrong " + repr(traceback.format_exc()))
-        threading.Event().wait(rng.random() / 10)
-
-thread = threading.Thread(target=pages, args=(sys.argv[1],))
-thread.start()
-threading.Event().wait(rng.random() / 5)
-if rng.random() < 0.5 and not os.fork():
-    pages(sys.argv[1] + "-child")
-    os._exit(0)
-thread.join()
 """
 
 
@@ -124,7 +92,7 @@ def may_harm(pid, harmed):
 @pytest.mark.parametrize("faults", [5, pytest.param(FAULTS, marks=LONG)])
 def test_pages_survive_a_storm_of_kills(site, faults, preload):
     site.write("counter.py", LIBRARY)
-    site.write("web.py", WEB)
+    shutil.copy(PROGRAMS / "web.py", site.folder)
     site.write("pages", "")
     rng, harmed = random.Random(SEED), {}
     for step in range(faults):
