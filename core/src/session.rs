@@ -20,7 +20,7 @@
 //! | `host_selector.rs` | which host to ask |
 //! | `silent_lease.rs` | the suspended worker that has the Hit |
 //! | `open_hit.rs`, `direct_route.rs` | what the slot has reported, and the connection to it |
-//! | `exchange.rs` | the requests and replies |
+//! | `exchange.rs` | the requests, replies and cancellations, except that the event files drive its two streams directly |
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -327,10 +327,7 @@ impl Session {
         let mut session = Self {
             numbers: Numbers::of_opened(opened),
             opened: Some(opened.clone()),
-            exchange: Exchange {
-                first_seq: 1,
-                ..Exchange::new(opened.first_seq, FIRST_CREDIT_BYTES, config.replies_max)
-            },
+            exchange: Exchange::continuing_at(opened.first_seq, FIRST_CREDIT_BYTES, config.replies_max),
             phase: Phase::Open(Box::new(OpenHit::in_slot_thread(now))),
             ..Self::open(now, opened.hit, Config { ttl, ..config })
         };

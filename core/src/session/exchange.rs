@@ -1,19 +1,23 @@
 //! The requests and replies of a client, and the methods for its reader and writer.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::Session;
 use crate::protocol::limits::WINDOW_BYTES;
-use crate::protocol::message::{Channel, Left};
+use crate::protocol::message::{Channel, Left, Opened};
 use crate::protocol::stream::{BufferedData, Piece, Receiver, Sender};
 use crate::protocol::{Moment, Status};
 
+/// Only this file assigns the fields. `requests` and `replies` are state machines of their own, which the files that
+/// handle events drive directly.
 #[derive(Debug)]
 pub(super) struct Exchange {
     /// Number of this client's first request. Earlier ones belong to other clients.
     pub(super) first_seq: u64,
     /// What became of earlier clients' requests (rule O8), until `take_earlier_requests` returns it.
-    pub(super) left: Option<Left>,
+    left: Option<Left>,
     pub(super) requests: Sender,
     pub(super) replies: Receiver,
     /// The request that a server began during a loan, or 0. It is running even though this client has sent none of its
@@ -41,6 +45,35 @@ impl Exchange {
             cancelled: (0, Moment::ZERO),
             stopped: 0,
         }
+    }
+
+    /// Continues the requests of the Hit's first client at `next_seq`, because the server answered the earlier ones.
+    pub(super) fn continuing_at(next_seq: u64, credit: u64, replies_max: u64) -> Self {
+        Self {
+            first_seq: 1,
+            ..Self::new(next_seq, credit, replies_max)
+        }
+    }
+
+    /// Starts at the request number that the slot has assigned to a client that takes over a Hit.
+    pub(super) fn on_attached(&mut self, now: Moment, opened: &Opened, replies_max: u64) {
+        *self = Self {
+            left: Some(opened.left),
+            is_complete: self.is_complete,
+            ..Self::new(opened.first_seq, opened.ack.limit, replies_max)
+        };
+        // This acknowledgement is the only way for the slot to learn this client's credit.
+        self.replies.ack_within(now, Duration::ZERO);
+    }
+
+    /// Makes a cancellation due at once, because the old route may have lost it.
+    pub(super) const fn on_new_route(&mut self, now: Moment) {
+        self.cancelled.1 = now;
+    }
+
+    /// Schedules the next CLOSE for the cancelled request.
+    pub(super) fn on_cancel_sent(&mut self, now: Moment, interval: Duration) {
+        self.cancelled.1 = now + interval;
     }
 }
 

@@ -103,13 +103,7 @@ impl Session {
                 return self.end_by_violation(&"its first request has number 0");
             }
             self.config.ttl = Duration::from_millis(u64::from(opened.ttl_ms)).max(self.config.interval);
-            self.exchange = Exchange {
-                left: Some(opened.left),
-                is_complete: self.exchange.is_complete,
-                ..Exchange::new(opened.first_seq, opened.ack.limit, self.config.replies_max)
-            };
-            // This acknowledgement is the only way for the slot to learn this client's credit.
-            self.exchange.replies.ack_within(now, Duration::ZERO);
+            self.exchange.on_attached(now, &opened, self.config.replies_max);
         }
         let is_direct = route == Route::Direct;
         let old_route_works =
@@ -125,8 +119,7 @@ impl Session {
             let waited = now.since(asking.wait.began_at());
             self.phase = Phase::Open(Box::new(OpenHit::new(now, waited, round_trip)));
         }
-        // The old route may have lost the cancellation.
-        self.exchange.cancelled.1 = now;
+        self.exchange.on_new_route(now);
         let requests = &mut self.exchange.requests;
         let taken = requests.on_new_route(now, opened.ack, opened.takes_late && old_route_works);
         self.opened = Some(opened);

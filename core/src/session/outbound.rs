@@ -295,7 +295,7 @@ impl Session {
         let is_complete = self.seq() > request;
         let is_stopped = request == self.exchange.stopped;
         if request == self.answered() + 1 && (is_complete || (is_stopped && self.is_mid_request())) && at <= now {
-            self.exchange.cancelled.1 = now + self.config.interval;
+            self.exchange.on_cancel_sent(now, self.config.interval);
             let reason = if is_stopped {
                 CloseReason::StopRequest
             } else {
