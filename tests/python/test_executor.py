@@ -17,6 +17,8 @@ from support import PATIENCE, equal, eventually, limits, raises
 both = pytest.mark.modes("program", "children")
 also_patched = pytest.mark.modes("program", "children", "gevent", "eventlet")
 
+PROGRAMS = pathlib.Path(__file__).with_name("programs") / "test_executor"
+
 ENGINE = """
 import pathlib, threading, time
 
@@ -32,141 +34,6 @@ def counter():
 def hang(name):
     pathlib.Path(name).touch()
     time.sleep(1000)
-"""
-
-# It has no main guard.
-FUNCTIONS = """
-import _thread, dataclasses, enum, functools, os, pickle, zhit, engine
-from support import equal, raises
-
-print("begins", flush=True)
-MODEL, SCALE, SEEN, LOCK = None, 2, [], _thread.RLock()  # The locks of eventlet can be copied.
-
-@dataclasses.dataclass
-class Point:
-    x: int
-
-class Color(enum.Enum):
-    RED = 1
-
-class Odd(Exception):
-    pass
-
-def load(name):
-    global MODEL
-    MODEL = name
-
-def scaled(point):
-    return Point(point.x * SCALE) if isinstance(point, Point) else None
-
-@functools.lru_cache
-def fibonacci(n):
-    return n if n < 2 else fibonacci(n - 1) + fibonacci(n - 2)
-
-def see(item):
-    SEEN.append(item)
-    return SEEN
-
-def fail():
-    raise Odd(7)
-
-def locked():
-    return LOCK.acquire()
-
-def late():
-    return LATE
-
-def closures(run):
-    items = []
-    count = lambda: len(items)
-    equal(run(count), 0)
-    items.append(1)
-    equal(run(count), 1)
-
-def check(run):
-    global SCALE, LATE
-    SCALE = 2
-    equal(run(scaled, Point(3)), Point(6))
-    SCALE = 5
-    equal(run(scaled, Point(3)), Point(15))
-    equal(run(lambda color: (color, scaled(Point(1)), scaled), Color.RED), (Color.RED, Point(5), scaled))
-    equal(run(functools.partial(fibonacci, 30)), 832040)
-    equal([run(see, 1), run(see, 2)], [[1], [1, 2]])
-    equal([run(engine.counter()), run(engine.counter())], [1, 2])
-    equal(pickle.loads(run(pickle.dumps, Point(4))), Point(4))
-    equal(run(lambda: pickle.loads(pickle.dumps((scaled, Color.RED)))), (scaled, Color.RED))
-    closures(run)
-    with raises(Odd, "7") as caught:
-        run(fail)
-    assert "raise Odd(7)" in str(caught[0].__cause__)
-    with raises(TypeError, "cannot copy the global LOCK"):
-        run(locked)
-    with raises(NameError):
-        run(late)
-    LATE = 1
-    equal(run(late), 1)
-    del LATE
-"""
-WITH_EXECUTOR = """
-with zhit.Executor(1, initializer=load, initargs=["german"]) as executor:
-    check(lambda *arguments: executor.submit(*arguments).result())
-    equal(executor.submit(lambda: MODEL).result(), "german")
-    executor.submit(print, "from a job").result()
-    equal(list(executor.map(lambda n: -n, range(5), chunksize=2)), [0, -1, -2, -3, -4])
-"""
-WITH_POOL = """
-with zhit.Pool(engine.Solver) as pool:
-    check(functools.partial(pool.call, "apply"))
-"""
-
-# The servers run this script, and must not get a second `Point`.
-SERVED = """
-import dataclasses, threading, zhit
-from support import equal
-
-LOCK = threading.Lock()
-
-@dataclasses.dataclass
-class Point:
-    x: int
-
-def locked():
-    return LOCK.locked()
-
-class Solver:
-    def apply(self, function):
-        return isinstance(result := function(), Point), result
-
-if __name__ == "__main__":
-    def guarded():
-        return Point(2)
-
-    for arguments in {}, {"in_process": True}:
-        with zhit.Pool(Solver, **arguments) as pool:
-            equal([pool.call("apply", each) for each in (locked, lambda: Point(1), guarded)], [(False, False), (True, Point(1)), (True, Point(2))])
-"""
-
-NAMED = """
-import os, subprocess, sys, zhit
-from support import equal
-
-has_children = "ZHIT_CHILD_SERVERS" in os.environ
-
-def load():
-    global LOADER
-    LOADER = os.getpid()
-
-def named():
-    return zhit.Executor(1, initializer=load, pool="shared")
-
-if sys.argv[1:]:
-    with named() as executor:
-        print(executor.submit(lambda: LOADER).result())
-    sys.exit()
-
-with named() as executor:
-    pid = executor.submit(os.getpid).result()
-    equal(int(subprocess.check_output([sys.executable, __file__, "other"])) == pid, not has_children)
 """
 
 # Nobody calls `shutdown` or `close`.
@@ -200,25 +67,25 @@ def engine(here):
     return importlib.import_module("engine")
 
 
-def output_of(site, source):
+def output_of(site, source, *words):
     quiet = "import warnings; warnings.filterwarnings('ignore', r'\\s*Eventlet is deprecated')\n" if site.patch else ""
-    output = site.run(sys.executable, site.write("script.py", quiet + site.patch + source))
+    output = site.run(sys.executable, site.write("script.py", quiet + site.patch + source), *words)
     equal(site.log("run"), "")
     return output
 
 
 @also_patched
 def test_functions_of_the_script_reach_an_executor(site):
-    equal(output_of(site, FUNCTIONS + WITH_EXECUTOR), "begins\nfrom a job\n")
+    equal(output_of(site, (PROGRAMS / "functions.py").read_text()), "begins\nfrom a job\n")
 
 
 def test_functions_of_the_script_reach_a_pool(site):
-    equal(output_of(site, FUNCTIONS + WITH_POOL), "begins\n")
+    equal(output_of(site, (PROGRAMS / "functions.py").read_text(), "pool"), "begins\n")
 
 
 @both
 def test_servers_that_run_the_script_get_no_second_class(site):
-    equal(output_of(site, SERVED), "")
+    equal(output_of(site, (PROGRAMS / "served.py").read_text()), "")
 
 
 @both
@@ -233,7 +100,7 @@ def test_a_job_prints_at_the_exit(site):
 
 @both
 def test_processes_share_an_executor_with_a_name(site):
-    equal(site.run(sys.executable, site.write("named.py", NAMED)), "")
+    equal(site.run(sys.executable, PROGRAMS / "named.py"), "")
 
 
 @pytest.mark.parametrize(

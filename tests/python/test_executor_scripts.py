@@ -8,6 +8,7 @@ import signal
 import sys
 import threading
 import types
+from pathlib import Path
 
 import pytest
 import zhit
@@ -19,35 +20,7 @@ from zhit._load import statements
 
 both = pytest.mark.modes("program", "children")
 
-COPIES = """
-import dataclasses, random, typing, numpy, zhit
-from random import randint, random as draw
-from numpy.random import rand
-OWN, DATA = random.Random(1), {"a": 1}
-look_up = DATA.get
-
-@dataclasses.dataclass(frozen=True)
-class Box:
-    __slots__ = ("width",)
-    width: int
-
-class Shape(typing.Protocol):
-    __slots__ = ()
-
-class Point(Shape):
-    __slots__ = ("x", "__y")
-    def __init__(self): self.x, self.__y = 1, 2
-    def sum(self): return self.x + self.__y
-
-def draws(): return randint(0, 1 << 60), draw(), rand()
-def own(): return OWN.random()
-
-with zhit.Executor(1) as executor:
-    run = lambda *job: executor.submit(*job).result()
-    assert not set(run(draws)) & set(draws()) and run(draw) != run(draw)
-    assert (run(own), run(lambda: look_up("a"))) == (own(), 1)
-    assert (run(Box, 7), run(Point).sum(), run(Point.sum, Point())) == (Box(7), 3, 3)
-"""
+PROGRAMS = Path(__file__).with_name("programs") / "test_executor_scripts"
 
 SETTINGS = """import multiprocessing, pkgutil, sys, threading, zhit, lib
 lib.SCALE = 10
@@ -114,7 +87,7 @@ def run(site, source, *words, **more):
 
 
 def test_copies_keep_their_slots_and_draw_their_own_numbers(site):
-    run(site, COPIES)
+    site.run(sys.executable, PROGRAMS / "copies.py")
     [warning] = site.log("run").splitlines()
     assert "random generator that own uses" in warning
 

@@ -1,0 +1,48 @@
+"""Copied classes keep their slots, and only the script's own random generator is copied."""
+
+import dataclasses
+import random
+import typing
+from random import randint
+from random import random as draw
+
+import zhit
+from numpy.random import rand
+
+OWN, DATA = random.Random(1), {"a": 1}
+look_up = DATA.get
+
+
+@dataclasses.dataclass(frozen=True)
+class Box:
+    __slots__ = ("width",)
+    width: int
+
+
+class Shape(typing.Protocol):
+    __slots__ = ()
+
+
+class Point(Shape):
+    __slots__ = ("__y", "x")
+
+    def __init__(self):
+        self.x, self.__y = 1, 2
+
+    def sum(self):
+        return self.x + self.__y
+
+
+def draws():
+    return randint(0, 1 << 60), draw(), rand()
+
+
+def own():
+    return OWN.random()
+
+
+with zhit.Executor(1) as executor:
+    run = lambda *job: executor.submit(*job).result()
+    assert not set(run(draws)) & set(draws()) and run(draw) != run(draw)
+    assert (run(own), run(lambda: look_up("a"))) == (own(), 1)
+    assert (run(Box, 7), run(Point).sum(), run(Point.sum, Point())) == (Box(7), 3, 3)
