@@ -1,7 +1,8 @@
-"""Servers use an application's bytecode whenever it cannot hide an edit."""
+"""Servers use an application's bytecode whenever it cannot hide an edit, and the keeper writes its own."""
 
 import os
 import py_compile
+import shutil
 import sys
 import time
 from importlib.util import cache_from_source
@@ -9,7 +10,7 @@ from pathlib import Path
 from py_compile import PycInvalidationMode
 
 import pytest
-from support import equal, eventually
+from support import ROOT, equal, eventually
 from zhit._load.recording import CACHE_SECONDS
 
 # Imports `rules` as a server does, and prints its value and whether Python had to compile it.
@@ -135,3 +136,19 @@ def test_a_read_only_image_needs_checked_hashes(site, mode, first):
     equal(start(site, "read-only"), first)
     edit_unnoticeably(source)
     equal(start(site, "read-only"), "2 compiled")
+
+
+@pytest.mark.parametrize(
+    ("variables", "places"),
+    [
+        pytest.param({}, ["packages"], id="by default"),
+        pytest.param({"PYTHONPYCACHEPREFIX": "cache"}, ["cache"], id="under a prefix"),
+        pytest.param({"PYTHONDONTWRITEBYTECODE": "1"}, [], id="forbidden"),
+    ],
+)
+def test_the_keeper_writes_bytecode_where_its_caller_does(site, variables, places):
+    """uv installs a package without bytecode."""
+    shutil.copytree(ROOT / "python/zhit", site.folder / "packages/zhit", ignore=shutil.ignore_patterns("__pycache__"))
+    source = "import zhit\nwith zhit.Executor(1) as executor: executor.submit(abs, 1).result()"
+    site.run(sys.executable, "-c", source, env={"PYTHONPATH": "packages", "PYTHONDONTWRITEBYTECODE": "", **variables})
+    equal([file.relative_to(site.folder).parts[0] for file in site.folder.rglob("loop.*.pyc")], places)

@@ -144,8 +144,12 @@ def _replay_command(python: str, recipe: Recipe, words: list[str]) -> str:
 
 def keeper_command(base: str, family: str, tried: list[str]) -> list[str]:
     isolation = ["-S"] if "PYTHONHOME" in os.environ else ["-I", "-S"]
+    # -I hides the variables that control bytecode, so pass on their effect.
+    bytecode = ["-B"] if sys.dont_write_bytecode else []
+    if sys.pycache_prefix:
+        bytecode += ["-X", f"pycache_prefix={os.path.abspath(sys.pycache_prefix)}"]
     code = f"{_KEEPER}; from zhit import keeper; keeper.main()"
-    return [interpreter(), *isolation, "-B", "-c", code, os.path.join(_TOP, "keeper.py"), base, family, *tried]
+    return [interpreter(), *isolation, *bytecode, "-c", code, os.path.join(_TOP, "keeper.py"), base, family, *tried]
 
 
 def interpreter() -> str:
