@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import sys
 import sysconfig
@@ -41,7 +42,7 @@ def plan(rights: Rights, recipe: Recipe, path: list[str], directory: str) -> San
     folders = [*path, *recipe["path"], *modules.roots_of(recipe["files"]), os.path.dirname(_PACKAGE)]
     packages = [folder for folder in folders if os.path.basename(folder) in INSTALLED]
     own = _existing(_files_of_class(recipe, folders))
-    needed = [*_existing([*_files_of_python(), *packages]), *own]
+    needed = [*_existing([*_files_of_python(), *_libraries_of_wheels([directory, *folders]), *packages]), *own]
     _warn_of_home(rights, [*needed, *folders])
     found = [f"--allow-read={file}" for file in needed]
     found += [f"--allow-list={folder}" for folder in sorted(set(filter(os.path.isdir, folders)))]
@@ -92,6 +93,19 @@ def _files_of_python() -> list[str]:
     libraries = [os.path.join(prefix, name) for prefix in (sys.base_prefix, sys.base_exec_prefix) for name in names]
     own = [_PACKAGE, *(os.path.realpath(str(module.__file__)) for module in (client, server))]  # In a checkout, both are symlinks.
     return [*libraries, sysconfig.get_path("stdlib"), os.path.join(sys.prefix, "pyvenv.cfg"), *own]
+
+
+def _libraries_of_wheels(of_application: list[str]) -> list[str]:
+    """Wheels such as gmsh install their shared libraries in the virtual environment's `lib`.
+
+    After `python -m venv .`, that folder may also hold the application's own files, so then only the shared libraries count."""
+    if sys.prefix == sys.base_prefix or not os.path.isdir(lib := os.path.join(sys.prefix, "lib")):
+        return []
+    if {os.path.realpath(sys.prefix), os.path.realpath(lib)}.isdisjoint(map(os.path.realpath, of_application)):
+        return [lib]
+    with contextlib.suppress(OSError):  # The folder may not be listable.
+        return [os.path.join(lib, name) for name in os.listdir(lib) if name.endswith(".so") or ".so." in name]
+    return []
 
 
 def _files_of_class(recipe: Recipe, folders: list[str]) -> Iterator[str]:
