@@ -1,4 +1,4 @@
-"""A server frees reference cycles on the thread of their Hit, and recommends `gc.freeze()` if that takes most of its time."""
+"""A server frees reference cycles on the thread of their Hit, and recommends `preload` or `gc.freeze()` if that takes most of its time."""
 
 import importlib
 import random
@@ -290,7 +290,13 @@ def test_costly_collections_are_logged_once(books, capfd, monkeypatch):
     monkeypatch.setenv("PYTHONWARNINGS", "error")
     with books(FEW_COLLECTIONS, LARGE_HEAP) as pool:
         run(pool, *[CYCLE] * 35)
-    equal(capfd.readouterr().err.count(ADVICE), 1)
+    log = capfd.readouterr().err
+    equal((log.count(ADVICE), log.count("pass preload=True")), (1, 1))
+
+
+def test_a_preloaded_heap_is_not_scanned(books):
+    with books(preload=True) as pool:
+        assert get(pool, "is_frozen()")
 
 
 @pytest.mark.parametrize(

@@ -205,7 +205,8 @@ class _FreezeAdvice:
         with contextlib.suppress(OSError, ValueError, AttributeError):  # The program may have no stderr.
             sys.stderr.write(
                 f"zhit: freeing reference cycles took {self._seconds / total_seconds:.0%} of this server's recent CPU time, because each "
-                f"garbage collection scans {survivors:,} long-lived objects; to skip them, load them up front and "
+                f"garbage collection scans {survivors:,} long-lived objects; to skip them, load them up front, and "
+                "either pass preload=True to the Pool (--preload to zhit serve) or "
                 "call gc.freeze() at the end of setup (cycles that exist at that moment are never freed)\n"
             )
             sys.stderr.flush()
