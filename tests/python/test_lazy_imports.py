@@ -34,6 +34,39 @@ pickles.dump(dataclasses.fields(Node)[0].type, encoder := values.Encoder(), send
 print([b"swordfish" in bytes(data) for data in (*sent, *encoder.buffers)])
 """
 
+# `Holder` is the definition whose annotation names `Uploader`.
+UNRESOLVED = """
+import dataclasses, types, typing, zhit
+{declaration}
+PASSWORD = "swordfish"
+settings = types.SimpleNamespace(limit=3, password=PASSWORD)
+
+class Uploader:
+    def send(self): return PASSWORD
+
+{holder}
+
+def job(): return bool(Holder), "PASSWORD" in globals()
+
+with zhit.Executor(1) as executor:
+    print(executor.submit(job).result(), b"swordfish" in zhit._wire.senders.Sender().reduce(job)[1][1])
+"""
+HOLDERS = {
+    "class": "class Holder: sinks: Sequence[Uploader]",
+    "union": "class Holder: sinks: Uploader | Sequence",
+    "instance": "SINK = Uploader()\nclass Holder: sinks: typing.Annotated[Sequence[int], SINK]",
+    "typed dictionary": "class Holder(typing.TypedDict): sinks: Sequence[Uploader]",
+    "function": "def Holder(sinks: Sequence[Uploader]): pass",
+    "method": "class Holder:\n    def add(self, sinks: Sequence[Uploader]): pass",
+    "alias": "type Holder = Sequence[Uploader]",
+}
+# With a lazy import, these do send the value: the first two resolve the import in the caller, and the server can evaluate the third.
+ONLY_IF_UNDEFINED = {
+    "dataclass": "@dataclasses.dataclass\nclass Holder: sinks: Sequence[Uploader]",
+    "named tuple": "class Holder(typing.NamedTuple): sinks: Sequence[Uploader]",
+    "attribute": "class Holder: sinks: typing.Annotated[Sequence[int], settings.limit]",
+}
+
 UNIMPORTABLE = """
 import annotationlib, sys, zhit
 sys.path.append("private")
@@ -104,6 +137,21 @@ print([name for name in ours if "<lazy_import" in repr(ours[name])], "colorsys" 
 @deferred
 def test_annotations_bring_no_other_globals(site):
     equal(site.run(sys.executable, "-c", SECRETS), f"{[False] * 5}\n")
+
+
+@deferred
+@pytest.mark.parametrize("name", [*HOLDERS, *ONLY_IF_UNDEFINED])
+def test_a_class_beside_an_undefined_name_stays_behind(shared_site, name):
+    source = UNRESOLVED.format(declaration="", holder={**HOLDERS, **ONLY_IF_UNDEFINED}[name])
+    equal(shared_site.run(sys.executable, "-c", source), "(True, False) False\n")
+
+
+@lazy
+@pytest.mark.parametrize("name", HOLDERS)
+def test_a_class_beside_a_lazy_import_stays_behind(shared_site, name):
+    """Python imports eagerly from a module that is already loaded, so this uses one that isn't."""
+    source = UNRESOLVED.format(declaration="lazy from graphlib import TopologicalSorter as Sequence", holder=HOLDERS[name])
+    equal(shared_site.run(sys.executable, "-c", source), "(True, False) False\n")
 
 
 @deferred

@@ -33,6 +33,7 @@ _ON_DEMAND = {
 KEYS: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
 BY_KEY: weakref.WeakValueDictionary[str, Any] = weakref.WeakValueDictionary()
 SYMBOLS: dict[str, Any] = {}  # The same for sentinels and aliases (symbols.py), which don't support weak references.
+PUBLISHED: dict[str, object] = {}  # The copies that a server has added to its `__main__`. Another caller's class may share a name.
 _planned: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
 _preloaded: weakref.WeakSet[Target] = weakref.WeakSet()  # Only for these classes is `preload` a hook rather than an ordinary name.
 
@@ -81,7 +82,7 @@ def find(name: str) -> Any:
     if module in _ON_DEMAND:
         with _importing, contextlib.suppress(ImportError, OSError):  # The module may be missing, or file descriptors exhausted.
             importlib.import_module(module)
-    found: Any = sys.modules.get(module)
+    found: Any = None if module == "__main__" and path.partition(".")[0] in PUBLISHED else sys.modules.get(module)
     for part in path.split("."):
         try:
             found = object.__getattribute__(found, "__dict__").get(part)

@@ -21,7 +21,7 @@ from typing import Any, Protocol
 from zhit._warning import warn_once
 from zhit._wire import classes, deferred, gaps, lazy, portable, symbols
 from zhit._wire.aliases import travels_in
-from zhit._wire.classes import BY_KEY, KEYS, SYMBOLS
+from zhit._wire.classes import BY_KEY, KEYS, PUBLISHED, SYMBOLS
 from zhit._wire.factories import Target
 from zhit.client import _importing
 
@@ -93,9 +93,23 @@ def for_pool(cls: Target) -> Copy:
 def load_class(name: str, text: str) -> type:
     """Loads the copy of a class in the server."""
     try:
-        return _load(base64.b64decode(text))
+        cls = _load(base64.b64decode(text))
     except (AttributeError, pickle.UnpicklingError) as error:
         raise TypeError(f"cannot load the copy of {name}: {error}; move the class to the top level of a module") from error
+    publish(by_script_names([*_received, cls]))
+    return cls
+
+
+def by_script_names(definitions: list[Any]) -> dict[str, Any]:
+    return {name: each for each in definitions if each.__module__ in SCRIPT and (name := label(each)).isidentifier()}
+
+
+def publish(named: dict[str, Any]) -> None:
+    """Adds copied classes to the server's `__main__`, where Python looks up quoted annotations. The module keeps its own names."""
+    script = vars(sys.modules["__main__"])
+    for name, each in named.items():
+        if issubclass(type(each), type) and (name not in script or script[name] is PUBLISHED.get(name, script)):
+            script[name] = PUBLISHED[name] = each
 
 
 _received: list[object] = []  # Keeps a server's copies alive, because the first copy of a class is the one that stays in use.
@@ -243,6 +257,8 @@ def pickler_class() -> Any:
                     arguments = reduced[1]
                     if kind.__name__ == "_TypedDictMeta":  # It adds the base `dict` itself, which cloudpickle passes before Python 3.12.
                         arguments = (*arguments[:2], tuple(base for base in arguments[2] if base is not dict), *arguments[3:])
+                    elif hasattr(kind, "__struct_config__"):
+                        arguments = gaps.guard_struct(value, arguments, reduced[2][0])
                     return self.by_value(value, reduced[0], arguments, *self._completed(value, arguments, reduced[2], reduced[5]))
             return reduced
 
@@ -260,7 +276,7 @@ def pickler_class() -> Any:
                 return symbols.with_key(value, object, ())
             if kind in _OF_PARAM_SPEC:
                 return getattr, (value.__origin__, _OF_PARAM_SPEC[kind])
-            return deferred.reduce_reference(value, self.can_copy) if deferred.is_reference(kind) else NotImplemented
+            return deferred.reduce_reference(value, self.can_copy, is_local) if deferred.is_reference(kind) else NotImplemented
 
         def _dynamic_function_reduce(self, function: FunctionType) -> Any:
             is_deferred = deferred.has_deferred_annotations(function)

@@ -5,12 +5,13 @@ demand, so a job that never looks at an annotation cannot fail because of it."""
 
 from __future__ import annotations
 
+import builtins
 import contextlib
 import functools
 import sys
 import typing
 from collections.abc import Callable
-from types import FunctionType
+from types import FunctionType, ModuleType
 from typing import Any
 
 from zhit._wire import lazy, mentions, portable
@@ -20,6 +21,8 @@ CanCopy = Callable[[object], bool]
 Part = functools.partial[Any]  # A partial of `portable.evaluate`.
 
 TEXTS_KEPT = 256  # The maximum number of functions whose annotations are cached as text. A closure is copied anew for each job.
+
+_IMPORTS = (ModuleType, lazy.PLACEHOLDER or ModuleType)
 
 
 def annotate_of(item: Any, can_copy: CanCopy, is_local: IsLocal) -> Part:
@@ -33,7 +36,7 @@ def annotate_of(item: Any, can_copy: CanCopy, is_local: IsLocal) -> Part:
     parts, texts = {}, _texts(annotate, item)
     for name, value in values.items():
         text = texts[name] if name in texts else library.type_repr(value)
-        if reference := _reference_of(value, text, annotate, own):
+        if reference := _reference_of(value, text, annotate, own, can_copy, is_local):
             parts[name] = reference
         elif isinstance(item, type):
             parts[name] = _mention_of(value, text, can_copy, is_local)
@@ -53,7 +56,7 @@ def attribute_of(symbol: Any, name: str, can_copy: CanCopy, is_local: IsLocal) -
             value, text = (library.call_evaluate_function(evaluate, each) for each in (library.Format.FORWARDREF, library.Format.STRING))
     except Exception as error:  # noqa: BLE001 - it may be any expression
         return _part("error", str(error), "")
-    if evaluate is not own and (reference := _reference_of(value, text, evaluate, own)):
+    if evaluate is not own and (reference := _reference_of(value, text, evaluate, own, can_copy, is_local)):
         return reference
     # The classes in a bound have always travelled with their type parameter.
     if name in ("bound", "constraints") and (found := mentions.pickled(value, is_local)) and found.names_script():
@@ -71,21 +74,43 @@ def is_reference(kind: type) -> bool:
     return kind.__name__ == "ForwardRef" and kind.__module__ == "annotationlib"
 
 
-def reduce_reference(reference: Any, can_copy: CanCopy) -> Any:
-    """Reduces a `ForwardRef`, which holds all globals of its module. The copy gets only the names in its expression."""
+def reduce_reference(reference: Any, can_copy: CanCopy, is_local: IsLocal) -> Any:
+    """Reduces a `ForwardRef`, which holds all globals of its module. The copy gets only the names in its expression.
+
+    If one of them is undefined, the reference cannot be evaluated, so the script's definitions among the others stay behind."""
+    names, extra = None, reference.__extra_names__  # Python invents the extra names for the parts that it has already evaluated.
+    if reference.__globals__ is not None:
+        names, is_undefined = _names_in(reference)
+        if is_undefined:
+            names, extra = _without_script(names, is_local), extra and _without_script(extra, is_local)
+        names = {name: value for name, value in names.items() if can_copy(value)}
+    kept = {
+        name: getattr(reference, name) for name in ("__forward_is_argument__", "__forward_is_class__", "__forward_module__", "__owner__")
+    }
+    return type(reference), (reference.__forward_arg__,), (None, {"__globals__": names, "__extra_names__": extra, **kept})
+
+
+def _names_in(reference: Any) -> tuple[dict[str, object], bool]:
+    """Returns the variables that the reference's expression uses, and whether it has an undefined name."""
     import ast  # Already imported by annotationlib.
 
-    text = reference.__forward_arg__
-    names: dict[str, object] | None = None
-    if reference.__globals__ is not None:
-        scope = {**reference.__globals__, **_cells_of(reference)}
-        try:
-            used = {node.id for node in ast.walk(ast.parse(f"({text},)")) if type(node) is ast.Name}
-        except SyntaxError:
-            used = set()
-        names = {name: scope[name] for name in sorted(used) if name in scope and can_copy(scope[name])}
-    kept = ("__forward_is_argument__", "__forward_is_class__", "__forward_module__", "__owner__", "__extra_names__")
-    return type(reference), (text,), (None, {"__globals__": names, **{name: getattr(reference, name) for name in kept}})
+    try:
+        nodes = list(ast.walk(ast.parse(f"({reference.__forward_arg__},)")))
+    except SyntaxError:
+        nodes = []
+    scope, used = {**reference.__globals__, **_cells_of(reference)}, {node.id for node in nodes if type(node) is ast.Name}
+    is_undefined = bool(
+        used.difference(scope, reference.__extra_names__ or (), getattr(reference.__owner__, "__dict__", ()), vars(builtins))
+    )
+    if is_undefined:  # `settings.limit` must not send all of `settings`.
+        bases = {node.value.id for node in nodes if type(node) is ast.Attribute and type(node.value) is ast.Name}
+        used -= {name for name in bases & scope.keys() if not issubclass(type(scope[name]), (type, *_IMPORTS))}
+    return {name: scope[name] for name in sorted(used) if name in scope}, is_undefined
+
+
+def _without_script(names: dict[str, object], is_local: IsLocal) -> dict[str, object]:
+    pickled = {name: mentions.pickled(value, is_local) for name, value in names.items()}
+    return {name: names[name] for name, found in pickled.items() if type(names[name]) in _IMPORTS or (found and not found.names_script())}
 
 
 def _annotationlib() -> Any:
@@ -107,13 +132,16 @@ def _part(form: str, content: object, text: str) -> Part:
     return functools.partial(portable.evaluate, form, content, text)
 
 
-def _reference_of(value: object, text: str, evaluate: Any, own: Any) -> Part | None:
+def _reference_of(value: object, text: str, evaluate: Any, own: Any, can_copy: CanCopy, is_local: IsLocal) -> Part | None:
     """Returns a part if the value has an undefined name. `evaluate` produced it, and is `own` or its variant without lazy imports."""
     if not (inner := _unresolved(value)):
         return None
     whole = type(inner)(text, owner=inner.__owner__, is_class=inner.__forward_is_class__)
     whole.__globals__ = {**(inner.__globals__ if evaluate is own else own.__globals__), **_cells_of(inner)}
-    return _part("reference", whole, text)
+    names = _names_in(whole)[0]
+    whole.__globals__ = {name: value for name, value in names.items() if type(value) in _IMPORTS}
+    mentioned = {name: _mention_of(value, name, can_copy, is_local) for name, value in names.items() if type(value) not in _IMPORTS}
+    return _part("reference", (whole, mentioned), text)
 
 
 def _copy_of(value: object, text: str, can_copy: CanCopy) -> Part:

@@ -268,7 +268,7 @@ class _Pickler(pickle.Pickler):
         if kind in symbols.KINDS:
             return lambda pickler, symbol: (pickler.sender or copies).reduce_symbol(symbol)
         if deferred.is_reference(kind):
-            return lambda _, reference: deferred.reduce_reference(reference, lambda _: False)
+            return lambda _, reference: deferred.reduce_reference(reference, lambda _: False, copies.is_local)
         if kind in copies.METHODS and self.sender:
             return lambda _, method: copies.reduce_draw(method)
         if issubclass(kind, enum.Enum):

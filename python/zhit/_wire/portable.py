@@ -24,7 +24,9 @@ def evaluate(form: str, content: Any, text: str, format: int = 1) -> Any:
         if form == "error":
             raise NameError(content)
         if form == "reference":
-            return content.evaluate(format=format)
+            reference, mentioned = content
+            reference.__globals__.update({name: part(format) for name, part in mentioned.items()})
+            return reference.evaluate(format=format)
         data, parts = content
         loader = type("Unpickler", (__import__("pickle").Unpickler,), {"persistent_load": lambda _, position: parts[position]()})
         return loader(__import__("io").BytesIO(data)).load()
@@ -125,4 +127,10 @@ def fill_enum(cls: Any, parts: tuple[Any, Any, dict[str, dict[str, object]]]) ->
         vars(cls[name]).update(own)
 
 
-FUNCTIONS = {evaluate, mentioned, try_load, annotate, run, try_import, remember, update, member_maker, fill_enum}
+def refuse_struct(self: object) -> None:
+    """The `__post_init__` of a copied `msgspec.Struct`. msgspec would report a TypeError or ValueError as invalid data."""
+    advice = "move it to the top level of a module, or of your script and pass import_script=True to an Executor"
+    raise RuntimeError(f"cannot use {type(self).__name__} in the server: the copy of a msgspec.Struct loses its fields; {advice}")
+
+
+FUNCTIONS = {evaluate, mentioned, try_load, annotate, run, try_import, remember, update, member_maker, fill_enum, refuse_struct}

@@ -122,7 +122,8 @@ class Sender:
 
         try:
             pickler = copies.dump(item, new_pickler)
-            pickler.dump({KEYS[each]: each for each in pickler.copied})
+            # A nested class's copy has only its own name, so top-level definitions come last, and win in the server's `__main__`.
+            pickler.dump({KEYS[each]: each for each in sorted(pickler.copied, key=lambda each: "." not in each.__qualname__)})
         except Exception as error:
             used = [(name, names[name]) for names, name, _ in reversed(bindings) if name in names]
             is_picklable = new_pickler(copies.Extras.NONE).is_picklable
@@ -278,8 +279,7 @@ def _keep(table: dict[str, Any], key: str, value: object, limit: int) -> None:
 
 def _by_script_names(definitions: list[Any]) -> dict[str, Any]:
     """Lets pickle find the script's classes in `__main__`, in case a job pickles their objects. Existing names there are left alone."""
-    named = {name: each for each in definitions if each.__module__ == "__main__" and (name := copies.label(each)).isidentifier()}
-    if named:
+    if named := copies.by_script_names(definitions):
         vars(sys.modules["__main__"]).setdefault("__getattr__", _script_attribute)
     return named
 
@@ -312,6 +312,7 @@ def _receive(version: str | None, data: bytes) -> Any:
         if version:
             _keep(_kept, version, found, KEPT_COPIES)
         _in_script.update(found.in_script)
+        copies.publish(found.in_script)
         return found.item
 
 
