@@ -5,7 +5,7 @@
     with pdfs.open(data) as doc:
         png = doc.render(page=3)
 
-`zhit.Executor` runs plain functions, in place of a `ProcessPoolExecutor`.
+`zhit.ProcessPoolExecutor` runs plain functions, in place of the standard class of that name.
 
 Below that, `zhit.Hit` and `zhit.AsyncHit` exchange bytes with one thread of any server, and `zhit.serve` is such a server.
 `python -m zhit` runs the program `zhit`."""
@@ -24,7 +24,7 @@ from zhit.server import ask_all_servers, cancelled, label, program, progress, re
 
 _standard.protect(_standard.OF_PACKAGE)
 
-# Without Stream, Into and Sandbox: `import *` would replace such names in programs that were written for earlier releases.
+# Without Stream, Into, Sandbox and ProcessPoolExecutor: `import *` would replace such names in programs written for earlier releases.
 __all__ = [
     "Answers",
     "AsyncHit",
@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from zhit.errors import Raised
     from zhit.everywhere import Answers
     from zhit.executor import Executor
+    from zhit.executor import ProcessPoolExecutor as ProcessPoolExecutor
     from zhit.pool import Pool
     from zhit.sandbox import Sandbox as Sandbox
 else:
@@ -64,6 +65,7 @@ else:
         "Executor": "executor",
         "Into": "_caller.transfers",
         "Pool": "pool",
+        "ProcessPoolExecutor": "executor",
         "Raised": "errors",
         "Sandbox": "sandbox",
         "Stream": "_caller.transfers",

@@ -8,7 +8,7 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from zhit import _standard, _warning
-from zhit._caller import serve_flags
+from zhit._caller import cores, serve_flags
 from zhit._keeper.life import GRACE_SECONDS, START_SECONDS
 from zhit._load import nesting
 from zhit._load.origins import Origin
@@ -48,11 +48,11 @@ def own(
     origin: Origin,
     setup_args: tuple[Any, ...],
     journals: dict[str, str],
-    processes: int | None,
+    processes: cores.Size | None,
     max_hits: int | None,
     max_memory: int | str | None,
     pool: str | None,
-    slots: int | None = None,
+    slots: cores.Size | None = None,
     stop_first: bool = False,
     watch: object = (),
     isolated: bool | None = None,
@@ -65,6 +65,7 @@ def own(
     **times: Duration | None,
 ) -> tuple[Launcher | Children, int]:
     """Validates these `Pool` arguments. Returns the place and the number of jobs that it can run at once."""
+    processes, slots, min_processes = serve_flags.sizes(processes, slots, min_processes)
     flags = serve_flags.flags(processes, slots, max_hits, max_memory, stop_first, **times)
     flags += serve_flags.size_flags("kill_memory", kill_memory)
     if max_waiting is not None:

@@ -1,7 +1,9 @@
 """All of the package's public names, for type hints, editors and tools such as `pdoc zhit.api`.
 
 `from zhit import *` omits `Stream`, `Into` and `Sandbox`, and so do tools that follow `zhit.__all__`. Two classes are exported only
-here: `Page` is the type that `pool.open()` returns, and `ServerTraceback` is the `__cause__` of an exception raised in a server."""
+here: `Page` is the type that `pool.open()` returns, and `ServerTraceback` is the `__cause__` of an exception raised in a server.
+
+`ProcessPoolExecutor` is missing from both `__all__` lists, because `import *` would replace the standard class."""
 
 from zhit._caller.pages import Page
 from zhit._caller.proxies import AsyncProxy
@@ -10,6 +12,7 @@ from zhit.client import AsyncHit, Busy, Error, Failed, Hit, Lost, Timeout
 from zhit.errors import Raised, ServerTraceback
 from zhit.everywhere import Answers
 from zhit.executor import Executor
+from zhit.executor import ProcessPoolExecutor as ProcessPoolExecutor  # noqa: PLC0414
 from zhit.pool import Pool
 from zhit.sandbox import Sandbox
 from zhit.server import ask_all_servers, cancelled, label, program, progress, retire, serve

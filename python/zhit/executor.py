@@ -1,4 +1,4 @@
-"""`Executor` runs plain functions as jobs, with the interface of `ProcessPoolExecutor`."""
+"""`Executor` and `ProcessPoolExecutor` run plain functions as jobs, with the interface of `concurrent.futures`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from types import FunctionType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from zhit import _servers
-from zhit._caller import jobs, maps, serve_flags
+from zhit._caller import copy_notes, cores, jobs, maps, serve_flags
 from zhit._caller.assigned_submit import Showing, Watcher
 from zhit._caller.callers import NO_KEYWORDS, Served
 from zhit._caller.places import Options
@@ -51,7 +51,10 @@ class Executor(concurrent.futures.Executor):
         with zhit.Executor(max_workers=4, timeout=60) as executor:
             for thumbnail in executor.map(render, paths): ...
 
-    - `max_workers` is the number of servers (one per CPU by default). The first job starts them.
+    Its servers receive copies of your script's functions and classes. Prefer the subclass `zhit.ProcessPoolExecutor`, whose servers
+    import the script, unless the script's top level must not run again.
+
+    - `max_workers` is the number of servers (one per CPU by default); "auto" also respects a CPU quota. The first job starts them.
     - `min_processes` lets idle servers stop, down to this number, which may be 0. They stop after `shrink_after` without a job (5 min by
       default), and start again when jobs are waiting.
     - `initializer(*initargs)` runs in each server before its first job. If it fails at startup, all jobs raise `BrokenProcessPool`.
@@ -71,7 +74,7 @@ class Executor(concurrent.futures.Executor):
 
     def __init__(
         self,
-        max_workers: int | None = None,
+        max_workers: cores.Size | None = None,
         mp_context: object = None,
         initializer: Callable[..., object] | None = None,
         initargs: Iterable[Any] = (),
@@ -99,9 +102,9 @@ class Executor(concurrent.futures.Executor):
             raise TypeError(f"cannot use initializer={initializer!r:.100}: pass a function, and its arguments as initargs")
         if initializer is not None:
             from concurrent.futures import process  # noqa: F401 - the caller can raise `BrokenProcessPool` only if it has imported it
-        self._max_workers = serve_flags.count("max_workers", max_workers)  # dask reads this attribute.
+        self._max_workers = max_workers = serve_flags.pool_size("max_workers", max_workers)  # dask reads this attribute.
         max_hits = None if max_tasks_per_child is None else serve_flags.count("max_tasks_per_child", max_tasks_per_child)
-        main = _script_to_import(import_script)
+        main = _script_to_import(import_script, by_default=isinstance(self, ProcessPoolExecutor) and not sandbox)
         origin, owner = Origin(functions.Executor, main, checked_preload(preload)), (main and main.path) if pool else os.urandom(16).hex()
         origin.sender.has_handles, setup_args = False, (owner, initializer, tuple(initargs))
         journals = serve_flags.journals(access_log, record_failed, record_raised)
@@ -133,6 +136,7 @@ class Executor(concurrent.futures.Executor):
         served.load = None if sandbox else pickles.load  # Unpickling a result may import its module.
         self.__jobs, self.__options = jobs.Jobs(served, self.__place, slots, START_SECONDS, may_share), Options()
         self.__jobs.is_private = not pool and max_memory is None  # zhit checks `max_memory` only between Hits.
+        self.__jobs.explain = copy_notes.explain if not main and script.current() else None
         self.__showing = Showing()
         self.__has_begun = self._is_shut_down = False
         self._finalizer = weakref.finalize(self, _close_later, self.__jobs)
@@ -239,13 +243,25 @@ class Executor(concurrent.futures.Executor):
             raise RuntimeError("cannot schedule new futures after interpreter shutdown")
 
 
+class ProcessPoolExecutor(Executor):
+    """Replaces `concurrent.futures.ProcessPoolExecutor`. A crash or timeout fails only the affected job:
+
+        from zhit import ProcessPoolExecutor
+
+    It takes the same arguments as `zhit.Executor`, but its servers import your script, as multiprocessing's spawn does, so keep the
+    script's work under `if __name__ == "__main__":`. They receive copies of your code instead if there is no script, as in a notebook,
+    or if you pass `import_script=False`. With `sandbox`, they import the script, which may hold secrets, only with `import_script=True`."""
+
+
 _SUBMIT = Executor.submit
 
 
-def _script_to_import(import_script: bool | None) -> script.Script | None:
+def _script_to_import(import_script: bool | None, by_default: bool) -> script.Script | None:
     if import_script is not None and type(import_script) is not bool:
         raise TypeError(f"cannot use import_script={import_script!r:.100}: write True or False")
     main = None if import_script is False else script.current()
+    if import_script is None and by_default and main and main.expects_import():
+        import_script = True
     if not nesting.forbids(functions.NAME):
         if import_script:
             script.warn_unless_imported(main)

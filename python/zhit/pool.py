@@ -13,6 +13,7 @@ from zhit import _servers
 from zhit._caller import (
     advice,
     broadcasts,  # noqa: F401 - imported now, because pip may have upgraded the package by the time `ask_all` needs it
+    cores,
     jobs,
     maps,
     serve_flags,
@@ -51,10 +52,10 @@ _ALWAYS_COPIED = (dict, list, tuple, set, frozenset, bytearray, bytes, str, int,
 
 
 class _Arguments(TypedDict, total=False):
-    processes: int | None
+    processes: cores.Size | None
     min_processes: int | None
     shrink_after: Duration | None
-    slots: int | None
+    slots: cores.Size | None
     wait: Duration | None
     max_waiting: int | None
     timeout: Duration | None
@@ -97,7 +98,8 @@ class Pool(Generic[P, T]):
 
     Durations are seconds, a `timedelta` or text such as "1h 30m"; `math.inf` means no limit. Defaults are in parentheses.
 
-    - `processes` is the number of servers (1), and `slots` the number of concurrent Hits across all of them (one per server).
+    - `processes` is the number of servers (1), and `slots` the number of concurrent Hits across all of them (one per server). To get one
+      per available core, set either to "auto" and omit the other.
     - `min_processes` lets idle servers stop, down to this number, which may be 0. They stop after `shrink_after` without a Hit (5 min),
       and start again when callers are waiting.
     - `wait` is how long to wait for a slot before raising `Busy` (10 s).
@@ -139,10 +141,10 @@ class Pool(Generic[P, T]):
         self,
         target: Any = None,
         *,
-        processes: int | None = None,
+        processes: cores.Size | None = None,
         min_processes: int | None = None,
         shrink_after: Duration | None = None,
-        slots: int | None = None,
+        slots: cores.Size | None = None,
         wait: Duration | None = None,
         max_waiting: int | None = None,
         timeout: Duration | None = None,
@@ -189,6 +191,7 @@ class Pool(Generic[P, T]):
         self._place: Place
         modules = origins.checked_preload(preload)
         start_seconds: float = START_SECONDS
+        refusal = None
         journals = serve_flags.journals(access_log, record_failed, record_raised)
         if kill_memory is not None and in_process:
             raise ValueError("cannot use kill_memory with in_process: there is no server to kill; pass kill_memory=None in this mode")
@@ -219,7 +222,7 @@ class Pool(Generic[P, T]):
                     f"the pool of {name} ignores certificate and ca, and encrypts nothing, because its address lacks tls://",
                 )
             self._options = Options(pool=pool, wait=wait, timeout=timeout)
-            at_a_time = slots or processes or jobs.JOBS_AT_ADDRESS
+            at_a_time, refusal = _jobs_at_address(name, slots, processes)
         elif certificate or ca:
             raise ValueError("cannot use certificate or ca without address: they describe the servers of zhit serve; add address=")
         else:
@@ -253,6 +256,8 @@ class Pool(Generic[P, T]):
         may_share = jobs.may_share_hits(max_hits, bool(record_failed), max_memory, kill_memory)
         self._jobs = jobs.Jobs(self._served, self._place, at_a_time, start_seconds, may_share)
         self._jobs.has_logging = logging
+        if refusal:
+            self._jobs.refuse(refusal)
         self.__target, self._class = target, target if isinstance(target, type) else None
 
     def __repr__(self) -> str:
@@ -414,6 +419,17 @@ class Pool(Generic[P, T]):
 
 
 _SUBMIT = Pool.submit
+
+
+def _jobs_at_address(pool: str, slots: cores.Size | None, processes: cores.Size | None) -> tuple[int, Callable[[], Exception] | None]:
+    """Returns the number of concurrent jobs, and the error with which `submit` and `map` fail if that number is unknown."""
+    if (size := slots or processes or jobs.JOBS_AT_ADDRESS) != "auto":
+        return size, None
+    name = "slots" if slots else "processes"
+    cause = f"only zhit serve can count its host's cores; pass --{name} auto to it, and set {name} to the number of concurrent jobs here"
+    # Not an error yet. Needed by: programs written for 0.14.0 that use only `open` and `call`, which ignore these arguments.
+    warn_once("ignored-with-address", f"the pool of {pool} cannot use {name}='auto' with address, so submit and map will fail: {cause}")
+    return jobs.JOBS_AT_ADDRESS, lambda: ValueError(f"cannot use {name}='auto' with address: {cause}")
 
 
 def _warn_of_copies(pool: str, handles: list[str]) -> None:

@@ -91,6 +91,7 @@ class Jobs(PerProcess):
         self.served, self.place, self.slots, self.start_seconds, self.may_share = served, place, slots, start_seconds, may_share
         self.is_private = False  # Set if nothing but these jobs ever waits for a Hit to end.
         self.has_logging = False
+        self.explain: Callable[[BaseException, tuple[Any, ...]], None] | None = None  # Receives each error, and the arguments of its call.
         self.aborted: BaseException | None = None
         self._refusal: Callable[[], BaseException] | None = None
         self.outages = 0  # The number of times that a job found no working server.
@@ -374,6 +375,9 @@ class Runner:
                         break
                 if not self.may_keep_hit():
                     self.end_hit()
+        elif self._jobs.explain:
+            for number, failure in chunk.errors.items():
+                self._jobs.explain(failure, job.args[number])
         for failure in chunk.errors.values():
             free_frames(failure)
         return chunk
@@ -396,6 +400,8 @@ class Runner:
             except BaseException as error:
                 if caller:
                     caller.end_spans(error)
+                if jobs.explain and kwargs is not None:
+                    jobs.explain(error, args)
                 # The error's class proves nothing: a callback, stream or log handler can raise another Hit's `Busy` while the job runs.
                 has_not_run = caller is None or caller.has_not_run
                 cause = _cause_of(error) if has_not_run and isinstance(error, Busy) else None

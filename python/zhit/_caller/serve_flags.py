@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterable
 from typing import Any
 
+from zhit._caller import cores
 from zhit._warning import warn_once
 from zhit.client import Duration, _milliseconds
 
@@ -55,6 +56,25 @@ def _size_of(unit: str) -> float:
     """Returns the unit's length in seconds, or 0 if it is invalid. "M" is rejected because it could mean minutes or months."""
     by_start = next((size for start, size in _STARTS.items() if unit.startswith(start)), 0)
     return 0 if unit == "M" else _UNITS.get(unit.lower(), by_start)
+
+
+def sizes(processes: cores.Size | None, slots: cores.Size | None, minimum: int | None) -> tuple[int | None, int | None, int | None]:
+    """Resolves "auto" by the rules of `zhit serve`, under which no error depends on the host's cores."""
+    is_auto = cores.is_auto(processes) or cores.is_auto(slots)
+    if is_auto and processes is not None and slots is not None:
+        raise ValueError(
+            f"cannot use processes={processes!r} with slots={slots!r}: 'auto' sets the size of the whole pool; "
+            f"leave out {'slots' if cores.is_auto(processes) else 'processes'}"
+        )
+    processes, slots = (None if given is None else pool_size(name, given) for name, given in (("processes", processes), ("slots", slots)))
+    return processes, slots, min(minimum, processes or 1) if is_auto and type(minimum) is int else minimum
+
+
+def pool_size(name: str, given: cores.Size) -> int:
+    """Validates a number of servers or slots."""
+    if cores.is_auto(given):
+        return cores.available()
+    return count(name, given, "'auto' or a whole number") if isinstance(given, str) else count(name, given)
 
 
 def flags(

@@ -53,6 +53,13 @@ class Script:
                     f"{self.path} has no main guard, so each server repeats the statements before the use of the pool",
                 )
 
+    def expects_import(self) -> bool:
+        """Returns False for a package's `__main__.py` without a guard. It needs none for multiprocessing, which never imports it."""
+        if os.path.basename(self.path) == "__main__.py":
+            with contextlib.suppress(*_UNREADABLE):
+                return _analyse(self.source).has_guard
+        return True
+
     def warn_of_settings(self) -> None:
         """Warns if an executor's jobs may miss the script's top-level effects. Skips installed tools, which the user cannot change."""
         if "-packages" in self.path or self.path.startswith(sysconfig.get_path("stdlib")):

@@ -1,0 +1,145 @@
+"""If the copy of a script's code may be why a job failed, the error names the remedy."""
+
+import json
+import sys
+
+import pytest
+from support import equal
+
+has_notes = sys.version_info >= (3, 11)
+
+FAILING = """
+import functools, json, operator, zhit
+
+class Shop:
+    def fail(self, kind): raise kind("no")
+
+def fail(kind): raise kind("no")
+
+if __name__ == "__main__":
+    with {executor} as executor:
+        try:
+            {job}
+        except Exception as error:
+            notes = getattr(error, "__notes__", [])
+            print(json.dumps([repr(error), str(error), ["import_script=True" in note for note in notes]]))
+"""
+
+STRUCTS = """
+import json, msgspec, typing, zhit
+from msgspec.json import decode
+
+class Event(msgspec.Struct):
+    user: str = "nobody"
+class Checked(Event):
+    def __post_init__(self): pass
+class Child(Checked): pass
+class Row(msgspec.Struct, array_like=True):
+    size: int
+class Get(msgspec.Struct, tag=True):
+    key: str
+class Put(msgspec.Struct, tag=True):
+    key: str
+
+USES = {
+    "defaults": lambda: Event(),
+    "arguments": lambda: Event("ada"),
+    "decode": lambda: decode('{"user": "ada"}', type=Event),
+    "convert": lambda: msgspec.convert({"user": "ada"}, Event),
+    "subclass": lambda: decode('{"user": "ada"}', type=Child),
+    "array": lambda: decode("[1]", type=Row),
+    "union": lambda: decode('{"type": "Put", "key": "a"}', type=typing.Union[Get, Put]),
+    "schema": lambda: msgspec.json.schema(Event),
+}
+with zhit.Executor(1) as executor:
+    errors = {name: executor.submit(use).exception() for name, use in USES.items()}
+    errors["argument"] = executor.submit(repr, Event()).exception()
+# A job that skips invalid data must not swallow the error.
+print([name for name, error in errors.items() if "import_script=True" not in str(error) or isinstance(error, msgspec.MsgspecError)])
+"""
+
+QUOTED = """
+import typing, zhit
+
+class Node:
+    next: typing.Optional["Node"]
+    def names_itself(self): return typing.get_type_hints(Node)["next"] == typing.Optional[Node]
+
+with zhit.Pool(Node) as pool:
+    print(pool.call("names_itself"))
+"""
+
+REDEFINED = """
+import typing, zhit
+from zhit._wire import classes
+
+def size(row): return typing.get_type_hints(row)["unit"].size, classes.find("__main__:Unit")
+
+with zhit.Executor(1) as executor:
+    for number in 1, 2:
+        class Unit: size = number
+        class Row:
+            unit: "Unit"
+            default = Unit
+        print(executor.submit(size, Row).result())
+"""
+
+
+def failure(site, job, executor="zhit.Executor(1)"):
+    return json.loads(site.run(sys.executable, site.write("script.py", FAILING.format(executor=executor, job=job))))
+
+
+@pytest.mark.modes("program", "children", "python39")
+@pytest.mark.parametrize("kind", ["NameError", "RecursionError", "AttributeError"])
+def test_the_error_keeps_its_type_and_text_and_gets_a_note(shared_site, kind):
+    equal(failure(shared_site, f"executor.submit(fail, {kind}).result()"), [f"{kind}('no')", "no", [True] if has_notes else []])
+
+
+@pytest.mark.since(3, 11)
+@pytest.mark.parametrize(
+    "job",
+    [
+        "list(executor.map(fail, [NameError]))",
+        "list(executor.map(fail, [NameError] * 2, chunksize=2))",
+        "executor.submit(functools.partial(fail, kind=NameError)).result()",
+        "executor.submit(Shop().fail, NameError).result()",
+        "executor.submit(operator.methodcaller('fail', NameError), Shop()).result()",
+    ],
+)
+def test_each_way_to_send_the_scripts_code_gets_the_note(shared_site, job):
+    equal(failure(shared_site, job), ["NameError('no')", "no", [True]])
+
+
+@pytest.mark.since(3, 11)
+def test_an_error_from_a_sandbox_gets_the_note(shared_site):
+    equal(failure(shared_site, "executor.submit(fail, NameError).result()", "zhit.ProcessPoolExecutor(1, sandbox=True)")[2], [True])
+
+
+@pytest.mark.parametrize(
+    ("executor", "job"),
+    [
+        pytest.param("zhit.Executor(1)", "executor.submit(fail, ValueError).result()", id="another error"),
+        pytest.param("zhit.Executor(1)", "executor.submit(Shop).result(); executor.submit(eval, 'a').result()", id="no copied code"),
+        pytest.param("zhit.ProcessPoolExecutor(1)", "executor.submit(fail, NameError).result()", id="already imported"),
+    ],
+)
+def test_there_is_no_note_if_importing_cannot_help(shared_site, executor, job):
+    equal(failure(shared_site, job, executor)[2], [])
+
+
+def test_there_is_no_note_without_a_script(shared_site):
+    source = FAILING.format(executor="zhit.Executor(1)", job="executor.submit(fail, NameError).result()")
+    equal(json.loads(shared_site.run(sys.executable, "-c", source)), ["NameError('no')", "no", []])
+
+
+@pytest.mark.needs("module msgspec")
+def test_each_use_of_a_copied_struct_names_the_remedy(shared_site):
+    equal(shared_site.run(sys.executable, "-c", STRUCTS), "[]\n")
+
+
+def test_the_copied_class_of_a_pool_resolves_its_quoted_name(shared_site):
+    equal(shared_site.run(sys.executable, "-c", QUOTED), "True\n")
+
+
+def test_a_quoted_name_means_the_latest_copy_but_a_name_on_the_wire_means_none(shared_site):
+    equal(shared_site.run(sys.executable, "-c", REDEFINED), "(1, None)\n(2, None)\n")
