@@ -82,11 +82,13 @@ def find(name: str) -> Any:
     if module in _ON_DEMAND:
         with _importing, contextlib.suppress(ImportError, OSError):  # The module may be missing, or file descriptors exhausted.
             importlib.import_module(module)
-    found: Any = None if module == "__main__" and path.partition(".")[0] in PUBLISHED else sys.modules.get(module)
+    found: Any = sys.modules.get(module)
     for part in path.split("."):
         try:
             found = object.__getattribute__(found, "__dict__").get(part)
         except AttributeError:
+            return None
+        if module == "__main__" and found is PUBLISHED.get(part):
             return None
     return found
 

@@ -84,10 +84,9 @@ def reduce_reference(reference: Any, can_copy: CanCopy, is_local: IsLocal) -> An
         if is_undefined:
             names, extra = _without_script(names, is_local), extra and _without_script(extra, is_local)
         names = {name: value for name, value in names.items() if can_copy(value)}
-    kept = {
-        name: getattr(reference, name) for name in ("__forward_is_argument__", "__forward_is_class__", "__forward_module__", "__owner__")
-    }
-    return type(reference), (reference.__forward_arg__,), (None, {"__globals__": names, "__extra_names__": extra, **kept})
+    kept = ("__forward_is_argument__", "__forward_is_class__", "__forward_module__", "__owner__")
+    slots = {"__globals__": names, "__extra_names__": extra, **{name: getattr(reference, name) for name in kept}}
+    return type(reference), (reference.__forward_arg__,), (None, slots)
 
 
 def _names_in(reference: Any) -> tuple[dict[str, object], bool]:
@@ -99,13 +98,11 @@ def _names_in(reference: Any) -> tuple[dict[str, object], bool]:
     except SyntaxError:
         nodes = []
     scope, used = {**reference.__globals__, **_cells_of(reference)}, {node.id for node in nodes if type(node) is ast.Name}
-    is_undefined = bool(
-        used.difference(scope, reference.__extra_names__ or (), getattr(reference.__owner__, "__dict__", ()), vars(builtins))
-    )
-    if is_undefined:  # `settings.limit` must not send all of `settings`.
+    undefined = used.difference(scope, reference.__extra_names__ or (), getattr(reference.__owner__, "__dict__", ()), vars(builtins))
+    if undefined:  # `settings.limit` must not send all of `settings`.
         bases = {node.value.id for node in nodes if type(node) is ast.Attribute and type(node.value) is ast.Name}
         used -= {name for name in bases & scope.keys() if not issubclass(type(scope[name]), (type, *_IMPORTS))}
-    return {name: scope[name] for name in sorted(used) if name in scope}, is_undefined
+    return {name: scope[name] for name in sorted(used) if name in scope}, bool(undefined)
 
 
 def _without_script(names: dict[str, object], is_local: IsLocal) -> dict[str, object]:
