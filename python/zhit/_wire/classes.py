@@ -33,6 +33,7 @@ _ON_DEMAND = {
 KEYS: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
 BY_KEY: weakref.WeakValueDictionary[str, Any] = weakref.WeakValueDictionary()
 SYMBOLS: dict[str, Any] = {}  # The same for sentinels and aliases (symbols.py), which don't support weak references.
+PUBLISHED: dict[str, object] = {}  # The copies that a server has added to its `__main__`. Another caller's class may share a name.
 _planned: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
 _preloaded: weakref.WeakSet[Target] = weakref.WeakSet()  # Only for these classes is `preload` a hook rather than an ordinary name.
 
@@ -86,6 +87,8 @@ def find(name: str) -> Any:
         try:
             found = object.__getattribute__(found, "__dict__").get(part)
         except AttributeError:
+            return None
+        if module == "__main__" and found is PUBLISHED.get(part):
             return None
     return found
 
