@@ -10,7 +10,8 @@ from support import equal
 
 def test_the_module_has_each_name_of_the_package():
     names = {*zhit.__all__, *zhit._LATER}
-    equal(set(zhit.api.__all__), names | {"Page", "ServerTraceback"})
+    # `import *` must not replace the standard ProcessPoolExecutor.
+    equal(set(zhit.api.__all__), names - {"ProcessPoolExecutor"} | {"Page", "ServerTraceback"})
     assert all(getattr(zhit.api, name) is getattr(zhit, name) for name in names)
 
 
