@@ -289,14 +289,14 @@ u32\t'the length as 4 bytes (big endian), then the bytes'
 zhit\t'for sockets: the frames of docs/sockets.md'
 raw\t'for sockets: unchanged bytes'"
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l wait -d 'Maximum wait for a slot [default: the layout\'s, or 10s]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l timeout -d 'Deadline for each request on this socket [default: the layout\'s, or 30s]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l timeout -d 'Deadline per request [default: the layout\'s, or 30s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l ttl -d 'Free the slot if the client is silent for this long [default: the layout\'s, or 15s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l label -d 'Name for the Hit, shown in zhit ping --hits and in logs' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l mode -d 'Permissions of the socket, as for chmod [default: 600]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l group -d 'Group of the socket; --mode 660 lets its members in' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l idle -d 'End a Hit after this long without a request [default: never]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l limit -d 'Maximum number of concurrent Hits; further clients wait [default: no limit]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-waiting -d 'Refuse callers if N already wait for a full pool [default: no limit]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-waiting -d 'Refuse callers beyond the pool\'s slots plus N' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-cert -d 'The listener\'s certificate, in PEM format' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-key -d 'The certificate\'s private key' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l tls-clients -d 'The CA that signs client certificates' -r -F
@@ -364,7 +364,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand listen" -l mode -d 'Permission
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l group -d 'Group of the socket; --mode 660 lets its members in' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l idle -d 'End a Hit after this long without a request [default: never]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l limit -d 'Maximum number of concurrent Hits; further clients wait [default: no limit]' -r
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l max-waiting -d 'Refuse callers if N already wait for a full pool [default: no limit]' -r
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l max-waiting -d 'Refuse callers beyond the pool\'s slots plus N' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-cert -d 'The listener\'s certificate, in PEM format' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-key -d 'The certificate\'s private key' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l tls-clients -d 'The CA that signs client certificates' -r -F

@@ -10,7 +10,7 @@
 //! | `kind`, `scalars`, `addresses`, `commands` | read single values, also for the command line |
 //! | `check` | checks that the keys are consistent with each other |
 //! | `reuse_doubts` | warns of unsafe or misleading settings of reused programs |
-//! | `error`, `position` | describe errors, and find their line and column |
+//! | `error`, `position`, `sections` | describe errors, find their line and column, and say where a key belongs |
 //! | `listed` | adds the hosts that name servers list |
 //! | `tracker` | detects that the file has changed since a process read it |
 //! | `restart` | decides which changes need a restart |
@@ -40,6 +40,7 @@ mod read;
 mod restart;
 mod reuse_doubts;
 mod scalars;
+mod sections;
 mod settings;
 mod size;
 mod tracker;

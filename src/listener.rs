@@ -20,6 +20,7 @@ mod options;
 mod passed;
 mod proxied;
 mod reachability;
+mod refusals;
 mod reload;
 mod replacement;
 mod shared;
@@ -37,6 +38,7 @@ use zhit_core::Exit;
 use zhit_core::protocol::Moment;
 use zhit_core::text::human::count;
 
+pub use self::clients::IsWorkerReady;
 use self::event_loop::Listener;
 pub use self::options::{ListenOptions, TlsFiles};
 pub use self::reload::ReadOptions;
@@ -105,12 +107,14 @@ pub fn listen_on(
     socket: Listening,
     options: &ListenOptions,
     read: Option<ReadOptions>,
+    is_worker_ready: IsWorkerReady,
     dir: &RuntimeDir,
     context: &Context,
     stop: &Stop,
 ) -> Result<(), Failure> {
     let mut listener = Listener::new(options, dir, context, socket, None)?;
     listener.reloads = read.map(|read| Reloads::new(options, read));
+    listener.clients.is_worker_ready = Some(is_worker_ready);
     let on_hangup = |phase, listener: &mut Listener<'_>| {
         listener.reload();
         phase

@@ -98,10 +98,12 @@ pub fn run(
     } else {
         Some(Box::new(move || Ok(reread()?.listen)))
     };
+    let of_listener = Arc::clone(&foreground);
+    let is_ready = Box::new(move || of_listener.is_ready());
     let (listener_context, worker_context) = (context.clone(), context.clone());
     let listener = RoleThread::start("listener", stop, move |stop| {
         let _watched = WatchedLoop::of_this_thread();
-        listener::listen_on(socket, &listen, read, &dir, &listener_context, stop)
+        listener::listen_on(socket, &listen, read, is_ready, &dir, &listener_context, stop)
     })?;
     let worker = RoleThread::start("worker", stop, move |stop| {
         let _watched = WatchedLoop::of_this_thread();

@@ -1,48 +1,35 @@
-//! Decides which of a listener's callers may wait for a full pool (`--max-waiting`, rule Q7).
+//! Decides which of a listener's callers may wait for a slot (`--max-waiting`, rule Q7).
 //!
-//! The listener reports each caller's [`Standing`] whenever it changes, and carries out the [`Decision`]s. A caller is
-//! judged once, when it first has to wait. If it is *admitted*, nothing here ends its wait.
+//! The listener reports each caller's [`Standing`] whenever it changes, passes on the brokers' answers, and carries out
+//! the [`Decision`]s. A caller is judged once, when it first has to wait. It is *admitted* if fewer others wait than
+//! the limit plus the unleased slots, so the listener holds no more callers than the slots plus the limit, whatever
+//! keeps those slots from serving. Everybody is admitted during a pool's first start and while its servers wake. After
+//! that, nothing here ends a caller's wait.
 //!
-//! Only a broker knows whether a pool is full, so no caller is refused on the strength of the backlog alone: if the
-//! backlog grows beyond the limit, its callers ask the broker. That also puts the refused caller in the access log.
+//! The broker learns late that a caller has taken a slot's offer, and never if the worker freezes first. It then counts
+//! that slot as unleased, or leases it again, so the listener also counts the callers that it has at its host's slots.
 //!
-//! A queue counts as full from the first answer that says so until its last caller has left. A pool whose servers are
-//! replaced often has an unleased slot much of the time, and would otherwise admit a share of all callers forever.
+//! Only a broker knows the slots, so no caller is refused on the strength of the backlog alone: if the backlog grows
+//! beyond the limit, its callers ask the broker. That also puts the refused caller in the access log.
+
+mod served;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use self::served::Served;
+use self::waiting::{Answer, Waiting};
 use crate::protocol::Moment;
+use crate::protocol::message::Placement;
 use crate::protocol::mutation::{Rule, is_off};
 use crate::session::Session;
 
-/// How long other hosts get to offer their idle or sleeping slots with ROOM, before a full queue counts as a full pool.
-/// They do not answer if they have none.
+/// How long other hosts get to offer their idle or sleeping slots with ROOM. They do not answer if they have none.
 pub const ROOM_WITHIN: Duration = Duration::from_millis(100);
 
-/// What a broker said about its host's slots when it queued a caller.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Load {
-    /// No worker can serve.
-    NoSlots,
-    /// Some slots are not leased, for example because their servers are starting or asleep.
-    Partial,
-    /// All slots are leased.
-    Full,
-}
-
-impl Load {
-    /// The load if `busy` of the registered `slots` are leased, and at least `expected` slots will register.
-    const fn of(slots: u32, busy: u32, expected: u32) -> Self {
-        if slots == 0 {
-            Self::NoSlots
-        } else if busy < slots || slots < expected {
-            Self::Partial
-        } else {
-            Self::Full
-        }
-    }
-}
+/// The maximum number of pools whose first start is remembered. Beyond that, every pool counts as started.
+const STARTED_POOLS_MAX: usize = 4096;
 
 /// Where a caller without a slot is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,16 +39,40 @@ pub enum Standing {
     /// It is in the listener's backlog, which extends the queue of this host's broker.
     InBacklog,
     /// It is in no queue, and waits for a broker's answer.
-    Asking,
+    Asking {
+        /// Whether it is asking this host's broker.
+        is_here: bool,
+    },
     /// It is in a broker's queue.
     Queued {
         /// The broker's host, or `None` for this one.
         host: Option<String>,
-        /// The broker's last answer.
-        load: Load,
         /// Whether other hosts serve the pool, too.
         may_move: bool,
     },
+}
+
+impl Standing {
+    /// The standing of a caller that asks brokers for a slot, or `None` if it has stopped waiting.
+    pub fn of(session: &Session) -> Option<Self> {
+        if session.queued_behind().is_none() {
+            let is_here = session.host().is_none();
+            return session.wait_reason().map(|_| Self::Asking { is_here });
+        }
+        Some(Self::Queued {
+            host: session.host().map(str::to_owned),
+            may_move: session.may_move(),
+        })
+    }
+}
+
+/// How a caller reaches its slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Service<'a> {
+    /// A slot on this host has its connection.
+    Passed,
+    /// The listener proxies it to a slot on this host (`None`) or on another one.
+    Proxied(Option<&'a str>),
 }
 
 /// What the listener must do.
@@ -73,167 +84,177 @@ pub enum Decision<K> {
     Refuse(K),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum QueueId {
-    Postponed,
-    Broker(Option<String>),
-}
-
-impl Standing {
-    /// The standing of a caller that asks brokers for a slot, or `None` if it has stopped waiting. `own_slots` is the
-    /// number of slots that this host is known to have once they have all registered.
-    pub fn of(session: &Session, own_slots: u32) -> Option<Self> {
-        let Some((slots, busy)) = session.queued_behind() else {
-            return session.wait_reason().map(|_| Self::Asking);
-        };
-        let host = session.host().map(str::to_owned);
-        let expected = if host.is_none() { own_slots } else { 0 };
-        Some(Self::Queued {
-            host,
-            load: Load::of(slots, busy, expected),
-            may_move: session.may_move(),
-        })
-    }
-
-    fn queue(&self) -> Option<QueueId> {
-        match self {
-            Self::Postponed => Some(QueueId::Postponed),
-            Self::InBacklog => Some(QueueId::Broker(None)),
-            Self::Asking => None,
-            Self::Queued { host, .. } => Some(QueueId::Broker(host.clone())),
-        }
-    }
+#[derive(Clone, Copy)]
+enum Verdict {
+    Admit,
+    AskBroker,
+    /// Refuse the caller at this time, unless room appears before then.
+    RefuseAt(Moment),
 }
 
 #[derive(Debug)]
 struct Caller {
     pool: String,
     standing: Standing,
+    /// When it got this standing.
+    since: Moment,
     is_admitted: bool,
-}
-
-/// This listener's share of a queue. It exists only while it has callers.
-#[derive(Debug, Default)]
-struct Queue {
-    callers: usize,
-    admitted: usize,
-    full_since: Option<Moment>,
-}
-
-/// The callers of one pool. It exists only while it has any.
-#[derive(Debug)]
-struct Pool<K> {
-    callers: usize,
-    /// How many admitted callers are asking. They have probably got a slot, but return to a queue if it declines.
-    under_way: usize,
-    queues: BTreeMap<QueueId, Queue>,
-    /// The callers that are in a queue but have not been admitted.
-    undecided: BTreeSet<K>,
-}
-
-impl<K> Pool<K> {
-    /// How many admitted callers wait because the pool is full.
-    fn waiting(&self) -> usize {
-        let full = self.queues.values().filter(|queue| queue.full_since.is_some());
-        full.map(|queue| queue.admitted).sum()
-    }
-
-    /// When other hosts and leased slots have had time to answer, provided that a queue stays full.
-    fn settled_at(&self) -> Option<Moment> {
-        let since = self.queues.values().filter_map(|queue| queue.full_since).min()?;
-        Some(since + ROOM_WITHIN)
-    }
-
-    /// Whether each caller that `--limit` has let through has a slot, or waits in a full queue.
-    fn is_limit_in_use(&self) -> bool {
-        let is_counted = |(id, queue): &(&QueueId, &Queue)| **id == QueueId::Postponed || queue.full_since.is_some();
-        let counted = self.queues.iter().filter(is_counted).map(|(_, queue)| queue.callers);
-        counted.sum::<usize>() == self.callers
-    }
 }
 
 /// Where each of a listener's callers waits, and which have been admitted. `K` must sort callers in order of arrival.
 #[derive(Debug)]
 pub struct WaitLimit<K> {
-    max: u32,
+    /// Without a limit, only `started` is maintained, because a reload may set one.
+    max: Option<u32>,
+    own_slots: u32,
     callers: BTreeMap<K, Caller>,
-    pools: BTreeMap<String, Pool<K>>,
+    served: Served<K>,
+    pools: BTreeMap<String, Waiting<K>>,
+    /// The pools whose first start is over.
+    started: BTreeSet<String>,
     /// The hosts with a new broker, and until when its workers may still be registering.
     recovering: BTreeMap<Option<String>, Moment>,
 }
 
 impl<K: Copy + Ord> WaitLimit<K> {
-    /// Lets at most `max` callers wait for each pool.
-    pub const fn new(max: u32) -> Self {
+    /// Lets at most `max` callers wait for each pool, plus one for each unleased slot. This host is known to have
+    /// `own_slots`, even while its broker counts fewer.
+    pub const fn new(max: Option<u32>, own_slots: u32) -> Self {
         Self {
             max,
+            own_slots,
             callers: BTreeMap::new(),
+            served: Served::new(),
             pools: BTreeMap::new(),
+            started: BTreeSet::new(),
             recovering: BTreeMap::new(),
         }
     }
 
-    /// The limit.
-    pub const fn max(&self) -> u32 {
+    /// The limit, if there is one.
+    pub const fn max(&self) -> Option<u32> {
         self.max
+    }
+
+    /// Adopts the limit of a new layout, and forgets the waiting callers. Report and [admit](Self::admit) them again.
+    pub fn on_reloaded(&mut self, max: Option<u32>) {
+        self.max = max;
+        self.callers.clear();
+        self.pools.clear();
     }
 
     /// Records where a caller of this pool is now.
     pub fn set(&mut self, now: Moment, id: K, pool: &str, standing: Standing) {
         let before = self.callers.get(&id);
-        if before.is_some_and(|before| before.standing == standing) {
+        if self.max.is_none() || before.is_some_and(|before| before.standing == standing) {
             return;
         }
+        let was_admitted = before.map_or_else(|| self.served.take(id), |before| before.is_admitted);
         let caller = Caller {
             pool: pool.to_owned(),
+            is_admitted: was_admitted || (standing == Standing::Postponed && self.is_starting(pool)),
             standing,
-            is_admitted: before.is_some_and(|before| before.is_admitted),
+            since: now,
         };
-        self.replace(id, Some(caller));
-        self.judge_queue(now, id);
+        self.replace(now, id, caller);
     }
 
-    /// Forgets a caller that has got a slot or stopped waiting.
+    /// Records that a caller has a slot, which ends its pool's first start.
+    pub fn on_served(&mut self, id: K, pool: &str, service: Service<'_>) {
+        self.on_started(pool);
+        if self.max.is_none() {
+            return;
+        }
+        let caller = self.take(id);
+        let (host, passed_to) = match service {
+            Service::Passed => (None, Some(pool)),
+            Service::Proxied(host) => (host, None),
+        };
+        if let Some(waiting) = self.pools.get_mut(pool).filter(|_| caller.is_some()) {
+            waiting.on_leased(host);
+        }
+        self.served
+            .add(id, passed_to, caller.is_some_and(|caller| caller.is_admitted));
+    }
+
+    /// Ends a pool's first start.
+    pub fn on_started(&mut self, pool: &str) {
+        if self.is_starting(pool) {
+            self.started.insert(pool.to_owned());
+        }
+    }
+
+    /// Forgets a caller that has left, or no longer needs a slot.
     pub fn remove(&mut self, id: K) {
-        self.replace(id, None);
+        self.take(id);
+        self.served.take(id);
     }
 
-    /// Lets a caller wait whatever the limit, for example because it has already had a slot.
+    /// Lets a waiting caller wait whatever the limit.
     pub fn admit(&mut self, id: K) {
-        let Some(caller) = self.callers.get_mut(&id).filter(|caller| !caller.is_admitted) else {
-            return;
-        };
-        caller.is_admitted = true;
-        let Some(pool) = self.pools.get_mut(&caller.pool) else {
-            return;
-        };
-        pool.undecided.remove(&id);
-        match caller.standing.queue().and_then(|queue| pool.queues.get_mut(&queue)) {
-            Some(queue) => queue.admitted += 1,
-            None => pool.under_way += 1,
+        if let Some(caller) = self.callers.get_mut(&id).filter(|caller| !caller.is_admitted)
+            && let Some(waiting) = self.pools.get_mut(&caller.pool)
+        {
+            caller.is_admitted = true;
+            waiting.on_admitted(id, &caller.standing);
         }
     }
 
-    /// Records that this host has a new broker. For `within`, that broker may know only some of the slots, so its
-    /// queue does not count as full.
-    pub fn on_broker_replaced(&mut self, now: Moment, host: Option<&str>, within: Duration) {
-        let host = host.map(str::to_owned);
-        let id = QueueId::Broker(host.clone());
-        for queue in self.pools.values_mut().filter_map(|pool| pool.queues.get_mut(&id)) {
-            queue.full_since = None;
+    /// Learns about the slots of `host` from its broker's answer to a caller. During a first start or a wake, admits
+    /// the caller immediately, because either may be over by the next decision.
+    pub fn on_placement(&mut self, now: Moment, id: K, host: Option<&str>, placement: &Placement) {
+        let (Some(_), Some(caller)) = (placement.ahead, self.callers.get(&id)) else {
+            return;
+        };
+        let (pool, host) = (caller.pool.clone(), host.map(str::to_owned));
+        let is_full = placement.slots > 0 && placement.busy >= placement.slots;
+        if is_full || is_off(Rule::RefusesWithoutSlots) {
+            // Other clients have all the slots, so the pool is older than this listener.
+            self.on_started(&pool);
         }
+        // The slots that a new broker does not know yet may well be busy.
+        let is_recovering = self.recovering.get(&host).is_some_and(|until| now < *until);
+        let expected = if host.is_none() && !is_recovering {
+            self.own_slots
+        } else {
+            0
+        };
+        let is_starting = self.is_starting(&pool);
+        let Some(waiting) = self.pools.get_mut(&pool) else {
+            return;
+        };
+        let slots = placement.slots.max(expected);
+        let answer = Answer {
+            slots: (slots > 0 && !is_recovering).then_some(slots as usize),
+            unleased: slots.saturating_sub(placement.busy) as usize,
+            wakes_servers: placement.wakes_servers == Some(true) && !is_off(Rule::RefusesWithoutSlots),
+            was_full: is_full || waiting.was_full(host.as_deref()),
+        };
+        // Needed by: brokers of 0.14.0, which do not say whether an unleased slot is asleep or has failed. As in that
+        // release, nobody is refused before the queue has been full.
+        let may_wake = placement.wakes_servers.is_none() && placement.slots > 0 && !answer.was_full;
+        waiting.on_answer(host, answer);
+        if is_starting || answer.wakes_servers || may_wake {
+            self.admit(id);
+        }
+    }
+
+    /// Records that this host has a new broker. For `within`, that broker may know only some of the slots, so the
+    /// callers in its queue are not refused yet.
+    pub fn on_broker_replaced(&mut self, now: Moment, host: Option<&str>, within: Duration) {
         self.recovering.retain(|_, until| now < *until);
-        self.recovering.insert(host, now + within);
+        self.recovering.insert(host.map(str::to_owned), now + within);
     }
 
     /// Admits the callers that may wait, and returns the next decision about one that may not. Carry it out and report
     /// the new standings before the next call.
     pub fn next(&mut self, now: Moment) -> Option<Decision<K>> {
         loop {
-            let firsts = self.pools.values().filter_map(|pool| pool.undecided.first());
-            match firsts.copied().find_map(|id| Some((id, self.judge(now, id)?)))? {
+            let is_due = |(_, verdict): &(K, Verdict)| !matches!(verdict, Verdict::RefuseAt(at) if now < *at);
+            let due = self.verdicts().find(is_due)?;
+            match due {
                 (id, Verdict::Admit) => self.admit(id),
-                (id, Verdict::Refuse) => return Some(Decision::Refuse(id)),
+                (id, Verdict::RefuseAt(_)) => return Some(Decision::Refuse(id)),
                 (id, Verdict::AskBroker) => return Some(Decision::Recall(self.callers.get(&id)?.pool.clone())),
             }
         }
@@ -241,109 +262,69 @@ impl<K: Copy + Ord> WaitLimit<K> {
 
     /// When to call [`next`](Self::next) if no event occurs before then.
     pub fn next_deadline(&self) -> Option<Moment> {
-        let undecided = self.pools.values().filter(|pool| !pool.undecided.is_empty());
-        undecided.filter_map(Pool::settled_at).min()
-    }
-
-    /// Judges the first undecided caller of a pool. `None` means that it is too early.
-    fn judge(&self, now: Moment, id: K) -> Option<Verdict> {
-        let caller = self.callers.get(&id)?;
-        let pool = self.pools.get(&caller.pool)?;
-        let queue = pool.queues.get(&caller.standing.queue()?)?;
-        let max = self.max as usize;
-        let may_move = matches!(caller.standing, Standing::Queued { may_move: true, .. });
-        let may_find_room = may_move && !is_off(Rule::RefusesBeforeRoom);
-        match caller.standing {
-            Standing::InBacklog if pool.callers <= max || is_off(Rule::UnlimitedBacklog) => Some(Verdict::Admit),
-            Standing::InBacklog => Some(Verdict::AskBroker),
-            _ if queue.full_since.is_none() || pool.waiting() + pool.under_way < max => Some(Verdict::Admit),
-            // A message that is on its way may still make room for this caller.
-            _ if may_find_room || pool.waiting() < max => (pool.settled_at()? <= now).then_some(Verdict::Refuse),
-            _ => Some(Verdict::Refuse),
-        }
-    }
-
-    /// Learns from a caller's new standing whether its queue is full. If it is not, admits the caller immediately,
-    /// because the queue may be full by the next decision.
-    fn judge_queue(&mut self, now: Moment, id: K) -> Option<()> {
-        let caller = self.callers.get(&id)?;
-        let pool = self.pools.get_mut(&caller.pool)?;
-        let load = match &caller.standing {
-            Standing::Asking | Standing::InBacklog => return None,
-            Standing::Postponed if pool.is_limit_in_use() => Load::Full,
-            Standing::Postponed => Load::Partial,
-            Standing::Queued { .. } if is_off(Rule::RefusesWithoutSlots) => Load::Full,
-            Standing::Queued { host, .. } if self.recovering.get(host).is_some_and(|until| now < *until) => {
-                Load::NoSlots
-            }
-            Standing::Queued { load, .. } => *load,
-        };
-        let queue = pool.queues.get_mut(&caller.standing.queue()?)?;
-        queue.full_since = match load {
-            Load::NoSlots => None,
-            Load::Partial => queue.full_since,
-            Load::Full => queue.full_since.or(Some(now)),
-        };
-        queue.full_since.is_none().then(|| self.admit(id))
-    }
-
-    /// Replaces a caller's entry, and updates the counts. The new entry is counted first, so that a queue in which the
-    /// caller stays keeps its state.
-    fn replace(&mut self, id: K, after: Option<Caller>) {
-        let before = self.callers.remove(&id);
-        if let Some(pool) = before.as_ref().and_then(|before| self.pools.get_mut(&before.pool)) {
-            pool.undecided.remove(&id);
-        }
-        if let Some(after) = after {
-            self.count(id, &after);
-            self.callers.insert(id, after);
-        }
-        if let Some(before) = before {
-            self.uncount(&before);
-        }
-    }
-
-    fn count(&mut self, id: K, caller: &Caller) {
-        let pool = self.pools.entry(caller.pool.clone()).or_insert_with(|| Pool {
-            callers: 0,
-            under_way: 0,
-            queues: BTreeMap::new(),
-            undecided: BTreeSet::new(),
+        let refusals = self.verdicts().filter_map(|(_, verdict)| match verdict {
+            Verdict::RefuseAt(at) => Some(at),
+            Verdict::Admit | Verdict::AskBroker => None,
         });
-        pool.callers += 1;
-        if let Some(queue) = caller.standing.queue() {
-            let queue = pool.queues.entry(queue).or_default();
-            queue.callers += 1;
-            queue.admitted += usize::from(caller.is_admitted);
-            pool.undecided.extend((!caller.is_admitted).then_some(id));
-        } else {
-            pool.under_way += usize::from(caller.is_admitted);
-        }
+        refusals.min()
     }
 
-    fn uncount(&mut self, caller: &Caller) {
-        let Some(pool) = self.pools.get_mut(&caller.pool) else {
-            return;
+    fn is_starting(&self, pool: &str) -> bool {
+        !self.started.contains(pool) && self.started.len() < STARTED_POOLS_MAX
+    }
+
+    /// The first undecided caller of each pool, and its verdict.
+    fn verdicts(&self) -> impl Iterator<Item = (K, Verdict)> {
+        self.pools.values().filter_map(|waiting| {
+            let id = waiting.first_undecided()?;
+            let verdict = self.judge(waiting, id, self.callers.get(&id)?, self.max? as usize);
+            Some((id, verdict))
+        })
+    }
+
+    fn judge(&self, waiting: &Waiting<K>, id: K, caller: &Caller, max: usize) -> Verdict {
+        let (may_find_room, recovered_at) = match &caller.standing {
+            Standing::InBacklog if waiting.len() <= max || is_off(Rule::UnlimitedBacklog) => return Verdict::Admit,
+            Standing::InBacklog => return Verdict::AskBroker,
+            Standing::Queued { host, may_move } => {
+                (*may_move && !is_off(Rule::RefusesBeforeRoom), self.recovering.get(host))
+            }
+            // The answers to the callers that `--limit` has let through may report a wake, or unleased slots.
+            Standing::Postponed | Standing::Asking { .. } => {
+                (waiting.is_anybody_asking(), self.recovering.values().max())
+            }
         };
-        if let Some(queue) = caller.standing.queue().and_then(|queue| pool.queues.get_mut(&queue)) {
-            queue.callers -= 1;
-            queue.admitted -= usize::from(caller.is_admitted);
-        } else {
-            pool.under_way -= usize::from(caller.is_admitted);
+        let places = max.saturating_add(waiting.unleased());
+        let overbooked = waiting.overbooked(id, self.served.passed_to(&caller.pool));
+        if waiting.admitted() + overbooked < places || waiting.wakes_servers() {
+            return Verdict::Admit;
         }
-        pool.queues.retain(|_, queue| queue.callers > 0);
-        pool.callers -= 1;
-        if pool.callers == 0 {
+        if waiting.admitted() < places {
+            // Unless a worker is frozen, a slot is about to report the end of a Hit, or to decline a lease.
+            return Verdict::RefuseAt(caller.since + ROOM_WITHIN);
+        }
+        // A message that is on its way may still make room for this caller.
+        let may_find_room = may_find_room || waiting.admitted_in_queues() < places;
+        let settled_at = waiting.since().filter(|_| may_find_room).map(|at| at + ROOM_WITHIN);
+        Verdict::RefuseAt(settled_at.max(recovered_at.copied()).unwrap_or(Moment::ZERO))
+    }
+
+    fn replace(&mut self, now: Moment, id: K, after: Caller) {
+        let waiting = self.pools.entry(after.pool.clone()).or_default();
+        let before = self.callers.get(&id);
+        waiting.on_moved(now, id, before, &after);
+        self.callers.insert(id, after);
+    }
+
+    fn take(&mut self, id: K) -> Option<Caller> {
+        let caller = self.callers.remove(&id)?;
+        let waiting = self.pools.get_mut(&caller.pool)?;
+        waiting.on_left(id, &caller);
+        if waiting.len() == 0 {
             self.pools.remove(&caller.pool);
         }
+        Some(caller)
     }
-}
-
-#[derive(Clone, Copy)]
-enum Verdict {
-    Admit,
-    AskBroker,
-    Refuse,
 }
 
 #[cfg(test)]

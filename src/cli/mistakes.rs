@@ -7,6 +7,7 @@ use clap::Parser as _;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use zhit_core::text;
+use zhit_core::text::choice::is_one_typo_from;
 
 use super::{Cli, CommandArgs};
 use crate::term::shell::{join, quote};
@@ -105,7 +106,7 @@ pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Erro
         && let Some(tip) = tip(words)
     {
         // In a call, the word may just as well be a misspelt flag.
-        if tip != CALL_TIP {
+        if tip != CALL_TIP && !is_typo_of_suggestion(&error) {
             error.remove(ContextKind::SuggestedArg);
         }
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
@@ -117,6 +118,14 @@ pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Erro
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![STOP_TIP.into()]));
     }
     pointing_to_short_help(error)
+}
+
+/// Whether the unknown flag is a single typo away from the one that clap suggests.
+fn is_typo_of_suggestion(error: &clap::Error) -> bool {
+    match (error.get(ContextKind::InvalidArg), error.get(ContextKind::SuggestedArg)) {
+        (Some(ContextValue::String(typed)), Some(ContextValue::String(known))) => is_one_typo_from(typed, known),
+        _ => false,
+    }
 }
 
 /// Makes the error suggest `-h`, which fits on a screen. Clap does so only for a command without `--help`.
@@ -160,7 +169,7 @@ fn tip(words: &[OsString]) -> Option<String> {
         Some(CommandArgs::Worker(_)) if name == "--handler" => {
             "put the program after --, as in zhit worker -- sh -c 'TEXT'"
         }
-        _ if is_long_flag => return None,
+        _ if is_long_flag => return commands_with(name),
         None if words[at - 1] == "--to" => "--to does not exclude workers; use --except",
         Some(CommandArgs::Broadcast(args)) if args.request.is_some() => {
             "a broadcast has only one REQUEST; quote a request of several words, as in 'restart nginx'"
@@ -174,9 +183,28 @@ fn tip(words: &[OsString]) -> Option<String> {
                 quote(&words[at])
             ));
         }
-        _ => return misplaced_program(words, at),
+        _ => return misplaced_program(words, at).or_else(|| commands_with(name)),
     };
     Some(tip.to_owned())
+}
+
+/// Names the commands that have this flag, if there are any.
+fn commands_with(flag: &str) -> Option<String> {
+    let is_it = |known: &clap::Arg| {
+        let long = known.get_long().map(|long| format!("--{long}"));
+        let short = known.get_short().map(|short| format!("-{short}"));
+        !known.is_hide_set() && [long, short].iter().flatten().any(|name| name == flag)
+    };
+    let mut zhit = super::command();
+    zhit.build();
+    let commands = zhit.get_subcommands().filter(|command| !command.is_hide_set());
+    let commands = commands.filter(|command| command.get_arguments().any(is_it));
+    let names: Vec<String> = commands.map(|command| format!("zhit {}", command.get_name())).collect();
+    let all = match names.split_last()? {
+        (only, []) => only.clone(),
+        (last, others) => format!("{} and {last}", others.join(", ")),
+    };
+    Some(format!("{flag} is an option of {all}"))
 }
 
 /// The command that these words name, even if they lack required arguments.

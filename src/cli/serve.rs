@@ -23,6 +23,7 @@ use crate::worker::WorkerOptions;
 const LISTENER_FILES: usize = 32;
 const FILES_PER_CALLER: usize = 3;
 
+const TIMEOUT_SHORT_HELP: &str = "Deadline per request [default: the layout's, or 30s]";
 const TIMEOUT_HELP: &str = "Deadline for each request on this socket [default: the layout's, or 30s]";
 const TIMEOUT_DETAILS: &str = "A caller may choose another. In a private pool, a --timeout that you set is also the default for zhit \
                                client. With --pool, it covers neither zhit client nor other listeners; to limit every caller, set \
@@ -104,7 +105,7 @@ fn with_own_defaults(flag: Arg) -> Arg {
         "wait" => "Maximum wait for a slot [default: the layout's, or 10s]",
         "timeout" => {
             return flag
-                .help(TIMEOUT_HELP)
+                .help(TIMEOUT_SHORT_HELP)
                 .long_help(format!("{TIMEOUT_HELP}\n\n{TIMEOUT_DETAILS}"));
         }
         "slots" => "Concurrent callers [default: one per process]",

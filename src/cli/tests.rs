@@ -116,6 +116,7 @@ fn each_short_help_has_at_most_50_lines_of_80_columns() {
         assert!(name == "help" || help.contains("--layout <FILE>"), "{help}");
         assert!(name == "help" || help.contains("-v, --verbose"), "{help}");
         assert!(name != "worker" || help.contains("--on-broadcast <TEXT>"), "{help}");
+        assert_eq!(help.contains("--max-waiting <N>"), matches!(name, "serve" | "listen"));
         assert_eq!(help.lines().find(|line| line.chars().count() > 80), None);
     }
 }

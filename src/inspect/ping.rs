@@ -211,8 +211,9 @@ impl Series<'_> {
 
     fn record(&mut self, pong: &Pong) {
         self.rollout.add(pong);
-        self.listener_notes
-            .insert(pong.host.clone(), troubles::listener_notes(pong, None));
+        let mut notes = troubles::listener_notes(pong, None);
+        notes.extend(troubles::refusal_notes(pong));
+        self.listener_notes.insert(pong.host.clone(), notes);
         self.broadcasting.extend(pong.has_broadcasts.then(|| pong.host.clone()));
     }
 

@@ -138,7 +138,7 @@ read_keys!(GuestKeys of Guest: key, pools, hits, operator);
 /// The keys of a host.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct HostKeys {
+pub(super) struct HostKeys {
     address: Option<Parsed<Address>>,
     srv: Option<Parsed<SrvName>>,
     key: Option<Parsed<Vec<PublicKey>>>,
@@ -202,7 +202,7 @@ impl Entry for Host {
 /// The keys of a guest.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct GuestKeys {
+pub(super) struct GuestKeys {
     key: Option<Parsed<Vec<PublicKey>>>,
     pools: Option<Vec<Parsed<Name>>>,
     hits: Option<Parsed<Count<1, HITS_MAX>>>,

@@ -2,11 +2,12 @@
 
 use std::net::SocketAddrV6;
 
-use zhit_core::text::choice::nearest;
+use zhit_core::text::choice::{is_one_typo_from, nearest};
 use zhit_core::text::{TextPosition, end_of, misleading, misleading_in_name, quoted, shortened};
 
 use super::anchors::{Suffix, original_column};
 use super::position::parse_position;
+use super::sections::place_of;
 use super::settings::{Key, Setting};
 
 /// The text of a layout, and the name of its file in messages.
@@ -330,7 +331,14 @@ fn unknown_key(key: &str, known: &[&str]) -> String {
         return format!("the key {} contains {found}: {}", quoted(key), found.advice());
     }
     let known: Vec<&str> = known.iter().copied().filter(|known| *known != "<<").collect();
-    if let Some(nearest) = nearest(key, &known) {
+    let nearest = nearest(key, &known);
+    if let Some(place) = place_of(key, &known) {
+        return match nearest.filter(|nearest| is_one_typo_from(key, nearest)) {
+            Some(nearest) => format!("unknown key \"{key}\"; did you mean \"{nearest}\"? If not, it belongs {place}"),
+            None => format!("unknown key \"{key}\": it belongs {place}"),
+        };
+    }
+    if let Some(nearest) = nearest {
         return format!("unknown key {}; did you mean \"{nearest}\"?", quoted(key));
     }
     // Only the top level has this key.

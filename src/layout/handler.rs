@@ -434,7 +434,8 @@ impl Handler {
 }
 
 /// The keys of a handler that is neither a list of words nor a shell command.
-static KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| key_names(&["builtin", "server", "connect"], Key::Server));
+pub(super) static KEYS: LazyLock<Vec<&str>> =
+    LazyLock::new(|| key_names(&["builtin", "server", "connect"], Key::Server));
 
 impl Kind for Handler {
     type Value = Self;

@@ -92,7 +92,7 @@ impl Listen {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Keys {
+pub(super) struct Keys {
     #[serde(default, deserialize_with = "optional::<ListenAddress, _>")]
     address: Option<ServerAddress>,
     #[serde(default, deserialize_with = "optional::<Mode, _>")]

@@ -11,7 +11,7 @@ use super::scalars::{FrameBytes, Name, OneOf, Span};
 use super::settings::{Key, KeyReader, SettingKeys, Settings, Source, key_names};
 use super::{AnyFraming, Handler, Listen, POOLS_MAX, Pool};
 
-static KEYS: LazyLock<Vec<&str>> =
+pub(super) static KEYS: LazyLock<Vec<&str>> =
     LazyLock::new(|| key_names(&["handler", "framing", "tags", "limits", "listen", "<<"], Key::Pool));
 
 /// The keys of a pool, as they are written.
@@ -28,7 +28,7 @@ struct PoolKeys {
 /// Limits for each request of a pool.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "keys: timeout, frame_max")]
-struct Limits {
+pub(super) struct Limits {
     timeout: Option<Parsed<Span>>,
     frame_max: Option<Parsed<FrameBytes>>,
 }

@@ -153,6 +153,11 @@ impl<'a> SharedBrokers<'a> {
         !self.met.insert(host.map(str::to_owned))
     }
 
+    /// Whether any broker is connected.
+    pub(super) fn has_any(&self) -> bool {
+        self.clients.iter().any(|broker| broker.dealer().has_route())
+    }
+
     /// Whether this is the name of another host.
     pub(super) fn knows(&self, host: &str) -> bool {
         self.others.contains_key(host)

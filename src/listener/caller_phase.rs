@@ -17,7 +17,7 @@ use zhit_core::passed_connection::{Action, Event};
 use zhit_core::protocol::message::Opened;
 use zhit_core::protocol::{HitKey, Moment, SocketFraming};
 use zhit_core::session::{Config, Leave, Outcome, Session};
-use zhit_core::wait_limit::Standing;
+use zhit_core::wait_limit::{Service, Standing};
 use zhit_core::{Exit, frame};
 
 use super::backlogs::WaitingCaller;
@@ -60,8 +60,8 @@ pub(super) struct Waiting {
     /// The caller stays in the [backlog](zhit_core::backlog), without contacting a broker, until its turn comes or
     /// until this time.
     in_backlog_until: Option<Moment>,
-    /// The `--max-waiting` that the caller has exceeded. It is refused once its broker confirms the withdrawal.
-    exceeded: Option<u32>,
+    /// The answer to a caller that has exceeded `--max-waiting`. It is sent once its broker confirms the withdrawal.
+    exceeded: Option<Over>,
 }
 
 /// A connection that its slot handed back.
@@ -289,10 +289,26 @@ impl CallerPhase {
         let standing = match self {
             Self::New(caller) if caller.is_at_limit() => Standing::Postponed,
             Self::Waiting(caller) if caller.in_backlog_until.is_some() => Standing::InBacklog,
-            Self::Waiting(caller) => Standing::of(&caller.driver.session, options.own_slots)?,
+            Self::Waiting(caller) => Standing::of(&caller.driver.session)?,
+            Self::Proxied(proxied) if proxied.driver.session.is_opener() => {
+                let session = &proxied.driver.session;
+                return Some((&session.config.pool, Standing::of(session)?));
+            }
             _ => return None,
         };
         Some((self.waits_for(options)?.pool, standing))
+    }
+
+    /// The pool of the client's slot and how the client reaches it, if it has one.
+    pub(super) fn served_by(&self) -> Option<(&str, Service<'_>)> {
+        match self {
+            Self::Passed(passed) => Some((&passed.config.pool, Service::Passed)),
+            Self::Proxied(proxied) => {
+                let session = &proxied.driver.session;
+                Some((&session.config.pool, Service::Proxied(session.host())))
+            }
+            Self::New(_) | Self::Waiting(_) | Self::Leaving(_) | Self::Closed(_) => None,
+        }
     }
 
     /// Turns a caller away because `max` others are waiting. If a broker has just leased it a slot, it is served after
@@ -304,8 +320,10 @@ impl CallerPhase {
                 Self::refuse(now, caller.connection, over.as_ref(), shared)
             }
             Self::Waiting(mut caller) => {
-                caller.exceeded = Some(max);
-                caller.driver.session.turn_away(now);
+                let session = &mut caller.driver.session;
+                let is_full = (session.queued_behind()).is_some_and(|(slots, busy)| slots > 0 && busy >= slots);
+                caller.exceeded = Some(too_many_waiting(&session.config.pool, max, is_full));
+                session.turn_away(now);
                 caller.turn(now, shared)
             }
             _ => self,
@@ -561,10 +579,9 @@ impl Waiting {
     /// Tells the caller why its Hit ended without a slot, and logs the reason.
     fn refuse(self, now: Moment, shared: &mut Shared<'_>) -> CallerPhase {
         let session = &self.driver.session;
-        let mut over = match (self.exceeded, session.outcome()) {
-            (Some(max), Some(Outcome::NoSlot(_))) => Some(too_many_waiting(&session.config.pool, max)),
-            _ => ending(session, &shared.brokers.home_socket()),
-        };
+        let exceeded = (self.exceeded).filter(|_| matches!(session.outcome(), Some(Outcome::NoSlot(_))));
+        let is_logged = exceeded.is_none() || shared.refusals.on_refused(now, &session.config.pool);
+        let mut over = exceeded.or_else(|| ending(session, &shared.brokers.home_socket()));
         if session.outcome() == Some(&Outcome::NoBroker) {
             shared.brokers.log_others();
         }
@@ -572,7 +589,11 @@ impl Waiting {
             for host in self.driver.unreachable_hosts() {
                 over.text.extend(["; ", &host.explain()]);
             }
-            log_loss(now, session, &over.text);
+            if is_logged {
+                log_loss(now, session, &over.text);
+            } else {
+                debug!(hit = %session.key().id(), "{}", over.text);
+            }
         }
         CallerPhase::refuse(now, self.connection, over.as_ref(), shared)
     }

@@ -6,31 +6,35 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rustix::event::epoll::EventFlags;
+use tracing::warn;
 use zhit_core::backlog::SearchProgress;
 use zhit_core::passed_connection::Event;
 use zhit_core::protocol::message::ClosedReason;
 use zhit_core::protocol::{HitKey, Message, Moment};
-use zhit_core::wait_limit::{Decision, WaitLimit};
+use zhit_core::wait_limit::{Decision, Standing, WaitLimit};
 
 use super::backlogs;
 use super::caller_phase::{CallerPhase, ReturnedConnection};
 use super::counts::Hit;
 use super::guest::Guest;
 use super::newcomer::Newcomer;
-use super::options::ListenOptions;
 use super::passed::PassedHit;
 use super::shared::Shared;
 use super::table::{Id, Table};
 use crate::os::clock;
 use crate::term::exit::Failure;
 
+/// Whether the worker in the listener's own process has reported that it is ready.
+pub type IsWorkerReady = Box<dyn Fn() -> bool + Send>;
+
 pub(super) struct Clients<'a> {
     pub(super) table: Table<CallerPhase>,
     pub(super) shared: Shared<'a>,
     /// Clients that are held up by a limit, in order of arrival.
     postponed: BTreeSet<Id>,
-    /// `None` without `--max-waiting`.
-    pub(super) wait_limit: Option<WaitLimit<Id>>,
+    pub(super) wait_limit: WaitLimit<Id>,
+    /// In `zhit serve`, this says when the pool's first start is over.
+    pub(super) is_worker_ready: Option<IsWorkerReady>,
     /// The number of turns that clients have been given.
     #[cfg(test)]
     pub(super) turns: usize,
@@ -42,22 +46,12 @@ struct PoolWait {
     since: Moment,
 }
 
-/// Tells the limit where a client waits. If `is_exempt`, the client may wait whatever the limit.
-fn report_standing(limit: &mut WaitLimit<Id>, id: Id, client: &CallerPhase, options: &ListenOptions, is_exempt: bool) {
-    match client.standing(options) {
-        Some((pool, standing)) => limit.set(clock::now(), id, pool, standing),
-        None => limit.remove(id),
-    }
-    if is_exempt {
-        limit.admit(id);
-    }
-}
-
 impl<'a> Clients<'a> {
     pub(super) fn new(shared: Shared<'a>) -> Result<Self, Failure> {
         Ok(Self {
             table: Table::new()?,
-            wait_limit: shared.options.max_waiting.map(WaitLimit::new),
+            wait_limit: WaitLimit::new(shared.options.max_waiting, shared.options.own_slots),
+            is_worker_ready: None,
             shared,
             postponed: BTreeSet::new(),
             #[cfg(test)]
@@ -116,10 +110,7 @@ impl<'a> Clients<'a> {
         } else if let Some(PoolWait { pool, since }) = waited {
             backlogs.set(pool, (since, id), SearchProgress::Gone);
         }
-        if let Some(limit) = &mut self.wait_limit {
-            let had_slot = matches!(before, Some((_, Some(_))));
-            report_standing(limit, id, &next, self.shared.options, had_slot);
-        }
+        self.report_standing(id, &next);
         if before != next.hit() {
             self.shared.hits.change(id, before, next.hit());
         }
@@ -138,6 +129,27 @@ impl<'a> Clients<'a> {
             && !passed.machine.keeps_copy()
         {
             passed.connection = None;
+        }
+    }
+
+    /// Tells the limit where a client waits, or that it has stopped waiting.
+    fn report_standing(&mut self, id: Id, client: &CallerPhase) {
+        let limit = &mut self.wait_limit;
+        let Some((pool, standing)) = limit.max().and_then(|_| client.standing(self.shared.options)) else {
+            return match client.served_by() {
+                Some((pool, service)) => limit.on_served(id, pool, service),
+                None => limit.remove(id),
+            };
+        };
+        let is_ready = self.is_worker_ready.as_ref().map(|is_ready| is_ready());
+        if is_ready == Some(true) {
+            limit.on_started(pool);
+        }
+        let lacks_broker = standing == Standing::Postponed && !self.shared.brokers.has_any();
+        limit.set(clock::now(), id, pool, standing);
+        // A proxied caller that needs another slot may already have its Hit's key.
+        if is_ready == Some(false) || lacks_broker || matches!(client, CallerPhase::Proxied(_)) {
+            limit.admit(id);
         }
     }
 
@@ -180,32 +192,37 @@ impl<'a> Clients<'a> {
 
     /// Adopts the limit of a new layout. It does not apply to the clients that are already waiting.
     pub(super) fn set_max_waiting(&mut self, max: Option<u32>) {
-        if self.wait_limit.as_ref().map(WaitLimit::max) == max {
+        if self.wait_limit.max() == max {
             return;
         }
-        self.wait_limit = max.map(WaitLimit::new);
-        if let Some(limit) = &mut self.wait_limit {
-            for (id, client) in self.table.iter() {
-                report_standing(limit, id, client, self.shared.options, true);
+        self.wait_limit.on_reloaded(max);
+        for (id, client) in self.table.iter() {
+            if let Some((pool, standing)) = client.standing(self.shared.options) {
+                self.wait_limit.set(clock::now(), id, pool, standing);
+                self.wait_limit.admit(id);
             }
         }
     }
 
     /// Turns away the callers that exceed the limit.
     pub(super) fn limit_waiting(&mut self, now: Moment) {
-        while let Some(limit) = &mut self.wait_limit
-            && let Some(decision) = limit.next(now)
+        while let Some(max) = self.wait_limit.max()
+            && let Some(decision) = self.wait_limit.next(now)
         {
             match decision {
                 Decision::Recall(pool) => {
                     self.shared.backlogs.on_recall(Some(&pool));
                     self.serve_backlogs();
                 }
-                Decision::Refuse(id) => {
-                    let max = limit.max();
-                    self.change(id, |client, now, shared| client.turn_away(now, max, shared));
-                }
+                Decision::Refuse(id) => self.change(id, |client, now, shared| client.turn_away(now, max, shared)),
             }
+        }
+    }
+
+    /// Logs how many callers were turned away, if that is due.
+    fn log_refusals(&mut self, now: Moment, is_exiting: bool) {
+        for line in self.shared.refusals.take_lines(now, is_exiting) {
+            warn!("{line}");
         }
     }
 
@@ -270,6 +287,9 @@ impl<'a> Clients<'a> {
                         .on_permit(clock::now(), &driver.session.config.pool);
                     self.shared.brokers.knows_backlog = true;
                 }
+                if let (Some(id), Message::Placement(placement)) = (id, &message) {
+                    self.wait_limit.on_placement(clock::now(), id, host, placement);
+                }
                 driver.on_broker_message(message);
             }
             return id;
@@ -328,10 +348,9 @@ impl<'a> Clients<'a> {
 
     /// Called when the broker of `host` has connected, so that the sessions waiting for it can send their messages.
     pub(super) fn on_broker_connected(&mut self, now: Moment, host: Option<&str>) {
-        if self.shared.brokers.on_connected(host)
-            && let Some(limit) = &mut self.wait_limit
-        {
-            limit.on_broker_replaced(now, host, self.shared.options.timing.interval);
+        if self.shared.brokers.on_connected(host) {
+            let interval = self.shared.options.timing.interval;
+            self.wait_limit.on_broker_replaced(now, host, interval);
         }
         if let Some(host) = host {
             self.shared.brokers.watch.on_connected(now, host);
@@ -352,6 +371,7 @@ impl<'a> Clients<'a> {
 
     /// Runs once per interval. `was_stopped` is set if this process was suspended for a while.
     pub(super) fn on_tick(&mut self, now: Moment, was_stopped: bool) {
+        self.log_refusals(now, false);
         let ids = self.ids();
         let Shared {
             hits,
@@ -400,5 +420,6 @@ impl<'a> Clients<'a> {
         for id in self.ids() {
             self.change(id, CallerPhase::cut);
         }
+        self.log_refusals(clock::now(), true);
     }
 }

@@ -9,9 +9,8 @@ use tracing::{info, warn};
 use zhit_core::passed_connection::may_overtake;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::limits::MESSAGES_PER_TURN_MAX;
-use zhit_core::protocol::message::Listens;
+use zhit_core::protocol::message::{Listens, SocketState};
 use zhit_core::protocol::time::Moment;
-use zhit_core::wait_limit::WaitLimit;
 
 use super::clients::Clients;
 use super::guest::Guest;
@@ -80,6 +79,8 @@ pub(super) struct Listener<'a> {
     pub(super) reloads: Option<Reloads>,
     reachability: Reachability,
     heartbeat: Heartbeat,
+    /// The note about refused callers as of the last tick, so that not every refusal causes a heartbeat.
+    refusals: String,
     /// How long connected clients have to finish after SIGTERM, according to the latest layout.
     pub(super) grace: Duration,
 }
@@ -102,6 +103,7 @@ impl<'a> Listener<'a> {
             options,
             reachability: Reachability::new(&options.address, &socket),
             heartbeat: Heartbeat::new(options.timing.interval),
+            refusals: String::new(),
             acceptor: Acceptor::new(socket),
             tcp: tcp.transpose()?,
             clients: Clients::new(shared)?,
@@ -200,7 +202,10 @@ impl<'a> Listener<'a> {
             pid: std::process::id(),
             pool: self.options.hit.pool.clone(),
             layout: self.reloads.as_ref().map(Reloads::state).unwrap_or_default(),
-            socket: self.is_accepting().then(|| self.reachability.state().clone()),
+            socket: self.is_accepting().then(|| SocketState {
+                refusals: self.refusals.clone(),
+                ..self.reachability.state().clone()
+            }),
             is_private: self.reloads.is_none(),
         };
         if let Some(message) = self.heartbeat.next_message(now, state) {
@@ -242,6 +247,7 @@ impl<'a> Listener<'a> {
         }
         self.check_socket();
         self.clients.on_tick(now, was_stopped);
+        self.refusals = self.clients.shared.refusals.note(&self.options.hit.pool);
     }
 
     /// Recreates the sockets for slots after a cleanup job deleted their files (rule L22).
@@ -425,7 +431,7 @@ impl<'a> Listener<'a> {
         let longest = now + self.options.timing.interval / 4;
         let answers_at = self.answers_deferred_until(now);
         let has_room = self.has_room();
-        let decides_at = self.clients.wait_limit.as_ref().and_then(WaitLimit::next_deadline);
+        let decides_at = self.clients.wait_limit.next_deadline();
         let Clients { table, shared, .. } = &mut self.clients;
         let deadlines = [
             table.next_deadline(),

@@ -35,12 +35,18 @@ const FOUND_WITHIN: Duration = Duration::from_secs(1);
 /// The reason given to clients that are still without a slot when the listener exits.
 pub(super) const EXITING: &str = "the listener is exiting; nothing ran";
 
-/// The answer to a caller that found `max` others waiting.
-pub(super) fn too_many_waiting(pool: &str, max: u32) -> Over {
+/// The answer to a queued caller that found `max` others waiting. Unless its host `is_full`, some slots are missing or
+/// cannot serve.
+pub(super) fn too_many_waiting(pool: &str, max: u32, is_full: bool) -> Over {
     let callers = count(max.into(), "waiting caller");
+    let (state, advice) = if is_full {
+        ("is full", "add slots")
+    } else {
+        ("has no slot ready", "check its servers with zhit ping")
+    };
     let text = format!(
-        "pool {pool} is full and has reached its limit of {callers} (--max-waiting, or max_waiting); nothing ran; try again \
-         later, or add slots"
+        "pool {pool} {state} and has reached its limit of {callers} (--max-waiting, or max_waiting); nothing ran; try again \
+         later, or {advice}"
     );
     Over::busy(Busy::Full, text)
 }
@@ -211,7 +217,9 @@ impl Newcomer {
             count(max.into(), "waiting caller")
         );
         let over = Over::busy(Busy::Full, text);
-        log_failure(now, None, &self.guest.origin, &over.text);
+        if shared.refusals.on_refused(now, pool) {
+            log_failure(now, None, &self.guest.origin, &over.text);
+        }
         self.give_up(shared);
         Some(over)
     }

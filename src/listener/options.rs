@@ -55,10 +55,10 @@ pub struct ListenOptions {
     pub grace: Duration,
     /// The maximum number of concurrent Hits.
     pub limit: Option<u32>,
-    /// The maximum number of callers that wait for each full pool. A reload can change it, so only the start reads it
-    /// here.
+    /// The maximum number of callers that wait for each pool, beyond one for each unleased slot. A reload can change
+    /// it, so only the start reads it here.
     pub max_waiting: Option<u32>,
-    /// The slots of the worker in this process, or 0. Until they have all registered, the pool is not full.
+    /// The slots of the worker in this process, or 0. They count for `max_waiting` even while their server is down.
     pub own_slots: u32,
     /// The maximum number of clients to accept, which leaves file descriptors for a worker in this process. Others
     /// queue in the socket.

@@ -14,6 +14,7 @@ use super::lasting_hits::LastingHits;
 use super::offers::Offers;
 use super::options::ListenOptions;
 use super::passed;
+use super::refusals::Refusals;
 use super::workers::WatchedWorkers;
 use crate::net::Context;
 use crate::os::this_process;
@@ -31,6 +32,7 @@ pub(super) struct Shared<'a> {
     pub(super) offers: Offers,
     pub(super) backlogs: Backlogs,
     pub(super) readers: Readers,
+    pub(super) refusals: Refusals,
     pub(super) lasting_hits: LastingHits,
     pub(super) workers: WatchedWorkers<'a>,
     /// Set during shutdown: when to disconnect clients that have sent nothing.
@@ -53,6 +55,7 @@ impl<'a> Shared<'a> {
             offers: Offers::default(),
             backlogs: Backlogs::default(),
             readers: Readers::default(),
+            refusals: Refusals::default(),
             lasting_hits: LastingHits::default(),
             workers: WatchedWorkers::new(dir)?,
             first_byte_until: None,

@@ -67,7 +67,7 @@ impl Foreground {
     }
 
     /// Whether the worker has ever been ready.
-    pub(super) fn is_ready(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         self.is_ready.load(Ordering::Acquire)
     }
 

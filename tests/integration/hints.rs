@@ -29,6 +29,9 @@ fn an_unexpected_argument_gets_a_fitting_tip() {
         (&["worker", "--threads", "4"], "use --slots N"),
         (&["serve", "--threads=4", "--", "cat"], "use --slots N"),
         (&["client", "--pol", "a"], "'--pool'"),
+        (&["worker", "--max-waiting=4"], "of zhit serve and zhit listen\n"),
+        (&["listen", "--max-hits", "4"], "--max-hits is an option of zhit "),
+        (&["worker", "-q"], "-q is an option of zhit "),
         (&["--pool", "pdf", "client", "x"], "as in zhit client --pool\n"),
         (
             &["-v", "--slots=2", "worker", "--", "sort"],

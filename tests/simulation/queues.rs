@@ -1,6 +1,6 @@
 //! Simulates queueing: callers and shell clients keep one or two hosts under steady load, and a judge compares the
 //! result with an ideal queue (rules Q1 and Q2). No messages are lost, so the judge allows only a few message delays. A
-//! worker may start late or freeze.
+//! worker may start late or freeze, and beside a wait limit its server may also crash, break, be on trial or wake.
 //!
 //! The brokers, slots, sessions, backlogs and wait limits are zhit's real state machines.
 

@@ -291,6 +291,10 @@ pub struct Placement {
     /// 0.12.0, and if the client needs no proof or the broker has not looked up the Hit.
     #[n(9)]
     pub records: Option<Records>,
+    /// To a queued client: whether servers are waking on this host, or will if the queue needs them (rule Q7). Unlike
+    /// `is_waking`, this is also set beside a running server. `None` from brokers up to 0.14.0.
+    #[n(10)]
+    pub wakes_servers: Option<bool>,
 }
 
 /// What a broker's refusal rests on.

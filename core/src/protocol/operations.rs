@@ -213,6 +213,9 @@ pub struct SocketState {
     /// A remark that is no trouble: the path that the user wrote no longer leads to the socket. Usually empty.
     #[cbor(n(4), with = "fields::note", skip_if = "fields::is_default")]
     pub note: String,
+    /// How many callers `--max-waiting` has refused recently, in words. Empty if none, and up to release 0.14.0.
+    #[cbor(n(5), with = "fields::note", skip_if = "fields::is_default")]
+    pub refusals: String,
 }
 
 /// One listener in a PONG.

@@ -12,6 +12,12 @@ pub fn nearest<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
     nearest.filter(|word| distance(word) <= TYPOS_MAX.min(typed.len() / 3))
 }
 
+/// Whether a single typo turns `known` into `typed`. Such a word is worth suggesting even if `typed` has a meaning
+/// elsewhere.
+pub fn is_one_typo_from(typed: &str, known: &str) -> bool {
+    strsim::damerau_levenshtein(typed, known) == 1
+}
+
 /// A type with a few named values.
 pub trait Choice: Copy + PartialEq + Send + Sync + 'static {
     /// Each value with its name and a short description. The description is empty if the name suffices.

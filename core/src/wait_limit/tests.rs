@@ -2,21 +2,46 @@ use super::*;
 
 const NOW: Moment = Moment::from_micros(60_000_000);
 const POOL: &str = "web";
+const ASKING: Standing = Standing::Asking { is_here: true };
 
-fn queued(load: Load) -> Standing {
-    Standing::Queued {
-        host: None,
-        load,
-        may_move: false,
+/// A broker's queue, and what the broker answers.
+struct Queue {
+    host: Option<&'static str>,
+    placement: Placement,
+}
+
+/// The queue of the only host.
+fn here(slots: u32, busy: u32) -> Queue {
+    let placement = Placement {
+        ahead: Some(0),
+        slots,
+        busy,
+        wakes_servers: Some(false),
+        ..Placement::default()
+    };
+    Queue { host: None, placement }
+}
+
+/// The queue of one of several hosts.
+fn on(host: &'static str, slots: u32, busy: u32) -> Queue {
+    Queue {
+        host: Some(host),
+        ..here(slots, busy)
     }
 }
 
-fn queued_in_cluster(host: &str, load: Load) -> Standing {
-    Standing::Queued {
-        host: Some(host.to_owned()),
-        load,
-        may_move: true,
+impl Queue {
+    fn waking(mut self, wakes_servers: Option<bool>) -> Self {
+        self.placement.wakes_servers = wakes_servers;
+        self
     }
+}
+
+/// The limit of a listener whose pool has started.
+fn limit_of(max: u32) -> WaitLimit<u8> {
+    let mut limit = WaitLimit::new(Some(max), 0);
+    limit.on_started(POOL);
+    limit
 }
 
 /// Carries out the refusals that are due, and returns their callers.
@@ -31,7 +56,7 @@ fn refused(limit: &mut WaitLimit<u8>, now: Moment) -> Vec<u8> {
     std::iter::from_fn(refuse).collect()
 }
 
-/// Lets callers arrive with this standing. Returns those that are refused immediately.
+/// Gives callers this standing. Returns those that are refused immediately.
 fn arrive(limit: &mut WaitLimit<u8>, callers: impl IntoIterator<Item = u8>, standing: &Standing) -> Vec<u8> {
     for caller in callers {
         limit.set(NOW, caller, POOL, standing.clone());
@@ -39,76 +64,140 @@ fn arrive(limit: &mut WaitLimit<u8>, callers: impl IntoIterator<Item = u8>, stan
     refused(limit, NOW)
 }
 
+/// Lets callers ask a broker, which queues them. Returns those that are refused immediately.
+fn join(limit: &mut WaitLimit<u8>, callers: impl IntoIterator<Item = u8>, queue: &Queue) -> Vec<u8> {
+    for caller in callers {
+        if !limit.callers.contains_key(&caller) {
+            limit.set(NOW, caller, POOL, ASKING);
+        }
+        limit.on_placement(NOW, caller, queue.host, &queue.placement);
+        let standing = Standing::Queued {
+            host: queue.host.map(str::to_owned),
+            may_move: queue.host.is_some(),
+        };
+        limit.set(NOW, caller, POOL, standing);
+    }
+    refused(limit, NOW)
+}
+
 #[test]
 fn the_first_callers_of_each_pool_wait_and_a_place_is_freed_by_leaving() {
-    let mut limit = WaitLimit::new(2);
-    assert_eq!(arrive(&mut limit, 1..=4, &Standing::Asking), []);
-    assert_eq!(arrive(&mut limit, (1..=4).rev(), &queued(Load::Full)), [3, 4]);
-    limit.set(NOW, 5, "other", queued(Load::Full));
-    limit.remove(1);
-    assert_eq!(arrive(&mut limit, 6..=7, &queued(Load::Full)), [7]);
-    for caller in [2, 5, 6] {
+    let mut limit = limit_of(2);
+    assert_eq!(arrive(&mut limit, 1..=4, &ASKING), []);
+    assert_eq!(join(&mut limit, (1..=4).rev(), &here(1, 1)), [3, 4]);
+    limit.set(NOW, 5, "other", Standing::InBacklog);
+    limit.on_served(1, POOL, Service::Passed);
+    assert_eq!(join(&mut limit, 6..=7, &here(1, 1)), [7]);
+    for caller in [1, 2, 5, 6] {
         limit.remove(caller);
     }
     assert!(limit.callers.is_empty() && limit.pools.is_empty());
+    assert_eq!((limit.served.passed_to(POOL), limit.served.take(1)), (0, false));
 }
 
 #[test]
-fn callers_that_came_before_the_pool_was_full_keep_waiting_and_count() {
-    for load in [Load::NoSlots, Load::Partial] {
-        let mut limit = WaitLimit::new(2);
-        assert_eq!(arrive(&mut limit, 1..=5, &queued(load)), []);
-        assert_eq!(arrive(&mut limit, [6], &queued(Load::Full)), [6]);
-        assert_eq!(arrive(&mut limit, 1..=5, &queued(Load::Full)), []);
+fn one_more_caller_waits_for_each_unleased_slot() {
+    for (own_slots, queue, waiting) in [
+        (0, here(3, 2), 3),
+        (0, here(3, 0), 5),
+        (0, here(0, 0), 2),
+        (3, here(0, 0), 5),
+        (3, here(2, 2), 3),
+        (3, on("beta", 0, 0), 2),
+    ] {
+        let mut limit = WaitLimit::new(Some(2), own_slots);
+        limit.on_started(POOL);
+        join(&mut limit, 1..=9, &queue);
+        refused(&mut limit, NOW + ROOM_WITHIN);
+        assert_eq!(limit.callers.len(), waiting, "{own_slots}, {:?}", queue.placement);
     }
 }
 
 #[test]
-fn a_pool_stays_full_while_it_replaces_a_server_but_not_without_workers() {
-    let mut limit = WaitLimit::new(1);
-    assert_eq!(arrive(&mut limit, [1], &queued(Load::Full)), []);
-    assert_eq!(arrive(&mut limit, [2], &queued(Load::Partial)), [2]);
-    assert_eq!(arrive(&mut limit, [3], &queued(Load::NoSlots)), []);
+fn a_first_start_refuses_nobody_and_ends_with_a_slot_or_a_full_pool() {
+    let mut limit = WaitLimit::new(Some(2), 0);
+    assert_eq!(join(&mut limit, 1..=4, &here(0, 0)), []);
+    assert_eq!(join(&mut limit, 5..=8, &here(1, 0)), []);
+    assert_eq!(arrive(&mut limit, [9], &Standing::Postponed), []);
+    limit.on_served(1, POOL, Service::Passed);
+    assert_eq!(join(&mut limit, 2..=10, &here(0, 0)), [10]);
+
+    let mut limit = WaitLimit::new(Some(2), 0);
+    assert_eq!(join(&mut limit, 1..=3, &here(1, 1)), [3]);
 }
 
 #[test]
-fn a_pool_is_not_full_before_the_expected_slots_have_registered() {
-    let loads = [(0, 0), (3, 3), (4, 3), (4, 4)].map(|(slots, busy)| Load::of(slots, busy, 4));
-    assert_eq!(loads, [Load::NoSlots, Load::Partial, Load::Partial, Load::Full]);
+fn a_limit_that_a_reload_sets_knows_that_the_pool_has_started() {
+    let mut limit = WaitLimit::new(None, 0);
+    assert_eq!(join(&mut limit, 1..=3, &here(1, 1)), []);
+    limit.on_served(1, POOL, Service::Passed);
+    limit.on_reloaded(Some(1));
+    assert_eq!(join(&mut limit, 4..=5, &here(0, 0)), [5]);
 }
 
 #[test]
-fn a_new_broker_refuses_nobody_until_its_workers_have_registered() {
-    let (mut limit, within) = (WaitLimit::new(1), Duration::from_secs(1));
-    assert_eq!(arrive(&mut limit, [1], &queued(Load::Full)), []);
+fn nobody_is_refused_while_any_host_with_a_caller_wakes_servers() {
+    let mut limit = limit_of(1);
+    assert_eq!(join(&mut limit, 1..=4, &on("beta", 2, 1).waking(Some(true))), []);
+    join(&mut limit, [5], &on("alpha", 1, 1));
+    assert_eq!(refused(&mut limit, NOW + ROOM_WITHIN), []);
+    join(&mut limit, 1..=6, &on("beta", 2, 2));
+    assert_eq!(refused(&mut limit, NOW + ROOM_WITHIN), [6]);
+}
+
+#[test]
+fn an_older_broker_may_be_waking_servers_until_its_queue_is_full() {
+    let mut limit = limit_of(1);
+    assert_eq!(join(&mut limit, 1..=2, &here(0, 0).waking(None)), [2]);
+    assert_eq!(join(&mut limit, 3..=6, &here(2, 1).waking(None)), []);
+    assert_eq!(join(&mut limit, [7], &here(2, 2).waking(None)), [7]);
+    assert_eq!(join(&mut limit, [8], &here(2, 1).waking(None)), [8]);
+}
+
+#[test]
+fn a_caller_that_its_slot_hands_back_is_judged_unless_it_has_waited_before() {
+    let mut limit = limit_of(1);
+    assert_eq!(join(&mut limit, [1], &here(2, 2)), []);
+    assert_eq!(arrive(&mut limit, [2], &ASKING), []);
+    limit.on_served(1, POOL, Service::Passed);
+    limit.on_served(2, POOL, Service::Passed);
+    assert_eq!(join(&mut limit, [3], &here(2, 2)), []);
+    assert_eq!(join(&mut limit, 1..=2, &here(0, 0)), [2]);
+}
+
+#[test]
+fn a_new_broker_has_an_interval_before_its_callers_are_judged() {
+    let (mut limit, within) = (WaitLimit::new(Some(1), 4), Duration::from_secs(1));
+    assert_eq!(join(&mut limit, [1], &here(4, 4)), []);
     limit.on_broker_replaced(NOW, None, within);
-    assert_eq!(arrive(&mut limit, 2..=3, &queued(Load::Full)), []);
-    limit.set(NOW + within, 4, POOL, queued(Load::Full));
-    assert_eq!(refused(&mut limit, NOW + within), [4]);
+    assert_eq!(join(&mut limit, 2..=4, &here(0, 0)), []);
+    assert_eq!(limit.next_deadline(), Some(NOW + within));
+    limit.on_served(1, POOL, Service::Passed);
+    assert_eq!(refused(&mut limit, NOW + within), [3, 4]);
 }
 
 #[test]
 fn a_backlog_beyond_the_limit_is_recalled_and_its_earlier_callers_stay() {
-    let mut limit = WaitLimit::new(2);
-    assert_eq!(arrive(&mut limit, [1], &queued(Load::Full)), []);
+    let mut limit = limit_of(2);
+    assert_eq!(join(&mut limit, [1], &here(1, 1)), []);
     assert_eq!(arrive(&mut limit, [2], &Standing::InBacklog), []);
     limit.set(NOW, 3, POOL, Standing::InBacklog);
     assert_eq!(limit.next(NOW), Some(Decision::Recall(POOL.to_owned())));
-    assert_eq!(arrive(&mut limit, 2..=3, &Standing::Asking), []);
-    assert_eq!(arrive(&mut limit, 2..=3, &queued(Load::Full)), [3]);
+    assert_eq!(arrive(&mut limit, 2..=3, &ASKING), []);
+    assert_eq!(join(&mut limit, 2..=3, &here(1, 1)), [3]);
 }
 
 #[test]
 fn a_caller_whose_lease_may_be_declined_keeps_its_place_until_it_has_the_slot() {
     for is_declined in [false, true] {
-        let mut limit = WaitLimit::new(1);
+        let mut limit = limit_of(1);
         assert_eq!(arrive(&mut limit, [1], &Standing::InBacklog), []);
-        assert_eq!(arrive(&mut limit, [1], &Standing::Asking), []);
-        assert_eq!(arrive(&mut limit, [2], &queued(Load::Full)), []);
+        assert_eq!(arrive(&mut limit, [1], &ASKING), []);
+        assert_eq!(join(&mut limit, [2], &here(1, 1)), []);
         if is_declined {
-            assert_eq!(arrive(&mut limit, [1], &queued(Load::Full)), [2]);
+            assert_eq!(join(&mut limit, [1], &here(1, 1)), [2]);
         } else {
-            limit.remove(1);
+            limit.on_served(1, POOL, Service::Passed);
             assert_eq!(refused(&mut limit, NOW + ROOM_WITHIN), []);
         }
     }
@@ -116,25 +205,51 @@ fn a_caller_whose_lease_may_be_declined_keeps_its_place_until_it_has_the_slot() 
 
 #[test]
 fn other_hosts_get_time_to_offer_slots_and_all_queues_count_together() {
-    let mut limit = WaitLimit::new(2);
-    assert_eq!(arrive(&mut limit, 1..=4, &queued_in_cluster("alpha", Load::Full)), []);
+    let mut limit = limit_of(2);
+    assert_eq!(join(&mut limit, 1..=4, &on("alpha", 1, 1)), []);
     assert_eq!(limit.next_deadline(), Some(NOW + ROOM_WITHIN));
-    // The first caller now waits for a server to wake, so the third one takes its place.
-    assert_eq!(arrive(&mut limit, [1], &queued_in_cluster("beta", Load::Partial)), []);
-    let later = NOW + ROOM_WITHIN;
-    assert_eq!(refused(&mut limit, later), [4]);
-    limit.set(later, 5, POOL, queued_in_cluster("gamma", Load::Full));
-    assert_eq!((refused(&mut limit, later), limit.next_deadline()), (vec![5], None));
+    // The first caller now waits for a slot that restarts, so the third one takes its place.
+    assert_eq!(join(&mut limit, [1], &on("beta", 1, 0)), []);
+    assert_eq!(refused(&mut limit, NOW + ROOM_WITHIN), [4]);
+    join(&mut limit, [5], &on("gamma", 0, 0));
+    assert_eq!(refused(&mut limit, NOW + ROOM_WITHIN), [5]);
+    assert_eq!(limit.next_deadline(), None);
 }
 
 #[test]
-fn postponed_callers_count_unless_the_pool_is_starting() {
-    let mut limit = WaitLimit::new(2);
-    assert_eq!(arrive(&mut limit, [1], &queued(Load::Full)), []);
-    assert_eq!(arrive(&mut limit, 2..=3, &Standing::Postponed), [3]);
-    for standing in [Standing::Asking, queued(Load::Partial)] {
-        let mut limit = WaitLimit::new(2);
-        assert_eq!(arrive(&mut limit, [1], &standing), []);
-        assert_eq!(arrive(&mut limit, 2..=9, &Standing::Postponed), []);
+fn a_slot_that_a_caller_has_got_since_the_answer_is_not_unleased() {
+    let mut limit = limit_of(1);
+    assert_eq!(join(&mut limit, 1..=2, &on("beta", 1, 0)), []);
+    limit.on_served(1, POOL, Service::Proxied(Some("beta")));
+    join(&mut limit, [3], &on("alpha", 1, 1));
+    assert_eq!(refused(&mut limit, NOW + ROOM_WITHIN), [3]);
+}
+
+#[test]
+fn postponed_callers_count_but_wait_for_the_answer_to_an_earlier_one() {
+    let mut limit = limit_of(2);
+    assert_eq!(join(&mut limit, [1], &here(2, 1)), []);
+    assert_eq!(arrive(&mut limit, 2..=4, &Standing::Postponed), [4]);
+    for (wakes, expected) in [(true, vec![]), (false, vec![4, 5])] {
+        let mut limit = limit_of(2);
+        assert_eq!(arrive(&mut limit, [1], &ASKING), []);
+        assert_eq!(arrive(&mut limit, 2..=5, &Standing::Postponed), []);
+        assert_eq!(join(&mut limit, [1], &here(1, 0).waking(Some(wakes))), expected);
+    }
+}
+
+#[test]
+fn a_slot_whose_offer_was_taken_counts_once_even_if_the_broker_has_not_heard_of_that() {
+    for (is_leased_again, has_ended) in [(false, false), (true, false), (true, true)] {
+        let mut limit = limit_of(2);
+        limit.on_served(1, POOL, Service::Passed);
+        let first = if is_leased_again { ASKING } else { Standing::InBacklog };
+        assert_eq!(arrive(&mut limit, [2], &first), []);
+        assert_eq!(join(&mut limit, 3..=4, &here(1, is_leased_again.into())), []);
+        if has_ended {
+            limit.remove(1);
+        }
+        let expected = if has_ended { vec![] } else { vec![4] };
+        assert_eq!(refused(&mut limit, NOW + ROOM_WITHIN), expected);
     }
 }

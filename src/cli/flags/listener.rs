@@ -33,12 +33,12 @@ pub(in crate::cli) struct ListenerArgs {
     /// Maximum number of concurrent Hits; further clients wait [default: no limit]
     #[arg(hide_short_help = true, long, value_name = "N", value_parser = AtLeastOne::read)]
     limit: Option<u32>,
-    /// Refuse callers if N already wait for a full pool [default: no limit]
+    /// Refuse callers beyond the pool's slots plus N
     ///
-    /// They get "busy" immediately, so a full pool cannot tie up all of a web server's threads. The limit applies to
-    /// each pool separately, and includes callers that --limit holds back. A pool that is starting or waking refuses
-    /// nobody.
-    #[arg(hide_short_help = true, long, value_name = "N", value_parser = AtLeastOne::read)]
+    /// They get "busy", so that a full or failing pool cannot tie up all of a web server's threads. N is at least 1,
+    /// and there is no limit by default. It applies to each pool separately, and includes callers that --limit holds
+    /// back.
+    #[arg(long, value_name = "N", value_parser = AtLeastOne::read)]
     max_waiting: Option<u32>,
     /// With --framing raw: reserve a slot as soon as a client connects
     ///

@@ -149,12 +149,17 @@ pub(crate) fn listeners(pong: &Pong) -> impl Iterator<Item = &PongListener> {
 
 /// The notes of a host's listeners, or only of those for this pool.
 pub(crate) fn listener_notes(pong: &Pong, wanted: Option<&str>) -> Vec<String> {
-    let noted = listeners(pong).filter(|listener| !listener.socket.note.is_empty());
-    let noted = noted.filter(|listener| wanted.is_none_or(|wanted| wanted == listener.pool));
-    let line = |PongListener { pid, pool, socket }: &PongListener| {
-        format!("pool {pool}, {}/listener {pid}: {}", pong.host, one_line(&socket.note))
-    };
-    noted.map(line).collect()
+    let all = listeners(pong).filter(|listener| wanted.is_none_or(|wanted| wanted == listener.pool));
+    all.filter_map(|one| remark(pong, one, &one.socket.note)).collect()
+}
+
+/// Says how many callers a host's listeners have refused recently.
+pub(crate) fn refusal_notes(pong: &Pong) -> impl Iterator<Item = String> {
+    listeners(pong).filter_map(|one| remark(pong, one, &one.socket.refusals))
+}
+
+fn remark(pong: &Pong, PongListener { pid, pool, .. }: &PongListener, text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| format!("pool {pool}, {}/listener {pid}: {}", pong.host, one_line(text)))
 }
 
 fn listener_lines(pong: &Pong) -> impl Iterator<Item = Cell> {

@@ -24,6 +24,8 @@ pub(super) struct Load {
     pub(super) waiting: u32,
     /// `None` if unknown.
     pub(super) recent: Option<Recent>,
+    /// The clients that got no slot, per second.
+    pub(super) refused: f64,
 }
 
 /// A host.
@@ -61,6 +63,7 @@ impl Load {
     pub(super) fn add(&mut self, other: &Self) {
         self.state.add(&other.state);
         self.waiting += other.waiting;
+        self.refused += other.refused;
         if let Some(recent) = &other.recent {
             self.recent = Some(self.recent.take().unwrap_or_default().add(recent));
         }
@@ -93,6 +96,7 @@ impl Facts {
                 (Question::Broker, Answer::Pong(pong, _)) => {
                     let mut pong = (**pong).clone();
                     pong.workers.retain(|worker| is_wanted(&worker.pool));
+                    pong.pools.retain(|totals| is_wanted(&totals.pool));
                     if let Some(state) = &mut pong.state {
                         state.listeners.retain(|listener| is_wanted(&listener.pool));
                     }
@@ -193,9 +197,15 @@ impl Host {
         for worker in &pong.workers {
             self.pools.entry(worker.pool.clone()).or_default().add(&Load {
                 state: PoolState::of(worker),
-                waiting: 0,
                 recent: rates.of(&pong.host, worker),
+                ..Load::default()
             });
+        }
+        // The entry without a name combines the pools that the broker no longer tells apart.
+        for totals in pong.pools.iter().filter(|totals| !totals.pool.is_empty()) {
+            if let Some(refused) = rates.refused(pong, &totals.pool) {
+                self.pools.entry(totals.pool.clone()).or_default().refused = refused;
+            }
         }
     }
 }

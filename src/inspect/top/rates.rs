@@ -1,4 +1,5 @@
-//! Request rates and durations, computed from the differences between the totals that workers report. Pure.
+//! Request rates and durations, computed from the differences between the totals that workers and brokers report.
+//! Pure.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,37 +14,65 @@ const WINDOW: Duration = Duration::from_secs(10);
 /// Host, number and process id of a worker.
 type WorkerKey = (String, WorkerId, u32);
 
-/// Each worker's totals over the last few seconds.
+/// Host and process id of a broker.
+type BrokerKey = (String, u32);
+
+/// The totals of each process, and when they were reported.
+type History<K, T> = BTreeMap<K, VecDeque<(Moment, T)>>;
+
+/// The totals over the last few seconds.
 #[derive(Debug, Default)]
-pub(super) struct Rates(BTreeMap<WorkerKey, VecDeque<(Moment, Work)>>);
+pub(super) struct Rates {
+    work: History<WorkerKey, Work>,
+    /// The clients that got no slot, by pool.
+    refused: History<BrokerKey, BTreeMap<String, u64>>,
+}
+
+/// Forgets the totals before the window, and the processes that have reported none within it.
+fn expire<K: Ord, T>(history: &mut History<K, T>, now: Moment) {
+    for totals in history.values_mut() {
+        while totals.get(1).is_some_and(|(at, _)| now.since(*at) >= WINDOW) {
+            totals.pop_front();
+        }
+    }
+    history.retain(|_, totals| totals.back().is_some_and(|(at, _)| now.since(*at) < WINDOW));
+}
 
 fn process(host: &str, worker: &PongWorker) -> WorkerKey {
     (host.to_owned(), worker.worker, worker.pid)
 }
 
 impl Rates {
-    /// Records the totals of all workers in these answers.
+    /// Records the totals of all workers and brokers in these answers.
     pub(super) fn record<'a>(&mut self, now: Moment, pongs: impl Iterator<Item = &'a Pong>) {
         for pong in pongs {
             for worker in &pong.workers {
                 if let Some(work) = &worker.work {
-                    let totals = self.0.entry(process(&pong.host, worker)).or_default();
+                    let totals = self.work.entry(process(&pong.host, worker)).or_default();
                     totals.push_back((now, work.clone()));
                 }
             }
+            let refused = pong.pools.iter().map(|pool| (pool.pool.clone(), pool.turned_away));
+            let totals = self.refused.entry((pong.host.clone(), pong.pid)).or_default();
+            totals.push_back((now, refused.collect()));
         }
-        for totals in self.0.values_mut() {
-            while totals.get(1).is_some_and(|(at, _)| now.since(*at) >= WINDOW) {
-                totals.pop_front();
-            }
-        }
-        self.0
-            .retain(|_, totals| totals.back().is_some_and(|(at, _)| now.since(*at) < WINDOW));
+        expire(&mut self.work, now);
+        expire(&mut self.refused, now);
+    }
+
+    /// How many clients of this pool left this broker without a slot, per second. `None` if there were none.
+    pub(super) fn refused(&self, pong: &Pong, pool: &str) -> Option<f64> {
+        let totals = self.refused.get(&(pong.host.clone(), pong.pid))?;
+        let (from, before) = totals.front()?;
+        let (to, now) = totals.back()?;
+        let refused = now.get(pool)?.saturating_sub(before.get(pool).copied().unwrap_or(0));
+        let seconds = to.since(*from).as_secs_f64();
+        (refused > 0 && seconds > 0.0).then(|| refused as f64 / seconds)
     }
 
     /// A worker's recent activity. `None` until it has reported its totals twice.
     pub(super) fn of(&self, host: &str, worker: &PongWorker) -> Option<Recent> {
-        let totals = self.0.get(&process(host, worker))?;
+        let totals = self.work.get(&process(host, worker))?;
         let (from, before) = totals.front()?;
         let (to, now) = totals.back()?;
         let seconds = to.since(*from).as_secs_f64();
@@ -103,6 +132,8 @@ pub(super) fn limit(step: usize) -> String {
 
 #[cfg(test)]
 mod tests {
+    use zhit_core::protocol::message::PoolTotals;
+
     use super::*;
 
     fn pong(pid: u32, requests: u64, times: &[u64]) -> Pong {
@@ -139,7 +170,7 @@ mod tests {
         assert!((seen.per_second - 101.0).abs() < 0.01, "{seen:?}");
         let time = |percent| limit(seen.percentile(percent).unwrap());
         assert_eq!([50.0, 99.0, 99.9].map(time), ["≤0.2 ms", "≤0.2 ms", "≤0.5 ms"]);
-        assert!(rates.0.values().all(|totals| totals.len() <= 12));
+        assert!(rates.work.values().all(|totals| totals.len() <= 12));
         // The next process of this worker counts from zero.
         let next = pong(8, 5, &[5]);
         rates.record(Moment::from_micros(30_000_000), [&next].into_iter());
@@ -147,6 +178,22 @@ mod tests {
         let (older, none) = (PongWorker::default(), Recent::default());
         assert_eq!((rates.of("alpha", &older), none.percentile(50.0)), (None, None));
         assert_eq!(none.add(&seen), seen);
+    }
+
+    #[test]
+    fn refusals_show_for_ten_seconds() {
+        let mut rates = Rates::default();
+        let mut pong = pong(7, 0, &[]);
+        let seen = [(0, None), (2, Some(10)), (10, Some(10)), (12, Some(10))].map(|(second, turned_away)| {
+            pong.pools = Vec::from_iter(turned_away.map(|turned_away| PoolTotals {
+                pool: "web".to_owned(),
+                turned_away,
+                ..PoolTotals::default()
+            }));
+            rates.record(Moment::from_micros(second * 1_000_000), [&pong].into_iter());
+            rates.refused(&pong, "web")
+        });
+        assert_eq!(seen, [None, Some(5.0), Some(1.0), None]);
     }
 
     #[test]

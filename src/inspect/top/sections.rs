@@ -23,6 +23,9 @@ const SPARE_COLUMNS: [&str; 3] = [">SLOTS", ">MEDIAN", ">P99"];
 /// shifting other columns.
 const FAILED: &str = ">FAIL/S";
 
+/// The column of clients that got no slot, per second. It also appears only while there are any.
+const REFUSED: &str = ">REFUSED/S";
+
 /// The index of the pool column in the tables of requests and waiting clients.
 const POOL_COLUMN: usize = 1;
 
@@ -75,13 +78,14 @@ pub(super) fn sections(facts: &Facts, order: SortOrder, text: &str) -> [Section;
                 "STATE",
                 "LAST CRASH",
                 FAILED,
+                REFUSED,
             ],
             rows: pools(facts, &filter),
             empty: "no pools".to_owned(),
         },
         Section {
             headings: vec![
-                "HOST", ">SLOTS", ">IDLE", ">BUSY", ">WAITING", ">REQ/S", ">MEDIAN", ">P99", "STATE", FAILED,
+                "HOST", ">SLOTS", ">IDLE", ">BUSY", ">WAITING", ">REQ/S", ">MEDIAN", ">P99", "STATE", FAILED, REFUSED,
             ],
             rows: hosts(facts, &filter),
             empty: "no hosts".to_owned(),
@@ -99,12 +103,16 @@ pub(super) fn sections(facts: &Facts, order: SortOrder, text: &str) -> [Section;
     ];
     let loads = || facts.hosts.values().flat_map(|host| host.pools.values());
     let has_failures = loads().any(|load| failure_rate(load) > 0.0);
+    let has_refusals = loads().any(|load| load.refused > 0.0);
     if loads().all(|load| load.state.servers.is_none()) {
         all[0].remove(SERVERS);
     }
     for section in &mut all {
         if !has_failures {
             section.remove(FAILED);
+        }
+        if !has_refusals {
+            section.remove(REFUSED);
         }
         match order {
             SortOrder::Load => {}
@@ -150,7 +158,7 @@ fn pools(facts: &Facts, filter: &Filter) -> Vec<Row> {
         let mut row = Row::new(name, &load);
         row.cells.push(load.state.servers_cell());
         row.cells.extend(load.state.cells());
-        row.cells.push(failures(&load));
+        row.cells.extend(losses(&load));
         row
     };
     pools.into_iter().map(row).collect()
@@ -170,7 +178,8 @@ fn hosts(facts: &Facts, filter: &Filter) -> Vec<Row> {
         let mut row = Row::new(name, &load);
         let state = host.problem.clone().unwrap_or_else(|| "ok".into());
         if host.is_reached {
-            row.cells.extend([state, failures(&load)]);
+            row.cells.push(state);
+            row.cells.extend(losses(&load));
         } else {
             row.cells = vec![Cell::painted(format!("{name:width$}  {}", state.text()), state.paint())];
         }
@@ -293,11 +302,12 @@ fn dash() -> String {
     "-".to_owned()
 }
 
-fn failures(load: &Load) -> Cell {
-    match failure_rate(load) {
-        failed if failed > 0.0 => Cell::painted(rate(failed), Paint::Bad),
-        _ => "0".into(),
-    }
+/// The cells of [`FAILED`] and [`REFUSED`].
+fn losses(load: &Load) -> [Cell; 2] {
+    [failure_rate(load), load.refused].map(|per_second| {
+        let paint = if per_second > 0.0 { Paint::Bad } else { Paint::Plain };
+        Cell::painted(rate(per_second), paint)
+    })
 }
 
 fn failure_rate(load: &Load) -> f64 {

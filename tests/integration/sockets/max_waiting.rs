@@ -1,10 +1,11 @@
-//! With `--max-waiting`, a full pool turns callers away instead of queueing them all (rule Q7).
+//! With `--max-waiting`, a listener holds at most the pool's slots plus N callers (rule Q7).
 
 use std::fs;
 
 use rustix::process::Signal;
-use support::host::{Host, eventually};
+use support::host::{Host, eventually, signal};
 use support::site::{Client, SocketHost, server, text};
+use zhit_core::protocol::message::ServerState;
 
 const ONE_WAITS: [&str; 4] = ["--wait", "1h", "--max-waiting", "1"];
 
@@ -67,7 +68,132 @@ fn one_caller_of_a_burst_waits_and_the_others_are_counted_and_logged() {
     eventually("a line for each", || {
         (fs::read_to_string(&log).ok()?.matches("no slot").count() == 19).then_some(())
     });
+    let ping = || site.host.zhit(&["ping"]).run().code(0).stderr;
+    eventually("the note", || {
+        ping().contains(": refused 19 callers in the last minute").then_some(())
+    });
     drop(holders);
+    finish(burst);
+    let log = site.listener.end_by(Signal::TERM).code(0).stderr;
+    assert_eq!(log.matches("limit of 1 waiting caller").count(), 1, "{log}");
+    let counts = log.split("refused ").skip(1);
+    let counted: u32 = counts
+        .map(|rest| rest.split(' ').next().unwrap().parse::<u32>().unwrap())
+        .sum();
+    assert_eq!(counted, 18, "{log}");
+    site.host.stop();
+}
+
+/// A server that takes as long to start as the file `slow` exists.
+fn slow_server() -> [&'static str; 5] {
+    let script = "while [ -e \"$ROOM/slow\" ]; do sleep 0.01; done; exec \"$0\"";
+    ["--", "sh", "-c", script, server()]
+}
+
+/// The pids of the worker's two servers.
+fn server_pids(site: &SocketHost) -> Vec<u32> {
+    eventually("both servers", || {
+        let servers = site.host.pong_now()?.workers.remove(0).processes.list;
+        let pids: Vec<u32> = servers.iter().map(|one| one.pid).filter(|pid| *pid != 0).collect();
+        (pids.len() == 2).then_some(pids)
+    })
+}
+
+/// Sends a burst of callers, and returns the `expected` number that are not refused.
+fn waiting_of_burst(site: &SocketHost, expected: u32) -> Vec<Client> {
+    let mut burst: Vec<_> = (0..10).map(|_| caller(site)).collect();
+    while burst.len() > expected as usize {
+        let next = eventually("a refusal", || burst.iter().position(Client::has_input));
+        assert_refused(burst.remove(next), "1");
+    }
+    wait_for_waiting(site, expected);
+    burst
+}
+
+#[test]
+fn the_limit_holds_while_a_crashed_server_restarts() {
+    for flags in [&[][..], &["--min-processes", "1"]] {
+        let mut host = Host::new();
+        host.start_worker(&[&["--server", "--processes", "2"], flags, &slow_server()].concat());
+        let site = SocketHost::of(host, &ONE_WAITS);
+        let mut holders = vec![holder(&site), holder(&site)];
+        site.host.make_file("slow");
+        signal(server_pids(&site)[0], Signal::KILL);
+        let lost = eventually("the lost Hit", || holders.iter().position(Client::has_input));
+        holders.remove(lost);
+        site.host.wait_for("the free slot", |pong| pong.workers[0].busy == 1);
+        let waiting = waiting_of_burst(&site, 2);
+        fs::remove_file(site.host.room().join("slow")).unwrap();
+        drop(holders);
+        finish(waiting);
+        site.stop();
+    }
+}
+
+#[test]
+fn serve_refuses_nobody_before_it_is_ready_and_then_counts_its_own_slots() {
+    let host = Host::new();
+    host.make_file("slow");
+    let socket = host.room().join("socket");
+    let [_, shell, flag, script, server] = slow_server();
+    let only_one_starts = format!("mkdir \"$ROOM/first\" 2>/dev/null && exec \"$0\"; {script}");
+    let words = ["serve", "--listen", socket.to_str().unwrap(), "--processes", "2"];
+    let command = ["--", shell, flag, &only_one_starts, server];
+    let listener = host.zhit(&[&words[..], &ONE_WAITS, &command].concat()).start();
+    let mut site = SocketHost { host, listener };
+    eventually("the socket", || socket.exists().then_some(()));
+    let first = holder(&site);
+    let burst: Vec<_> = (0..10).map(|_| caller(&site)).collect();
+    wait_for_waiting(&site, 10);
+    fs::remove_file(site.host.room().join("slow")).unwrap();
+    site.listener.wait_for_stderr("ready on");
+    drop(first);
+    finish(burst);
+
+    site.host.make_file("slow");
+    site.host.wait_for("idle servers", |pong| pong.workers[0].busy == 0);
+    server_pids(&site).into_iter().for_each(|pid| signal(pid, Signal::KILL));
+    site.host
+        .wait_for("the outage", |pong| pong.workers[0].server != ServerState::Working);
+    let waiting = waiting_of_burst(&site, 3);
+    fs::remove_file(site.host.room().join("slow")).unwrap();
+    finish(waiting);
+    site.stop();
+}
+
+#[test(wide("real time"))]
+fn top_shows_refusals() {
+    let site = SocketHost::new(1, &[], &ONE_WAITS);
+    let holder = holder(&site);
+    let waiting = waiting_of_burst(&site, 1);
+    let mut top = site.host.zhit(&["top", "--count", "1"]).start();
+    eventually("the end of top", || {
+        assert_refused(caller(&site), "1");
+        (!top.is_running()).then_some(())
+    });
+    assert!(top.wait().code(0).text().contains("REFUSED/S"));
+    drop(holder);
+    finish(waiting);
+    site.stop();
+}
+
+#[test]
+fn nobody_is_refused_while_a_server_wakes_beside_a_running_one() {
+    let mut host = Host::new();
+    host.start_worker(
+        &[
+            &["--server", "--processes", "2", "--min-processes", "1"],
+            &slow_server()[..],
+        ]
+        .concat(),
+    );
+    let site = SocketHost::of(host, &ONE_WAITS);
+    let holder = holder(&site);
+    site.host.make_file("slow");
+    let burst: Vec<_> = (0..10).map(|_| caller(&site)).collect();
+    wait_for_waiting(&site, 10);
+    fs::remove_file(site.host.room().join("slow")).unwrap();
+    drop(holder);
     finish(burst);
     site.stop();
 }

@@ -15,7 +15,7 @@ use crate::seeds::{Verdict, require};
 pub(super) struct Client {
     pub(super) user: User,
     /// When the client arrived, or `None` if it has not yet.
-    came_at: Option<Moment>,
+    pub(super) came_at: Option<Moment>,
     /// `None` while the client does not need a broker.
     pub(super) session: Option<Box<Session>>,
     /// How long the client spent in its listener's backlog.
@@ -23,8 +23,12 @@ pub(super) struct Client {
     pub(super) served_at: Option<Moment>,
     /// Set once its listener has decided to refuse it.
     pub(super) is_turned_away: bool,
+    /// Whether its visit has ended, with or without a reply.
+    pub(super) has_left: bool,
     /// Whether a broker queued it while some slot was not leased.
     pub(super) saw_room: bool,
+    /// Whether a broker queued it during the pool's first start.
+    pub(super) saw_first_start: bool,
     /// When a broker last sent it elsewhere.
     pub(super) moved_at: Moment,
 }
@@ -43,12 +47,15 @@ impl World {
             held_ms: None,
             served_at: None,
             is_turned_away: false,
+            has_left: false,
             saw_room: false,
+            saw_first_start: false,
             moved_at: Moment::ZERO,
         });
     }
 
     pub(super) fn come_again(&mut self, client: usize) {
+        self.clients[client].has_left = true;
         let is_retry = self.clients[client].is_turned_away;
         let pause = if is_retry {
             &self.plan.work_us
@@ -119,7 +126,9 @@ impl World {
     pub(super) fn turn_session(&mut self, client: usize, message: Option<(Node, Message)>) -> Verdict {
         let (now, mut out) = (self.now, Vec::new());
         if let Some((_, Message::Placement(placement))) = &message {
+            let is_first_start = self.is_first_start(self.clients[client].user);
             let client = &mut self.clients[client];
+            client.saw_first_start |= is_first_start && (placement.slots == 0 || placement.busy < placement.slots);
             client.saw_room |= placement.ahead.is_some() && placement.busy < placement.slots;
             if placement.refusal.is_some() {
                 client.moved_at = now;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use zhit_core::backlog::{Backlog, SearchProgress, Turn};
 use zhit_core::protocol::limits::OFFER_MAX;
-use zhit_core::protocol::message::Opened;
+use zhit_core::protocol::message::{Opened, Placement};
 use zhit_core::protocol::time::{earliest, milliseconds};
 use zhit_core::protocol::{Message, Moment};
-use zhit_core::wait_limit::{Decision, Standing, WaitLimit};
+use zhit_core::wait_limit::{Decision, Service, Standing, WaitLimit};
 
 use super::judge::Ticket;
 use super::plan::{DELAY_US, POOL, Plan};
@@ -18,29 +18,22 @@ use crate::seeds::Verdict;
 /// The longest time that a lease and an offer can take together.
 const ROUND_TRIP_MAX: Duration = Duration::from_micros(DELAY_US.end * 2);
 
-#[derive(Default)]
 pub(super) struct Listener {
     backlog: Backlog<Ticket>,
     /// The slots' offers with their arrival times, newest last.
     offers: Vec<(Moment, Opened)>,
     /// When the latest permit arrived.
     permitted_at: Moment,
-    wait_limit: Option<WaitLimit<Ticket>>,
+    wait_limit: WaitLimit<Ticket>,
 }
 
 impl Listener {
     pub(super) fn new(plan: &Plan) -> Self {
         Self {
-            wait_limit: plan.max_waiting.map(WaitLimit::new),
-            ..Self::default()
-        }
-    }
-
-    fn set_standing(&mut self, now: Moment, caller: Ticket, standing: Option<Standing>) {
-        match (&mut self.wait_limit, standing) {
-            (Some(limit), Some(standing)) => limit.set(now, caller, POOL, standing),
-            (Some(limit), None) => limit.remove(caller),
-            (None, _) => {}
+            backlog: Backlog::default(),
+            offers: Vec::new(),
+            permitted_at: Moment::ZERO,
+            wait_limit: WaitLimit::new(plan.max_waiting, 0),
         }
     }
 
@@ -59,7 +52,7 @@ impl World {
             self.take_turn(listener, caller, turn)?;
         } else {
             node.backlog.set(ticket, SearchProgress::InBacklog);
-            node.set_standing(self.now, ticket, Some(Standing::InBacklog));
+            node.wait_limit.set(self.now, ticket, POOL, Standing::InBacklog);
             self.note(caller, "pages held");
         }
         self.serve_backlog(listener)
@@ -87,11 +80,24 @@ impl World {
                         node.backlog.on_permit(self.now);
                         node.permitted_at = self.now;
                     }
+                    if let Message::Placement(placement) = &message {
+                        self.on_placement(listener, caller, from, placement);
+                    }
                     self.turn_session(caller, Some((from, message)))?;
                 }
             }
         }
         self.serve_backlog(listener)
+    }
+
+    /// Passes a broker's answer to the limit, unless the caller has left that host.
+    fn on_placement(&mut self, listener: usize, caller: usize, from: Node, placement: &Placement) {
+        let (ticket, client) = (self.ticket(caller), &self.clients[caller]);
+        let Some(session) = &client.session else { return };
+        if session.host().is_none() == (from == Node::Broker(client.user.host)) {
+            let limit = &mut self.listeners[listener].wait_limit;
+            limit.on_placement(self.now, ticket, session.host(), placement);
+        }
     }
 
     pub(super) fn serve_backlog(&mut self, listener: usize) -> Verdict {
@@ -103,15 +109,14 @@ impl World {
                 self.take_turn(listener, caller, turn)?;
                 continue;
             }
-            match node.wait_limit.as_mut().and_then(|limit| limit.next(self.now)) {
+            match node.wait_limit.next(self.now) {
                 Some(Decision::Recall(_)) => node.backlog.on_recall(),
                 Some(Decision::Refuse((_, caller))) => self.turn_away(caller)?,
                 None => break,
             }
         }
         let node = &self.listeners[listener];
-        let decides_at = node.wait_limit.as_ref().and_then(WaitLimit::next_deadline);
-        if let Some(at) = earliest(node.backlog.next_deadline(), decides_at) {
+        if let Some(at) = earliest(node.backlog.next_deadline(), node.wait_limit.next_deadline()) {
             self.wake(Node::Listener(listener), at);
         }
         Ok(())
@@ -151,7 +156,14 @@ impl World {
         let ticket = self.ticket(caller);
         self.listeners[listener].backlog.set(ticket, progress);
         let session = self.clients[caller].session.as_deref();
-        let standing = session.and_then(|session| Standing::of(session, 0));
-        self.listeners[listener].set_standing(self.now, ticket, standing);
+        let limit = &mut self.listeners[listener].wait_limit;
+        match session.and_then(Standing::of) {
+            Some(standing) => limit.set(self.now, ticket, POOL, standing),
+            None if self.clients[caller].served_at.is_some() && !self.clients[caller].has_left => {
+                let service = session.map_or(Service::Passed, |session| Service::Proxied(session.host()));
+                limit.on_served(ticket, POOL, service);
+            }
+            None => limit.remove(ticket),
+        }
     }
 }

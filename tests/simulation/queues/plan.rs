@@ -29,6 +29,38 @@ pub(super) struct WorkerPlan {
     pub(super) slots: u32,
     pub(super) starts_at: Moment,
     pub(super) frozen: Option<Range<Moment>>,
+    pub(super) outage: Option<(Outage, Range<Moment>)>,
+}
+
+/// Why a worker that keeps running takes fewer Hits than it has slots, or none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outage {
+    /// Its server has crashed, and is restarting.
+    Crash,
+    /// Its server is on trial, and takes a single Hit.
+    Trial,
+    /// Its server fails to start.
+    Broken,
+    /// Its server is waking up.
+    Wake,
+}
+
+impl WorkerPlan {
+    /// A worker without faults.
+    pub(super) const fn steady(host: usize, slots: u32) -> Self {
+        Self {
+            host,
+            slots,
+            starts_at: START,
+            frozen: None,
+            outage: None,
+        }
+    }
+
+    pub(super) fn outage_at(&self, now: Moment) -> Option<Outage> {
+        let (outage, during) = self.outage.as_ref()?;
+        during.contains(&now).then_some(*outage)
+    }
 }
 
 /// A user who returns after each reply.
@@ -89,12 +121,13 @@ impl Plan {
         }
     }
 
-    /// When the last worker in the plan unexpectedly becomes available, by thawing or by starting after the brokers'
-    /// first NEWS.
+    /// When the last worker in the plan unexpectedly becomes available, by thawing, by recovering or by starting
+    /// after the brokers' first NEWS.
     pub(super) fn surprise_at(&self) -> Option<Moment> {
         let last = self.workers.last()?;
         let start = Some(last.starts_at).filter(|at| self.hosts > 1 && *at > START);
-        last.frozen.as_ref().map(|frozen| frozen.end).or(start)
+        let outage = last.outage.as_ref().map(|(_, during)| during);
+        last.frozen.as_ref().or(outage).map(|during| during.end).or(start)
     }
 
     /// Whether all clients wait at one broker.
@@ -114,12 +147,7 @@ fn workers(rng: &mut Rng, hosts: usize) -> Vec<WorkerPlan> {
             (1, &[1, 1]),
         ]),
     };
-    let worker = |host: &usize| WorkerPlan {
-        host: *host,
-        slots: rng.pick(&[(2, 1), (3, 2), (3, 4), (1, 12)]),
-        starts_at: START,
-        frozen: None,
-    };
+    let worker = |host: &usize| WorkerPlan::steady(*host, rng.pick(&[(2, 1), (3, 2), (3, 4), (1, 12)]));
     let mut workers: Vec<_> = places.iter().map(worker).collect();
     if let [_, .., last] = &mut workers[..] {
         let at = LOAD_FROM + rng.millis(200..1500);

@@ -26,12 +26,7 @@ impl History {
         let mut plan = Plan::new(1);
         plan.workers.clear();
         for &host in hosts {
-            plan.workers.push(WorkerPlan {
-                host,
-                slots: 4,
-                starts_at: START,
-                frozen: None,
-            });
+            plan.workers.push(WorkerPlan::steady(host, 4));
         }
         Self {
             judge: Judge::new(&plan),

@@ -3,12 +3,12 @@
 
 use zhit_core::broker::ThreadActivity;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
-use zhit_core::protocol::message::{Open, Register};
+use zhit_core::protocol::message::{Demand, Open, Register, ServerState};
 use zhit_core::protocol::{HitKey, Incarnation, Message, Moment, SlotId, Status, WorkerId, WorkerInstance};
 use zhit_core::slot::admission::{Admission, LeaseDecision};
 use zhit_core::slot::{Action, CurrentHit, End, PassedClient, Slot};
 
-use super::plan::{KNOWN_WITHIN, POOL, Plan};
+use super::plan::{KNOWN_WITHIN, Outage, POOL, Plan};
 use super::world::{Event, Node, World};
 use crate::resources::HandlerCondition;
 
@@ -47,6 +47,27 @@ fn registration(plan: &Plan, worker: usize, number: u32) -> Register {
         slots: plan.workers[worker].slots,
         ..Register::default()
     }
+}
+
+/// The heartbeat of a worker's control thread.
+fn heartbeat(plan: &Plan, worker: usize, now: Moment) -> Register {
+    let mut heartbeat = registration(plan, worker, 0);
+    let demand = |running, waking| Demand {
+        processes: 1,
+        running,
+        waking,
+        share: heartbeat.slots,
+        places: running,
+        ..Demand::default()
+    };
+    match plan.workers[worker].outage_at(now) {
+        None => {}
+        Some(Outage::Crash) => heartbeat.server = ServerState::Starting,
+        Some(Outage::Broken) => heartbeat.server = ServerState::Failed,
+        Some(Outage::Trial) => heartbeat.processes.demand = Some(Box::new(demand(1, 0))),
+        Some(Outage::Wake) => heartbeat.processes.demand = Some(Box::new(demand(0, 1))),
+    }
+    heartbeat
 }
 
 pub(super) fn slots(plan: &Plan) -> Vec<SlotNode> {
@@ -115,8 +136,13 @@ impl World {
     pub(super) fn turn_worker(&mut self, worker: usize, event: &Event) {
         if matches!(event, Event::Alarm) {
             let (me, broker) = (Node::Worker(worker), Node::Broker(self.plan.workers[worker].host));
-            self.send(me, broker, Message::Register(registration(&self.plan, worker, 0)));
-            self.wake(me, self.now + INTERVAL);
+            self.send(me, broker, Message::Register(heartbeat(&self.plan, worker, self.now)));
+            let outage = self.plan.workers[worker].outage.iter();
+            let changes = outage.flat_map(|(_, during)| [during.start, during.end]);
+            let next = changes
+                .filter(|at| *at > self.now)
+                .fold(self.now + INTERVAL, Moment::min);
+            self.wake(me, next);
         }
     }
 
@@ -161,14 +187,12 @@ impl World {
         let is_last = node.worker + 1 == self.plan.workers.len();
         let surprise_at = self.plan.surprise_at().filter(|at| is_last && *at <= now);
         let known_at = surprise_at.map(|at| at + KNOWN_WITHIN);
-        let idle_since = node
-            .machine
-            .serving()
-            .is_none()
-            .then(|| now.max(known_at.unwrap_or(now)));
+        let is_idle = node.machine.serving().is_none() && plan.outage_at(now).is_none();
+        let idle_since = is_idle.then(|| now.max(known_at.unwrap_or(now)));
         self.judge.set_idle(slot, idle_since);
-        let freezes_at = plan.frozen.as_ref().map(|frozen| frozen.start).filter(|at| *at > now);
-        let times = [node.machine.next_deadline(), node.work.map(|(at, _)| at), freezes_at];
+        let fault = plan.frozen.as_ref().or(plan.outage.as_ref().map(|(_, during)| during));
+        let fails_at = fault.map(|during| during.start).filter(|at| *at > now);
+        let times = [node.machine.next_deadline(), node.work.map(|(at, _)| at), fails_at];
         self.wake(
             Node::Slot(slot),
             times.into_iter().flatten().fold(now + INTERVAL / 4, Moment::min),
@@ -212,7 +236,9 @@ impl World {
         let hit = node.machine.hit().expect("a handler has a Hit");
         if let Some(caller) = caller {
             hit.finish();
+            let listener = node.listener;
             self.come_again(caller);
+            self.after_session(listener, caller);
         } else {
             hit.next_input();
             hit.on_end(now, End::replied((Status::Ok, String::new())), out);
@@ -243,12 +269,13 @@ impl World {
 
     fn offer(&mut self, slot: usize) {
         let (node, mut offer) = (&mut self.slots[slot], None);
+        let works = self.plan.workers[node.worker].outage_at(self.now).is_none();
         if node.admission.has_offer_expired(self.now, &node.machine) {
             node.withdraw_offer();
         }
         let key = || Some(super::clients::new_key(&mut self.rng));
         let send = |message| offer.replace(message).is_none();
-        node.admission.offer(self.now, &mut node.machine, true, key, send);
+        node.admission.offer(self.now, &mut node.machine, works, key, send);
         if let Some(offer) = offer {
             node.offered = Some(offer.head().hit);
             let listener = Node::Listener(node.listener);

@@ -329,6 +329,7 @@ fn answers() -> Vec<Sample> {
                 busy: 3,
                 has_permit: true,
                 is_waking: true,
+                wakes_servers: Some(true),
                 trouble: "the server exited soon after its start (exit 1)".into(),
                 ..placement.clone()
             }),
@@ -673,6 +674,7 @@ fn orders() -> Vec<Sample> {
             is_unreachable: true,
             certificate_expires_at: Some(1_795_843_200),
             note: String::new(),
+            refusals: "refused 3 callers in the last minute (--max-waiting)".into(),
         }),
         is_private: true,
     };

@@ -145,6 +145,7 @@ impl Leasing {
             },
             has_permit: may_keep_backlog && self.permits.grant(shared.now, pool, *listener, pending.client),
             is_waking: !reserve.has_server && reserve.coming > 0,
+            wakes_servers: Some(slots > 0 && (reserve.is_waking || reserve.wakeable > 0)),
             ..Placement::default()
         };
         shared.send(pending.client, Message::Placement(placement));

@@ -17,6 +17,8 @@ pub(in crate::broker) struct Reserve {
     pub(in crate::broker) has_sleeper: bool,
     /// Whether a server of the pool runs on this host.
     pub(in crate::broker) has_server: bool,
+    /// Whether a server is starting after a sleep, as opposed to after a crash.
+    pub(in crate::broker) is_waking: bool,
 }
 
 /// How many of a worker's servers are waking, and how many more could be woken.
@@ -113,6 +115,7 @@ impl Registry {
             reserve.wakeable = reserve.wakeable.saturating_add(wakeable.saturating_mul(demand.share));
             reserve.has_sleeper |= demand.asleep > 0;
             reserve.has_server |= demand.running > 0;
+            reserve.is_waking |= waking > 0;
         }
         Some(reserve)
     }

@@ -1,0 +1,46 @@
+//! Remembers what the limit needs to know about the callers that have a slot.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Debug)]
+pub(super) struct Served<K> {
+    /// The callers that were admitted. They stay admitted if their slot hands them back.
+    admitted: BTreeSet<K>,
+    /// The pool of each caller whose connection a slot has.
+    passed: BTreeMap<K, String>,
+    /// How many of these each pool has.
+    counts: BTreeMap<String, usize>,
+}
+
+impl<K: Copy + Ord> Served<K> {
+    pub(super) const fn new() -> Self {
+        Self {
+            admitted: BTreeSet::new(),
+            passed: BTreeMap::new(),
+            counts: BTreeMap::new(),
+        }
+    }
+
+    /// Records a caller, and the pool that its connection was `passed_to`. Repeating this changes nothing.
+    pub(super) fn add(&mut self, id: K, passed_to: Option<&str>, is_admitted: bool) {
+        self.admitted.extend(is_admitted.then_some(id));
+        if let Some(pool) = passed_to.filter(|_| !self.passed.contains_key(&id)) {
+            self.passed.insert(id, pool.to_owned());
+            *self.counts.entry(pool.to_owned()).or_default() += 1;
+        }
+    }
+
+    /// Forgets a caller. Returns whether it was admitted.
+    pub(super) fn take(&mut self, id: K) -> bool {
+        if let Some(count) = self.passed.remove(&id).and_then(|pool| self.counts.get_mut(&pool)) {
+            *count -= 1;
+            self.counts.retain(|_, count| *count > 0);
+        }
+        self.admitted.remove(&id)
+    }
+
+    /// How many connections the slots of this pool have.
+    pub(super) fn passed_to(&self, pool: &str) -> usize {
+        self.counts.get(pool).copied().unwrap_or(0)
+    }
+}
