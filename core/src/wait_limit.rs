@@ -96,7 +96,7 @@ enum Verdict {
 struct Caller {
     pool: String,
     standing: Standing,
-    /// When it got this standing.
+    /// When it began to look for a slot.
     since: Moment,
     is_admitted: bool,
 }
@@ -154,7 +154,7 @@ impl<K: Copy + Ord> WaitLimit<K> {
             pool: pool.to_owned(),
             is_admitted: was_admitted || (standing == Standing::Postponed && self.is_starting(pool)),
             standing,
-            since: now,
+            since: before.map_or(now, |before| before.since),
         };
         self.replace(now, id, caller);
     }

@@ -152,7 +152,9 @@ fn serve_refuses_nobody_before_it_is_ready_and_then_counts_its_own_slots() {
 
     site.host.make_file("slow");
     site.host.wait_for("idle servers", |pong| pong.workers[0].busy == 0);
-    server_pids(&site).into_iter().for_each(|pid| signal(pid, Signal::KILL));
+    for pid in server_pids(&site) {
+        signal(pid, Signal::KILL);
+    }
     site.host
         .wait_for("the outage", |pong| pong.workers[0].server != ServerState::Working);
     let waiting = waiting_of_burst(&site, 3);

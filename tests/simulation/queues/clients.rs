@@ -12,6 +12,7 @@ use super::world::{Event, Node, World};
 use crate::seeds::{Verdict, require};
 
 /// One visit by a user.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Client {
     pub(super) user: User,
     /// When the client arrived, or `None` if it has not yet.
