@@ -304,8 +304,15 @@ impl<K: Copy + Ord> WaitLimit<K> {
             return Verdict::RefuseAt(caller.since + ROOM_WITHIN);
         }
         // A message that is on its way may still make room for this caller.
-        let may_find_room = may_find_room || waiting.admitted_in_queues() < places;
-        let settled_at = waiting.since().filter(|_| may_find_room).map(|at| at + ROOM_WITHIN);
+        let held_since = if may_find_room {
+            waiting.since()
+        } else if waiting.admitted_in_queues() < places {
+            // A recall empties the queue for a moment, which must not restart the time of its callers.
+            waiting.since().map(|since| since.min(caller.since))
+        } else {
+            None
+        };
+        let settled_at = held_since.map(|since| since + ROOM_WITHIN);
         Verdict::RefuseAt(settled_at.max(recovered_at.copied()).unwrap_or(Moment::ZERO))
     }
 

@@ -125,8 +125,9 @@ impl World {
         let Some(max) = self.plan.max_waiting else {
             return Ok(());
         };
-        let has_frozen = self.plan.workers.iter().any(|one| one.frozen.is_some());
-        let room_within = if self.plan.has_one_queue() && !has_frozen {
+        // Beside a slot that takes no leases, a caller may be held until the slots have corrected the broker's count.
+        let has_fault = |one: &WorkerPlan| one.frozen.is_some() || one.outage.is_some();
+        let room_within = if self.plan.has_one_queue() && !self.plan.workers.iter().any(has_fault) {
             Duration::ZERO
         } else {
             ROOM_WITHIN
