@@ -200,12 +200,12 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l key -d 'Secret k
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l layout -d 'File that describes the cluster' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l pool -d 'Pool whose workers to ask [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l to -d 'Ask only these workers, such as \'alpha/*\', \'alpha/w[1-8,12],beta\' or @TAG' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l except -d 'Leave out these workers; takes the same patterns and tags as --to' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l except -d 'Leave out these workers, written as for --to' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l expect -d 'Run nothing and exit with code 3 if fewer than N workers match' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l cancel -d 'Cancel the broadcast with this id (see zhit ping)' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l batch -d 'Ask this many workers at a time, such as 4 or 25%' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l batch-wait -d 'Pause between one worker and the next in a batch' -r
-complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stop-after -d 'Stop after N workers have failed or not answered, and skip the others' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l batch-wait -d 'Wait this long before a finished worker\'s place is reused' -r
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stop-after -d 'Skip the rest once N workers fail or don\'t answer' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l timeout -d 'Deadline for the whole broadcast [default: none]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l format -d 'How to print the replies [default: text]' -r -f -a "text\t'replies line by line, with the worker\'s name'
 json\t'one object at the end'
@@ -222,6 +222,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l all -d 'Ask the 
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l dry-run -d 'List the workers that would be asked, and run nothing'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l strict -d 'Count a worker without --on-broadcast or --broadcast-to-server as failed'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l stream -d 'Print lines as they are written, with no output limit; Ctrl-C then cancels the broadcast'
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l in-order -d 'Ask workers in the order of --to; requires --batch'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l skip-unreachable -d 'Don\'t fail because a host is down at the start'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l allow-none -d 'Succeed even if no worker matches'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s S -d 'Exit with the largest exit code of the workers\' commands instead of 1'

@@ -4,6 +4,7 @@
 pub mod answers;
 pub mod coordinator;
 pub mod member;
+mod order;
 pub mod stream;
 pub mod target;
 #[doc(hidden)]

@@ -40,8 +40,8 @@ pub(super) fn notes(all: &Coordinator, folder: &NameFolder, is_quiet: bool) -> V
     let late: Vec<String> = late.collect();
     let missing = missing(all, &empty, &late);
     if !missing.is_empty() {
-        let tagged = if targets.tagged.is_some() { " with this tag" } else { "" };
-        let has_except = !targets.except.is_empty() || !targets.except_tagged.pools.is_empty();
+        let tagged = if targets.tags.is_empty() { "" } else { " with this tag" };
+        let has_except = !targets.except.is_empty() || targets.except_tags.iter().any(|tag| !tag.pools.is_empty());
         let except = if has_except { " outside --except" } else { "" };
         let names = folder.fold(&missing);
         notes.push(format!(
@@ -85,7 +85,9 @@ fn missing(all: &Coordinator, empty: &[String], late: &[String]) -> Vec<String> 
     }
     let silent: Vec<&String> = all.silent_hosts().collect();
     let mut by_host: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for name in all.recipients().iter().map(Recipient::name).chain(late.iter().cloned()) {
+    // A resumed broadcast keeps its `--to`, and excludes the workers that are done.
+    let unasked = late.iter().chain(all.excepted()).cloned();
+    for name in all.recipients().iter().map(Recipient::name).chain(unasked) {
         let host = name.split('/').next().unwrap_or_default();
         by_host.entry(host.to_owned()).or_default().push(name);
     }

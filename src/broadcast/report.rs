@@ -13,6 +13,7 @@ use zhit_core::text::human::count;
 use zhit_core::text::{Escaper, NEWLINE_HINT, one_line};
 
 use super::ReportFormat;
+use super::unfinished::never_asked;
 use crate::term::{NameFolder, Output, Paint, Screen, json};
 
 /// Text that is ready to be printed.
@@ -55,7 +56,7 @@ impl Report<'_> {
                     &mut text.out,
                 );
                 text.err += &warning(&recipient.name(), &recipient.warning);
-                if let Some(failure) = self.failure(recipient) {
+                if let Some(failure) = self.failure(recipient).filter(|_| !self.is_held_back(recipient)) {
                     let _ = writeln!(text.err, "{} {failure}", recipient.name());
                 }
             }
@@ -63,8 +64,8 @@ impl Report<'_> {
         }
     }
 
-    /// Appends the output that is printed when the broadcast finishes.
-    pub(super) fn closed(&self, now: Moment, all: &Coordinator, text: &mut ReportText) {
+    /// Appends the output that is printed when the broadcast finishes. `has_failed` means a non-zero exit code.
+    pub(super) fn closed(&self, now: Moment, all: &Coordinator, has_failed: bool, text: &mut ReportText) {
         let recipients = all.recipients();
         let counts = all.counts();
         let took = now.since(all.began_at());
@@ -82,11 +83,8 @@ impl Report<'_> {
                 });
                 text.out.extend(json::line(&whole).into_bytes());
             }
-            ReportFormat::Text if self.is_dry_run => self.list(recipients, text),
-            ReportFormat::Text if self.folded => {
-                self.groups(recipients, &mut text.out);
-                text.err += &self.folded_failures(recipients.iter());
-            }
+            ReportFormat::Text if self.is_dry_run => self.list(all, &mut text.out),
+            ReportFormat::Text if self.folded => self.groups(recipients, &mut text.out),
             ReportFormat::Jsonl => {
                 for recipient in outstanding.clone() {
                     text.out.extend(json::line(&object(now, recipient)).into_bytes());
@@ -94,6 +92,8 @@ impl Report<'_> {
             }
             ReportFormat::Text => {}
         }
+        let unreported = recipients.iter().filter(|one| self.is_named_at_end(one, has_failed));
+        text.err += &self.folded_failures(unreported);
         if self.folded || self.format != ReportFormat::Text {
             text.err += &folded_warnings(recipients, self.folder);
         }
@@ -102,6 +102,7 @@ impl Report<'_> {
         if !waiting.is_empty() {
             let _ = writeln!(text.err, "outstanding: {}", self.folder.fold(&waiting));
         }
+        text.err.extend(never_asked(all, self.folder));
         if self.is_dry_run {
             if !self.is_quiet {
                 let found = count(counts.skipped as u64, "matching worker");
@@ -164,9 +165,27 @@ impl Report<'_> {
         (Output::Stdout, out)
     }
 
+    /// Whether plain text leaves this verdict for the end, where skipped workers share one line, and where it is known
+    /// whether an excused host may explain a failure.
+    fn is_held_back(&self, recipient: &Recipient) -> bool {
+        is_skipped(recipient) || (self.is_quiet && recipient.is_excused)
+    }
+
+    /// Whether stderr names this recipient at the end, unless it has succeeded.
+    fn is_named_at_end(&self, recipient: &Recipient, has_failed: bool) -> bool {
+        if self.is_dry_run && is_skipped(recipient) {
+            false
+        } else if self.format != ReportFormat::Text || (self.is_quiet && recipient.is_excused) {
+            // JSON usually goes to a file or a program, so the operator sees only stderr.
+            has_failed
+        } else {
+            self.folded || self.is_dry_run || self.is_held_back(recipient)
+        }
+    }
+
     /// The failure description that is printed after a worker's name, or `None` if there is nothing to report.
     fn failure(&self, recipient: &Recipient) -> Option<String> {
-        if matches!(recipient.verdict, None | Some(BroadcastVerdict::Ok)) || (self.is_quiet && recipient.is_excused) {
+        if matches!(recipient.verdict, None | Some(BroadcastVerdict::Ok)) {
             return None;
         }
         let (word, evidence) = describe(recipient.verdict.as_ref());
@@ -211,18 +230,23 @@ impl Report<'_> {
         lines
     }
 
-    /// Lists the workers that a dry run has found, and the hosts that it could not reach.
-    fn list(&self, recipients: &[Recipient], text: &mut ReportText) {
-        let is_found = |recipient: &&Recipient| recipient.verdict == Some(BroadcastVerdict::Skipped);
-        let mut lines: Vec<String> = recipients.iter().filter(is_found).map(Recipient::name).collect();
-        if self.folded && !lines.is_empty() {
-            lines = vec![self.folder.fold(&lines)];
+    /// Lists the workers that a dry run has found.
+    fn list(&self, all: &Coordinator, out: &mut Vec<u8>) {
+        let found = all.recipients().iter().filter(|one| is_skipped(one));
+        let names: Vec<String> = found.map(Recipient::name).collect();
+        if names.is_empty() {
+            return;
         }
-        for line in lines {
-            text.out.extend(line.into_bytes());
-            text.out.push(b'\n');
-        }
-        text.err += &self.folded_failures(recipients.iter().filter(|recipient| !is_found(recipient)));
+        let list = if !self.folded {
+            names.join("\n")
+        } else if all.config().is_in_order {
+            // Ranges would lose the order.
+            names.join(",")
+        } else {
+            self.folder.fold(&names)
+        };
+        out.extend(list.into_bytes());
+        out.push(b'\n');
     }
 
     /// Prints each distinct reply once, below the names of its workers. Replies that differ in status are listed
@@ -270,6 +294,10 @@ impl Report<'_> {
         }
         line
     }
+}
+
+const fn is_skipped(recipient: &Recipient) -> bool {
+    matches!(recipient.verdict, Some(BroadcastVerdict::Skipped))
 }
 
 /// Adds the lines of a reply, each prefixed with `before`. On a terminal, control characters are escaped.
@@ -395,6 +423,8 @@ fn object(now: Moment, recipient: &Recipient) -> Value {
         "incarnation": format!("{:016x}", recipient.id.incarnation.0),
         "verdict": verdict,
         "evidence": Some(evidence).filter(|evidence| !evidence.is_empty()),
+        "asked": recipient.was_asked(),
+        "may_still_run": recipient.may_still_run(),
         // `null` if the worker has not answered.
         "status": status(recipient).map(|status| status.to_string()),
         "elapsed_ms": json::millis(recipient.took(now)),

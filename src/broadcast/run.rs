@@ -484,17 +484,22 @@ impl<'a> BroadcastLoop<'a> {
         }
         self.pending.err.extend(unread_output(&self.coordinator, folder));
         self.pending.err.extend(still_running(&self.coordinator, folder));
-        self.report.closed(clock::now(), &self.coordinator, &mut self.pending);
+        let (exit, complaint) = self.conclude();
+        let has_failed = exit != Exit::Success || self.stop.stage() > 0;
+        self.report
+            .closed(clock::now(), &self.coordinator, has_failed, &mut self.pending);
         self.print_pending();
         match self.stdout_failure.take() {
             Some(failure) if self.options.joblog.is_none() => Err(failure),
+            // If a signal has ended the command, even while it was printing, the signal decides the exit code.
+            _ if self.stop.stage() > 0 => Ok(Exit::of_signal(self.stop.signal())),
             stdout_failure => {
-                let exit = self.conclude();
-                // If a signal has ended the command, the signal decides the exit code.
-                match stdout_failure {
-                    Some(failure) if self.stop.stage() == 0 => Err(failure),
-                    _ => Ok(exit),
+                if self.has_timed_out_listing() {
+                    note(&"no worker was asked: the timeout expired before all hosts had listed their workers");
+                } else if let Some(why) = complaint {
+                    error(&format_args!("broadcast: {why}"));
                 }
+                stdout_failure.map_or(Ok(exit), Err)
             }
         }
     }
@@ -510,36 +515,38 @@ impl<'a> BroadcastLoop<'a> {
             .then(|| index.explain_unknown_hosts(&fold(&missing), broker, self.home))
     }
 
-    /// Returns the exit code. If no worker was asked, also prints the reason.
-    fn conclude(&self) -> Exit {
+    fn has_timed_out_listing(&self) -> bool {
         let all = &self.coordinator;
-        if self.stop.stage() > 0 {
-            return Exit::of_signal(self.stop.signal());
-        }
+        all.timed_out() && (all.counts_without_excused().expected == 0 || all.has_pending_host())
+    }
+
+    /// Returns the exit code, and an error if there were no workers to ask, or too few.
+    fn conclude(&self) -> (Exit, Option<String>) {
+        let all = &self.coordinator;
         let expected = all.counts_without_excused().expected;
-        if all.timed_out() && (expected == 0 || all.has_pending_host()) {
-            note(&"no worker was asked: the timeout expired before all hosts had listed their workers");
+        if self.has_timed_out_listing() {
+            (Exit::Deadline, None)
         } else if let (0, Some(why)) = (expected, &self.options.unlisted_pool) {
-            error(&format_args!("broadcast: {why}"));
-            return Exit::Usage;
+            (Exit::Usage, Some(why.clone()))
         } else if let (Some(found), Some(wanted)) = (all.too_few(), all.config().expect) {
-            error(&format_args!(
-                "broadcast: nobody was asked: --expect is {wanted}, but zhit found {}; to see all workers, run {} ping",
+            let why = format!(
+                "nobody was asked: --expect is {wanted}, but zhit found {}; to see all workers, run {} ping",
                 count(found as u64, "matching worker"),
                 shell::zhit()
-            ));
-            return Exit::Incomplete;
+            );
+            (Exit::Incomplete, Some(why))
         } else if expected == 0 && !self.options.allow_none {
-            error(&format_args!(
-                "broadcast: {}; to see all workers, run {} ping; to allow this, use --allow-none",
+            let why = format!(
+                "{}; to see all workers, run {} ping; to allow this, use --allow-none",
                 omitted::nobody(all, self.report.folder),
                 shell::zhit()
-            ));
-            return Exit::Incomplete;
-        }
-        match report::exit(all, self.options.largest_code) {
-            Exit::Success if all.unlisted() > 0 => Exit::Incomplete,
-            exit => exit,
+            );
+            (Exit::Incomplete, Some(why))
+        } else {
+            match report::exit(all, self.options.largest_code) {
+                Exit::Success if all.unlisted() > 0 => (Exit::Incomplete, None),
+                exit => (exit, None),
+            }
         }
     }
 }

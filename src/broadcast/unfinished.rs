@@ -1,10 +1,10 @@
-//! The notes about commands that wait behind another broadcast, or may outlive this one.
+//! The notes about commands that wait behind another broadcast, may outlive this one, or were never sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use zhit_core::broadcast::coordinator::{Coordinator, Phase};
-use zhit_core::broadcast::member::Recipient;
+use zhit_core::broadcast::member::{BroadcastVerdict, Recipient};
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::ids::BroadcastId;
 use zhit_core::text::human::span;
@@ -52,7 +52,7 @@ pub(super) fn awaited(all: &Coordinator, folder: &NameFolder) -> String {
     let awaited = all
         .recipients()
         .iter()
-        .filter(|recipient| recipient.first_asked_at.is_some() && recipient.verdict.is_none());
+        .filter(|recipient| recipient.was_asked() && recipient.verdict.is_none());
     let names: Vec<String> = awaited.map(Recipient::name).collect();
     if !names.is_empty() {
         format!("waiting for {}", folder.fold(&names))
@@ -87,6 +87,19 @@ pub(super) fn still_running(all: &Coordinator, folder: &NameFolder) -> Option<St
             "the command may still run on {}; to cancel it:\n  {line}\n",
             folder.fold(&names)
         )
+    })
+}
+
+/// The line for stderr that lists everyone who was never asked. It appears only if a verdict leaves that open, as
+/// *outstanding* and *unreachable* do for a listed worker.
+pub(super) fn never_asked(all: &Coordinator, folder: &NameFolder) -> Option<String> {
+    let unasked = all.recipients().iter().filter(|recipient| !recipient.was_asked());
+    let is_unclear = |recipient: &Recipient| {
+        !recipient.is_whole_host() && matches!(recipient.verdict, None | Some(BroadcastVerdict::Unreachable(_)))
+    };
+    (all.config().mode.sends_request() && unasked.clone().any(is_unclear)).then(|| {
+        let names: Vec<String> = unasked.map(Recipient::name).collect();
+        format!("never asked: {}\n", folder.fold(&names))
     })
 }
 

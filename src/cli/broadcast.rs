@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use zhit_core::broadcast::target::{Glob, Targets};
+use zhit_core::broadcast::target::{Glob, Tagged, Targets, split_list};
 use zhit_core::broadcast::{Batch, Mode, coordinator};
 use zhit_core::protocol::Timing;
 use zhit_core::protocol::ids::BroadcastId;
@@ -41,13 +41,13 @@ pub(super) struct BroadcastArgs {
     all: bool,
     /// Ask only these workers, such as 'alpha/*', 'alpha/w[1-8,12],beta' or @TAG
     ///
-    /// @TAG selects the hosts and pools that have this tag in the layout. The flag is repeatable. If you give both
-    /// names and tags, a worker must match one of each.
+    /// Separate patterns with commas or white space, or repeat the flag. @TAG selects the hosts and pools with this tag
+    /// in the layout. Names and tags need separate flags, and a worker must then match one of each.
     ///
     /// A range ignores leading zeros, so 'node[01-03]' selects node1 as well as node01. zhit warns if that happens.
     #[arg(long, value_name = "WORKERS")]
     to: Vec<String>,
-    /// Leave out these workers; takes the same patterns and tags as --to
+    /// Leave out these workers, written as for --to
     ///
     /// Matching any name or tag excludes a worker. zhit doesn't contact an excluded host, so you can exclude one that
     /// is down.
@@ -56,8 +56,8 @@ pub(super) struct BroadcastArgs {
     /// List the workers that would be asked, and run nothing
     ///
     /// zhit reads no request and writes no --joblog. The exit code is 3 if too few workers match, or if a host is
-    /// unreachable and you didn't pass --skip-unreachable. With --fold, the list is a single pattern for --to. In JSON,
-    /// each worker is "skipped".
+    /// unreachable without --skip-unreachable. With --fold, the list is a single line for --to. In JSON, each worker is
+    /// "skipped".
     #[arg(long, conflicts_with = "cancel")]
     dry_run: bool,
     /// Run nothing and exit with code 3 if fewer than N workers match
@@ -76,27 +76,31 @@ pub(super) struct BroadcastArgs {
     ///
     /// Workers drop the broadcast if it is queued, or stop its command if it is running. Without --pool, this applies
     /// to every pool.
-    #[arg(long, value_name = "ID", value_parser = id, conflicts_with_all = ["request", "stream", "batch", "batch_wait", "stop_after", "expect"])]
+    #[arg(long, value_name = "ID", value_parser = id, conflicts_with_all = ["request", "stream", "batch", "batch_wait", "in_order", "stop_after", "expect"])]
     cancel: Option<BroadcastId>,
     /// Ask this many workers at a time, such as 4 or 25%
     #[arg(long, value_name = "BATCH", value_parser = batch)]
     batch: Option<Batch>,
-    /// Pause between one worker and the next in a batch
+    /// Wait this long before a finished worker's place is reused
     ///
-    /// After each worker's result, its place in the batch stays empty for this long. zhit doesn't wait after the last
-    /// worker, or once --stop-after is reached. The time counts towards --timeout.
+    /// There is no wait after the last worker. The time counts towards --timeout.
     #[arg(long, value_name = "TIME", value_parser = SpanOrZero::read, requires = "batch")]
     batch_wait: Option<Duration>,
-    /// Stop after N workers have failed or not answered, and skip the others
+    /// Ask workers in the order of --to; requires --batch
+    ///
+    /// A worker belongs to the first pattern that matches it, and within a pattern, web2 comes before web10. Tags count
+    /// as patterns, unless you also give names. Only --batch 1 makes one worker finish before the next begins.
+    #[arg(long, requires = "batch")]
+    in_order: bool,
+    /// Skip the rest once N workers fail or don't answer
+    ///
+    /// Whenever a worker's turn comes, this includes the unanswered workers of any host that is down.
     #[arg(long, value_name = "N", value_parser = AtLeastOne::read)]
     stop_after: Option<u32>,
     /// Don't fail because a host is down at the start
     ///
-    /// A host that never lists its workers is still reported as unreachable, but affects neither the exit code nor
-    /// --stop-after, and --quiet omits its line. A host that is lost later still fails the broadcast, and so does
-    /// reaching no worker at all, unless you pass --allow-none.
-    ///
-    /// A network partition or a refused key then looks like success, so add --expect.
+    /// Such a host is still reported as unreachable, but doesn't count towards --stop-after, and --quiet names it only
+    /// if the broadcast fails. Add --expect, or a network partition looks like success.
     #[arg(long)]
     skip_unreachable: bool,
     /// Succeed even if no worker matches
@@ -204,12 +208,17 @@ pub(super) fn options(
         let listed = names(&layout.pools);
         format!("the layout has no pool {pool}, and no worker of this pool matches; there are: {listed}")
     });
-    refuse_negations(&args.to)?;
-    let except = targets(None, &args.except, &place.host, layout)?;
+    for list in &args.to {
+        check_inclusions(list)?;
+    }
+    let (except, except_tags) = selection("--except", &args.except, &place.host, layout)?;
+    let (globs, tags) = selection("--to", &args.to, &place.host, layout)?;
     let targets = Targets {
-        except: except.globs,
-        except_tagged: except.tagged.unwrap_or_default(),
-        ..targets((!all).then_some(pool), &args.to, &place.host, layout)?
+        pool: (!all).then_some(pool),
+        globs,
+        tags,
+        except,
+        except_tags,
     };
     let mut hosts = askable_hosts(&place, socket.is_some(), layout);
     hosts.retain(|host| targets.may_match_host(host));
@@ -227,6 +236,7 @@ pub(super) fn options(
             timeout: args.timeout,
             batch: args.batch,
             batch_wait: args.batch_wait.unwrap_or_default(),
+            is_in_order: args.in_order,
             stop_after: args.stop_after,
             skips_unreachable: args.skip_unreachable,
             expect: args.expect,
@@ -275,67 +285,69 @@ fn askable_hosts(place: &PlaceInCluster, is_private: bool, layout: &Layout) -> V
     hosts
 }
 
-/// Refuses the exclusions of Ansible (`!db*`) and pdsh (`-db1`) in `--to`. They match no host, so they would exclude
-/// nothing.
-fn refuse_negations(to: &[String]) -> Result<(), String> {
-    for list in to {
-        // `targets` reports invalid patterns.
-        for glob in Glob::parse_list(list).unwrap_or_default() {
-            if let Some(excluded) = glob.text().trim_start().strip_prefix(['!', '-']) {
-                return Err(format!(
-                    "cannot use the pattern {}: --to does not exclude workers; use --except {}",
-                    quoted(glob.text()),
-                    shell::quote(&*one_line(excluded))
-                ));
-            }
+/// Refuses a list for `--to` that would not select what it appears to.
+fn check_inclusions(list: &str) -> Result<(), String> {
+    let items = split_list(list);
+    for item in &items {
+        // The exclusions of Ansible (`!db*`) and pdsh (`-db1`) match no host, so they would exclude nothing.
+        if let Some(excluded) = item.strip_prefix(['!', '-']) {
+            return Err(format!(
+                "cannot use the pattern {}: --to does not exclude workers; use --except {}",
+                quoted(item),
+                shell::quote(&*one_line(excluded))
+            ));
         }
+    }
+    // A list reads as "any of these", but a worker must match both a name and a tag.
+    let tag = items.iter().find(|item| item.starts_with('@'));
+    let name = items.iter().find(|item| !item.is_empty() && !item.starts_with('@'));
+    if let (Some(tag), Some(name)) = (tag, name) {
+        let [tag, name] = [tag, name].map(|item| shell::quote(&*one_line(item)));
+        return Err(format!(
+            "cannot mix names and tags in one list for --to; to ask the workers that match both, write --to {name} --to {tag}"
+        ));
     }
     Ok(())
 }
 
-/// Resolves the workers that a broadcast addresses. Any hosts and tags must be in the layout.
-fn targets(pool: Option<String>, to: &[String], here: &str, layout: &Layout) -> Result<Targets, String> {
-    let mut targets = Targets {
-        pool,
-        ..Targets::default()
-    };
-    for text in to {
-        if let Some(tag) = text.strip_prefix('@') {
-            add_tagged(&mut targets, tag, layout)?;
+/// Parses the lists of `--to` or `--except` into patterns and tags. Any hosts and tags must be in the layout.
+fn selection(flag: &str, lists: &[String], here: &str, layout: &Layout) -> Result<(Vec<Glob>, Vec<Tagged>), String> {
+    if lists.iter().any(|list| list.trim().is_empty()) {
+        return Err(format!(
+            "invalid pattern \"\": the list for {flag} is empty; name at least one worker, such as alpha/w1"
+        ));
+    }
+    let (mut globs, mut tags) = (Vec::new(), Vec::new());
+    for item in lists.iter().flat_map(|list| split_list(list)) {
+        if let Some(tag) = item.strip_prefix('@') {
+            tags.push(tagged(tag, layout)?);
             continue;
         }
-        let globs = Glob::parse_list(text)?;
-        for host in globs.iter().filter_map(Glob::single_host) {
-            if host != here && !layout.hosts.contains_key(&host) {
-                return Err(unknown_host(&host, here, layout));
-            }
+        let glob = Glob::new(item)?;
+        if let Some(host) = glob.single_host()
+            && host != here
+            && !layout.hosts.contains_key(&host)
+        {
+            return Err(unknown_host(&host, here, layout));
         }
-        targets.globs.extend(globs);
+        globs.push(glob);
     }
-    Ok(targets)
+    Ok((globs, tags))
 }
 
-/// Adds the hosts and pools that have this tag, and fails if there are none.
-fn add_tagged(targets: &mut Targets, tag: &str, layout: &Layout) -> Result<(), String> {
-    let mut hosts = Vec::new();
-    for (name, host) in &layout.hosts {
-        if host.tags.iter().any(|one| one == tag) {
-            hosts.push(name.clone());
-        }
-    }
-    let mut pools = Vec::new();
-    for (name, pool) in &layout.pools {
-        if pool.tags.iter().any(|one| one == tag) {
-            pools.push(name.clone());
-        }
-    }
-    if hosts.is_empty() && pools.is_empty() {
+/// The hosts and pools that have this tag. Fails if there are none.
+fn tagged(tag: &str, layout: &Layout) -> Result<Tagged, String> {
+    let has_tag = |tags: &[String]| tags.iter().any(|one| one == tag);
+    let hosts = layout.hosts.iter().filter(|(_, host)| has_tag(&host.tags));
+    let pools = layout.pools.iter().filter(|(_, pool)| has_tag(&pool.tags));
+    let tagged = Tagged {
+        hosts: hosts.map(|(name, _)| name.clone()).collect(),
+        pools: pools.map(|(name, _)| name.clone()).collect(),
+    };
+    if tagged.hosts.is_empty() && tagged.pools.is_empty() {
         return Err(format!(
             "no host or pool of the layout has the tag {tag}: add it there, or use another one"
         ));
     }
-    let tagged = targets.tagged.get_or_insert_default();
-    tagged.hosts.extend(hosts);
-    tagged.pools.extend(pools);
-    Ok(())
+    Ok(tagged)
 }

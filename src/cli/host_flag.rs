@@ -44,7 +44,7 @@ pub(super) fn may_mean_target(options: &BroadcastOptions, layout: &Layout) -> bo
     let place = &options.place;
     let asks_others = options.config.hosts.iter().any(|host| *host != place.host);
     let targets = &options.config.targets;
-    let has_target = !targets.globs.is_empty() || targets.tagged.is_some();
+    let has_target = !targets.globs.is_empty() || !targets.tags.is_empty();
     place.is_given && asks_others && !has_target && !is_own_host(place, layout)
 }
 

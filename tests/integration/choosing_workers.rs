@@ -1,4 +1,6 @@
-//! Selecting the workers of a broadcast: ranges, `--except`, `--dry-run` and folded lists.
+//! Selecting the workers of a broadcast: ranges, lists, `--except`, `--in-order` and `--dry-run`.
+
+use std::fs;
 
 use rustix::process::Signal;
 use support::cluster::{Cluster, short_silence};
@@ -7,6 +9,12 @@ use support::host::{Ended, Host, stop_process};
 /// A cluster with one worker on each host. The workers run each broadcast as a script.
 fn cluster(names: &[&str]) -> Cluster {
     let mut cluster = Cluster::new(names);
+    // Each host has its name as a tag.
+    let mut layout = fs::read_to_string(&cluster.layout).unwrap();
+    for name in names {
+        layout = layout.replace(&format!(" {name}: {{"), &format!(" {name}: {{tags: [{name}], "));
+    }
+    fs::write(&cluster.layout, layout).unwrap();
     for host in &mut cluster.hosts {
         host.start_worker(&["--on-broadcast", "sh", "--", "cat"]);
     }
@@ -40,6 +48,53 @@ fn padded_ranges_select_and_fold_hosts() {
     run(&["--except", "node3", "--fold", "echo full >&2; exit 4"])
         .code(1)
         .says("node03/w1,node[01-02]/w1 failed: exit 4: full\nexpected 3 = 0 ok + 3 failed");
+    cluster.stop();
+}
+
+#[test]
+fn lists_of_names_or_tags_split_at_commas_and_white_space() {
+    let cluster = cluster(&["a1", "a2", "b"]);
+    let dry_run = |flag, list| broadcast(&cluster.hosts[0], &["--dry-run", flag, list]);
+    for list in ["a1/w1\na2/w1\n", "a1 a2", "a1, a2", "a[1,2]", "@a1,@a2", "@a1\n@a2"] {
+        dry_run("--to", list).code(0).wrote("a1/w1\na2/w1\n");
+        dry_run("--except", list).code(0).wrote("b/w1\n");
+    }
+    dry_run("--except", "a1 @a2").code(0).wrote("b/w1\n");
+    for list in ["a1 @a2", "@a2,a1"] {
+        dry_run("--to", list).code(2).says("write --to a1 --to @a2");
+    }
+    for flag in ["--to", "--except"] {
+        for blank in ["", " \n", "a1,", "a1, ,a2", "@a1,"] {
+            dry_run(flag, blank).code(2).says("invalid pattern \"\"");
+        }
+        dry_run(flag, "a1\nc").code(2).says("there is no host c;");
+    }
+    dry_run("--to", "a*\n!a2").code(2).says("use --except a2");
+    cluster.stop();
+}
+
+#[test]
+fn in_order_follows_the_patterns_of_to() {
+    let cluster = cluster(&["db", "web10", "web2"]);
+    let run = |flags: &str| {
+        let words: Vec<&str> = flags.split(' ').chain(["echo $ZHIT_HOST"]).collect();
+        broadcast(&cluster.hosts[0], &words)
+    };
+    for (flags, order) in [
+        ("--to web*,db", ["db", "web10", "web2"]),
+        ("--to web*,db --in-order", ["web2", "web10", "db"]),
+        ("--to @web10 --to @db,@web2 --in-order", ["web10", "db", "web2"]),
+        ("--to @web10,@db,@web2 --to web2,* --in-order", ["web2", "db", "web10"]),
+        ("--in-order", ["db", "web2", "web10"]),
+    ] {
+        let ran = run(&format!("--batch 1 --no-names {flags}")).code(0);
+        ran.wrote(&(order.join("\n") + "\n"));
+        let listed = run(&format!("--batch 1 --dry-run {flags}")).code(0);
+        listed.wrote(&(order.join("/w1\n") + "/w1\n"));
+    }
+    let folded = run("--batch 1 --dry-run --fold --to web*,db --in-order").code(0);
+    folded.wrote("web2/w1,web10/w1,db/w1\n");
+    run("--in-order").code(2).says("--batch <BATCH>");
     cluster.stop();
 }
 

@@ -13,6 +13,7 @@ mod memory;
 mod network;
 mod outage;
 mod pipe;
+mod turns;
 mod user;
 mod views;
 mod worker;
@@ -58,6 +59,10 @@ fn a_missing_rule_is_noticed() {
         Rule::B10,
         Rule::B11,
         Rule::B12,
+        Rule::B13,
+        Rule::RelayGivesUp,
+        Rule::B14,
+        Rule::AsksAfterPause,
     ] {
         SIMULATOR.check_that_seeds_notice(rule);
     }

@@ -7,6 +7,7 @@
 //!
 //! A script must print exactly what is shown. For examples whose output varies, see [`sessions`].
 
+mod fleet;
 mod output;
 pub(crate) mod sessions;
 
@@ -111,6 +112,7 @@ pub(crate) fn trials() -> Vec<Test> {
         .into_iter()
         .chain(scripts.flat_map(|script| script.trials()))
         .chain(sessions)
+        .chain(fleet::trials())
         .chain(output::trials())
         .collect()
 }

@@ -7,6 +7,7 @@
 
 mod batches;
 mod invariants;
+mod outages;
 mod roster;
 mod streams;
 
@@ -53,6 +54,8 @@ pub struct Config {
     pub batch: Option<Batch>,
     /// How long a worker's place in the batch stays empty after its result.
     pub batch_wait: Duration,
+    /// Whether to ask the workers in the order of the patterns in `targets`, instead of host by host.
+    pub is_in_order: bool,
     /// Skip the remaining workers once this many have been unsuccessful.
     pub stop_after: Option<u32>,
     /// The minimum number of matching workers. If fewer match, none is asked.
@@ -199,10 +202,14 @@ impl Coordinator {
         Some(self.config.timeout?.saturating_sub(now.since(self.began_at)))
     }
 
-    /// Workers that joined too late to be asked, with their hosts.
+    /// Workers that joined too late to be asked, with their hosts. A worker that took the name of one that answered is
+    /// not among them, because that is how a successful restart looks.
     pub fn late(&self) -> impl Iterator<Item = (&str, ids::WorkerInstance)> {
+        let answered = self.recipients.iter().filter(|one| one.has_answered());
+        let names: BTreeSet<_> = answered.map(|one| (one.host_index, one.id.worker)).collect();
         let late = self.late.iter();
-        late.map(|(host, member)| (self.config.hosts[*host].as_str(), *member))
+        late.filter(move |(host, member)| !names.contains(&(*host, member.worker)))
+            .map(|(host, member)| (self.config.hosts[*host].as_str(), *member))
     }
 
     /// How many workers were not asked because they did not fit in their hosts' lists.
@@ -232,7 +239,9 @@ impl Coordinator {
             return;
         }
         self.check_own_pause(now);
-        self.hosts[host].on_message(now, self.config.interval + CHECK_EVERY);
+        self.hosts[host]
+            .contact
+            .on_message(now, self.config.interval + CHECK_EVERY);
         self.has_answer = true;
         match message {
             Message::Roster(roster) => self.on_roster(now, host, roster, out),
@@ -343,7 +352,7 @@ impl Coordinator {
             None => {
                 let recipient = &mut self.recipients[index];
                 // The message may be stale if the broker's connection or this process was interrupted.
-                let is_old = now.since(self.hosts[recipient.host_index].resumed_at) < CHECK_EVERY;
+                let is_old = self.hosts[recipient.host_index].contact.has_just_resumed(now);
                 if is_old || now.since(self.woke_at) < CHECK_EVERY {
                     return None;
                 }
@@ -377,7 +386,7 @@ impl Coordinator {
     fn check_own_pause(&mut self, now: Moment) {
         if now.since(self.tick_at) > self.config.interval + CHECK_EVERY && !is_off(Rule::A3) {
             self.woke_at = now;
-            self.hosts.iter_mut().for_each(|host| host.last_message_at = now);
+            self.hosts.iter_mut().for_each(|host| host.contact.restart_clock(now));
             self.recipients.iter_mut().for_each(Recipient::restart_clocks);
         }
         self.tick_at = now;
@@ -419,9 +428,7 @@ impl Coordinator {
             }
             Phase::Asking => {
                 self.give_up_silent_hosts(now, out);
-                if self.next_place_at().is_some_and(|at| at <= now) {
-                    self.ask_next(now, out);
-                }
+                self.ask_next(now, out);
                 if now >= self.check_at {
                     self.check(now, out);
                     self.confirm_answers(out);

@@ -179,9 +179,19 @@ impl Recipient {
             .map_or(self.reply.len(), |stream| stream.stdout_bytes() as usize)
     }
 
+    /// Whether the coordinator has sent the request, which may not have arrived.
+    pub const fn was_asked(&self) -> bool {
+        self.first_asked_at.is_some()
+    }
+
+    /// Whether its verdict is *ok* or *failed*.
+    pub const fn has_answered(&self) -> bool {
+        matches!(self.verdict, Some(BroadcastVerdict::Ok | BroadcastVerdict::Failed(..)))
+    }
+
     /// Whether the worker was asked and there is no evidence that its command has ended.
     pub const fn may_still_run(&self) -> bool {
-        self.first_asked_at.is_some()
+        self.was_asked()
             && !self.has_unread_output
             && matches!(
                 self.verdict,

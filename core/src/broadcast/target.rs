@@ -12,12 +12,12 @@ pub struct Targets {
     pub pool: Option<String>,
     /// Patterns for the name, such as `alpha/w1`. At least one must match, unless the list is empty.
     pub globs: Vec<Glob>,
-    /// The pools and hosts with the requested tag, if a tag was given. The worker's pool or host must be among them.
-    pub tagged: Option<Tagged>,
+    /// The hosts and pools of each tag, in the order of `--to`. One must include the worker, unless the list is empty.
+    pub tags: Vec<Tagged>,
     /// Patterns for workers to leave out (`--except`).
     pub except: Vec<Glob>,
-    /// Hosts and pools to leave out.
-    pub except_tagged: Tagged,
+    /// The hosts and pools of each tag to leave out.
+    pub except_tags: Vec<Tagged>,
 }
 
 /// Hosts and pools that have a tag in the layout.
@@ -29,6 +29,13 @@ pub struct Tagged {
     pub pools: BTreeSet<String>,
 }
 
+impl Tagged {
+    /// Whether a worker of this host and pool has the tag.
+    pub fn includes(&self, host: &str, pool: &str) -> bool {
+        self.hosts.contains(host) || self.pools.contains(pool)
+    }
+}
+
 impl Targets {
     /// Whether `--except` excludes this name. A host's name is excluded if every worker that the host could have is
     /// excluded.
@@ -38,27 +45,46 @@ impl Targets {
             [Part::AnyText] | [Part::Char('w'), Part::AnyText] => glob.matches_host(host),
             _ => name != host && glob.matches(name),
         };
-        self.except_tagged.hosts.contains(host) || self.except.iter().any(covers)
+        self.except_tags.iter().any(|tag| tag.hosts.contains(host)) || self.except.iter().any(covers)
     }
 
     /// Whether this host may have a matching worker.
     pub fn may_match_host(&self, host: &str) -> bool {
         let named = self.globs.is_empty() || self.globs.iter().any(|glob| glob.matches_host(host));
         let by_host = |tagged: &Tagged| tagged.hosts.contains(host) || !tagged.pools.is_empty();
-        named && !self.excludes(host) && self.tagged.as_ref().is_none_or(by_host)
+        named && !self.excludes(host) && (self.tags.is_empty() || self.tags.iter().any(by_host))
     }
 
     /// Whether this worker matches.
     pub fn matches(&self, host: &str, worker: WorkerId, pool: &str) -> bool {
         let name = format!("{host}/{worker}");
         let named = self.globs.is_empty() || self.globs.iter().any(|glob| glob.matches(&name));
-        let tagged = self
-            .tagged
-            .as_ref()
-            .is_none_or(|tagged| tagged.hosts.contains(host) || tagged.pools.contains(pool));
-        let is_excluded = self.excludes(&name) || self.except_tagged.pools.contains(pool);
+        let has_tag = |tag: &Tagged| tag.includes(host, pool);
+        let tagged = self.tags.is_empty() || self.tags.iter().any(has_tag);
+        let is_excluded = self.excludes(&name) || self.except_tags.iter().any(has_tag);
         named && tagged && !is_excluded && self.pool.as_deref().is_none_or(|wanted| wanted == pool)
     }
+}
+
+/// Splits a list of patterns or tags at commas and white space, except inside a range.
+///
+/// A blank list, or a blank between commas, yields an empty item, which is no valid pattern. It usually comes from an
+/// unset variable, and dropping it could leave `--to` without any pattern, which selects every worker.
+pub fn split_list(list: &str) -> Vec<&str> {
+    let mut items = Vec::new();
+    for part in split_outside_ranges(list, |c| c == ',') {
+        let words = split_outside_ranges(part, char::is_whitespace).filter(|word| !word.is_empty());
+        items.extend(words.chain(part.trim().is_empty().then_some("")));
+    }
+    items
+}
+
+fn split_outside_ranges(text: &str, is_separator: fn(char) -> bool) -> impl Iterator<Item = &str> {
+    let mut is_inside = false;
+    text.split(move |c| {
+        is_inside = (is_inside || c == '[') && c != ']';
+        is_separator(c) && !is_inside
+    })
 }
 
 /// A pattern for worker names, such as `alpha/w1`. `*` matches any text, `?` one character, and `[1-8,12]` a number, as
@@ -125,15 +151,14 @@ impl Glob {
     /// # Errors
     /// A text that names the invalid pattern.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, String> {
-        let mut inside = false;
-        let parts = text.split(|c| {
-            inside = (inside || c == '[') && c != ']';
-            c == ',' && !inside
-        });
-        parts.map(Self::new).collect()
+        split_list(text).into_iter().map(Self::new).collect()
     }
 
-    fn new(text: &str) -> Result<Self, String> {
+    /// Parses one pattern.
+    ///
+    /// # Errors
+    /// A text that names the invalid pattern.
+    pub fn new(text: &str) -> Result<Self, String> {
         let (host, worker) = text.split_once('/').unwrap_or((text, "*"));
         let glob = || {
             let (host, worker) = (parts(host)?, parts(worker)?);

@@ -192,6 +192,14 @@ pub enum Rule {
     B11,
     /// `--batch-wait` leaves no place empty.
     B12,
+    /// The issuer gives up on a silent host whose workers are still waiting for their turn.
+    B13,
+    /// B13: the relay's report ends the issuer's patience.
+    RelayGivesUp,
+    /// `--stop-after` ignores a host that is down until its turn.
+    B14,
+    /// B14: an issuer that was stopped asks the next worker before it knows which hosts are up.
+    AsksAfterPause,
     /// A vote remains valid after a sign of life.
     L12,
     /// Workers that have not voted are not counted, even if their loops are running.

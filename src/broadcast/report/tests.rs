@@ -2,6 +2,7 @@ mod captures;
 
 use std::time::Duration;
 
+use zhit_core::broadcast::Batch;
 use zhit_core::broadcast::coordinator::Config;
 use zhit_core::broadcast::testing::{answer, at, config, gone, roster};
 use zhit_core::protocol::message::{Fate, Ran};
@@ -50,7 +51,8 @@ fn settled(report: Report<'_>, recipient: &Recipient) -> ReportText {
 
 fn closed(report: Report<'_>, coordinator: &Coordinator) -> (String, String) {
     let mut text = ReportText::default();
-    report.closed(at(1845), coordinator, &mut text);
+    let has_failed = exit(coordinator, false) != Exit::Success;
+    report.closed(at(1845), coordinator, has_failed, &mut text);
     (String::from_utf8(text.out).unwrap(), text.err)
 }
 
@@ -160,6 +162,31 @@ fn jsonl_ends_with_the_workers_that_have_no_verdict() {
     let (out, _) = closed(report(ReportFormat::Jsonl, false, Screen::PLAIN), &coordinator);
     let one: Value = serde_json::from_str(&out).unwrap();
     assert_eq!([&one["member"], &one["verdict"]], ["alpha/w2", "outstanding"]);
+}
+
+#[test]
+fn every_format_names_the_failures_and_folds_the_skipped_workers() {
+    let config = Config {
+        batch: Some(Batch::Members(1)),
+        stop_after: Some(1),
+        ..config(&["alpha"])
+    };
+    let mut coordinator = Coordinator::new(at(0), config);
+    answer_all(&mut coordinator, 4, &[Some((Status::Exit(3), ""))]);
+    for (format, folded) in [
+        (ReportFormat::Text, false),
+        (ReportFormat::Text, true),
+        (ReportFormat::Json, false),
+        (ReportFormat::Jsonl, false),
+    ] {
+        let report = report(format, folded, Screen::PLAIN);
+        let recipients = coordinator.recipients().iter();
+        let earlier: String = recipients.map(|one| settled(report, one).err).collect();
+        assert_eq!(
+            earlier + &closed(report, &coordinator).1,
+            "alpha/w1 failed: exit 3: no disk\nalpha/w[2-4] skipped\nexpected 4 = 0 ok + 1 failed + 3 skipped in 1.84s\n"
+        );
+    }
 }
 
 #[test]

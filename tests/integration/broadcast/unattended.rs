@@ -30,7 +30,15 @@ fn a_host_that_is_down_can_be_skipped() {
     }
     let objects = skip("-q --format jsonl", "true").code(0).strictly_quiet().text();
     assert!(objects.contains(r#""verdict":"unreachable""#), "{objects}");
-    skip("-q --expect 3", "true").code(3).says("found 2 matching workers");
+    for format in ["--format=text", "--fold", "--stream", "--dry-run", "--json"] {
+        let few = skip(&format!("-q --expect 3 {format}"), "true").code(3);
+        let few = few.says("found 2 matching workers").says("beta unreachable: ");
+        assert_eq!(few.stderr.contains("alpha/w[1-2] skipped\n"), format != "--dry-run");
+    }
+    skip("-q", "false").code(1).says("beta unreachable: ");
+    skip("-q --to beta --expect 1", "true")
+        .code(3)
+        .says("beta unreachable: ");
     for flags in ["-q --to beta", "-q --to beta --dry-run", "-q --pool other"] {
         skip(flags, "true").code(3).says("cannot reach beta");
         skip(&format!("{flags} --allow-none"), "true").code(0).strictly_quiet();
@@ -62,7 +70,7 @@ fn a_batch_waits_between_workers_until_a_signal_or_the_timeout() {
     let stopped = paced(NEVER, &["--stop-after", "1", "false"]).run();
     stopped.code(1).says("alpha/w2 skipped");
     let late = paced(NEVER, &["--timeout", AMPLE, "true"]).run();
-    late.code(124).says("outstanding: alpha/w2\n");
+    late.code(124).says("outstanding: alpha/w2\nnever asked: alpha/w2\n");
     for (mode, verdict) in [("--strict", "outstanding"), ("--stream", "skipped")] {
         let mut waiting = paced(NEVER, &[mode, "--progress", "always", "true"]).start();
         waiting.wait_for_stderr("s before alpha/w2 (--batch-wait)");

@@ -4,24 +4,28 @@
 use std::collections::BTreeSet;
 
 use zhit_core::broadcast::Batch;
-use zhit_core::broadcast::coordinator::{Coordinator, Phase};
+use zhit_core::broadcast::coordinator::{Config, Coordinator, Phase};
 use zhit_core::broadcast::member::{BroadcastVerdict, Recipient};
 use zhit_core::protocol::{Moment, Status};
 
-/// Checks after each tick that the batch is full while workers wait in line, and never too full (rule B12).
-pub(crate) fn check_places(now: Moment, coordinator: &Coordinator) {
+/// Whether this worker is under way, or its `--batch-wait` is.
+pub(crate) fn holds_place(now: Moment, one: &Recipient, config: &Config) -> bool {
+    one.was_asked() && one.settled_at.is_none_or(|at| now < at + config.batch_wait)
+}
+
+/// Checks after each tick that the batch is never too full, and that it is full while workers wait in line (rule B12),
+/// unless the issuer `must_wait` for news of a host (rule B14).
+pub(crate) fn check_places(now: Moment, coordinator: &Coordinator, must_wait: bool) {
     let config = coordinator.config();
     let (Some(Batch::Members(places)), Phase::Asking) = (config.batch, coordinator.phase()) else {
         return;
     };
     let all = coordinator.recipients();
-    let holds_place =
-        |one: &&Recipient| one.first_asked_at.is_some() && one.settled_at.is_none_or(|at| now < at + config.batch_wait);
-    let taken = all.iter().filter(holds_place).count();
+    let taken = all.iter().filter(|one| holds_place(now, one, config)).count();
     assert!(taken <= places as usize, "B12: {taken} workers hold {places} places");
     assert!(all.iter().any(|one| one.verdict.is_none()), "B12: it waits for nobody");
     let is_in_line = |one: &Recipient| one.first_asked_at.is_none() && one.verdict.is_none();
-    if all.iter().any(is_in_line) {
+    if all.iter().any(is_in_line) && !must_wait {
         assert_eq!(taken, places as usize, "B12: a place stays empty for too long");
     }
 }

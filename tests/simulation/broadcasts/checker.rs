@@ -39,6 +39,8 @@ const RESULT_DELAY_MAX: Duration = Duration::from_millis(1500);
 pub(crate) struct Checker {
     clock: Clock,
     pub(crate) lossy: bool,
+    /// The issuer's patience, which may be longer than that of the brokers.
+    patience: Duration,
     settled: BTreeMap<(usize, ids::WorkerInstance), u32>,
     /// The workers whose result the issuer has reported in this step.
     verdicts: Vec<Recipient>,
@@ -65,12 +67,13 @@ fn roster_of(coordinator: &Coordinator) -> Vec<(usize, ids::WorkerInstance)> {
 }
 
 impl Checker {
-    pub(crate) fn new(clock: Clock, hosts: usize, lossy: bool) -> Self {
+    pub(crate) fn new(clock: Clock, hosts: usize, lossy: bool, patience: Duration) -> Self {
         let pairs = (0..hosts).flat_map(|caller| (0..hosts).map(move |server| HostPair { caller, server }));
         let pairs: Vec<_> = pairs.filter(|pair| pair.caller != pair.server).collect();
         Self {
             clock,
             lossy,
+            patience,
             settled: BTreeMap::new(),
             verdicts: Vec::new(),
             roster: None,
@@ -243,7 +246,7 @@ impl Checker {
         let mut within = RESULT_DELAY_MAX;
         if is_whole {
             // The issuer noticed this outage earlier. Since then it has asked other hosts, and may have been stopped.
-            within += PATIENCE;
+            within += self.patience;
             let was_stopped = now.since(self.issuer_pause.0) < within;
             within += if was_stopped {
                 self.issuer_pause.1

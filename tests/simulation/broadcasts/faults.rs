@@ -5,7 +5,7 @@ use std::time::Duration;
 use zhit_core::protocol::Moment;
 use zhit_core::protocol::ids::WorkerId;
 
-use super::world::{NAMES, World};
+use super::world::{NAMES, PATIENCE, World};
 
 /// How often faults happen, and until when.
 #[derive(Clone, Copy)]
@@ -16,6 +16,8 @@ pub(crate) struct Faults {
     pub(crate) end: Moment,
     /// Whether a broker may still die without being replaced. That happens at most once.
     pub(crate) may_lose_broker: bool,
+    /// When a host drops off the network for longer than the brokers' patience, in the middle of a rolling broadcast.
+    pub(crate) outage_at: Option<Moment>,
 }
 
 impl World {
@@ -34,6 +36,9 @@ impl World {
 
     /// Causes a random fault with this seed's probability.
     pub(crate) fn maybe_cause_fault(&mut self) {
+        if self.faults.outage_at.take_if(|at| *at <= self.clock.now).is_some() {
+            self.isolate_host();
+        }
         if self.clock.now >= self.faults.end || !self.rng.chance(self.faults.percent) {
             return;
         }
@@ -138,11 +143,24 @@ impl World {
         }
     }
 
+    /// Cuts off any host but the issuer's.
+    fn isolate_host(&mut self) {
+        let host = self.rng.within(1..self.hosts.len() as u64) as usize;
+        let until = (self.clock.now + PATIENCE + self.rng.millis(0..3000)).min(self.faults.end);
+        let span = until.since(self.clock.now);
+        self.clock.trace(|| format!("{} is cut off for {span:?}", NAMES[host]));
+        for other in (0..self.hosts.len()).filter(|other| *other != host) {
+            self.net.cut(host, other, until);
+            self.net.cut(other, host, until);
+        }
+    }
+
     /// Ends all faults.
     pub(crate) fn end_faults(&mut self) {
         let now = self.clock.now;
         self.clock.trace(|| "the faults end".to_owned());
         self.faults.end = self.faults.end.min(now);
+        self.faults.outage_at = None;
         self.net.heal();
         self.issuer.paused_until = self.issuer.paused_until.min(now);
         for host in &mut self.hosts {

@@ -14,6 +14,7 @@ use zhit_core::relay::{Presence, RelayChoice, RelayStep, RelayWatch};
 use super::batches::check_places;
 use super::checker::Checker;
 use super::network::{Arrived, ISSUER, Network};
+use super::turns::Turns;
 use super::user::User;
 use super::world::{Clock, INTERVAL, LIVENESS, NAMES, PATIENCE, index_of};
 
@@ -26,6 +27,7 @@ pub(crate) struct Issuer {
     pub(crate) coordinator: Coordinator,
     /// The hosts that listed their workers before the list was fixed.
     pub(crate) listed: BTreeSet<usize>,
+    turns: Turns,
     /// The other hosts, each with its index.
     others: BTreeMap<String, usize>,
     /// The host whose broker the issuer uses, or `None` for its own host.
@@ -58,6 +60,7 @@ impl Issuer {
         Self {
             seed,
             user: User::new(now, seed, &mut config),
+            turns: Turns::new(now, config.hosts.len()),
             others: config.hosts.iter().cloned().zip(0..).skip(1).collect(),
             coordinator: Coordinator::new(now, config),
             listed: BTreeSet::new(),
@@ -110,6 +113,7 @@ impl Issuer {
         if let Some(since) = self.paused_since.take() {
             context.checker.issuer_resumed(now, now.since(since));
         }
+        self.turns.on_turn(now, self.coordinator.config());
         let mut out = Vec::new();
         for message in std::mem::take(&mut self.inbox) {
             self.watch.on_message(now);
@@ -128,8 +132,8 @@ impl Issuer {
         }
         self.user.turn(now, &mut self.coordinator, &mut out);
         self.coordinator.on_tick(now, &mut out);
-        check_places(now, &self.coordinator);
         self.perform(&mut out, context);
+        check_places(now, &self.coordinator, self.turns.must_wait(now, &self.coordinator));
         if self.no_route && self.is_connected(context) {
             self.no_route = false;
             self.coordinator.on_route(now, &mut out);
@@ -155,13 +159,19 @@ impl Issuer {
         match within.map(|frames| Message::decode(&frames.header, frames.body)) {
             Some(Ok(message)) => self.on_message_of_host(now, host, message, out),
             Some(Err(error)) => panic!("{error}"),
-            None => self.coordinator.on_host_unreachable(now, host, relayed.note, out),
+            None => {
+                self.turns.on_report(now, host);
+                self.coordinator.on_host_unreachable(now, host, relayed.note, out);
+            }
         }
     }
 
     fn on_message_of_host(&mut self, now: Moment, host: usize, message: Message, out: &mut Vec<Action>) {
         if matches!(message, Message::Roster(_)) && self.coordinator.phase() == Phase::Listing {
             self.listed.insert(host);
+        }
+        if matches!(message, Message::Roster(_) | Message::Answer(_) | Message::Condition(_)) {
+            self.turns.on_message(now, host);
         }
         self.coordinator.on_message(now, host, message, out);
     }
@@ -238,6 +248,7 @@ impl Issuer {
 
     fn perform(&mut self, actions: &mut Vec<Action>, context: &mut IssuerContext<'_>) {
         context.checker.check_counts(&self.coordinator);
+        self.turns.check(context.clock.now, &self.coordinator);
         if !actions.is_empty() {
             self.coordinator.check_invariants();
         }

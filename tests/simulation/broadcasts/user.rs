@@ -34,7 +34,7 @@ impl User {
         config.expect = rng.chance(5.0).then_some(4);
         let mut batch_rng = Rng::of([seed, 1, 3]);
         config.skips_unreachable = batch_rng.chance(40.0);
-        if config.batch.is_some() && batch_rng.chance(50.0) {
+        if config.batch.is_some() && config.batch_wait.is_zero() && batch_rng.chance(50.0) {
             // A long wait outlasts the patience, during which the hosts must not appear lost.
             let most_ms = batch_rng.pick(&[(4, 400), (1, 3000)]);
             config.batch_wait = batch_rng.millis(1..most_ms);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use support::rng::Rng;
 use zhit_core::broadcast::coordinator::Config;
+use zhit_core::broadcast::target::Glob;
 use zhit_core::broadcast::{Batch, Targets};
 use zhit_core::protocol::ids::{BroadcastId, Incarnation, ReturnPath, WorkerId, WorkerInstance};
 use zhit_core::protocol::message::Cancel;
@@ -84,6 +85,19 @@ fn config(rng: &mut Rng, hosts: usize) -> Config {
     }
 }
 
+/// Turns the broadcast into a slow rolling restart, in which a host can be away and back before its turn.
+fn make_rolling(rng: &mut Rng, config: &mut Config) {
+    config.batch = Some(Batch::Members(rng.pick(&[(2, 1), (1, 2)])));
+    config.batch_wait = rng.millis(300..2500);
+    config.stop_after = rng.pick(&[(2, None), (2, Some(1)), (1, Some(2)), (1, Some(4))]);
+    config.patience = PATIENCE * rng.pick(&[(1, 1), (1, 3)]);
+    if rng.chance(50.0) {
+        // This order separates the workers of each host.
+        config.targets.globs = Glob::parse_list("*/w2,*").expect("invalid patterns");
+        config.is_in_order = true;
+    }
+}
+
 impl World {
     pub(crate) fn new(seed: u64, is_traced: bool) -> Self {
         let mut rng = Rng::new(seed);
@@ -94,7 +108,12 @@ impl World {
             is_traced,
         };
         let hosts = rng.pick(&[(4, 1), (3, 2), (3, 3), (2, 4)]);
-        let config = config(&mut rng, hosts);
+        let mut config = config(&mut rng, hosts);
+        let mut rolling_rng = Rng::of([seed, 1, 4]);
+        let is_rolling = hosts > 1 && rolling_rng.chance(20.0);
+        if is_rolling {
+            make_rolling(&mut rolling_rng, &mut config);
+        }
         let net = Network::new(seed, now, hosts);
         let is_batched = config.batch.is_some();
         let longest_job_ms = if is_batched {
@@ -105,13 +124,14 @@ impl World {
         let mut world = Self {
             clock,
             hosts: Vec::new(),
-            checker: Checker::new(clock, hosts, net.is_lossy()),
+            checker: Checker::new(clock, hosts, net.is_lossy(), config.patience),
             net,
             issuer: Issuer::new(now, seed, config),
             faults: Faults {
                 percent: rng.pick(&[(1, 0.5), (3, 1.2), (1, 4.0)]),
                 end: now + FAULTS_END,
                 may_lose_broker: true,
+                outage_at: is_rolling.then(|| now + rolling_rng.millis(300..4000)),
             },
             longest_job_ms,
             is_batched,
@@ -222,8 +242,9 @@ impl World {
             1
         };
         let job = Duration::from_millis(self.longest_job_ms) + INTERVAL * 2;
-        let waits = self.issuer.coordinator.config().batch_wait * (jobs - 1);
-        self.faults.end + PATIENCE + CLOSE_TIME_MAX + job * jobs + waits
+        let config = self.issuer.coordinator.config();
+        let waits = config.batch_wait * (jobs - 1);
+        self.faults.end + config.patience + CLOSE_TIME_MAX + job * jobs + waits
     }
 
     pub(crate) fn run(mut self) {

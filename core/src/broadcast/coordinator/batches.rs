@@ -18,8 +18,24 @@ impl Coordinator {
 
     /// When the next empty place in the batch may be filled, if a worker is waiting for one.
     pub(super) fn next_place_at(&self) -> Option<Moment> {
-        let has_unasked = self.phase == Phase::Asking && self.counts.outstanding > self.under_way;
-        self.places_free_at.front().copied().filter(|_| has_unasked)
+        self.places_free_at.front().copied().filter(|_| self.has_unasked())
+    }
+
+    fn has_unasked(&self) -> bool {
+        self.phase == Phase::Asking && self.counts.outstanding > self.under_way
+    }
+
+    /// Whether it is a worker's turn: one is waiting, and the batch has a free place.
+    fn has_turn(&self) -> bool {
+        let expected = self.counts_without_excused().expected;
+        let places = self.config.batch.map_or(usize::MAX, |batch| batch.count(expected));
+        self.has_unasked() && self.under_way + self.places_free_at.len() < places
+    }
+
+    /// How many more failures it takes to reach `--stop-after`.
+    fn failures_left(&self) -> Option<usize> {
+        let most = self.config.stop_after? as usize;
+        Some(most.saturating_sub(self.counts_without_excused().unsuccessful()))
     }
 
     /// Frees the place of a worker that has a result (rule B12). Any result starts the wait, because a command that
@@ -36,21 +52,22 @@ impl Coordinator {
         if self.phase != Phase::Asking || self.time_left(now) == Some(Duration::ZERO) {
             return;
         }
-        let counts = self.counts_without_excused();
-        let most = self.config.stop_after.map_or(usize::MAX, |most| most as usize);
-        if counts.unsuccessful() >= most || self.too_few.is_some() || self.config.mode == Mode::DryRun {
+        while self.places_free_at.pop_front_if(|at| *at <= now).is_some() {}
+        if let Some(left @ 1..) = self.failures_left().filter(|_| self.has_turn()) {
+            self.give_up_if_too_many_are_down(now, left, out);
+        }
+        if self.failures_left() == Some(0) || self.too_few.is_some() || self.config.mode == Mode::DryRun {
             self.skip_unasked(now, out);
         }
-        while self.places_free_at.pop_front_if(|at| *at <= now).is_some() {}
-        let window = self
-            .config
-            .batch
-            .map_or(usize::MAX, |batch| batch.count(counts.expected));
+        if self.config.stop_after.is_some() && self.has_turn() && self.has_host_in_doubt(now) {
+            return;
+        }
         let mut indices = Vec::new();
-        while self.under_way + self.places_free_at.len() < window
-            && let Some(recipient) = self.recipients.get_mut(self.next)
-        {
-            // A worker may already have a result if its host was lost.
+        while self.has_turn() && self.next < self.recipients.len() {
+            if self.recipients[self.next].verdict.is_none() {
+                self.give_up_if_overdue(now, self.recipients[self.next].host_index, out);
+            }
+            let recipient = &mut self.recipients[self.next];
             if recipient.verdict.is_none() {
                 recipient.first_asked_at = Some(now);
                 recipient.last_asked_at = now;

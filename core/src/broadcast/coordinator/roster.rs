@@ -1,20 +1,18 @@
-//! The coordinator's list of workers: fixes it once (rule B1), asks the workers, retries silent ones, and gives up
-//! on unreachable hosts (rule B3).
+//! The coordinator's list of workers: fixes it once (rule B1), asks the workers, and retries silent ones.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::Duration;
 
+use super::outages::Contact;
 use super::{Action, CHECK_EVERY, Coordinator, Phase};
-use crate::broadcast::Mode;
 use crate::broadcast::member::{BroadcastVerdict, Recipient, VerdictCounts};
+use crate::broadcast::{Mode, order};
 use crate::protocol::ids;
 use crate::protocol::limits::{CHECKED_AT_ONCE_MAX, MEMBERS_LISTED_MAX, STREAM_READER_ABSENCE_MAX};
 use crate::protocol::message::{Ask, Check, ListedWorker, Reentry, Roll, Roster};
 use crate::protocol::mutation::{Rule, is_off};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Message, Moment};
-use crate::text::human::span;
 
 /// What the coordinator knows about a host.
 #[derive(Clone, Debug)]
@@ -23,13 +21,9 @@ pub(super) struct Host {
     list: Option<Result<Vec<ListedWorker>, String>>,
     /// Whether it has ever listed its workers. It may have become unreachable since.
     has_listed: bool,
-    /// When its broker last sent something.
-    pub(super) last_message_at: Moment,
-    /// When its broker was last heard from again after a long silence. Messages that arrive soon afterwards may be
-    /// stale.
-    pub(super) resumed_at: Moment,
+    pub(super) contact: Contact,
     /// Indexes of its workers in the coordinator's list. Empty once the coordinator has given up on the host.
-    indices: Range<usize>,
+    indices: Vec<usize>,
     /// Set if it reported having no workers in the pool.
     is_empty: bool,
 }
@@ -39,22 +33,13 @@ impl Host {
         Self {
             list: None,
             has_listed: false,
-            last_message_at: now,
-            resumed_at: Moment::ZERO,
-            indices: 0..0,
+            contact: Contact::new(now),
+            indices: Vec::new(),
             is_empty: false,
         }
     }
 
-    /// Records a message from the host's broker.
-    pub(super) fn on_message(&mut self, now: Moment, silence_max: Duration) {
-        if now.since(self.last_message_at) > silence_max {
-            self.resumed_at = now;
-        }
-        self.last_message_at = now;
-    }
-
-    const fn is_pending(&self) -> bool {
+    pub(super) const fn is_pending(&self) -> bool {
         self.list.is_none()
     }
 }
@@ -85,16 +70,6 @@ impl Coordinator {
     /// Whether the pool exists only on the issuer's host.
     pub const fn is_pool_private(&self) -> bool {
         self.is_pool_private
-    }
-
-    /// Handles a broker's report that it could not reach this host within the patience (rule B3). `evidence` is the
-    /// reason.
-    pub fn on_host_unreachable(&mut self, now: Moment, host: usize, evidence: String, out: &mut Vec<Action>) {
-        self.check_own_pause(now);
-        self.has_answer = true;
-        if now.since(self.woke_at) >= CHECK_EVERY && host < self.hosts.len() {
-            self.lose_host(now, host, evidence, out);
-        }
     }
 
     pub(super) fn on_roster(&mut self, now: Moment, host: usize, roster: Roster, out: &mut Vec<Action>) {
@@ -164,24 +139,27 @@ impl Coordinator {
         self.excused = 0;
         let mut unreachable = Vec::new();
         for (index, (host, name)) in self.hosts.iter_mut().zip(&self.config.hosts).enumerate() {
-            // Hosts that answered were not polled while others were pending, so measure their silence from now.
-            host.last_message_at = now;
-            let members = match &host.list {
-                Some(Ok(members)) => members.clone(),
-                // This entry represents all of the host's workers.
-                Some(Err(_)) | None => vec![ListedWorker::default()],
-            };
-            let first = self.recipients.len();
-            for listed in members {
-                self.indices.insert((index, listed.member), self.recipients.len());
-                self.recipients.push(Recipient::new(name, index, listed));
+            // Hosts that answered were not polled while others were pending.
+            host.contact.restart_clock(now);
+            host.indices.clear();
+            if let Some(Ok(members)) = &host.list {
+                let workers = members.iter().map(|listed| Recipient::new(name, index, listed.clone()));
+                self.recipients.extend(workers);
+                continue;
             }
-            host.indices = first..self.recipients.len();
+            let mut whole_host = Recipient::new(name, index, ListedWorker::default());
             if let Some(Err(evidence)) = &host.list {
                 unreachable.push((index, evidence.clone()));
-                self.recipients[first].is_excused =
-                    self.config.skips_unreachable && !host.has_listed && !is_off(Rule::B11);
+                whole_host.is_excused = self.config.skips_unreachable && !host.has_listed && !is_off(Rule::B11);
             }
+            self.recipients.push(whole_host);
+        }
+        if self.config.is_in_order {
+            order::sort(&mut self.recipients, &self.config.targets);
+        }
+        for (index, recipient) in self.recipients.iter().enumerate() {
+            self.indices.insert((recipient.host_index, recipient.id), index);
+            self.hosts[recipient.host_index].indices.push(index);
         }
         self.counts = VerdictCounts {
             expected: self.recipients.len(),
@@ -211,39 +189,20 @@ impl Coordinator {
         }
     }
 
-    /// Gives up on hosts that have not answered within the patience (rule B3).
-    pub(super) fn give_up_silent_hosts(&mut self, now: Moment, out: &mut Vec<Action>) {
-        for index in 0..self.hosts.len() {
-            let host = &self.hosts[index];
-            let silent = now.since(host.last_message_at);
-            let is_needed = match self.phase {
-                Phase::Listing => host.is_pending(),
-                Phase::Asking => !host.indices.is_empty(),
-                Phase::Closed => false,
-            };
-            if is_needed && silent >= self.config.patience {
-                let evidence = format!("the broker of its host has been silent for {}", span(silent));
-                self.lose_host(now, index, evidence, out);
-            }
-        }
+    /// Records that a host cannot list its workers (rule B3).
+    pub(super) fn list_as_unreachable(&mut self, now: Moment, host: usize, evidence: String, out: &mut Vec<Action>) {
+        self.hosts[host].list = Some(Err(evidence));
+        self.pin_if_complete(now, out);
     }
 
-    /// Marks a host and its outstanding workers as unreachable, which may make room in the batch for other workers.
-    fn lose_host(&mut self, now: Moment, host: usize, evidence: String, out: &mut Vec<Action>) {
-        match self.phase {
-            Phase::Closed => {}
-            Phase::Listing => {
-                self.hosts[host].list = Some(Err(evidence));
-                self.pin_if_complete(now, out);
-            }
-            Phase::Asking => {
-                self.settle_host(now, host, &evidence, out);
-                self.ask_next(now, out);
-            }
-        }
+    /// The indexes of this host's workers that have no verdict, whether or not they have been asked.
+    pub(super) fn unanswered(&self, host: usize) -> impl Iterator<Item = usize> {
+        let indices = self.hosts[host].indices.iter().copied();
+        indices.filter(|index| self.recipients[*index].verdict.is_none())
     }
 
-    fn settle_host(&mut self, now: Moment, host: usize, evidence: &str, out: &mut Vec<Action>) {
+    /// Marks all unanswered workers of this host as unreachable.
+    pub(super) fn settle_host(&mut self, now: Moment, host: usize, evidence: &str, out: &mut Vec<Action>) {
         for index in std::mem::take(&mut self.hosts[host].indices) {
             if self.recipients[index].verdict.is_none() {
                 self.settle(now, index, BroadcastVerdict::Unreachable(evidence.to_owned()), out);

@@ -1,4 +1,5 @@
 use super::*;
+use crate::broadcast::target::Glob;
 use crate::broadcast::testing;
 use crate::broadcast::testing::{at, condition, member, receipt, running};
 use crate::protocol::limits::CHECKED_AT_ONCE_MAX;
@@ -37,7 +38,11 @@ impl Bench {
     }
 
     fn receive(&mut self, millis: u64, message: Message) {
-        self.coordinator.on_message(at(millis), 0, message, &mut self.out);
+        self.receive_from(0, millis, message);
+    }
+
+    fn receive_from(&mut self, host: usize, millis: u64, message: Message) {
+        self.coordinator.on_message(at(millis), host, message, &mut self.out);
         self.coordinator.check_invariants();
     }
 
@@ -169,6 +174,23 @@ fn a_worker_that_joins_late_is_reported_and_not_asked() {
     assert_eq!(bench.counts().expected, 1);
     assert_eq!(bench.asked(), [0; 0]);
     assert_eq!(bench.coordinator.late().collect::<Vec<_>>(), [("alpha", member(2))]);
+}
+
+#[test]
+fn a_restarted_worker_is_late_only_if_its_predecessor_never_answered() {
+    let mut bench = Bench::asking(config(), 4);
+    bench.receive(2, answer(1, Status::Ok));
+    bench.receive(2, answer(2, Status::Exit(1)));
+    bench.receive(2, gone(3, Fate::Left));
+    let Message::Roster(mut successors) = testing::roster(4) else {
+        unreachable!()
+    };
+    for listed in &mut successors.members {
+        listed.member.incarnation.0 += 100;
+    }
+    bench.receive(3, Message::Roster(successors));
+    let late: Vec<u32> = bench.coordinator.late().map(|(_, member)| member.worker.0).collect();
+    assert_eq!(late, [3, 4]);
 }
 
 #[test]
@@ -320,6 +342,7 @@ fn a_broadcast_to_no_worker_ends_at_once() {
 
 mod batch_wait;
 mod hosts;
+mod outages;
 
 /// The worker itself reports that its handler was stopped, so a new broker does not restart the patience.
 #[test]

@@ -45,10 +45,25 @@ fn patterns_match_names() {
         "a/w[1-]",
         "w[1,,2]",
         "",
+        " \n",
         "a,",
+        "a, ,b",
+        "a/w[1, 2]",
         "a/w[8-1]",
     ] {
         assert!(Glob::parse_list(bad).unwrap_err().contains("[1-8,12]"), "{bad}");
+    }
+}
+
+#[test]
+fn a_list_splits_at_commas_and_white_space_but_not_inside_a_range() {
+    for list in [
+        "a,b/w[1,3],@c",
+        "a b/w[1,3]\t@c",
+        "a\r\n\nb/w[1,3]\n@c\n",
+        " a , b/w[1,3],\n@c",
+    ] {
+        assert_eq!(split_list(list), ["a", "b/w[1,3]", "@c"], "{list:?}");
     }
 }
 
@@ -61,7 +76,7 @@ fn a_worker_must_match_pool_name_and_tag() {
     let targets = Targets {
         pool: None,
         globs: Glob::parse_list("*/w1").unwrap(),
-        tagged: Some(tagged),
+        tags: vec![tagged],
         ..Targets::default()
     };
     assert!(targets.matches("alpha", WorkerId(1), "web"));
@@ -77,12 +92,14 @@ fn a_worker_must_match_pool_name_and_tag() {
 
 #[test]
 fn only_a_host_that_is_excluded_as_a_whole_is_not_asked() {
-    let mut targets = Targets {
+    let targets = Targets {
         except: Glob::parse_list("a,b/*,c/w*,d/w[1-2]").unwrap(),
+        except_tags: vec![Tagged {
+            hosts: ["e".to_owned()].into(),
+            pools: ["cad".to_owned()].into(),
+        }],
         ..Targets::default()
     };
-    targets.except_tagged.hosts.insert("e".to_owned());
-    targets.except_tagged.pools.insert("cad".to_owned());
     let asked = ["a", "b", "c", "d", "e"].map(|host| targets.may_match_host(host));
     assert_eq!(asked, [false, false, false, true, false]);
     let asked = [(2, "web"), (3, "web"), (3, "cad")].map(|(number, pool)| targets.matches("d", WorkerId(number), pool));

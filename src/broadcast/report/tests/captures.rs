@@ -56,7 +56,8 @@ impl Terminal {
         self.pending
             .err
             .extend(still_running(&self.coordinator, self.report.folder));
-        self.report.closed(at(millis), &self.coordinator, &mut self.pending);
+        self.report
+            .closed(at(millis), &self.coordinator, true, &mut self.pending);
         self.print();
         let mut parts = MANUAL.split("\n\n").map(str::trim_end);
         assert!(parts.any(|part| part.ends_with(self.text.trim_end())), "{}", self.text);

@@ -6,17 +6,6 @@ fn two_hosts() -> Config {
     testing::config(&["alpha", "beta"])
 }
 
-impl Bench {
-    fn receive_from(&mut self, host: usize, millis: u64, message: Message) {
-        self.coordinator.on_message(at(millis), host, message, &mut self.out);
-        assert!(
-            self.coordinator.counts().is_balanced(),
-            "{:?}",
-            self.coordinator.counts()
-        );
-    }
-}
-
 /// Rule B1.
 #[test]
 fn no_worker_is_asked_before_all_hosts_have_listed_theirs() {
@@ -105,7 +94,9 @@ fn a_host_that_has_listed_its_workers_is_never_excused() {
             bench.lose_host(1, 2);
         }
         bench.receive(3, testing::roster(1));
+        // The failure counts at the next turn.
         bench.lose_host(1, 4);
+        bench.receive(5, answer(1, Status::Ok));
         assert_eq!(bench.coordinator.counts_without_excused().unreachable, 1);
     }
 }
@@ -202,7 +193,13 @@ fn an_issuer_that_was_stopped_ignores_old_messages() {
     assert_eq!(bench.counts().outstanding, 2);
     // The issuer has asked again, and these answers are new.
     bench.receive_from(0, 60_300, condition(1, 6000, 6000));
-    bench.lose_host(1, 60_300);
+    assert_eq!(bench.counts().hung, 1);
+    // The patience with beta counts from the end of the pause.
+    for millis in (60_300..=65_000).step_by(100) {
+        assert_eq!(bench.counts().unreachable, 0);
+        bench.lose_host(1, millis);
+        bench.tick(millis);
+    }
     let counts = bench.counts();
     assert_eq!((counts.hung, counts.unreachable, counts.outstanding), (1, 1, 0));
 }
