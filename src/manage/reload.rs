@@ -25,7 +25,8 @@ pub(super) fn run(options: &PingOptions, reload: &ReloadOptions, inquirer: &mut 
     let result = roll_out(options, reload, inquirer, &mut report);
     // `--pool` does not reload the brokers, so it is not expected to change any keys.
     let changes_keys = options.pool.is_none();
-    let printed = report.finish(result.as_ref().err(), changes_keys);
+    let has_keys = options.others.values().any(|host| !host.keys.is_empty());
+    let printed = report.finish(result.as_ref().err(), changes_keys, has_keys);
     result.and(printed).map(|()| Exit::Success)
 }
 

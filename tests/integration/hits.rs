@@ -85,7 +85,7 @@ fn close_hit_of_client(wait_of_next: &str) {
     let next = host.client(&["--wait", wait_of_next, "--timeout", "100ms", "x"]).run();
     next.code(124);
     let gone = host.client(&["--close", &format!("alpha/{hit}")]).run().code(6);
-    gone.says("there is no such Hit here");
+    gone.says("there is no such Hit here").says("still waiting for a slot");
     host.stop();
 }
 

@@ -66,8 +66,9 @@ impl Report {
         print(&mut Output::Stdout, lines.collect::<String>())
     }
 
-    /// Prints what is left to do. `changes_keys` is set if the brokers were part of the reload.
-    pub(super) fn finish(&self, failure: Option<&Failure>, changes_keys: bool) -> Result<(), Failure> {
+    /// Prints what is left to do. `changes_keys` is set if the brokers were part of the reload, and `has_keys` if the
+    /// cluster uses keys.
+    pub(super) fn finish(&self, failure: Option<&Failure>, changes_keys: bool, has_keys: bool) -> Result<(), Failure> {
         let left = self.names(|stage| stage == Stage::Planned);
         let old_keys = self.names(|stage| !changes_keys || stage != Stage::Answered { has_new_keys: true });
         if self.format == Format::Json {
@@ -84,9 +85,9 @@ impl Report {
         if !left.is_empty() {
             print(&mut Output::Stdout, format!("not reloaded: {}\n", fold(&left)))?;
         }
-        if changes_keys && !old_keys.is_empty() {
+        if has_keys && changes_keys && !old_keys.is_empty() {
             note(&format_args!(
-                "reload: the old keys stay in use on {}, so a guest or host that you removed may still have access there",
+                "reload: if you have changed a key, the old keys stay in use on {}, so a guest or host that you removed may still have access there",
                 fold(&old_keys)
             ));
         }

@@ -5,6 +5,7 @@ use std::fs;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use support::cluster::Cluster;
 use support::host::{Host, eventually};
 use support::site::server;
 
@@ -26,6 +27,18 @@ fn objects(host: &Host, command: &str, code: i32) -> Vec<Value> {
     let words: Vec<&str> = command.split(' ').chain(["--format", "json"]).collect();
     let text = host.zhit(&words).run().code(code).text();
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[test(wide("slow repetitions"))]
+fn an_unfinished_reload_mentions_no_keys_in_a_cluster_without_them() {
+    let mut site = Deployment(Cluster::new(&["alpha", "beta"]).with_default_timing());
+    site.change("hosts:", "pools: {default: {handler: [cat], slots: 2}}\nhosts:");
+    site.start();
+    site.change("[cat]", "[./missing]");
+    let ended = site.hosts()[0].zhit(&["reload", "--all", "--wait", LONG]).run().code(3);
+    assert!(ended.text().contains("not reloaded: beta"), "{}", ended.text());
+    assert!(!ended.stderr.contains("key"), "{}", ended.stderr);
+    site.0.stop();
 }
 
 #[test]
@@ -51,7 +64,7 @@ fn a_reload_of_the_layout_revokes_a_guest_and_replaces_only_changed_servers() {
         reload()
             .code(3)
             .says("on alpha has refused")
-            .says("the old keys stay in use on beta,");
+            .says("if you have changed a key, the old keys stay in use on beta,");
     }
     let notes = objects(alpha, "ping", 3).pop().unwrap()["rollout"].to_string();
     assert!(
