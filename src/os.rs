@@ -60,6 +60,9 @@ pub use process::{
 pub use random::random_key;
 pub use role_thread::RoleThread;
 pub use tree::{empty_tree, remove_tree};
-pub use user_files::{config_places, locate, original_dir, path_in, path_of, read_limited, start_dir, typed_path};
+pub use user_files::{
+    closed_directory, config_places, locate, original_dir, path_in, path_of, read_limited, search_path, start_dir,
+    typed_path,
+};
 pub use waker::{NoEventfd, Waker};
 pub use watched_thread::WatchedThread;

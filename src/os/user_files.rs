@@ -13,6 +13,9 @@ use zhit_core::text;
 /// Where the C library looks for programs if PATH is not set.
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
+/// The maximum number of symlinks that the kernel follows in one path.
+const LINKS_MAX: usize = 40;
+
 /// Places for a configuration file of this name: the user's directory (`$XDG_CONFIG_HOME` or `~/.config`), then the
 /// machine's (`$ZHIT_ETC` or `/etc`).
 pub fn config_places(name: &str) -> Vec<PathBuf> {
@@ -52,7 +55,7 @@ pub fn typed_path(typed: OsString) -> PathBuf {
 }
 
 /// The directories in which the C library looks for programs.
-pub(super) fn search_path() -> OsString {
+pub fn search_path() -> OsString {
     std::env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into())
 }
 
@@ -75,6 +78,25 @@ pub fn path_in(working_dir: &Path, program: &OsStr) -> Option<PathBuf> {
     // Like execvp(3), keep searching if a file is not executable.
     let may_run = |path: &PathBuf| rustix::fs::access(path, rustix::fs::Access::EXEC_OK).is_ok();
     files().find(may_run).or_else(|| files().next())
+}
+
+/// The directory on the way to `path` that this user may not enter, if there is one. It may lie behind a symlink.
+pub fn closed_directory(path: &Path) -> Option<PathBuf> {
+    let is_denied =
+        |found: io::Result<Metadata>| found.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
+    let mut path = std::path::absolute(path).ok()?;
+    for _ in 0..LINKS_MAX {
+        let first_denied = path
+            .ancestors()
+            .take_while(|level| is_denied(level.metadata()))
+            .last()?;
+        let parent = first_denied.parent()?;
+        match first_denied.read_link() {
+            Ok(target) => path = parent.join(target),
+            Err(_) => return Some(parent.canonicalize().unwrap_or_else(|_| parent.to_owned())),
+        }
+    }
+    None
 }
 
 /// The working directory when this process started.

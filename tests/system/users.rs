@@ -17,6 +17,7 @@ pub(crate) fn trials() -> Vec<Test> {
             &["root", "setpriv"],
             an_exiting_worker_names_a_process_that_it_cannot_kill,
         ),
+        test(&["root", "setpriv"], a_program_behind_a_closed_directory_is_explained),
         test(&["root", "setpriv"], a_slot_waits_for_a_process_that_cannot_be_killed),
         test(
             &["root", "setpriv", "setsid"],
@@ -65,6 +66,27 @@ fn stop_request(host: &mut Host, group: Option<&Path>) -> Pid {
     });
     client.end_by(Signal::TERM);
     pid.parse().ok().and_then(Pid::from_raw).expect("a process id")
+}
+
+/// A virtual environment that root has made links its Python into root's home directory.
+fn a_program_behind_a_closed_directory_is_explained() {
+    let host = host();
+    let setup = "cd $ROOM; mkdir -m 700 private; cp /bin/cat private/python; ln -s private/python python; \
+                 echo \"#!$ROOM/python\" >script; chmod 755 script";
+    host.run_program("sh", &["-ec", setup]).run().code(0);
+    let closed = host.room().canonicalize().expect("a path").join("private");
+    let cause = format!(
+        "is behind the directory {}, which this user may not enter",
+        closed.display()
+    );
+    for program in ["private/python", "python", "script"] {
+        let serve = zhit(
+            &host,
+            None,
+            &format!("serve --listen $ROOM/app.sock -- $ROOM/{program}"),
+        );
+        assert!(!serve.run().says(&cause).stderr.contains("chmod"), "{program}");
+    }
 }
 
 fn the_socket_of_another_user_is_explained() {

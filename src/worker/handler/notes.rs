@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use humantime::format_duration;
@@ -15,7 +15,7 @@ use zhit_core::protocol::Status;
 use zhit_core::text::shortened;
 
 use crate::layout::Handler;
-use crate::os::path_in;
+use crate::os::{closed_directory, path_in, search_path};
 
 /// The maximum number of output bytes to examine for an excerpt.
 const EXCERPT_BYTES_MAX: usize = 240;
@@ -76,15 +76,18 @@ fn has_dos_lines(script: &Path) -> bool {
     first_line(script).is_some_and(|line| line.ends_with(b"\r"))
 }
 
+/// The program that a script names in its first line.
+fn interpreter_of(script: &Path) -> Option<PathBuf> {
+    let line = first_line(script)?;
+    let mut words = line.split(|byte| matches!(byte, b' ' | b'\t'));
+    Some(OsStr::from_bytes(words.find(|word| !word.is_empty())?).into())
+}
+
 /// Why this script cannot be started, if the interpreter in its first line is missing.
 pub(super) fn lacks_interpreter(dir: &Path, program: &OsStr, host: &str) -> Option<String> {
     // If a script's interpreter is missing, the search for the program continues in the next directory of PATH.
     let script = path_in(dir, program).filter(|path| *path == dir.join(program) && path.is_file())?;
-    let line = first_line(&script)?;
-    let name = line
-        .split(|byte| matches!(byte, b' ' | b'\t'))
-        .find(|word| !word.is_empty())?;
-    let interpreter = Path::new(OsStr::from_bytes(name));
+    let interpreter = interpreter_of(&script)?;
     let is_missing = interpreter.is_absolute() && matches!(interpreter.try_exists(), Ok(false));
     is_missing.then(|| start_error_in(dir, program, host, &io::ErrorKind::NotFound.into()))
 }
@@ -124,6 +127,10 @@ pub(super) fn start_error_in(dir: &Path, program: &OsStr, host: &str, error: &io
     let quoted = shorten(&program.to_string_lossy());
     let has_path = program.as_encoded_bytes().contains(&b'/');
     let why = match error.kind() {
+        // A file behind a closed directory looks like a missing one.
+        io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied if has_path && dir.join(program).try_exists().is_err() => {
+            why_unreachable(&dir.join(program), "it")
+        }
         io::ErrorKind::NotFound if has_path && has_dos_lines(&dir.join(program)) => {
             "it has Windows (CRLF) line endings; save it with Unix line endings (sed -i 's/\\r$//' FILE)"
                 .to_owned()
@@ -144,7 +151,7 @@ pub(super) fn start_error_in(dir: &Path, program: &OsStr, host: &str, error: &io
             "it is a directory; name the program in it".to_owned()
         }
         io::ErrorKind::PermissionDenied if is_on_noexec_mount(dir, program) => NOEXEC.to_owned(),
-        io::ErrorKind::PermissionDenied => "it may not be executed; check its mode (chmod +x) and owner".to_owned(),
+        io::ErrorKind::PermissionDenied => why_denied(dir, program),
         _ if error.raw_os_error() == Some(Errno::ENOEXEC as i32) => {
             "it is damaged, or was built for another processor or operating system; install a build for this host".to_owned()
         }
@@ -162,6 +169,44 @@ pub(super) fn start_error_in(dir: &Path, program: &OsStr, host: &str, error: &io
         },
     };
     format!("cannot start \"{quoted}\" on {host}: {why}")
+}
+
+/// Why this user cannot even tell whether the file exists. `subject` is its name in the sentence.
+fn why_unreachable(path: &Path, subject: &str) -> String {
+    match (closed_directory(path), path.metadata()) {
+        (Some(closed), _) => format!(
+            "{subject} is behind the directory {}, which this user may not enter; grant access, or install it elsewhere",
+            closed.display()
+        ),
+        (None, Err(error)) => format!("{subject} cannot be reached: {error}; check the path"),
+        (None, Ok(_)) => format!("{subject} could not be reached; check the path"),
+    }
+}
+
+/// Why the kernel refused a program that is neither a directory nor on a `noexec` file system.
+fn why_denied(dir: &Path, program: &OsStr) -> String {
+    let Some(path) = path_in(dir, program) else {
+        // execvp(3) reports a closed directory on PATH, even if the program is not in it.
+        let closed =
+            std::env::split_paths(&search_path()).find_map(|entry| closed_directory(&dir.join(entry).join(program)));
+        let unsearched = closed.map(|closed| format!(", although this user may not look into {}", closed.display()));
+        return format!(
+            "no such command on PATH{}; give its path or install it there",
+            unsearched.unwrap_or_default()
+        );
+    };
+    let is_denied = |file: &Path| access(file, Access::EXEC_OK).is_err();
+    match interpreter_of(&path).map(|interpreter| dir.join(interpreter)) {
+        Some(interpreter) if !is_denied(&path) && is_denied(&interpreter) => {
+            let subject = format!("its interpreter {}", interpreter.display());
+            if interpreter.try_exists().is_err() {
+                why_unreachable(&interpreter, &subject)
+            } else {
+                format!("{subject} may not be executed; check that file's mode and owner")
+            }
+        }
+        _ => "it may not be executed; check its mode (chmod +x) and owner".to_owned(),
+    }
 }
 
 /// The usual cause and the fix if SIGSYS killed a process; `None` for any other status.
