@@ -3,12 +3,13 @@
 use std::fmt::Display;
 use std::io::Write;
 
-use console::Term;
+use console::{Term, measure_text_width};
 use zhit_core::text::escape::Escaper;
 use zhit_core::text::without_secrets;
 
 use super::stdio::Output;
 use super::table::Piece;
+use super::wrap::INDENT;
 
 /// Properties of an output stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -123,21 +124,48 @@ pub(super) fn is_dumb(term: Option<&str>) -> bool {
     matches!(term, None | Some("" | "dumb"))
 }
 
-/// Prints an error on stderr, after `zhit: `.
+/// Prints an error on stderr, after `zhit: `. A terminal gets it wrapped between words.
 pub fn error(text: &dyn Display) {
-    print_message(Paint::Bad, text);
+    let screen = Screen::stderr();
+    let line = message(screen, Paint::Bad, &text.to_string());
+    match screen.columns {
+        Some(columns) => print_message(between_words(&String::from_utf8_lossy(&line), columns).as_bytes()),
+        None => print_message(&line),
+    }
 }
 
 /// Prints a remark on stderr, after `zhit: `.
 pub fn note(text: &dyn Display) {
-    print_message(Paint::Strong, text);
+    print_message(&message(Screen::stderr(), Paint::Strong, &text.to_string()));
 }
 
-fn print_message(paint: Paint, text: &dyn Display) {
-    let line = message(Screen::stderr(), paint, &text.to_string());
+fn print_message(line: &[u8]) {
     // A single write, so that lines of several processes do not mix. If it fails, there is no other place for the
     // message.
-    let _ = Output::Stderr.write_all(&line);
+    let _ = Output::Stderr.write_all(line);
+}
+
+/// Wraps the first line of a message. Any further lines are excerpts or lists, whose layout matters. A word that is too
+/// long is left to the terminal, so that a path can still be copied.
+fn between_words(message: &str, columns: usize) -> String {
+    let (first, rest) = message.split_at(message.find('\n').unwrap_or(message.len()));
+    let mut wrapped = String::new();
+    let mut used = 0;
+    for word in first.split(' ') {
+        let width = measure_text_width(word);
+        let separator = match used {
+            0 => "",
+            _ if used + 1 + width <= columns => " ",
+            _ => {
+                wrapped.push('\n');
+                used = 0;
+                INDENT
+            }
+        };
+        wrapped.extend([separator, word]);
+        used += separator.len() + width;
+    }
+    wrapped + rest
 }
 
 fn message(screen: Screen, paint: Paint, text: &str) -> Vec<u8> {
@@ -172,6 +200,15 @@ mod tests {
         assert!(colour(false, &[("CLICOLOR_FORCE", "1")]));
         assert!(!colour(false, &[("CLICOLOR_FORCE", "0")]));
         assert!(!colour(false, &[("CLICOLOR_FORCE", "1"), ("NO_COLOR", "1")]));
+    }
+
+    #[test]
+    fn an_error_wraps_between_words_but_keeps_paths_and_further_lines_whole() {
+        let text = "\x1b[1mzhit:\x1b[0m cannot open the file /a/path/that/is/too/long: 世界 is gone\n  1 | an excerpt that stays whole\n";
+        assert_eq!(
+            between_words(text, 17),
+            "\x1b[1mzhit:\x1b[0m cannot open\n  the file\n  /a/path/that/is/too/long:\n  世界 is gone\n  1 | an excerpt that stays whole\n"
+        );
     }
 
     #[test]
