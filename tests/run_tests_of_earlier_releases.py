@@ -19,7 +19,7 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parent / "libraries"))
+sys.path.insert(0, str(Path(__file__).resolve().parent / "support/python"))
 from support import LIBRARIES, ROOT, Site, cache, equal
 
 RELEASES = {
@@ -37,7 +37,7 @@ RELEASES = {
 }
 # Up to 0.10.0, tests/system was called tests/surroundings.
 DOCUMENTS = ("README.md", "docs/*.md", "libraries/python/README.md", "tests/surroundings/recipes.md", "tests/system/recipes.md")
-# In tests/libraries. The first three run the examples.
+# In the release's tests/libraries. The first three run the examples.
 TESTS = ("example/*.py", "old*/*.py", "c/tcl.py", "c/bindings.py", "dotnet/calls.py", "dotnet/native.py", "java/native.py", "python/*.py")
 # Since 0.6.0, the tests of Python are in tests/python. Today's release tier repeats them with other interpreters.
 PYTEST = ("-m", "pytest", "-q", "--tb=short", "--show-capture=no", "-m", "not (gevent or eventlet or python39 or python314)")

@@ -50,7 +50,7 @@ def prepare(site: Site, mode: str = "program") -> None:
     if mode == "children":
         site.env["ZHIT_CHILD_SERVERS"] = "1"
     site.patch = PATCHES.get(mode, "")
-    site.env["PYTHONPATH"] = f"{ROOT / 'python'}:{ROOT / 'tests/libraries'}:{ROOT / 'tests/python'}"
+    site.env["PYTHONPATH"] = f"{ROOT / 'python'}:{ROOT / 'tests/support/python'}:{ROOT / 'tests/python'}"
     del site.env["ZHIT_LOG"]
     site.write("probe.py", PROBE)
     site.write("console.py", site.patch + CONSOLE)

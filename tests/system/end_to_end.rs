@@ -7,9 +7,8 @@ use std::process::Command;
 use harness::Test;
 use support::host::Host;
 
-use crate::libraries::entries;
-use crate::named;
 use crate::needs::PLAIN_PYTHON;
+use crate::{entries, named};
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/end_to_end");
 const LIBRARIES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/libraries");

@@ -11,30 +11,22 @@
 //! - `# alone` keeps other tests from running at the same time.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use harness::Test;
 
-use crate::{name_of, needs, prepared};
+use crate::{entries, name_of, needs, prepared};
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/libraries");
 
 pub(crate) fn trials() -> Vec<Test> {
     entries(Path::new(SCRIPTS))
         .into_iter()
-        .filter(|path| path.is_dir())
+        .filter(|path| path.is_dir() && !path.join("__init__.py").exists())
         .flat_map(|folder| entries(&folder))
         .filter(|path| path.extension().is_some_and(|extension| extension == "py"))
         .flat_map(|script| trials_of(&script))
         .collect()
-}
-
-/// The paths in a directory, sorted.
-pub(crate) fn entries(directory: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(directory).expect("cannot list the tests of the libraries");
-    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
-    paths.sort();
-    paths
 }
 
 fn trials_of(script: &Path) -> Vec<Test> {

@@ -34,6 +34,8 @@ mod upgrade;
 mod users;
 
 use std::any::type_name;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use harness::Test;
@@ -107,6 +109,14 @@ fn ignorable(name: &str, run: impl FnOnce() -> Result<(), String> + 'static) -> 
 fn path_of<F>() -> &'static str {
     let path = type_name::<F>();
     path.split_once("::").map_or(path, |(_, rest)| rest)
+}
+
+/// The paths in a directory, sorted.
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).expect("cannot list a directory");
+    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
+    paths.sort();
+    paths
 }
 
 /// Turns text into a test name: `The first, and the second` becomes `the_first_and_the_second`.

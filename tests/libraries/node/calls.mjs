@@ -1,4 +1,4 @@
-// Calls the class Shop of tests/libraries/conformance/classes: calls.mjs ADDRESS
+// Calls the class Shop of tests/support/python/classes: calls.mjs ADDRESS
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";

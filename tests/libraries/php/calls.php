@@ -1,6 +1,6 @@
 <?php
 
-/** Calls the class Shop of tests/libraries/conformance/classes: calls.php ADDRESS */
+/** Calls the class Shop of tests/support/python/classes: calls.php ADDRESS */
 
 declare(strict_types=1);
 

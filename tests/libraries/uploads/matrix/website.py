@@ -32,7 +32,7 @@ class Website:
         self._visitors: list[Visitor] = []
         self._workers: dict[str, int] = {}
         self._usual_threads: dict[str, int] = {}
-        site.env["PYTHONPATH"] = f"{ROOT}/python:{ROOT}/tests/libraries"
+        site.env["PYTHONPATH"] = f"{ROOT}/python:{ROOT}/tests/support/python"
         self._server = site.start(*command, str(self._port), log="web", env={"DOTNET_EnableDiagnostics": "0"})
         self._serve("threads", "--slots")
         self._serve("processes", "--processes")

@@ -1,4 +1,4 @@
-"""For the tests in templates/: a server that runs the Python expression of each request, after it has preloaded some code."""
+"""For tests of --preload: a server that loads some code, then evaluates each request as a Python expression."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Hit:
 
 
 class Served:
-    """`zhit serve`, whose server runs `code` before it serves."""
+    """A running `zhit serve`, whose server executes `code` at startup."""
 
     def __init__(self, site: Site, code: str, *flags: Word, wrapper: tuple[str, ...] = (), is_preloaded: bool = True) -> None:
         self.site, self.name = site, f"serve{next(_numbers)}"
@@ -76,7 +76,7 @@ class Served:
         return eventually("the socket accepts pages", connect)
 
     def __call__(self, expression: str) -> Any:
-        """A Hit with one request."""
+        """Evaluates the expression in a new Hit."""
         hit = self.hit()
         with hit.socket:
             return hit(expression)
@@ -85,7 +85,7 @@ class Served:
         return self.site.log(self.name)
 
     def failure(self) -> str:
-        """The log of a start that must fail."""
+        """Waits for the startup to fail, and returns the log."""
         assert self.process.wait(PATIENCE) != 0
         return self.log()
 

@@ -1,4 +1,4 @@
-"""The class that tests/libraries/php/calls.php and tests/libraries/node/calls.mjs call."""
+"""The class that the tests of the PHP, Node and Java clients call."""
 
 import os
 import time

@@ -1,4 +1,4 @@
-"""A site in which `wine` runs programs for Windows."""
+"""A site that can run Windows programs with `wine`."""
 
 import contextlib
 import fcntl
@@ -9,9 +9,9 @@ from support import Site, cache
 
 @contextlib.contextmanager
 def wine_site() -> Iterator[Site]:
-    """Creates wine's folder once. Without mscoree and mshtml, wine does not offer to download them."""
+    """Creates the Wine prefix on first use. Disabling mscoree and mshtml stops Wine from offering to download them."""
     with (cache("wine") / "lock").open("w") as lock, Site() as site:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # The end of a site also ends the wineserver of this folder.
+        fcntl.flock(lock, fcntl.LOCK_EX)  # Closing a site kills the prefix's wineserver, so sites must take turns.
         prefix = cache("wine") / "prefix"
         site.env.update(WINEPREFIX=str(prefix), WINEDEBUG="-all", WINEDLLOVERRIDES="mscoree,mshtml,winemenubuilder.exe=", DISPLAY="")
         if not (prefix / "ready").exists():

@@ -1,4 +1,4 @@
-"""Shared by the tests of several languages: a page without a library, servers, a mock of the listener, and the check of a command line."""
+"""Helpers for the tests of several languages: a bare client, test servers, a mock listener, and checks of a client's command line."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import socket
 import struct
 import sys
 import threading
+from pathlib import Path
 
 import fixtures
 from support import LIBRARIES, PATIENCE, ROOT, Site, Word, equal, free_port
@@ -17,11 +18,11 @@ from support import LIBRARIES, PATIENCE, ROOT, Site, Word, equal, free_port
 SERVER = ROOT / "tests/support/site/server.c"
 C_METHODS = LIBRARIES / "conformance/drivers/c-methods/start"
 
-# A server without a library. Its requests:
+# A server that uses no library. It understands these requests:
 # - "wait" reports progress, and fails when it is cancelled. It also ends with the connection.
 # - "endless" replies until the connection ends.
 # - "count" returns the number of requests of this Hit.
-# - All other requests return themselves.
+# - Any other request is echoed.
 PLAIN_SERVER = """
 import contextlib, select, socket, struct, threading
 
@@ -60,7 +61,7 @@ def frame(kind: bytes, payload: bytes) -> bytes:
 
 
 class Page:
-    """A Hit at a Unix socket, without a library."""
+    """A client that speaks frames directly over a Unix socket. Each instance is one Hit."""
 
     def __init__(self, path: str) -> None:
         self.socket = socket.socket(socket.AF_UNIX)
@@ -72,7 +73,7 @@ class Page:
         self.socket.sendall(frame(kind, payload))
 
     def reply(self) -> tuple[bytes, bytes]:
-        """Returns the type of the last frame, and all payloads. The type is empty at the end of the stream."""
+        """Returns the last frame's type and the joined payloads. The type is empty at the end of the stream."""
         kind, reply = b"D", b""
         while kind == b"D":
             kind = self.file.read(1)
@@ -105,13 +106,13 @@ def listens(port: int) -> bool:
 
 
 def class_worker(site: Site, name: str, *flags: str) -> None:
-    """Starts a worker for a class such as "shop:Shop", from the site's folder, conformance/classes, or the conformance suite."""
-    folders = site.folder, ROOT / "python", LIBRARIES / "conformance/drivers/python-class", fixtures.TESTS / "conformance/classes"
+    """Starts a worker for a class such as "shop:Shop", from the site's folder, classes/, or the conformance suite."""
+    folders = site.folder, ROOT / "python", LIBRARIES / "conformance/drivers/python-class", Path(__file__).with_name("classes")
     site.worker(*flags, "--server", "--", sys.executable, "-m", "zhit.host", name, env={"PYTHONPATH": ":".join(map(str, folders))})
 
 
 def stop(site: Site) -> None:
-    """Ends the listeners and workers. They must exit with 0."""
+    """Shuts down the listeners and workers, and checks that they exit with 0."""
     for process in reversed(site.processes):
         if process.args[:2] == ("zhit", "worker") or "--listen" in process.args:
             process.terminate()
@@ -141,12 +142,12 @@ def command_reports_each_outcome(site: Site, *command: Word) -> str:
 
 
 def passes_with_mock(site: Site, *command: Word) -> None:
-    """Runs a page with the address of a mock of the listener. The page must print only `done`.
+    """Runs a client with the address of a mock listener as its last argument. The client must print only `done`.
 
-    The mock answers each request with the same bytes, except for these:
+    The mock echoes every request except these:
 
-    - `options`: the options of the Hit, without empty lines at their start.
-    - `cut N`: the first N of the 14 bytes of a reply in two frames. Then the connection ends.
+    - `options`: the Hit's options, without leading empty lines.
+    - `cut N`: the first N bytes of a 14-byte reply in two frames, after which the mock disconnects.
     - `progress`: a progress report, and then the reply.
     - `signal PID`: sends SIGUSR1, and then a reply whose bytes look like a frame.
     - `invalid`: a frame with an invalid length, and then a reply."""

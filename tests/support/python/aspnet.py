@@ -1,4 +1,4 @@
-"""ASP.NET Core, for the tests of the examples. They need micromamba."""
+"""Installs ASP.NET Core with micromamba, for the tests that run a web application."""
 
 import fcntl
 import shutil
@@ -10,7 +10,7 @@ INSTALL_SECONDS = 600
 
 
 def use_sdk(site: Site) -> None:
-    """Lets the programs of this site build and run a web application with `dotnet`, without the network."""
+    """Lets this site's programs build and run a web application with `dotnet`, offline."""
     site.env.update(
         PATH=f"{_install(site)}:{site.env['PATH']}",
         HOME=str(site.folder),
@@ -26,7 +26,7 @@ def use_sdk(site: Site) -> None:
 
 
 def _install(site: Site) -> Path:
-    """Returns the folder of `dotnet`. The SDK of conda-forge alone lacks the runtime of ASP.NET Core."""
+    """Returns the folder that contains `dotnet`. conda-forge packages the ASP.NET Core runtime separately from the SDK."""
     folder = cache("aspnetcore-8")
     with (folder / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

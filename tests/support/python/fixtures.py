@@ -1,10 +1,10 @@
-"""Compiles the programs of the tests, each only once for all tests and for later runs. A compiler must print nothing.
+"""Compiles test programs, and caches them across tests and runs. Any output from a compiler fails the test.
 
     site.worker("--server", "--", fixtures.c(TESTS / "c/records.cpp"))
-    site.run(*fixtures.java("Page"), address)      # a class in java/
-    site.run(*fixtures.dotnet("Page"), address)    # a class in dotnet/
+    site.run(*fixtures.java("Page"), address)      # a class in tests/libraries/java
+    site.run(*fixtures.dotnet("Page"), address)    # a class in tests/libraries/dotnet
 
-A source is a path, or a text with at least one line break. The programs are in target/tmp/fixtures; do not change them."""
+A source is either a path, or source code with at least one line break. Builds are shared in target/tmp/fixtures, so never modify them."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ from support import LIBRARIES, ROOT, Word
 
 TESTS = ROOT / "tests/libraries"
 FOLDER = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "tmp/fixtures"
-BUILDS_MAX = 200  # The latest ones stay. One run of all tests uses about 60.
-IN_USE_SECONDS = 3600  # No test takes longer, so an older build can be removed.
+BUILDS_MAX = 200  # How many recent builds to keep. A full run uses about 60.
+IN_USE_SECONDS = 3600  # No test runs this long, so an older build is safe to remove.
 
 WARNINGS = ("-Wall", "-Wextra", "-Wpedantic", "-Wconversion", "-Wshadow", "-Werror")
-PEDANTIC = (*WARNINGS, "-Wcast-qual", "-Wwrite-strings")  # For the headers in C.
+PEDANTIC = (*WARNINGS, "-Wcast-qual", "-Wwrite-strings")  # For the C headers.
 MINGW = "x86_64-w64-mingw32-gcc"
 
-# Short programs need less time without the optimizing compiler and the threads of the usual collector.
+# Short programs finish sooner without the optimizing compiler and the default collector's threads.
 JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData")
-# The same for the compiler of C#, which saves a quarter. The numbers are hexadecimal.
+# Similar settings make the C# compiler a quarter faster. The numbers are hexadecimal.
 QUICK_CSC = {"DOTNET_gcServer": "0", "DOTNET_GCgen0size": "4000000", "DOTNET_TC_CallCountingDelayMs": "FFFF"}
 ZHIT_CS = LIBRARIES / "dotnet/Zhit.cs"
 RUNTIME = """{"runtimeOptions": {
@@ -40,7 +40,7 @@ RUNTIME = """{"runtimeOptions": {
     "rollForward": "LatestMajor",
     "configProperties": {"System.Globalization.Invariant": true, "System.Runtime.TieredPGO": false}
 }}"""
-# Starts the Main of the class that the first argument names.
+# Calls Main in the class named by the first argument.
 START_CS = """
 static class Start
 {
@@ -57,7 +57,7 @@ IN_CSHARP_5 = ("Basics", "Page")  # mcs compiles these classes as IIS does.
 
 
 def c(source: Word, *flags: str, compiler: str = "", name: str = "") -> Path:
-    """Returns a program in C, or in C++17 if the name of its source ends with .cpp. A text needs a `name`, such as "server.c"."""
+    """Compiles C, or C++17 if the file name ends with .cpp, and returns the program. Inline source needs a `name`, such as "server.c"."""
     name = name or Path(source).name
     compiler = compiler or ("c++" if name.endswith(".cpp") else "cc")
     is_windows = "mingw" in compiler
@@ -70,17 +70,18 @@ def c(source: Word, *flags: str, compiler: str = "", name: str = "") -> Path:
 
 
 def by_script(script: str, files: dict[str, str]) -> Path:
-    """Returns a folder with these files and a link `libraries`, in which this script has compiled C or C++."""
+    """Runs a C or C++ build script in a folder with these files and a symlink `libraries`, and returns the folder."""
     inputs = [*sorted(LIBRARIES.glob("c/*.h*")), _program("cc"), _program("c++")]
     return _build(["sh", "-ec", f'ln -sfn "$0" libraries\n{script}', LIBRARIES], inputs, files)
 
 
-def java(main: str, text: str = "") -> list[str]:
-    """Returns the command for a class in java/*.java, for Zhit, or for a class in this text, which may use the others."""
+def java(main: str, source: Word = "") -> list[str]:
+    """Returns the command for a class in java/*.java, for Zhit, or for a class in `source`, which may use the others."""
     javac = ["javac", *(f"-J{flag}" for flag in JVM), "-proc:none", "-encoding", "UTF-8", "-d", "."]
     sources = [LIBRARIES / "java/Zhit.java", *sorted(TESTS.glob("java/*.java"))]
     path = str(_build([*javac, *sources], sources))
-    if text:
+    if source:
+        text = str(source) if _is_text(source) else Path(source).read_text(encoding="utf-8")
         path += ":" + str(_build([*javac, "-cp", path, f"{main}.java"], [], {f"{main}.java": text}))
     return ["java", *JVM, "-ea", "-cp", path, main]
 
@@ -107,7 +108,7 @@ def csharp(*sources: Word, flags: Sequence[str] = (), runtime: str = "", name: s
 
 
 def dotnet_page(*sources: Word) -> list[Word]:
-    """Returns the command for a further program on .NET. It uses the compiled Zhit of `dotnet`, which saves half the time."""
+    """Like `csharp`, but links against the client that `dotnet` has already compiled, which halves the build time."""
     library = dotnet("Zhit")[1]
     page = csharp(*sources, flags=[f"-r:{library}"], name="page")
     with contextlib.suppress(FileExistsError):
@@ -121,7 +122,7 @@ def _is_text(source: Word) -> bool:
 
 def _program(name: Word) -> Path:
     path = shutil.which(name)
-    assert path, f"cannot compile a fixture: {name} is missing; name it in the test's line `# needs:`"
+    assert path, f"cannot compile a fixture: {name} is missing; add it to the test's mark `needs`"
     return Path(path).resolve()
 
 
@@ -134,7 +135,7 @@ def _included(command: list[str], texts: dict[str, str]) -> list[Path]:
 
 
 def _build(command: Sequence[Word], inputs: Sequence[Path], texts: dict[str, str] | None = None) -> Path:
-    """Returns a folder in which this command has run. The folder begins with the files of `texts`."""
+    """Runs the command in a folder that contains `texts` as files, unless it has run there before. Returns the folder."""
     compiler = _program(command[0])
     key = hashlib.sha256(repr((command, texts, compiler, compiler.stat().st_mtime_ns)).encode())
     for path in inputs:
@@ -157,7 +158,7 @@ def _build(command: Sequence[Word], inputs: Sequence[Path], texts: dict[str, str
 
 
 def _remove_old_builds() -> None:
-    with contextlib.suppress(FileNotFoundError):  # Another test removes them, too.
+    with contextlib.suppress(FileNotFoundError):  # Another test may be removing them as well.
         for used, folder in sorted((path.stat().st_mtime, path) for path in FOLDER.iterdir())[:-BUILDS_MAX]:
             if used < time.time() - IN_USE_SECONDS:
                 (folder / "done").unlink(missing_ok=True)
@@ -166,7 +167,7 @@ def _remove_old_builds() -> None:
 
 @contextlib.contextmanager
 def without_time_limit() -> Iterator[None]:
-    """The time of this block does not count for the limit of tests/harness."""
+    """Excludes this block from the time limit of tests/harness."""
     marks = [Path(room, "untimed")] if (room := os.environ.get("ROOM_OF_TEST")) else []
     for mark in marks:
         mark.touch()
