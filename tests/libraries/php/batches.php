@@ -1,6 +1,6 @@
 <?php
 
-/** A page of generators/batches.py: batches.php ADDRESS */
+/** A page of test_calls.py: batches.php ADDRESS */
 
 declare(strict_types=1);
 

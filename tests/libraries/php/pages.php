@@ -1,6 +1,6 @@
 <?php
 
-/** The cases of pages.py: pages.php CASE ADDRESS. Without arguments, it lists them. */
+/** The scenarios of test_pages.py: pages.php CASE ADDRESS. Without arguments, it lists them. */
 
 declare(strict_types=1);
 

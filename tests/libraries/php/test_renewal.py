@@ -1,7 +1,9 @@
 """A long-running PHP process keeps connecting after its certificates are renewed as in a Kubernetes secret."""
-# needs: php openssl
 
-from support import LIBRARIES, Site, equal
+import pytest
+from support import LIBRARIES
+
+pytestmark = pytest.mark.needs("php", "openssl")
 
 # Another process switches the link, because PHP's own file functions would clear its cache.
 PAGE = """<?php
@@ -13,9 +15,11 @@ foreach ([1, 2] as $version) {
 }
 """
 
-with Site() as site:
+
+@pytest.mark.parametrize("has_open_basedir", [False, True])
+def test_a_renewed_certificate_is_used_despite_the_path_cache(site, has_open_basedir):
     site.worker("--builtin", "echo")
     address = site.tls_listener("--wait", "30s")
     page = site.write("page.php", PAGE)
-    for allowed in ("", f"{LIBRARIES}:{site.folder}"):
-        equal(site.run("php", "-d", f"open_basedir={allowed}", page, LIBRARIES / "php/zhit.php", address), "12")
+    allowed = f"{LIBRARIES}:{site.folder}" if has_open_basedir else ""
+    assert site.run("php", "-d", f"open_basedir={allowed}", page, LIBRARIES / "php/zhit.php", address) == "12"
