@@ -1,4 +1,4 @@
-// A page of generators/batches.py: batches.mjs ADDRESS
+// A page of test_calls.py: batches.mjs ADDRESS
 
 import assert from "node:assert/strict";
 import { Instance, Value } from "../../../libraries/node/zhit.mjs";

@@ -1,4 +1,4 @@
-// The cases of pages.py: pages.mjs ADDRESS [START_OF_NAME].
+// The scenarios of test_pages.py: pages.mjs ADDRESS NAME. Without arguments, it lists the names.
 // The process must exit by itself, so no case may leave a socket or timer.
 
 import assert from "node:assert/strict";
@@ -9,7 +9,7 @@ import { PassThrough, Readable, Writable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { Hit, HitError, Lost } from "../../../libraries/node/zhit.mjs";
 
-const [address, startOfName = ""] = process.argv.slice(2);
+const [address = "", name] = process.argv.slice(2);
 const files = address.startsWith("tls://") ? { certificate: "own.pem", ca: "ca.pem" } : {};
 const count = async (hit) => String(await hit.ask("count"));
 const ABORTED = { name: "AbortError" };
@@ -142,9 +142,9 @@ const cases = {
   },
 };
 
-for (const [name, run] of Object.entries(cases)) {
-  if (!name.startsWith(startOfName)) continue;
-  console.error(name, address);
-  await Hit.with(address, files, run);
+if (name === undefined) {
+  console.log(Object.keys(cases).join("\n"));
+} else {
+  await Hit.with(address, files, cases[name]);
   assert.equal(await Hit.with(address, files, count), "1", "the only slot is free");
 }

@@ -1,4 +1,4 @@
-// The cases of uploads.py: uploads.mjs [PART_OF_NAME]. A scripted listener ends each call in the middle of its upload.
+// The scenarios of test_uploads.py: uploads.mjs [PART_OF_NAME]. A scripted listener ends each call in the middle of its upload.
 
 import assert from "node:assert/strict";
 import { File } from "node:buffer"; // a global only from Node 20

@@ -1,7 +1,16 @@
-"""The client names the server in its handshake (SNI), but only with a valid DNS name."""
-# needs: node
+"""How the Node client names and verifies a TLS server."""
 
-from support import LIBRARIES, Site, equal
+import pytest
+from support import LIBRARIES
+
+pytestmark = pytest.mark.needs("node")
+
+# Accepts any certificate, as some releases of Bun do.
+CARELESS_RUNTIME = """
+const tls = require("node:tls");
+const { connect } = tls;
+tls.connect = (options) => connect({ ...options, checkServerIdentity() {} });
+"""
 
 NAMES = {
     "pages.shop.test": "pages.shop.test",
@@ -41,6 +50,18 @@ for (const host of hosts) {
 router.close();
 """
 
-with Site() as site:
+
+@pytest.mark.needs("openssl")
+def test_a_certificate_for_another_host_is_refused_even_if_the_runtime_accepts_it(site):
+    site.worker("--builtin", "echo")
+    address = site.tls_listener("--wait", "30s")
+    client = ("node", "--require", site.write("runtime.cjs", CARELESS_RUNTIME), LIBRARIES / "node/zhit.mjs")
+    files = {"ZHIT_CERTIFICATE": "own.pem", "ZHIT_CA": "ca.pem"}
+    assert site.run(*client, address, "hello", env=files) == "hello\n"
+    site.run(*client, address.replace("localhost", "127.0.0.1"), "hello", env=files, code=1)
+    assert "ERR_TLS_CERT_ALTNAME_INVALID" in site.log("run")
+
+
+def test_the_handshake_names_the_server_only_with_a_valid_dns_name(site):
     seen = site.run("node", site.write("page.mjs", PAGE), LIBRARIES / "node/zhit.mjs", *NAMES)
-    equal(seen.split(), list(NAMES.values()))
+    assert seen.split() == list(NAMES.values())

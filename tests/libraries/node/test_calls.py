@@ -1,0 +1,30 @@
+"""Node calls the methods of real servers. The .mjs files contain the checks."""
+
+from pathlib import Path
+
+import fixtures
+import pytest
+from common import C_METHODS, class_worker
+
+pytestmark = pytest.mark.needs("node")
+
+
+def run(site, name):
+    return site.run("node", Path(__file__).with_name(name), site.listener("--wait", "30s"))
+
+
+def test_values_handles_and_errors_of_a_python_class_reach_node(site):
+    class_worker(site, "shop:Shop", "--processes", "2")
+    assert run(site, "calls.mjs") == "passed\n"
+
+
+@pytest.mark.needs("cc")
+def test_values_streams_and_errors_of_a_c_server_reach_node(site):
+    site.worker("--slots", "2", "--server", "--", C_METHODS)
+    assert run(site, "methods.mjs") == "passed\n"
+
+
+@pytest.mark.needs("c++")
+def test_a_cpp_generator_is_read_in_batches(site):
+    site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
+    assert run(site, "batches.mjs") == "passed\n"
