@@ -19,7 +19,7 @@ import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 
-/** The page of calls.py: java -Xmx32m Calls ADDRESS BUSY_ADDRESS. The listener has one slot, with the class Store. */
+/** The page of test_calls.py: java -Xmx32m Calls ADDRESS BUSY_ADDRESS. The listener has one slot, with the class Store. */
 final class Calls {
     private static final long MORE_THAN_THE_HEAP = 96 << 20;
     private static final int SEED = 64;

@@ -7,7 +7,7 @@ import java.util.List;
 import java.util.Random;
 import java.util.concurrent.Semaphore;
 
-/** The page of calls.py for the C server of the conformance tests: java -Xmx32m Methods ADDRESS. The listener has one slot. */
+/** The page of test_calls.py for the C server of the conformance tests: java -Xmx32m Methods ADDRESS. The listener has one slot. */
 final class Methods {
     private static final long MORE_THAN_THE_HEAP = 96 << 20;
     private static final int SEED = 64;

@@ -14,7 +14,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.FutureTask;
 import java.util.function.Supplier;
 
-/** The page of pages.py: java -ea Page BUSY_ADDRESS TLS_ADDRESS ADDRESS... The listeners share one slot, which echoes. */
+/** The page of test_pages.py: java -ea Page BUSY_ADDRESS TLS_ADDRESS ADDRESS... The listeners share one slot, which echoes. */
 final class Page {
     private static final byte[] LARGE = "0123456789".repeat(60_000).getBytes();
 

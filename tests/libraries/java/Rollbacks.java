@@ -1,6 +1,6 @@
 import java.io.IOException;
 
-/** A page of calls.py: java Rollbacks ADDRESS. The listener has one slot, with the class Orders. */
+/** A page of test_calls.py: java Rollbacks ADDRESS. The listener has one slot, with the class Orders. */
 final class Rollbacks {
     public static void main(String[] words) throws IOException {
         Zhit.connect(words[0]).open().close();

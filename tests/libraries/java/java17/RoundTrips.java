@@ -1,16 +1,13 @@
-"""A page in Java sends back each value of a server with zhit.hpp. After an early error, it uploads until the deadline."""
-# needs: javac c++
-
-import fixtures
-from common import tcp_listener
-from support import Site
-
-PAGE = """
-import java.io.*;
-import java.time.*;
-import java.util.*;
+import java.io.IOException;
+import java.io.InputStream;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.locks.LockSupport;
 
+/** Sends back each value of the server c/round_trips.cpp: java RoundTrips UNIX_ADDRESS TCP_ADDRESS. */
 class RoundTrips {
     private enum Color { DARK_RED, GREEN }
     private record All(String code, byte tiny, short octet, int number, long natural, long large, float single,
@@ -62,8 +59,3 @@ class RoundTrips {
         }
     }
 }
-"""
-
-with Site() as site:
-    site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "c/round_trips.cpp", *fixtures.WARNINGS))
-    site.run(*fixtures.java("RoundTrips", PAGE), site.listener("--wait", "30s"), tcp_listener(site, "--wait", "30s"))

@@ -1,11 +1,12 @@
-"""The command line reports each outcome, Basics.java passes, and a server in Java inherits its socket as descriptor 0."""
-# needs: javac cc
+"""The Java client's options, threads and command line, and a server written in Java."""
 
 from contextlib import closing
 
 import fixtures
+import pytest
 from common import Page, command_reports_each_outcome, passes_with_mock, stop
-from support import Site, equal
+
+pytestmark = pytest.mark.needs("javac")
 
 ECHO = """
 import java.nio.channels.*;
@@ -21,13 +22,21 @@ class Echo {
 }
 """
 
-with Site() as site:
-    passes_with_mock(site, *fixtures.java("Basics"))
-    command_reports_each_outcome(site, *fixtures.java("Zhit"))
 
+def test_options_are_sanitized_and_each_thread_gets_its_own_reply(site):
+    passes_with_mock(site, *fixtures.java("Basics"))
+
+
+@pytest.mark.needs("cc")
+def test_the_command_line_reports_each_outcome(site):
+    command_reports_each_outcome(site, *fixtures.java("Zhit"))
+    stop(site)
+
+
+def test_a_server_inherits_its_socket_as_descriptor_0(site):
     site.worker("--pool", "echo", "--slots", "1", "--server", "--", *fixtures.java("Echo", ECHO))
     address = site.listener("--pool", "echo", "--wait", "30s", address="echo.sock")
     for _ in range(2):
         with closing(Page(address)) as page:
-            equal([page.ask(b"one"), page.ask(b"two")], [b"one", b"two"])
+            assert [page.ask(b"one"), page.ask(b"two")] == [b"one", b"two"]
     stop(site)

@@ -1,13 +1,11 @@
-"""A page in Java gets the same values and errors from columns as from JSON, and reads the doubles of a C server exactly."""
-# needs: javac c++
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Random;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
 
-import fixtures
-from support import Site
-
-PAGE = r"""
-import java.util.*;
-import java.util.stream.*;
-
+/** Compares columns with JSON, for the server c/records.cpp: java Tables ADDRESS. */
 class Tables {
     record Part(int size, String unit) { }
     record Row(int id, long big, double price, boolean active, String name, Long count, Double weight, Boolean checked, String note,
@@ -18,7 +16,9 @@ class Tables {
     record Missing(int id, int other) { }
     record Picky(boolean active) {
         Picky {
-            if (active) throw new IllegalStateException("active");
+            if (active) {
+                throw new IllegalStateException("active");
+            }
         }
     }
 
@@ -55,7 +55,8 @@ class Tables {
     }
 
     static Row[] compare(Zhit hit, List<Row> rows) throws Exception {
-        List<?> columns = (List<?>) hit.call("as_columns", rows), objects = (List<?>) hit.call("as_objects", rows);
+        List<?> columns = (List<?>) hit.call("as_columns", rows);
+        List<?> objects = (List<?>) hit.call("as_objects", rows);
         Calls.equal(List.of(cameAsColumns(columns), cameAsColumns(objects)), List.of(rows.size() >= 32, false));
         Calls.equal(List.of(columns, columns.toString(), columns.getClass()), List.of(objects, objects.toString(), objects.getClass()));
         Calls.equal(hit.call(Loose[].class, "as_columns", rows), hit.call(Loose[].class, "as_objects", rows));
@@ -89,8 +90,3 @@ class Tables {
         }
     }
 }
-"""
-
-with Site() as site:
-    site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "c/records.cpp"))
-    site.run(*fixtures.java("Tables", PAGE), site.listener("--wait", "30s"))

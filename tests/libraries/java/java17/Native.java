@@ -1,14 +1,10 @@
-"""A page in Java exchanges records, arrays and batches with a server with zhit.hpp, and its close waits for the destructors."""
-# needs: javac c++
-
-import fixtures
-from support import Site
-
-PAGE = """
-import java.time.*;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.Month;
 import java.util.List;
 import java.util.Map;
 
+/** Exchanges records, arrays and batches with the server dotnet/library.cpp: java Native ADDRESS. */
 class Native {
     private record Word(String text, List<Double> box, Integer fontSize) { }
     private record Channels(float[] left) { }
@@ -54,8 +50,3 @@ class Native {
         });
     }
 }
-"""
-
-with Site() as site:
-    site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
-    site.run(*fixtures.java("Native", PAGE), site.listener("--wait", "30s"))
