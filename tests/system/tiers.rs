@@ -69,7 +69,7 @@ fn the_tiers_divide_all_tests_between_them() {
         (&wide, "wide::python::storms"),
         (&release, "release::python::storms"),
         (&wide, "wide::libraries::dotnet::basics"),
-        (&release, "release::libraries::dotnet::basics::mono"),
+        (&release, "release::libraries::dotnet::basics"),
         (&release, "release::libraries::c::windows"),
         (&release, "release::manual::uploads::convert_a_video_with_ffmpeg"),
     ] {

@@ -1,4 +1,4 @@
-// The pages of calls.py: Calls C_SERVER PYTHON_CLASS BUSY_ADDRESS, or Calls C_SERVER BYTES for one large stream. It also runs on mono.
+// The pages of test_calls.py: Calls C_SERVER PYTHON_CLASS BUSY_ADDRESS, or Calls C_SERVER BYTES for one large stream. It also runs on mono.
 
 #pragma warning disable CA1844, CA1861 // These ask for faster code, which a test does not need.
 

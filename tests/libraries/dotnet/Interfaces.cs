@@ -1,4 +1,4 @@
-// The pages of calls.py that call through interfaces.
+// The pages of test_calls.py that call through interfaces.
 
 #pragma warning disable CA1861 // It asks for faster code, which a test does not need.
 

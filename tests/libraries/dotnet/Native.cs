@@ -1,4 +1,4 @@
-// The page of native.py: Native ADDRESS.
+// The page of test_native.py: Native ADDRESS.
 
 using System;
 using System.Collections.Generic;

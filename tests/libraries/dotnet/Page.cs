@@ -1,4 +1,4 @@
-// The page of pages.py: Page BUSY_ADDRESS ADDRESS... The listeners share one slot, which echoes. It also runs on mono.
+// The page of test_pages.py: Page BUSY_ADDRESS ADDRESS... The listeners share one slot, which echoes. It also runs on mono.
 
 using System;
 using System.IO;

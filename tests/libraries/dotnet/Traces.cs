@@ -1,4 +1,4 @@
-// The page of traces.py: Traces ADDRESS. The listener has one slot of the class Shop. It prints the ID of its first trace.
+// The page of test_traces.py: Traces ADDRESS. The listener has one slot of the class Shop. It prints the ID of its first trace.
 
 using System;
 using System.Collections.Concurrent;

@@ -1,4 +1,4 @@
-// The page of values.py: Values ADDRESS. It also runs on mono. Its calls pass through a listener of its own, which sees the messages.
+// The page of test_native.py: Values ADDRESS. It also runs on mono. Its calls pass through a listener of its own, which sees the messages.
 
 using System;
 using System.Collections;

@@ -1,4 +1,4 @@
-// The server of dotnet/native.py, java/native.py and generators/batches.py.
+// The server of test_native.py, and of the tests of batches in Java, Node, PHP and Python.
 
 #include "zhit.hpp"
 

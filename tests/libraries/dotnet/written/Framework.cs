@@ -1,4 +1,4 @@
-// The page of written.py for .NET Framework: Framework ADDRESS.
+// The page of test_written.py for .NET Framework: Framework ADDRESS.
 
 using System;
 using System.Collections.Generic;

@@ -1,4 +1,4 @@
-// The page of written.py: Page ADDRESS.
+// The page of test_written.py: Page ADDRESS.
 
 using System;
 using System.Collections.Generic;

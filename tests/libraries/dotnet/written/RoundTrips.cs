@@ -1,18 +1,4 @@
-"""A page on .NET sends back each value of a server with zhit.hpp, and its generated types mark exactly what can be null.
-
-After an early error, it uploads until the deadline."""
-# needs: dotnet c++
-
-import re
-import sys
-
-import fixtures
-from support import ROOT, Site, equal
-
-sys.path.insert(0, str(ROOT / "python"))
-import zhit
-
-PAGE = """
+// The page of test_round_trips.py: RoundTrips ADDRESS. It is compiled with the interfaces that zhit writes for c/round_trips.cpp.
 using System;
 using System.IO;
 using System.Threading;
@@ -74,14 +60,3 @@ class Visitor(int pause, int count) : MemoryStream
         return size;
     }
 }
-"""
-
-with Site() as site:
-    site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "c/round_trips.cpp", *fixtures.WARNINGS))
-    address = site.listener("--wait", "30s")
-    types = site.run(*fixtures.dotnet("Zhit"), "--interfaces", address, "Shop.IShop")
-    with zhit.Pool(address=address).open() as page:
-        nulls = {name for row in page.make_rows(0, 40) for name, value in row.items() if value is None}
-    equal({name.lower() for name in re.findall(r"\? (\w+)[,)]", re.search(r"record All\(.*", types)[0])}, nulls)
-    assert "Task<IFont> NewFontAsync" in types and "record Request(string Name)" in types, types
-    equal(site.run(*fixtures.dotnet_page(PAGE, types), address), "4294967293\nArgumentException\nRaised 0 Read\nRaised\nLost\nRaised\n")

@@ -1,8 +1,10 @@
-"""The client sends the intermediate CA of its .pfx file, and trusts the second CA of a bundle. A last page ends its session over TLS."""
-# needs: dotnet openssl
+"""Certificate chains and CA bundles in the .NET client."""
 
 import fixtures
-from support import Site, equal, free_port
+import pytest
+from support import free_port
+
+pytestmark = pytest.mark.needs("dotnet", "openssl")
 
 CERTIFICATES = """
 set -e
@@ -17,6 +19,7 @@ cat other.pem root.pem >bundle.pem
 openssl pkcs12 -export -in web.pem -inkey web.key -certfile middle.pem -out web.pfx -passout pass:
 """
 
+# The first two Hits form a session. Unless the second one ends it, the third gets no slot.
 PAGE = """
 var files = Zhit.Credentials.FromFiles("web.pfx", args[1]);
 try
@@ -31,12 +34,20 @@ try
 catch (System.IO.IOException) { System.Console.WriteLine("refused"); }
 """
 
-with Site() as site:
-    site.run("sh", "-c", CERTIFICATES)
+
+@pytest.fixture(scope="module")
+def address(shared_site):
+    shared_site.run("sh", "-c", CERTIFICATES)
     port = free_port()
-    site.worker("--slots", "1", "--builtin", "echo")
+    shared_site.worker("--slots", "1", "--builtin", "echo")
     tls = ["--tls-cert", "host.pem", "--tls-key", "host.key", "--tls-clients", "root.pem"]
-    site.listener("--wait", "30s", *tls, address=f"127.0.0.1:{port}")
-    page = fixtures.dotnet_page(PAGE)
-    equal(site.run(*page, f"tls://localhost:{port}", "bundle.pem"), "3\n")
-    equal(site.run(*page, f"tls://localhost:{port}", "other.pem"), "refused\n")
+    shared_site.listener("--wait", "30s", *tls, address=f"127.0.0.1:{port}")
+    return f"tls://localhost:{port}"
+
+
+def test_the_client_sends_its_intermediate_ca_and_trusts_the_second_ca_of_a_bundle(shared_site, address):
+    assert shared_site.run(*fixtures.dotnet_page(PAGE), address, "bundle.pem") == "3\n"
+
+
+def test_a_server_from_another_ca_is_refused(shared_site, address):
+    assert shared_site.run(*fixtures.dotnet_page(PAGE), address, "other.pem") == "refused\n"

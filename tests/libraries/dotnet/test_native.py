@@ -1,8 +1,10 @@
-"""A page on .NET calls a server with zhit.hpp through interfaces, and compares a wrong interface with it."""
-# needs: dotnet c++
+""".NET calls servers that use zhit.hpp."""
 
 import fixtures
-from support import Site, equal
+import pytest
+from common import tcp_listener
+
+pytestmark = pytest.mark.needs("dotnet", "c++")
 
 EXPECTED = """\
 (a, 0.5, 12) (b, 3, )
@@ -27,6 +29,13 @@ cannot convert the result of weight: System.DayOfWeek has no member thin
 close has waited
 """
 
-with Site() as site:
+
+def test_a_right_interface_calls_the_server_and_a_wrong_one_gets_a_list_of_differences(site):
     site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
-    equal(site.run(*fixtures.dotnet("Native"), site.listener("--wait", "30s")), EXPECTED)
+    assert site.run(*fixtures.dotnet("Native"), site.listener("--wait", "30s")) == EXPECTED
+
+
+@pytest.mark.parametrize("runtime", ["dotnet", pytest.param("mono", marks=[pytest.mark.release, pytest.mark.needs("mono")])])
+def test_columns_match_json_and_large_arrays_survive_frames_of_any_size(site, runtime):
+    site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "c/records.cpp"))
+    assert site.run(*fixtures.dotnet("Values", runtime), tcp_listener(site, "--wait", "30s")) == "done\n"

@@ -1,14 +1,16 @@
-"""Pages on .NET call a real C server and a real Python class. Calls.cs has the cases that the conformance tests cannot show.
+""".NET calls a real C server and a real Python class. Calls.cs contains the checks that the conformance tests cannot make.
 
 $STREAM_BYTES sets the size of the large stream."""
-# needs: dotnet cc
-# release: other platforms, again with mono
 
 import os
 
 import fixtures
-from common import C_METHODS, again_with, class_worker, tcp_listener
-from support import Site, equal
+import pytest
+from common import C_METHODS, class_worker, tcp_listener
+
+RUNTIMES = ["dotnet", pytest.param("mono", marks=[pytest.mark.release, pytest.mark.needs("mono")])]
+
+pytestmark = [pytest.mark.needs("dotnet", "cc"), pytest.mark.parametrize("runtime", RUNTIMES)]
 
 STREAM_BYTES = os.environ.get("STREAM_BYTES", "120000000")  # More than the page may keep in memory.
 STREAM_SECONDS = 600
@@ -70,12 +72,17 @@ class Store(Sample):
         return Point(1, 2)
 """
 
-with Site() as site:
+
+def test_values_handles_streams_and_errors_of_c_and_python_reach_dotnet(site, runtime):
     site.write("store.py", STORE)
     site.worker("--pool", "c", "--slots", "1", "--server", "--", C_METHODS)
     class_worker(site, "store:Store", "--pool", "python", "--slots", "1")
     native, python = (tcp_listener(site, "--pool", pool, "--wait", "30s") for pool in ("c", "python"))
-    page = fixtures.dotnet("Calls", again_with())
-    equal(site.run(*page, native, python, tcp_listener(site, "--pool", "none", "--wait", "1ms")), "done\n")
-    equal(site.run(*page, native, STREAM_BYTES, seconds=STREAM_SECONDS), "done\n")
-    print(site.log("run"))
+    page = fixtures.dotnet("Calls", runtime)
+    assert site.run(*page, native, python, tcp_listener(site, "--pool", "none", "--wait", "1ms")) == "done\n"
+
+
+def test_a_large_stream_needs_little_memory(site, runtime):
+    site.worker("--slots", "1", "--server", "--", C_METHODS)
+    address = tcp_listener(site, "--wait", "30s")
+    assert site.run(*fixtures.dotnet("Calls", runtime), address, STREAM_BYTES, seconds=STREAM_SECONDS) == "done\n"

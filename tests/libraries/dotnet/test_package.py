@@ -1,14 +1,16 @@
-"""An empty project of .NET 8 installs the NuGet package from its file, and serves a page. So does a program for .NET Framework.
+"""The NuGet package. Both programs connect by host name, which .NET 8 and 9 refuse on a socket that already has keepalive options.
 
-Both name their host, because .NET 8 and 9 refuse a host name on a socket that already has options for keepalive.
-The test runs alone, with the longer time limit, because it starts an SDK that no other test has read from the disk, and may install it."""
-# needs: mono mcs micromamba
-# release: packages
+The file runs alone, with the longer time limit, because it may install an SDK, and no other test has read that SDK from the disk."""
+
 # alone
 
+import shutil
 from pathlib import Path
 
-from support import LIBRARIES, Site, equal, free_port
+import pytest
+from support import LIBRARIES, free_port
+
+pytestmark = [pytest.mark.release, pytest.mark.needs("mono", "mcs", "micromamba")]
 
 INSTALL_SECONDS = 600
 
@@ -43,13 +45,22 @@ class Page
 }
 """
 
-with Site() as site:
-    dotnet = site.run(LIBRARIES / "dotnet/compile", "--oldest", seconds=INSTALL_SECONDS).strip()
-    package = Path(site.run(LIBRARIES / "dotnet/package", "out", seconds=INSTALL_SECONDS).strip())
-    version = package.stem.removeprefix("Zhit.")
+
+@pytest.fixture(scope="module")
+def package(shared_site):
+    return Path(shared_site.run(LIBRARIES / "dotnet/package", "out", seconds=INSTALL_SECONDS).strip())
+
+
+@pytest.fixture
+def port(site):
     site.worker("--builtin", "echo")
     port = free_port()
     site.listener("--wait", "30s", address=f"127.0.0.1:{port}")
+    return port
+
+
+def test_an_empty_dotnet_8_project_installs_the_package_and_calls_a_pool(site, package, port):
+    dotnet = site.run(LIBRARIES / "dotnet/compile", "--oldest", seconds=INSTALL_SECONDS).strip()
     site.env.update(
         HOME=str(site.folder),
         NUGET_PACKAGES=str(site.folder / "packages"),
@@ -59,11 +70,15 @@ with Site() as site:
         DOTNET_SKIP_WORKLOAD_INTEGRITY_CHECK="1",
         DOTNET_SYSTEM_GLOBALIZATION_INVARIANT="1",
     )
-    site.write("shop/shop.csproj", PROJECT.replace("VERSION", version))
+    site.write("shop/shop.csproj", PROJECT.replace("VERSION", package.stem.removeprefix("Zhit.")))
     site.write("shop/Page.cs", PAGE)
     site.run(dotnet, "build", "shop", "--disable-build-servers", "--source", package.parent, "-o", "built", seconds=INSTALL_SECONDS)
-    equal(site.run(dotnet, "built/shop.dll", f"tcp://localhost:{port}"), "a page\nanother page\n")
+    assert site.run(dotnet, "built/shop.dll", f"tcp://localhost:{port}") == "a page\nanother page\n"
 
-    framework = site.folder / "packages/zhit" / version / "lib/net462"
+
+def test_a_dotnet_framework_program_calls_a_pool(site, package, port):
+    shutil.unpack_archive(package, site.folder / "package", "zip")
+    framework = site.folder / "package/lib/net462"
+    site.write("shop/Page.cs", PAGE)
     site.run("mcs", f"-r:{framework}/Zhit.dll", "-out:page.exe", "shop/Page.cs")
-    equal(site.run("mono", "page.exe", f"tcp://localhost:{port}", env={"MONO_PATH": str(framework)}), "a page\nanother page\n")
+    assert site.run("mono", "page.exe", f"tcp://localhost:{port}", env={"MONO_PATH": str(framework)}) == "a page\nanother page\n"

@@ -1,11 +1,13 @@
-"""A page, its calls and its wait are spans, and the access log has the ID of their trace. Traces.cs checks the spans."""
-# needs: dotnet
+"""A Hit, its calls and its wait are OpenTelemetry spans. Traces.cs checks the spans."""
 
 import json
 
 import fixtures
+import pytest
 from common import class_worker
-from support import Site, equal, eventually
+from support import eventually
+
+pytestmark = pytest.mark.needs("dotnet")
 
 SHOP = """
 import zhit
@@ -19,14 +21,13 @@ class Shop:
 """
 
 
-def traces_of(label):
-    return [line.get("trace") for line in map(json.loads, site.log("access").split("\n")[:-1]) if line.get("label") == label]
+def test_the_access_log_has_the_trace_id_of_the_spans(site):
+    def traces_of(label):
+        return [line.get("trace") for line in map(json.loads, site.log("access").split("\n")[:-1]) if line.get("label") == label]
 
-
-with Site() as site:
     site.write("shop.py", SHOP)
     class_worker(site, "shop:Shop", "--slots", "1", "--access-log", "access.log")
     trace = site.run(*fixtures.dotnet("Traces"), site.listener("--wait", "30s")).strip()
     eventually("the access log has the last page", lambda: traces_of("/patient"))
-    equal(traces_of("/traced"), [trace, trace])
-    equal(traces_of("/untraced"), [None])
+    assert traces_of("/traced") == [trace, trace]
+    assert traces_of("/untraced") == [None]

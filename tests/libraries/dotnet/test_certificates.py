@@ -1,10 +1,12 @@
-"""A page on mono connects with the certificates that the commands of docs/security.md make."""
-# needs: mono mcs openssl
+"""The manual's certificates work on mono."""
 
 import re
 
 import fixtures
-from support import ROOT, Site, equal, free_port
+import pytest
+from support import ROOT, free_port
+
+pytestmark = pytest.mark.needs("mono", "mcs", "openssl")
 
 PAGE = """
 class Page
@@ -17,15 +19,15 @@ class Page
 }
 """
 
-manual = (ROOT / "docs/security.md").read_text(encoding="utf-8")
-(commands,) = re.findall(r"```sh openssl\n(.*?)```", manual, re.DOTALL)
-(export,) = re.findall(r"`(openssl pkcs12 .*?)`", manual, re.DOTALL)
 
-with Site() as site:
+def test_mono_connects_with_the_certificates_from_the_security_guide(site):
+    manual = (ROOT / "docs/security.md").read_text(encoding="utf-8")
+    (commands,) = re.findall(r"```sh openssl\n(.*?)```", manual, re.DOTALL)
+    (export,) = re.findall(r"`(openssl pkcs12 .*?)`", manual, re.DOTALL)
     site.run("sh", "-ec", commands.replace("lib1", "localhost") + " ".join(export.split()))
     port = free_port()
     site.worker("--builtin", "echo")
     tls = ["--tls-cert", "localhost.pem", "--tls-key", "localhost.key", "--tls-clients", "ca.pem"]
     site.listener("--wait", "30s", *tls, address=f"127.0.0.1:{port}")
     page = fixtures.csharp(fixtures.ZHIT_CS, PAGE, flags=["-define:ZHIT_NO_MAIN"], runtime="mono")
-    equal(site.run(*page, f"tls://localhost:{port}"), "3\n")
+    assert site.run(*page, f"tls://localhost:{port}") == "3\n"

@@ -1,11 +1,12 @@
-"""The command line writes the interfaces of a C++ server and of a Python class. A page uses them."""
-# needs: dotnet c++ -fsanitize=address,undefined
-# release: other platforms, again with mono
+"""`Zhit --interfaces` writes C# interfaces for a C++ server and a Python class. The programs in written/ use them."""
 
 import fixtures
-from common import again_with, class_worker, tcp_listener
-from support import Site, equal
+import pytest
+from common import class_worker, tcp_listener
 
+pytestmark = pytest.mark.needs("dotnet", "c++", "-fsanitize=address,undefined")
+
+ON_MONO = [pytest.mark.release, pytest.mark.needs("mono")]
 WRITTEN = fixtures.TESTS / "dotnet/written"
 FRAMEWORK = ["-langversion:5", "-sdk:4.6.2", "-warnaserror"]
 
@@ -63,26 +64,44 @@ class Shop:
 """
 
 
-def write(*flags):
+def client(runtime):
+    if runtime == "mono":
+        return fixtures.csharp(fixtures.ZHIT_CS, flags=FRAMEWORK, runtime="mono", name="Zhit")
+    return fixtures.dotnet("Zhit")
+
+
+def write(site, command, address, *flags):
     names = {"c": "Cpp.IClasses", "python": "Py.IShop"}
     return [site.run(*command, "--interfaces", address, name, "--pool", pool, *flags) for pool, name in names.items()]
 
 
-with Site() as site:
+@pytest.fixture
+def address(site):
     site.write("shop.py", SHOP)
-    classes = fixtures.c(fixtures.TESTS / "c/classes.cpp", *fixtures.WARNINGS, "-fsanitize=address")  # As in c/classes.py.
+    classes = fixtures.c(fixtures.TESTS / "c/classes.cpp", *fixtures.WARNINGS, "-fsanitize=address")  # As in c/test_classes.py.
     site.worker("--pool", "c", "--slots", "1", "--server", "--", classes)
     class_worker(site, "shop:Shop", "--pool", "python", "--slots", "1")
-    address = tcp_listener(site, "--wait", "30s")
-    before = site.log("run")
-    if again_with():
-        command = fixtures.csharp(fixtures.ZHIT_CS, flags=FRAMEWORK, runtime="mono", name="Zhit")
-        page = fixtures.csharp(WRITTEN / "Framework.cs", *write("--net-framework"), flags=[*FRAMEWORK, f"-r:{command[1]}"], runtime="mono")
-        equal(site.run(*page, address, env={"MONO_PATH": str(command[1].parent)}), "0 1 2 Or 8 Green\n")
-    else:
-        command = fixtures.dotnet("Zhit")
-        equal(site.run(*fixtures.dotnet_page(WRITTEN / "Page.cs", *write()), address), "done\n")
-    equal(site.log("run"), before)  # No warnings.
+    return tcp_listener(site, "--wait", "30s")
 
-    equal(site.run(*command, "--interfaces", address, "IShop", code=1), "")
+
+def test_written_interfaces_compile_and_work_without_warnings(site, address):
+    before = site.log("run")
+    page = fixtures.dotnet_page(WRITTEN / "Page.cs", *write(site, client("dotnet"), address))
+    assert site.run(*page, address) == "done\n"
+    assert site.log("run") == before
+
+
+@pytest.mark.release
+@pytest.mark.needs("mono")
+def test_interfaces_for_dotnet_framework_compile_and_work_without_warnings(site, address):
+    before, command = site.log("run"), client("mono")
+    interfaces = write(site, command, address, "--net-framework")
+    page = fixtures.csharp(WRITTEN / "Framework.cs", *interfaces, flags=[*FRAMEWORK, f"-r:{command[1]}"], runtime="mono")
+    assert site.run(*page, address, env={"MONO_PATH": str(command[1].parent)}) == "0 1 2 Or 8 Green\n"
+    assert site.log("run") == before
+
+
+@pytest.mark.parametrize("runtime", ["dotnet", pytest.param("mono", marks=ON_MONO)])
+def test_a_name_without_a_namespace_is_refused(site, address, runtime):
+    assert site.run(*client(runtime), "--interfaces", address, "IShop", code=1) == ""
     assert "write a namespace and a name" in site.log("run")
