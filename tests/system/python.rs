@@ -21,7 +21,7 @@ use crate::{entries, environment, ignorable, needs, test};
 const TOP: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The folders in tests/ that run on one Python only. pyproject.toml lists them under `testpaths`.
-const OTHER_FOLDERS: [&str; 2] = ["features", "libraries"];
+const OTHER_FOLDERS: [&str; 3] = ["examples", "features", "libraries"];
 
 /// The modes of tests/python/conftest.py that repeat cases on another platform or Python.
 const MODES: [&str; 5] = ["children", "gevent", "eventlet", "python39", "python314"];
@@ -59,7 +59,7 @@ pub(crate) fn command() -> Command {
         .env("ZHIT", env!("CARGO_BIN_EXE_zhit"))
         .env(
             "PYTHONPATH",
-            format!("{TOP}/tests/support/python:{TOP}/tests/libraries"),
+            format!("{TOP}/tests/support/python:{TOP}/tests/libraries:{TOP}/tests"),
         )
         .env("PYTHONUNBUFFERED", "1");
     python

@@ -1,4 +1,4 @@
-/* The server of bindings.py. */
+/* The server of test_bindings.py. */
 #include "zhit.hpp"
 
 #include <cfenv>

@@ -1,4 +1,4 @@
-/* The server of classes.py. */
+/* The server of test_classes.py. */
 struct registration {}; /* the header has this name, too */
 
 #include "zhit.hpp"

@@ -1,4 +1,4 @@
-/* The server of large.py. */
+/* The server of test_large.py. */
 #include "zhit.hpp"
 
 struct Picture {

@@ -1,4 +1,4 @@
-/* The server of server.py: a library that forks, handles signals, and sends for ever. */
+/* The server of test_server.py: a library that forks, handles signals, and sends for ever. */
 #include "zhit.h"
 
 #include <signal.h>

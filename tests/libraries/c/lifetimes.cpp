@@ -1,4 +1,4 @@
-/* The server of streams.py and lifetimes.py. */
+/* The server of test_streams.py and test_lifetimes.py. */
 #include "zhit.hpp"
 
 #include <fstream>

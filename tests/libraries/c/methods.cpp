@@ -1,4 +1,4 @@
-// The server of methods.py: methods [ADDRESS]. It prints each event of its life, with the thread.
+// The server of test_methods.py: methods [ADDRESS]. It prints each event of its life, with the thread.
 // $METHOD, $BROADCAST and $TYPE each add a row to its tables.
 #define ZHIT_MESSAGE_MAX ((size_t)100000)
 #define ZHIT_LINE_MAX ((size_t)65536)

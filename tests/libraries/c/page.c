@@ -1,4 +1,4 @@
-/* The pages of client.py. Usage: page NAME ADDRESSES [KEY] */
+/* The pages of test_client.py. Usage: page NAME ADDRESSES [KEY] */
 #include "zhit.h"
 
 #include <assert.h>

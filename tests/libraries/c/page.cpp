@@ -1,4 +1,4 @@
-// The page of languages.py in C++. With one slot, the second Hit begins only after the first one was closed.
+// The page of test_client.py in C++. With one slot, the second Hit begins only after the first one was closed.
 #include "zhit.h"
 
 #include <iostream>

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from common import Page
 from support import Site, equal
-from twins import c_server, python_server
+from features.preload.twins import c_server, python_server
 
 
 def probes(pool, *server):

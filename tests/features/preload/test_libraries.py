@@ -1,19 +1,20 @@
-"""With --preload, each server is a copy of a template. The same checks run for zhit.h and for `zhit.serve`."""
-# needs: cc c++
+"""With --preload, each server is a copy of a template. The same cases run for zhit.h and for `zhit.serve`."""
 
 import contextlib
-import itertools
 import json
 import os
 import signal
 from pathlib import Path
 
 import fixtures
+import pytest
 from common import Page
-from support import PATIENCE, Site, equal, eventually
-from twins import c_server, python_server
+from support import PATIENCE, eventually
 
-NUMBERS = itertools.count()
+from .twins import c_server, python_server
+
+pytestmark = pytest.mark.needs("cc")
+
 CPP = """
 #include "zhit.hpp"
 
@@ -41,8 +42,8 @@ int main() {
 class Pool:
     """A worker that gives each Hit a new process."""
 
-    def __init__(self, *command):
-        self.name = f"pool{next(NUMBERS)}"
+    def __init__(self, site, *command):
+        self.name = "copies"
         flags = "--pool", self.name, "--preload", "--processes", "1", "--max-hits", "1", "--crashes", self.name
         self.worker = site.worker(*flags, "--server", "--", *command)
         self.socket = site.listener("--pool", self.name, "--wait", "60s", address=f"{self.name}.sock")
@@ -56,18 +57,28 @@ class Pool:
 
     def stop(self):
         self.worker.terminate()
-        equal(self.worker.wait(PATIENCE), 0)
+        assert self.worker.wait(PATIENCE) == 0
 
 
-def check_lives(*server):
+@pytest.fixture(params=["c", "python"])
+def language(request):
+    return request.param
+
+
+@pytest.fixture
+def server(site, language):
+    return c_server(site, "-std=c99") if language == "c" else python_server(site)
+
+
+def test_each_copy_has_its_own_life_and_inherits_no_buffer_or_exit_handler(site, language, server):
     """A plain fork would repeat the buffered line `load` and the template's exit handler in each copy, and share the file's position."""
     journal = site.write("journal", "")
-    pool = Pool(*server, "journal")
+    pool = Pool(site, *server, "journal")
     pids = [pool.ask("pids").split() for _ in range(3)]
     (template,) = {first for first, _, _ in pids}
     copies = {copy for _, in_setup, copy in pids if in_setup == copy != template}
-    equal(len(copies), 3)
-    equal([pool.ask("read") for _ in range(2)], ["4567", "4567"])
+    assert len(copies) == 3
+    assert [pool.ask("read") for _ in range(2)] == ["4567", "4567"]
 
     with pool.page() as page:
         leaver = page.ask(b"pids").split()[2].decode()
@@ -77,16 +88,17 @@ def check_lives(*server):
 
     pool.stop()
     lines = [line.split() for line in journal.read_text().splitlines()]
-    equal([line for line in lines if line[0] in ("load", "template-exit")], [["load", template], ["template-exit", template]])
+    assert [line for line in lines if line[0] in ("load", "template-exit")] == [["load", template], ["template-exit", template]]
     for copy in copies:
-        equal([event for event, pid in lines if pid == copy], ["setup", "teardown", "exit"])
-    return [event for event, pid in lines if pid == leaver]
+        assert [event for event, pid in lines if pid == copy] == ["setup", "teardown", "exit"]
+    # The Python server leaves with `os._exit`, which flushes nothing.
+    assert [event for event, pid in lines if pid == leaver] == (["setup", "exit"] if language == "c" else [])
 
 
-def check_rotation(*server):
+def test_new_copies_follow_a_rotated_log(site, server):
     """The log is renamed as logrotate does it, first without `create` and then with it."""
     journal = site.write("journal", "")
-    pool = Pool(*server, "journal")
+    pool = Pool(site, *server, "journal")
     for creates in False, True:
         journal.rename(site.folder / "journal.1")
         if creates:
@@ -97,53 +109,45 @@ def check_rotation(*server):
     pool.stop()
 
 
-def check_seeds(*server):
-    pool = Pool(*server, "seed")
+def test_each_copy_draws_different_random_numbers(site, server):
+    pool = Pool(site, *server, "seed")
     assert len({pool.ask("random") for _ in range(3)}) == 3
     pool.stop()
 
 
-def check_faults(signals, *server):
-    pool = Pool(*server)
+def test_a_crash_of_a_copy_is_reported_and_spares_the_template(site, server):
+    pool = Pool(site, *server)
     template = pool.ask("pids").split()[0]
     site.run("zhit", "client", "--pool", pool.name, "--wait", "60s", "crash", code=6)
     eventually("zhit reports the crash", lambda: any("SIGABRT" in path.read_text() for path in site.folder.glob(f"{pool.name}/*.zhit.txt")))
-    equal(pool.ask("pids").split()[0], template)
-
-    for number in signals:
-        with pool.page() as page:
-            before = page.ask(b"pids")
-            os.kill(template := int(before.split()[0]), number)
-            equal(page.ask(b"pids"), before)
-        eventually("a new template has a copy", lambda old=template: int(pool.ask("pids").split()[0]) != old)
-        eventually("the old template has ended", lambda old=template: not Path(f"/proc/{old}").exists())
+    assert pool.ask("pids").split()[0] == template
     pool.stop()
 
 
-def check_unseeded(*server):
-    """A program that never seeds `rand` draws the same numbers with and without --preload."""
+@pytest.mark.parametrize(("language", "number"), [("c", signal.SIGKILL), ("c", signal.SIGSTOP), ("python", signal.SIGKILL)], ids=str)
+def test_a_running_copy_outlives_a_template_that_dies_or_hangs(site, server, number):
+    pool = Pool(site, *server)
+    with pool.page() as page:
+        before = page.ask(b"pids")
+        os.kill(template := int(before.split()[0]), number)
+        assert page.ask(b"pids") == before
+    eventually("a new template has a copy", lambda: int(pool.ask("pids").split()[0]) != template)
+    eventually("the old template has ended", lambda: not Path(f"/proc/{template}").exists())
+    pool.stop()
+
+
+def test_a_c_program_that_never_seeds_rand_draws_the_same_numbers_as_without_preload(site):
+    server = c_server(site, "-std=c99")
     site.worker("--pool", "plain", "--server", "--", *server)
-    pool = Pool(*server)
-    equal(pool.ask("random"), site.run("zhit", "client", "--pool", "plain", "random").strip())
+    pool = Pool(site, *server)
+    assert pool.ask("random") == site.run("zhit", "client", "--pool", "plain", "random").strip()
     pool.stop()
 
 
-def check_cpp():
-    pool = Pool("sh", "-c", 'exec "$0" >> streams', fixtures.c(CPP, name="preload.cpp"))
+@pytest.mark.needs("c++")
+def test_cpp_copies_have_their_own_handles_and_destroy_only_their_own_statics(site):
+    pool = Pool(site, "sh", "-c", 'exec "$0" >> streams', fixtures.c(CPP, name="preload.cpp"))
     handles = {json.loads(pool.ask('{"method":"open"}\n'))["value"]["v"] for _ in range(2)}
-    equal(len(handles), 2)  # So a handle of one page is invalid in another.
+    assert len(handles) == 2  # So a handle of one page is invalid in another.
     pool.stop()
-    equal((site.folder / "streams").read_text().splitlines(), ["loaded", "freed in a copy", "freed in a copy", "freed in the template"])
-
-
-with Site() as site:
-    in_c, in_python = c_server(site, "-std=c99"), python_server(site)
-    equal(check_lives(*in_c), ["setup", "exit"])
-    equal(check_lives(*in_python), [])  # It has called `os._exit`.
-    for server in in_c, in_python:
-        check_seeds(*server)
-        check_rotation(*server)
-    check_faults([signal.SIGKILL, signal.SIGSTOP], *in_c)
-    check_faults([signal.SIGKILL], *in_python)
-    check_unseeded(*in_c)
-    check_cpp()
+    assert (site.folder / "streams").read_text().splitlines() == ["loaded", "freed in a copy", "freed in a copy", "freed in the template"]

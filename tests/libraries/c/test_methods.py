@@ -1,7 +1,4 @@
-"""A server of zhit_methods.h in C++: its life, exceptions, limits, broadcasts and invalid tables. The sanitizers find nothing."""
-# needs: c++ -fsanitize=address,undefined
-
-from __future__ import annotations
+"""A server of zhit_methods.h, compiled as C++ with sanitizers: its life cycle, exceptions, limits, broadcasts and invalid tables."""
 
 import base64
 import contextlib
@@ -10,11 +7,15 @@ import re
 import signal
 import socket
 import subprocess
+from pathlib import Path
 from typing import Any
 
 import common
 import fixtures
-from support import PATIENCE, Site, equal, eventually
+import pytest
+from support import PATIENCE, Site, eventually
+
+pytestmark = pytest.mark.needs("c++", "-fsanitize=address,undefined")
 
 UPLOAD = b'{"method":"upload","args":[{"$":"stream","v":0}]}\nabc'
 INVALID_ROWS = [
@@ -43,6 +44,12 @@ INVALID_ROWS = [
 ]
 
 
+@pytest.fixture(scope="module")
+def program():
+    flags = "-std=c++11", "-Wall", "-Wextra", "-Werror", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"
+    return fixtures.c(fixtures.TESTS / "c/methods.cpp", *flags)
+
+
 class Page(common.Page):
     def reply(self) -> tuple[bytes, bytes]:
         """Without a worker, the names of the method and of its error also arrive. This skips them."""
@@ -67,7 +74,7 @@ def events(site: Site, log: str) -> list[str]:
     return re.findall(r"<(.*) on \d+>", site.log(log))
 
 
-def serve(site: Site, name: str, **env: str) -> tuple[subprocess.Popen[Any], Page]:
+def serve(site: Site, program: Path, name: str, **env: str) -> tuple[subprocess.Popen[Any], Page]:
     """Starts the server without a worker, and returns it with a page."""
     path = str(site.folder / f"{name}.sock")
     process = site.start(program, path, log=name, env=env)
@@ -83,105 +90,110 @@ def serve(site: Site, name: str, **env: str) -> tuple[subprocess.Popen[Any], Pag
 def end(process: subprocess.Popen[Any], page: Page) -> None:
     """The exit code is 0 only if no memory has leaked."""
     page.socket.shutdown(socket.SHUT_WR)
-    equal(page.reply(), (b"", b""))
+    assert page.reply() == (b"", b"")
     page.close()
     process.terminate()
-    equal(process.wait(PATIENCE), 0)
+    assert process.wait(PATIENCE) == 0
 
 
-def check_invalid_tables(site: Site) -> None:
-    for number, (table, row, problem) in enumerate(INVALID_ROWS):
-        process = site.start(program, "never.sock", log=f"row{number}", env={table: row})
-        equal(process.wait(PATIENCE), 1)
-        (message,) = site.log(f"row{number}").splitlines()
-        assert message.startswith(f'cannot serve "{row}": ') and problem in message, message
+@pytest.mark.parametrize(("table", "row", "problem"), INVALID_ROWS, ids=[problem for _, _, problem in INVALID_ROWS])
+def test_an_invalid_table_is_explained_before_the_server_listens(site, program, table, row, problem):
+    process = site.start(program, "never.sock", log="server", env={table: row})
+    assert process.wait(PATIENCE) == 1
+    (message,) = site.log("server").splitlines()
+    assert message.startswith(f'cannot serve "{row}": ') and problem in message, message
     assert not (site.folder / "never.sock").exists()
 
 
-def check_life(site: Site) -> None:
+def test_one_thread_runs_the_whole_life_and_destroys_children_first(site, program):
     """The newest handle is that of the parent, and yet its children are destroyed first."""
-    process, page = serve(site, "life", ZHIT_SLOTS="1")
+    process, page = serve(site, program, "life", ZHIT_SLOTS="1")
     parent = call(page, "make", "parent")["value"]
-    equal(parent["class"], "native:Node")
+    assert parent["class"] == "native:Node"
     child = call(page, "child", "child", object=parent["v"])["value"]
     call(page, "child", "grandchild", object=child["v"])
     call(page, "self", object=parent["v"])
     end(process, page)
     destroyed = ["destroy grandchild", "destroy child", "destroy parent"]
-    equal(events(site, "life"), ["setup shared", "open thread", *destroyed, "close page", "teardown thread"])
-    equal(len(set(re.findall(r" on (\d+)>", site.log("life")))), 1)
+    assert events(site, "life") == ["setup shared", "open thread", *destroyed, "close page", "teardown thread"]
+    assert len(set(re.findall(r" on (\d+)>", site.log("life")))) == 1
 
 
-def check_ownership(site: Site) -> None:
-    """A copy does not keep its original alive, and an object that its method has freed is not destroyed again."""
-    process, page = serve(site, "ownership")
+def test_a_copy_keeps_nothing_alive_and_a_freed_object_is_not_destroyed_again(site, program):
+    process, page = serve(site, program, "ownership")
     original = call(page, "make", "original")["value"]["v"]
     copy = call(page, "copy", "copy", object=original)["value"]["v"]
     call(page, "finish", object=copy, release=[original])
-    equal(events(site, "ownership")[-2:], ["destroy original", "destroy copy"])
+    assert events(site, "ownership")[-2:] == ["destroy original", "destroy copy"]
     successor = call(page, "make", "successor")["value"]["v"]
     assert "its handle is released" in error_of(call(page, "self", object=copy))
     call(page, "self", object=successor, release=[copy])
     end(process, page)
-    equal([event for event in events(site, "ownership") if "destroy" in event][2:], ["destroy successor"])
+    assert [event for event in events(site, "ownership") if "destroy" in event][2:] == ["destroy successor"]
 
 
-def check_exceptions(site: Site) -> None:
-    process, page = serve(site, "exceptions")
-    equal(error_of(call(page, "throw_it", "standard")), "native:CppException: 100% wrong")
-    equal(error_of(call(page, "throw_it", "number")), "native:CppException: an exception that is no std::exception: int")
-    equal(error_of(call(page, "throw_it", "library")), "native:LibraryError: caught in around")
-    equal(events(site, "exceptions")[-3:], ["destroy standard", "destroy number", "destroy library"])
-    call(page, "skip_next")
-    equal(error_of(call(page, "make", "skipped")), "native:Aborted: make(text name) has not returned")
+def test_an_exception_becomes_an_error_and_destroys_its_result(site, program):
+    process, page = serve(site, program, "exceptions")
+    assert error_of(call(page, "throw_it", "standard")) == "native:CppException: 100% wrong"
+    assert error_of(call(page, "throw_it", "number")) == "native:CppException: an exception that is no std::exception: int"
+    assert error_of(call(page, "throw_it", "library")) == "native:LibraryError: caught in around"
+    assert events(site, "exceptions")[-3:] == ["destroy standard", "destroy number", "destroy library"]
     end(process, page)
 
 
-def check_limits(site: Site) -> None:
-    process, page = serve(site, "limits")
+def test_a_method_that_around_skips_is_reported_as_aborted(site, program):
+    process, page = serve(site, program, "skipped")
+    call(page, "skip_next")
+    assert error_of(call(page, "make", "skipped")) == "native:Aborted: make(text name) has not returned"
+    end(process, page)
+
+
+def test_an_oversized_message_names_its_limit(site, program):
+    process, page = serve(site, program, "limits")
     for kind, most, limit in (("text", 65_500, "LINE"), ("bytes", 100_000, "MESSAGE"), ("pieces", 100_000, "MESSAGE")):
         assert f"ZHIT_{limit}_MAX" in error_of(call(page, "large", kind, most + 100))
         assert "value" in call(page, "large", kind, most)
-    equal(call(page, "large", "pieces", 3_000_000, accept=["pieces"]), {"piece": 1 << 20})
-    equal(error_of(call(page, "large", "error", 5000)), "native:Long: " + "x" * 4000)
+    assert call(page, "large", "pieces", 3_000_000, accept=["pieces"]) == {"piece": 1 << 20}
+    assert error_of(call(page, "large", "error", 5000)) == "native:Long: " + "x" * 4000
     assert "ZHIT_LINE_MAX" in error_of(call(page, "make", "x" * 65_536))
     end(process, page)
 
 
-def check_wrong_accessor(site: Site) -> None:
-    process, page = serve(site, "accessor")
+def test_reading_an_argument_with_the_wrong_accessor_aborts(site, program):
+    process, page = serve(site, program, "accessor")
     with contextlib.closing(page):
         page.send(b'{"method":"misread","args":[1]}\n')
-        equal(process.wait(PATIENCE), -signal.SIGABRT)
+        assert process.wait(PATIENCE) == -signal.SIGABRT
     assert "cannot run misread(int number): it reads number with zhit_double" in site.log("accessor")
 
 
-def check_exit_after_lost(site: Site) -> None:
-    process, page = serve(site, "lost", EXIT_AFTER_LOST="1")
+def test_a_call_that_outlives_its_hit_ends_the_server(site, program):
+    process, page = serve(site, program, "lost", EXIT_AFTER_LOST="1")
     page.send(b'{"method":"hang"}\n')
     eventually("the call hangs", lambda: "hang" in events(site, "lost"))
     page.close()
-    equal(process.wait(PATIENCE), 70)
+    assert process.wait(PATIENCE) == 70
 
 
-def check_broadcasts(site: Site) -> None:
+def test_broadcasts_reach_only_their_own_table_as_json_or_base64(site, program):
     def broadcast(request: str) -> str:
         return site.run("zhit", "broadcast", request)
 
+    site.worker("--slots", "2", "--broadcast-to-server", "--server", "--", program)
     for word in (b"a", b"ab", b"abc"):  # Each length has another padding.
         output = broadcast(base64.b64encode(b'{"method":"context","args":["%b"]}\n' % word).decode())
         reply = base64.b64decode(re.findall(r"\d+ (ey\S+)", output)[0], validate=True)
-        equal(reply, b'{"value":["shared",{"$":"bytes","v":0}],"buffers":[%d]}\n%b' % (len(word), word))
+        assert reply == b'{"value":["shared",{"$":"bytes","v":0}],"buffers":[%d]}\n%b' % (len(word), word)
     assert "the table `broadcasts` has no such method" in broadcast('{"method":"make","args":["a"]}')
     assert "word must be text" in broadcast('{"method":"context","args":[1]}')
 
 
-def check_cut_streams(site: Site, address: str) -> None:
-    """Neither a page that disconnects nor a deadline makes a stream whole, although a worker is in between."""
-
+def test_neither_a_disconnect_nor_a_deadline_makes_a_cut_stream_look_whole(site, program):
     def results() -> list[str]:
         return [event for event in events(site, "worker") if event.startswith("received")]
 
+    site.worker("--slots", "2", "--broadcast-to-server", "--server", "--", program)
+    address = site.listener("--wait", "30s")
     with contextlib.closing(Page(address)) as page:
         page.ask(UPLOAD)
         page.send(UPLOAD, b"D")
@@ -194,19 +206,4 @@ def check_cut_streams(site: Site, address: str) -> None:
         with contextlib.suppress(OSError):
             page.send(b"late")
         eventually("the third upload has ended", lambda: len(results()) == 3)
-    equal(results(), ["received 0 0", "received -1 -1", "received -1 -1"])
-
-
-with Site() as site:
-    flags = "-std=c++11", "-Wall", "-Wextra", "-Werror", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"
-    program = fixtures.c(fixtures.TESTS / "c/methods.cpp", *flags)
-    check_invalid_tables(site)
-    check_life(site)
-    check_ownership(site)
-    check_exceptions(site)
-    check_limits(site)
-    check_wrong_accessor(site)
-    check_exit_after_lost(site)
-    site.worker("--slots", "2", "--broadcast-to-server", "--server", "--", program)
-    check_broadcasts(site)
-    check_cut_streams(site, site.listener("--wait", "30s"))
+    assert results() == ["received 0 0", "received -1 -1", "received -1 -1"]

@@ -1,29 +1,27 @@
-"""Two servers for the tests of --preload, which answer the same requests: c/preload.c, and its twin in Python."""
+"""The Python twin of twin.c: twin.py DATA [journal | no-second-sandbox]. twins.py copies it next to server.py."""
 
-from __future__ import annotations
-
+import atexit
+import os
+import random
 import sys
+import tempfile
 
-import fixtures
-from support import LIBRARIES, Site, Word
-
-DATA = "0123456789abcdef"
-PYTHON = """
-import atexit, os, random, sys, tempfile
 import server
 
 template, data = os.getpid(), os.open(sys.argv[1], os.O_RDONLY)
 os.lseek(data, 4, os.SEEK_SET)
-journal = open("journal", "a") if "journal" in sys.argv else None
+journal = open("journal", "a") if "journal" in sys.argv else None  # noqa: SIM115
 random.seed(template)
 
 if "no-second-sandbox" in sys.argv:
     apply = server._Template._apply
     server._Template._apply = lambda self, entry, files: os.close(files.pop(0)) if entry == "sandbox" else apply(self, entry, files)
 
+
 def note(event):
     if journal:
-        journal.write(f"{event} {os.getpid()}\\n")
+        journal.write(f"{event} {os.getpid()}\n")
+
 
 def setup():
     global setup_pid
@@ -31,12 +29,14 @@ def setup():
     note("setup")
     atexit.register(note, "exit")
 
+
 def probe(path, flags):
     try:
         os.close(os.open(path, flags, 0o600))
     except OSError:
         return "denied"
     return "opened"
+
 
 def call(state, request):
     assert os.path.isdir(folder), "a copy has removed the template's folder"
@@ -52,17 +52,8 @@ def call(state, request):
         "create": lambda: probe(path, os.O_WRONLY | os.O_CREAT),
     }[word]()
 
+
 atexit.register(note, "template-exit")
 note("load")
 with tempfile.TemporaryDirectory() as folder:
     server.serve(lambda: None, call, setup=setup, teardown=lambda: note("teardown"))
-"""
-
-
-def c_server(site: Site, *flags: str) -> tuple[Word, ...]:
-    return fixtures.c(fixtures.TESTS / "c/preload.c", "-g", *flags), site.write("code/data", DATA)
-
-
-def python_server(site: Site) -> tuple[Word, ...]:
-    site.write("code/server.py", (LIBRARIES / "python/server.py").read_text())
-    return sys.executable, site.write("code/twin.py", PYTHON), site.write("code/data", DATA)

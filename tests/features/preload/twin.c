@@ -1,4 +1,4 @@
-/* A server that loads something before it serves: preload DATA [journal | seed]. ../twins.py has it in Python. */
+/* A server that loads something before it serves: twin DATA [journal | seed]. twin.py has it in Python. */
 #include "zhit.h"
 
 static long template_pid;

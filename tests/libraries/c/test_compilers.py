@@ -1,0 +1,128 @@
+"""The headers compile without a warning, also for old servers. Unsafe bindings do not compile, and the only errors say what to write."""
+
+import re
+import sys
+
+import fixtures
+import pytest
+from common import SERVER
+from support import LIBRARIES, PATIENCE
+
+pytestmark = pytest.mark.needs("gcc", "g++")
+
+NEEDS_CLANG = pytest.mark.needs("clang", "clang++", "-fsanitize=address,undefined")
+DRIVER = LIBRARIES / "conformance/drivers/c-methods/driver.c"
+# Clang may warn about padding, old standards, casts that C needs, and pointer arithmetic.
+ALLOWED = (
+    "padded",
+    "declaration-after-statement",
+    "old-style-cast",
+    "zero-as-null-pointer-constant",
+    "c++98-compat-pedantic",
+    "unknown-warning-option",
+    "unsafe-buffer-usage",
+)
+EVERYTHING = "-Weverything", *(f"-Wno-{name}" for name in ALLOWED), "-Werror"
+# It lists only the fields of an older version.
+OLD_SERVER = """
+#include "zhit.h"
+static void call(void *state, zhit_hit *hit) { zhit_write(hit, state, 0); }
+int main(void) { zhit_server server = {sizeof server, NULL, NULL, call, NULL, NULL}; return zhit_serve(&server, NULL); }
+"""
+OWN_NAMES = """
+#include <complex.h>
+#include "zhit.hpp"
+int abi = sizeof I;
+"""
+TYPES = "struct Doc {}; struct Shape { virtual ~Shape(); };"
+WRONG = {
+    "[] { return new Doc; }": "add zhit::owned",
+    "[](double *, int) {}": "uses std::vector for an array",
+    "[](int &) {}": "write const &",
+    "[](Doc &doc) -> Doc & { return doc; }": "add zhit::borrowed, or return a copy",
+    "[](std::map<int, int>) {}": "keys of a map must be std::string",
+    "[](const Shape &shape) -> const Shape & { return shape; }": "would lose the derived class",
+    "[](const std::unique_ptr<Doc> &) {}": "would destroy the object",
+    "[](std::function<void()>) {}": "write a zhit::convert",
+    "[](std::tuple<const int &>) {}": "a tuple of references",
+}
+PAIR = "struct {0} {{ int *get(int); const int *get(int) const noexcept; int *end(); const int *end() const; }};"
+OVERLOAD = "choose one with zhit::overload"
+WRONG_METHODS = {
+    'type<A>("A").method("f(a)", &A::get, zhit::borrowed)': OVERLOAD,
+    'type<B>("B").generator("f(a)", &B::get)': OVERLOAD,
+    'type<C>("C").generator("f()", &C::end, &C::end, zhit::borrowed)': OVERLOAD,
+    'function("f()", zhit::bind_back(&D::get, 1))': OVERLOAD,
+    'function("f(a)", [](std::string) { return A(); }, zhit::keep<0>)': "a stream or a copy ends with its call",
+    'function("f(a)", [](std::istream &) { return A(); }, zhit::keep<0>)': "a stream or a copy ends with its call",
+    'function("f(a)", [](const char *) { return 0; }, zhit::keep<0>)': "bind a method, or return the object",
+}
+
+
+def compile_client(compiler, standard, warnings):
+    # Some warnings need the optimizer.
+    fixtures.c(SERVER.with_name("pages.c"), "-O1", "-pthread", f"-std={standard}", *warnings, compiler=compiler)
+
+
+def errors_in(site, types, statements):
+    """Compiles bindings that must fail, and returns the compiler's errors."""
+    lines = "".join(f"server.{statement};\n" for statement in statements)
+    source = site.write("wrong.cpp", f'#include "zhit.hpp"\n{types}\nvoid f(zhit::server &server) {{{lines}}}')
+    assert site.start("g++", "-std=c++17", "-fsyntax-only", f"-I{LIBRARIES}/c", source, log="g++", env={"LC_ALL": "C"}).wait(PATIENCE) == 1
+    return re.findall(r"error: (.*)", site.log("g++"))
+
+
+@pytest.mark.parametrize(("compiler", "standard"), [("gcc", "c99"), ("gcc", "c11"), ("g++", "c++17")])
+def test_a_client_compiles_without_warnings_in_gcc(compiler, standard):
+    compile_client(compiler, standard, fixtures.PEDANTIC)
+
+
+def test_a_server_with_methods_compiles_as_c99():
+    fixtures.c(DRIVER, "-std=c99", "-O1", "-c", *fixtures.PEDANTIC, compiler="gcc")
+
+
+@pytest.mark.parametrize("exceptions", ["-fexceptions", "-fno-exceptions"])
+def test_a_server_with_methods_compiles_as_cpp11(exceptions):
+    fixtures.c(DRIVER, "-std=c++11", exceptions, "-fsyntax-only", *fixtures.PEDANTIC, compiler="g++")
+
+
+def test_the_cpp_header_leaves_the_applications_names_alone():
+    fixtures.c(OWN_NAMES, "-std=gnu++17", "-fsyntax-only", name="names.cpp")
+
+
+@pytest.mark.parametrize("name", ["old.c", "old.cpp"])
+def test_a_server_for_an_older_release_compiles_without_warnings(name):
+    fixtures.c(OLD_SERVER, "-Wall", "-Werror", "-fsyntax-only", name=name)
+
+
+def test_each_unsafe_binding_gives_one_error_that_says_what_to_write(site):
+    errors = errors_in(site, TYPES, (f'function("f()", {function})' for function in WRONG))
+    assert len(errors) == len(WRONG)
+    for advice in WRONG.values():
+        assert sum(advice in error for error in errors) == 1
+
+
+def test_overloads_and_an_impossible_keep_give_errors_that_say_what_to_write(site):
+    errors, remedies = errors_in(site, "".join(map(PAIR.format, "ABCD")), WRONG_METHODS), WRONG_METHODS.values()
+    assert sorted(next((advice for advice in remedies if advice in error), error) for error in errors) == sorted(remedies)
+
+
+@pytest.mark.release
+@NEEDS_CLANG
+@pytest.mark.parametrize(("compiler", "standard"), [("clang", "c99"), ("clang", "c11"), ("clang++", "c++17")])
+def test_a_client_compiles_without_warnings_in_clang(compiler, standard):
+    compile_client(compiler, standard, EVERYTHING)
+
+
+@pytest.mark.release
+@NEEDS_CLANG
+def test_a_server_with_methods_compiles_as_cpp11_in_clang():
+    fixtures.c(DRIVER, "-std=c++11", "-fsyntax-only", *EVERYTHING, compiler="clang++")
+
+
+@pytest.mark.release
+@NEEDS_CLANG
+def test_a_server_with_methods_conforms_under_clangs_sanitizers(site):
+    sanitizers = "-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"
+    driver = fixtures.c(DRIVER, "-std=c99", "-pthread", *EVERYTHING, *sanitizers, compiler="clang")
+    print(site.run(sys.executable, LIBRARIES / "conformance/run", "methods-server", "--", driver, seconds=3 * PATIENCE))

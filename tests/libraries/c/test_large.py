@@ -1,0 +1,104 @@
+"""Large values need no copies, their memory is reused and then freed, and replies keep the bytes that records have."""
+
+import array
+import json
+import math
+import random
+import re
+from contextlib import closing
+from pathlib import Path
+
+import fixtures
+import pytest
+from common import Page, frame
+from support import equal_bytes, eventually
+
+pytestmark = pytest.mark.needs("c++")
+
+BYTES, MB = {"$": "bytes", "v": 0}, 1_000_000
+
+
+class Server:
+    """A new server with one Hit. A shared one would remember the peak memory of other cases."""
+
+    def __init__(self, site, program):
+        site.worker("--server", "--", program)
+        self.page, self.dice = Page(site.listener("--wait", "30s")), random.Random(1)
+        self.process = Path("/proc", str(json.loads(self.call("pid")[0])["value"]))
+
+    def call(self, method, *args, data=b"", **more):
+        self.page.send(json.dumps({"method": method, "args": args, "buffers": [len(data)], **more}).encode() + b"\n", b"D")
+        for start in range(0, len(data), size := self.dice.choice([5000, 70_000, 30 * MB])):
+            self.page.socket.sendall(frame(b"D", data[start : start + size]))
+        return self.page.ask(b"").split(b"\n", 1)
+
+    def megabytes(self, kind):
+        return int(re.search(rf"{kind}:\s*(\d+)", (self.process / "status").read_text())[1]) * 1024 / MB
+
+    def page_faults(self):
+        return int((self.process / "stat").read_text().split()[9])
+
+
+@pytest.fixture(scope="module")
+def program():
+    return fixtures.c(fixtures.TESTS / "c/large.cpp", *fixtures.WARNINGS)
+
+
+@pytest.fixture
+def server(site, program):
+    server = Server(site, program)
+    with closing(server.page):
+        yield server
+
+
+def test_a_large_value_needs_no_extra_copy_and_an_idle_server_frees_it(server):
+    body, idle = server.dice.randbytes(20 * MB), server.megabytes("VmRSS")
+    equal_bytes(server.call("view", BYTES, data=body)[1], body)
+    assert server.megabytes("VmHWM") < idle + 25
+    eventually("the idle server has freed its block", lambda: server.megabytes("VmRSS") < idle + 5)
+    equal_bytes(server.call("copy", BYTES, data=body)[1], body)
+    assert server.megabytes("VmHWM") < idle + 45
+
+
+def test_a_reused_block_holds_no_stale_bytes(server):
+    body = server.dice.randbytes(MB)
+
+    def reuses():
+        before = server.page_faults()
+        server.call("view", BYTES, data=body)
+        return server.page_faults() - before < 50
+
+    eventually("a call reuses the block of the last one", reuses)
+    equal_bytes(server.call("zeros", MB)[1], bytes(MB))
+    equal_bytes(server.call("picture", BYTES, data=body)[1], body * 2)
+
+
+def test_a_records_destructor_still_finds_its_fields(server):
+    server.call("lease", 50_000)
+    assert server.call("released")[0] == b'{"value":50000}'
+
+
+def test_a_reply_leaves_the_bytes_of_a_lasting_value_in_place(server):
+    for name, size in [("lasting_record", 200_000), ("lasting_vector", 100_000)] * 2:
+        assert len(server.call(name)[1]) == size
+
+
+def test_doubles_have_the_same_digits_as_in_printf(server):
+    dice, call = server.dice, server.call
+    numbers = [number for number in array.array("d", dice.randbytes(80_000)) if math.isfinite(number)]
+    numbers += [math.ldexp(dice.getrandbits(bits), dice.randint(-16, 56) - bits) for bits in range(1, 54) for _ in range(1000)]
+    powers = [base**power for base in (2.0, 10.0) for power in range(-20, 60)]
+    numbers += [math.nextafter(power, end) for power in powers for end in (0, power, math.inf)] + [0.0, -0.0, -0.1]
+    marker = {"$": "ndarray", "v": 0, "dtype": "<f8", "shape": [len(numbers)]}
+    wanted = [re.sub(r"^(-?\d+)$", r"\1.0", f"{-number:.17g}") for number in numbers]
+    for line, _ in call("negate", marker, data=array.array("d", numbers).tobytes()), call("negate", numbers):
+        got = json.loads(line, parse_float=str)["value"]
+        assert ([pair for pair in zip(got, wanted) if pair[0] != pair[1]][:3], len(got)) == ([], len(wanted))
+
+
+@pytest.mark.parametrize("size", [1000, 65536, 70_000, 200_000, MB])
+def test_pieces_have_the_same_size_however_the_library_writes(server, size):
+    body = server.dice.randbytes(500_000)
+    pieces = [body[start : start + 65536] for start in range(0, len(body), 65536)]
+    wanted = b"".join(b'{"piece":%d}\n' % len(piece) + piece for piece in pieces) + b'{"value":[500000,500000]}\n'
+    equal_bytes(b"\n".join(server.call("pipe", BYTES, size, data=body, accept=["pieces"])), wanted)
