@@ -1,12 +1,12 @@
-"""The suite for calls finds faults: the client for Node and the class of the server fail it if one line is changed."""
-
-# needs: node
-# release: tests of the test tools
+"""The suite for calls finds faults in the Node client and in the server's class."""
 
 import shutil
 import sys
 
-from support import LIBRARIES, ROOT, Site, equal
+import pytest
+from support import LIBRARIES, ROOT
+
+pytestmark = [pytest.mark.release, pytest.mark.needs("node")]
 
 CLIENT = ("calls-client", "node-calls", "node/zhit.mjs")
 SERVER = ("calls-server", "python-class", "conformance/drivers/python-class/sample.py")
@@ -24,14 +24,16 @@ FAULTS = [
     (SERVER, "A generator", "yield from range(end)", "yield from map(float, range(end))"),
 ]
 
-with Site() as site:
+
+@pytest.mark.parametrize(("target", "conversation", "right", "wrong"), FAULTS, ids=[fault[1] for fault in FAULTS])
+def test_one_changed_line_fails_its_conversation(site, target, conversation, right, wrong):
+    role, driver, file = target
     (site.folder / "python").symlink_to(ROOT / "python")
     for name in ("conformance", "node"):
         shutil.copytree(LIBRARIES / name, site.folder / "libraries" / name)
-    for (role, driver, file), conversation, right, wrong in FAULTS:
-        source = (LIBRARIES / file).read_text(encoding="utf-8")
-        equal((right, source.count(right)), (right, 1))
-        site.write(f"libraries/{file}", source.replace(right, wrong))
-        start = f"libraries/conformance/drivers/{driver}/start"
-        output = site.run(sys.executable, "libraries/conformance/run", role, "--only", conversation, "--", start, code=1)
-        assert "1 failed" in output and "for 30 s" not in output and "has exited" not in output, output
+    source = (LIBRARIES / file).read_text(encoding="utf-8")
+    assert source.count(right) == 1
+    site.write(f"libraries/{file}", source.replace(right, wrong))
+    start = f"libraries/conformance/drivers/{driver}/start"
+    output = site.run(sys.executable, "libraries/conformance/run", role, "--only", conversation, "--", start, code=1)
+    assert "1 failed" in output and "for 30 s" not in output and "has exited" not in output, output

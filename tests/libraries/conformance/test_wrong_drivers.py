@@ -1,14 +1,14 @@
 """The suite finds faults: a small client and a small server pass some conversations, and fail them if one line is changed."""
 
-# needs: openssl
-# release: tests of the test tools
-
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
-from support import LIBRARIES, equal
+import pytest
+from support import LIBRARIES
+
+pytestmark = [pytest.mark.release, pytest.mark.needs("openssl")]
 
 SHARED = r"""
 import socket, ssl, sys
@@ -95,6 +95,7 @@ FAULTS = [
     ("server", RUNS, 'if kind == b"E":', 'echoes += kind == b"D"\n            if kind == b"E":', "got:      counters 1 0"),
     ("server", UNKNOWN, 'if kind in b"DE": ', "", 'expected: receive reply "ab"'),
 ]
+RIGHT = {"client": SHARED + CLIENT, "server": SHARED + SERVER}
 
 
 def run(role, source, *options):
@@ -108,27 +109,37 @@ def run(role, source, *options):
     return ended.returncode, ended.stdout
 
 
-RIGHT = {"client": SHARED + CLIENT, "server": SHARED + SERVER}
+@pytest.mark.parametrize("role", RIGHT)
+def test_the_unchanged_driver_passes(role):
+    assert run(role, RIGHT[role], *(f"--only={fault[1]}" for fault in FAULTS if fault[0] == role))[0] == 0
 
-for role, source in RIGHT.items():
-    equal(run(role, source, *(f"--only={fault[1]}" for fault in FAULTS if fault[0] == role))[0], 0)
 
-for role, conversation, right, wrong, report in FAULTS:
-    equal(RIGHT[role].count(right), 1)
+@pytest.mark.parametrize(("role", "conversation", "right", "wrong", "report"), FAULTS, ids=[f"{fault[0]}: {fault[4]}" for fault in FAULTS])
+def test_one_changed_line_fails_its_conversation(role, conversation, right, wrong, report):
+    assert RIGHT[role].count(right) == 1
     code, output = run(role, RIGHT[role].replace(right, wrong), "--only", conversation)
-    equal((wrong, code, report in output), (wrong, 1, True))
+    assert code == 1 and report in output
 
-# The small client writes all of a request before it reads.
-code, output = run("client", RIGHT["client"], "--only", "large-bodies: The client reads", "--skip", "pieces", "--patience", "0.5")
-equal((code, "1 failed" in output), (1, True))
 
-# A driver that hangs costs three timeouts.
-code, output = run("client", "import time; input(); print('abilities', flush=True); time.sleep(600)", "--patience", "0.1")
-equal((code, "3 failed" in output, "not played after 3 timeouts" in output), (1, True, True))
+def test_a_client_that_writes_its_whole_request_before_it_reads_fails():
+    code, output = run("client", RIGHT["client"], "--only", "large-bodies: The client reads", "--skip", "pieces", "--patience", "0.5")
+    assert code == 1 and "1 failed" in output
 
-for role in RIGHT:
+
+def test_a_driver_that_hangs_costs_only_three_timeouts():
+    code, output = run("client", "import time; input(); print('abilities', flush=True); time.sleep(600)", "--patience", "0.1")
+    assert code == 1 and "3 failed" in output and "not played after 3 timeouts" in output
+
+
+@pytest.mark.parametrize("role", RIGHT)
+def test_a_driver_that_cannot_start_shows_its_error(role):
     code, output = run(role, "raise SystemExit('cannot compile')")
-    equal((code, "cannot compile" in output), (2, True))
+    assert code == 2 and "cannot compile" in output
 
-equal(run("client", RIGHT["client"], "--only", "no such title")[0], 2)
-equal(run("client", RIGHT["client"], "--require", "cancel")[0], 2)
+
+def test_selecting_no_conversation_is_a_usage_error():
+    assert run("client", RIGHT["client"], "--only", "no such title")[0] == 2
+
+
+def test_requiring_an_ability_that_the_driver_lacks_is_a_usage_error():
+    assert run("client", RIGHT["client"], "--require", "cancel")[0] == 2
