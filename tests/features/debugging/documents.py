@@ -65,16 +65,19 @@ if __name__ == "__main__":
 """
 
 
-def servers(site):
-    """Returns the command of each language. With an address as a further word, it listens there."""
+def without_core_files():
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+
+
+def servers(site):
+    """Returns the command of each language. Append an address to make the server listen there."""
     site.env["PYTHONPATH"] = str(ROOT / "python")
     in_c = fixtures.c(IN_C, "-w", name="library.c")
     return {"c": [in_c], "python": [sys.executable, site.write("library.py", IN_PYTHON)]}
 
 
 def report_of(site, error):
-    """Returns the report that an error names, as soon as it has its Hits."""
+    """Returns the report that an error names, as soon as it has been written."""
     path = site.folder / re.search(r"see the report ([^;]+)", str(error))[1]
     return eventually("the report is written", lambda: path.exists() and path.read_text())
 

@@ -1,0 +1,106 @@
+"""Errors, reports, logs, tables and metrics name the method, for C and Python and on each route. They never show its arguments."""
+
+import contextlib
+import re
+import sys
+import urllib.request
+
+import pytest
+import zhit
+from support import eventually, free_port, limits, raises
+
+from .documents import lines_of, report_of, servers, without_core_files
+
+pytestmark = pytest.mark.needs("cc")
+
+CALLS = 300  # A loan's shared memory holds only the last 64.
+ROUTES = ["c", "recorded", "python", "far-c", "far-python"]
+
+
+class Pool:
+    """A worker with one slot and an access log, its listener, and `zhit metrics`."""
+
+    def __init__(self, site, route):
+        self.site, self.port = site, free_port()
+        command, flags = servers(site)["python" if "python" in route else "c"], ["--slots", "1", "--access-log", "access.log"]
+        if route.startswith("far"):
+            site.start(*command, far := f"tcp://127.0.0.1:{free_port()}", preexec_fn=without_core_files)
+            flags += ["--connect", far]
+        elif route == "recorded":  # This worker lends no connection.
+            flags += ["--record", "records", "--server", "--", *command]
+        else:
+            flags += ["--processes", "1", "--crashes", "crashes", "--server", "--", *command]
+        site.start("zhit", "metrics", str(self.port))
+        site.worker(*flags, preexec_fn=without_core_files)
+        self.address = site.listener("--wait", "60s")
+
+    def open(self, **options):
+        return zhit.Pool(address=self.address, **options).open()
+
+    def logged(self):
+        return {(line.get("method"), line.get("status"), line.get("raised")) for line in lines_of(self.site.log("access"))}
+
+    def totals(self):
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{self.port}/metrics") as reply:
+            found = re.findall(r'zhit_method_(\w+)_total{pool="default",worker="\w+",method="(.+)"} (\S+)', reply.read().decode())
+        return {(method, what): float(value) for what, method, value in found if float(value) and method not in ("__init__", "create")}
+
+
+@pytest.fixture
+def pool(site, route):
+    yield Pool(site, route)
+    assert "confidential" not in site.log("access") + site.log("worker")
+
+
+@pytest.mark.parametrize("route", ROUTES)
+def test_calls_errors_and_a_crash_are_logged_and_counted_by_method(site, pool, route):
+    with pool.open() as library:
+        doc = library.create()
+        assert {doc.size() for _ in range(CALLS)} == {0}
+        with raises(Exception, "confidential"):
+            library.fail("confidential")
+        with raises(AttributeError):
+            library.confidential()
+        with raises(zhit.Lost, "during Doc.merge, the server") as caught:
+            doc.merge(doc)
+    if not route.startswith("far"):
+        assert ", method Doc.merge" in report_of(site, caught[0])
+    wanted = {("Doc.size", "ok", None), ("fail", "ok", "Broken"), ("Doc.merge", "lost", None)}
+    eventually("the access log has the calls", lambda: wanted <= pool.logged())
+
+    eventually("the metrics have the crash", lambda: ("Doc.merge", "crashes") in pool.totals())
+    found = pool.totals()
+    assert found["Doc.size", "seconds"] > 0
+    counts = {key: count for key, count in found.items() if key[1] != "seconds"}
+    ones = [("fail", "calls"), ("fail", "raised"), ("Doc.merge", "calls"), ("Doc.merge", "crashes")]
+    assert counts == {("Doc.size", "calls"): CALLS, **dict.fromkeys(ones, 1)}
+
+
+@pytest.mark.parametrize("route", ["c", "python"])
+def test_a_deadline_names_the_method_that_hangs(site, pool):
+    for seconds in limits(1):
+        with contextlib.suppress(zhit.Timeout), pool.open(timeout=seconds) as library:
+            doc = library.create()
+            with raises(zhit.Timeout, f"during Doc.hang, the deadline of {seconds}s passed"):
+                doc.hang()
+            break
+    eventually("the log has the deadline", lambda: "during Doc.hang, the deadline" in site.log("worker"))
+    eventually("the access log has it", lambda: ("Doc.hang", "deadline", None) in pool.logged())
+    eventually("the metrics have it", lambda: pool.totals().get(("Doc.hang", "deadlines")) == 1)
+    eventually("a report has it", lambda: any(", method Doc.hang" in path.read_text() for path in (site.folder / "crashes").iterdir()))
+
+
+@pytest.mark.parametrize("route", ["c", "python"])
+def test_a_sigkill_from_outside_points_to_a_lack_of_memory(site, pool):
+    with pool.open() as library, raises(zhit.Lost, "the usual cause is a lack of memory; its last known size was") as caught:
+        library.die()
+    assert "zhit has not sent it" in report_of(site, caught[0])
+
+
+@pytest.mark.parametrize("route", ["c", "python"])
+def test_ping_shows_the_method_of_a_running_call(site, pool):
+    code = f"import zhit\nwith zhit.Pool(address={pool.address!r}, timeout=None).open() as library: library.create().hang()"
+    site.start(sys.executable, "-c", code)
+    hits = ("zhit", "ping", "--hits", "--pool", "default")
+    eventually("the table has the method", lambda: "  Doc.hang: " in site.run(*hits, code=None))
+    assert [hit["method"] for hit in lines_of(site.run(*hits, "--format", "json"))] == ["Doc.hang"]
