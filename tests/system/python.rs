@@ -47,7 +47,7 @@ const MAIN_FILES: [&str; 12] = [
 ];
 
 /// The files that the [`PYTHONS`] do not repeat. `windows` tests its own interpreter, whichever Python runs pytest.
-const ON_ONE_PYTHON: [&str; 2] = ["native_batches", "windows"];
+const ON_ONE_PYTHON: [&str; 3] = ["native_batches", "third_party_values", "windows"];
 
 /// pytest's exit code if no case has been selected.
 const NO_CASES: i32 = 5;

@@ -1,13 +1,14 @@
-"""examples/office: the web page and the command convert documents in the same servers, and a bad upload costs only its own page."""
-# needs: landlock /usr/lib/libreoffice/program/libswlo.so pdftotext curl
-# release: large programs
+"""examples/office: a web application and a command convert documents in the same sandboxed servers."""
 
 import shutil
 import socket
 import sys
 import zipfile
 
-from support import PATIENCE, ROOT, Site, equal, eventually
+import pytest
+from support import PATIENCE, ROOT, eventually
+
+pytestmark = [pytest.mark.release, pytest.mark.needs("landlock", "/usr/lib/libreoffice/program/libswlo.so", "pdftotext", "curl")]
 
 TYPES = "application/vnd.openxmlformats"
 SCHEMAS = "http://schemas.openxmlformats.org"
@@ -22,7 +23,7 @@ PARTS = {
 BOMB_MEBIBYTES = 600  # More than the example's kill_memory.
 
 
-def write_document(name, pieces):
+def write_document(site, name, pieces):
     with zipfile.ZipFile(site.folder / name, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
         for part, text in PARTS.items():
             archive.writestr(part, text)
@@ -31,35 +32,53 @@ def write_document(name, pieces):
             body.writelines([start, *pieces, b"</w:t></w:r></w:p></w:body></w:document>"])
 
 
-def post(name):
+def post(site, url, name):
     return site.run(
         "curl", "-s", "--noproxy", "*", "-F", f"document=@{name}", "-o", "reply", "-w", "%{http_code}", url, seconds=3 * PATIENCE
     )
 
 
-def text_of(name):
+def text_of(site, name):
     return site.run("pdftotext", name, "-").strip()
 
 
-with Site() as site, socket.create_server(("127.0.0.1", 0)) as listener:
+@pytest.fixture(scope="module")
+def site(shared_site):
+    site = shared_site
     shutil.copytree(ROOT / "examples/office", site.folder, dirs_exist_ok=True)
     site.write("convert.py", (site.folder / "convert.py").read_text().replace("timeout=20", f"timeout={PATIENCE}"))
     site.env.update(PYTHONPATH=str(ROOT / "python"), HOME=str(site.folder))
-    write_document("letter.docx", [b"Dear reader"])
-    write_document("bomb.docx", [b"a" * (1 << 20)] * BOMB_MEBIBYTES)
+    write_document(site, "letter.docx", [b"Dear reader"])
+    write_document(site, "bomb.docx", [b"a" * (1 << 20)] * BOMB_MEBIBYTES)
     (site.folder / "cut.docx").write_bytes((site.folder / "letter.docx").read_bytes()[:500])
+    return site
 
-    site.start("gunicorn", "--timeout", "0", "--bind", f"fd://{listener.fileno()}", "app:app", pass_fds=[listener.fileno()])
-    url = f"http://127.0.0.1:{listener.getsockname()[1]}/pdf"
-    listener.close()  # If gunicorn exits, curl fails at once.
-    equal((post("letter.docx"), text_of("reply")), ("200", "Dear reader"))
-    equal(post("cut.docx"), "400")
-    equal(post("bomb.docx"), "422")
+
+@pytest.fixture(scope="module")
+def url(site):
+    with socket.create_server(("127.0.0.1", 0)) as listener:  # Only gunicorn keeps it open, so curl fails at once if gunicorn exits.
+        site.start("gunicorn", "--timeout", "0", "--bind", f"fd://{listener.fileno()}", "app:app", pass_fds=[listener.fileno()])
+        return f"http://127.0.0.1:{listener.getsockname()[1]}/pdf"
+
+
+def test_an_uploaded_document_becomes_a_pdf(site, url):
+    assert (post(site, url, "letter.docx"), text_of(site, "reply")) == ("200", "Dear reader")
+
+
+def test_a_truncated_upload_gives_400(site, url):
+    assert post(site, url, "cut.docx") == "400"
+
+
+def test_a_zip_bomb_gives_422_and_its_server_is_replaced(site, url):
+    assert post(site, url, "bomb.docx") == "422"
     assert "too much memory" in (site.folder / "reply").read_text()
-
-    site.run(sys.executable, "convert.py", "cut.docx", "letter.docx", code=1)
-    equal(text_of("letter.docx.pdf"), "Dear reader")
-    assert "cannot convert cut.docx: LibreOffice cannot read this file" in site.log("run")
-    # The bomb has cost a server. If the setup of the next one is slow, ping reports that as trouble.
+    # If the setup of the next server is slow, ping reports that as trouble.
     eventually("each slot has a server", lambda: '"without_server":0' in site.run("zhit", "ping", "--format", "json", code=None))
-    equal(site.run("zhit", "ping", "--format", "json").count('"sandbox":true'), 1)
+
+
+def test_the_command_continues_after_a_bad_file_and_shares_the_web_applications_pool(site, url):
+    post(site, url, "letter.docx")  # Starts the web application's pool.
+    site.run(sys.executable, "convert.py", "cut.docx", "letter.docx", code=1)
+    assert text_of(site, "letter.docx.pdf") == "Dear reader"
+    assert "cannot convert cut.docx: LibreOffice cannot read this file" in site.log("run")
+    assert site.run("zhit", "ping", "--format", "json").count('"sandbox":true') == 1

@@ -1,0 +1,36 @@
+"""The servers in docs/c.md, and the .NET code that calls them."""
+
+import re
+import shutil
+
+import fixtures
+import pytest
+from support import LIBRARIES, ROOT, eventually
+
+EXAMPLES = [("dice", "cpp"), ("counter", "c"), ("notes", "cpp")]
+HEADERS = ["zhit.h", "zhit_methods.h", "zhit.hpp"]
+
+
+def code(document: str, language: str) -> str:
+    """Returns the document's first block in this language, without indentation."""
+    block = (ROOT / document).read_text().split(f"```{language}\n")[1].partition("```")[0]
+    return re.sub(r"(?m)^ +", "", block)
+
+
+@pytest.mark.parametrize("language", ["cpp", "csharp"])
+def test_the_readme_quotes_the_guide(language):
+    assert code("README.md", language) in code("docs/c.md", language)
+
+
+@pytest.mark.needs("bash", "cc", "c++", "dotnet")
+@pytest.mark.parametrize(("name", "language"), EXAMPLES)
+def test_a_server_answers_the_dotnet_code_that_follows_it(site, name, language):
+    text = (ROOT / "docs/c.md").read_text().partition(f"`{name}.{language}`")[2]
+    server, script, page = re.findall(r"^```\w+\n(.*?)^```", text, re.MULTILINE | re.DOTALL)[:3]
+    files = {f"{name}.{language}": server, **{header: (LIBRARIES / "c" / header).read_text() for header in HEADERS}}
+    compiles, _, serves = script.partition("\n")
+    shutil.copy(fixtures.by_script(compiles, files) / name, site.folder)
+    site.run("bash", "-euc", serves)
+    program = fixtures.dotnet_page("using System;\nusing System.Threading.Tasks;\n" + page)
+    eventually("the socket exists", (site.folder / f"{name}.sock").exists)
+    assert site.run(*program) == page.rpartition("// ")[2].splitlines(keepends=True)[0]
