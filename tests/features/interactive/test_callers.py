@@ -1,16 +1,12 @@
-"""Each client library calls the same sandboxed bash through `zhit serve`, and gets the status and the stderr of a failed request."""
-# needs: landlock bash cc
-# again with node: Node
-# again with php: PHP
-# again with javac: Java
-# again with dotnet: .NET
+"""Each client library calls a sandboxed bash through `zhit serve`."""
 
 import sys
-from collections.abc import Sequence
 
 import fixtures
-from common import again_with
-from support import LIBRARIES, PATIENCE, Site, Word, equal, eventually
+import pytest
+from support import LIBRARIES, PATIENCE, eventually
+
+pytestmark = pytest.mark.needs("landlock", "bash")
 
 # Each caller sends its arguments in one Hit, and prints a line for each reply or failure.
 PYTHON = """
@@ -97,37 +93,31 @@ foreach (var request in args) {
 }
 """
 COUNT = "printf $((++requests))"
+COMMANDS = {
+    "python": lambda site: ["env", f"PYTHONPATH={LIBRARIES}/python", sys.executable, "-c", PYTHON],
+    "cc": lambda site: [fixtures.c(C, name="caller.c")],
+    "node": lambda site: ["node", site.write("caller.mjs", NODE)],
+    "php": lambda site: ["php", site.write("caller.php", PHP)],
+    "javac": lambda site: fixtures.java("Caller", JAVA),
+    "dotnet": lambda site: fixtures.dotnet_page(DOTNET),
+}
 
 
-def callers(site: Site) -> list[Sequence[Word]]:
-    language = again_with()
-    if language == "node":
-        return [["node", site.write("caller.mjs", NODE)]]
-    if language == "php":
-        return [["php", site.write("caller.php", PHP)]]
-    if language == "javac":
-        return [fixtures.java("Caller", JAVA)]
-    if language == "dotnet":
-        return [fixtures.dotnet_page(DOTNET)]
-    return [["env", f"PYTHONPATH={LIBRARIES}/python", sys.executable, "-c", PYTHON], [fixtures.c(C, name="caller.c")]]
-
-
-with Site() as site:
-    commands = callers(site)
+@pytest.mark.parametrize("tool", ["python", *(pytest.param(tool, marks=pytest.mark.needs(tool)) for tool in COMMANDS if tool != "python")])
+def test_a_failed_request_has_its_status_and_stderr_and_bash_survives_it(site, tool):
+    command = COMMANDS[tool](site)
     secret = site.write("private/secret", "the secret")
     limits = "--wait", f"{PATIENCE}s", "--timeout", f"{PATIENCE}s"
     ends = "--request-end", '\necho "{mark} $?"', "--reply-end", "{mark} {status}"
     serve = site.start("zhit", "serve", "--listen", "bash.sock", *limits, "--sandbox", "--reuse", *ends, "--", "bash", log="serve")
     eventually("zhit serve is ready", lambda: "ready on" in site.log("serve"))
 
-    # The count goes on from Hit to Hit, so all callers share one bash, which also survives their failed requests.
-    count = 0
-    for command in commands * 2:
+    # The count continues in the second Hit, so both use the same bash.
+    for count in 0, 2:
         first, failed, denied, last = site.run(*command, COUNT, "echo no such photo >&2; (exit 3)", f"cat {secret}", COUNT).splitlines()
-        equal([first, last], [str(count + 1), str(count + 2)])
+        assert [first, last] == [str(count + 1), str(count + 2)]
         assert failed.startswith("failed 3 ") and "no such photo" in failed, failed
         assert denied.startswith("failed 1 ") and "Permission denied" in denied, denied
-        count += 2
 
     serve.terminate()
-    equal(serve.wait(PATIENCE), 0)
+    assert serve.wait(PATIENCE) == 0

@@ -1,7 +1,4 @@
-"""A deadline frees the slot on every route, whoever stalls. Each cell has a pool with one slot, which a second caller must get.
-
-To run only some cells, pass routes, handlers or stalls as arguments."""
-# needs: cc
+"""A deadline frees the slot on every route, whoever stalls. Each case has a pool with one slot, which a second caller must get."""
 
 from __future__ import annotations
 
@@ -9,45 +6,24 @@ import contextlib
 import json
 import socket
 import struct
-import sys
 import time
-from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from typing import Any
 
 import fixtures
+import pytest
 from common import SERVER, Page, frame
-from support import PATIENCE, Site, equal, eventually, free_port
+from support import PATIENCE, Site, eventually, free_port
+
+pytestmark = pytest.mark.needs("cc")
 
 DEADLINE = "1s"
 GRACE = 3  # Seconds. A server must also return within this time.
-CELLS_AT_ONCE = 4
 TOO_SLOW = "the caller was too slow"
 
 # The requests have the same first letters as in SERVER: `b` gets a reply that fits into no buffer, and `c` runs until it is stopped.
 PROGRAM = "while read -r line || [ $line ]; do case $line in b*) cat /dev/zero;; c) exec sleep 600;; esac; echo; done"
 DOWNLOAD, HANG, QUICK = b"b20000000", b"c", b"i"
-
-CELLS = """
-serve    program  pause trickle unread prompt
-serve    lines    pause
-serve    server   pause unread hang
-listen   program  trickle
-listen   server   unread prompt
-tcp      program  pause
-tcp      server   trickle unread
-remote   program  pause trickle unread prompt
-remote   server   unread hang
-session  program  pause unread prompt
-session  server   unread
-resumed  lines    trickle
-resumed  server   unread
-shell    program  hang
-shell    server   hang
-broker   program  hang
-broker   server   hang
-direct   lines    hang
-direct   server   hang
-"""
 
 
 def host_address() -> str:
@@ -88,7 +64,8 @@ class Pool:
         program = ["--", "sh", "-c", PROGRAM]
         command: list[Any] = {"program": program, "lines": ["--framing=lines", *program], "server": ["--", fixtures.c(SERVER)]}[handler]
         if route in ("serve", "shell"):
-            flags += ["--per-request"] * (handler == "program")
+            if handler == "program":
+                flags.append("--per-request")
             site.start("zhit", "serve", "--listen", self.address, f"--timeout={DEADLINE}", *flags, *command, log="worker")
             eventually("the pool is ready", lambda: "ready on" in site.log("worker"))
             return
@@ -118,7 +95,7 @@ class Pool:
     def check_slot_is_free(self, *options: str) -> None:
         second = self.caller(f"timeout={PATIENCE}s", *options)
         second.send(QUICK)
-        equal(second.ending(), ("E", 0, ""))
+        assert second.ending() == ("E", 0, "")
 
     def await_log(self, text: str) -> None:
         eventually(f"the access log has {text!r}", lambda: (self.site.folder / "access.log").exists() and text in self.site.log("access"))
@@ -128,7 +105,20 @@ class Pool:
             caller.close()
 
 
-def hang(pool: Pool) -> None:
+@pytest.fixture
+def pool(request, site):
+    """The parameter names a route and a handler."""
+    with closing(Pool(site, *request.param.split("-"))) as pool:
+        yield pool
+        assert "hung" not in site.log("worker"), "the server was blamed"
+
+
+def on(*pools: str) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("pool", pools, indirect=True)
+
+
+@on("serve-server", "remote-server", "shell-program", "shell-server", "broker-program", "broker-server", "direct-lines", "direct-server")
+def test_a_handler_that_hangs_frees_the_slot(pool):
     client = {"shell": ["--pool=./app.sock"], "broker": ["--route=broker"], "direct": ["--route=direct"]}.get(pool.route)
     if client:
         deadline = [f"--timeout={DEADLINE}"] * (pool.route != "shell")
@@ -136,12 +126,12 @@ def hang(pool: Pool) -> None:
     else:
         first = pool.first_caller()
         first.send(HANG)
-        equal(first.ending()[:2], ("F", 124))
+        assert first.ending()[:2] == ("F", 124)
         first.close()
     pool.check_slot_is_free()
 
 
-def pause(pool: Pool, *, trickles: bool = False) -> None:
+def stall_an_upload(pool: Pool, *, trickles: bool) -> None:
     first = pool.first_caller()
     first.send(b"_", b"D")
     reason = "before the request was complete" if pool.handler == "server" else TOO_SLOW
@@ -157,16 +147,33 @@ def pause(pool: Pool, *, trickles: bool = False) -> None:
         eventually("the access log has the reason", is_logged)
     pool.check_slot_is_free()
     if pool.handler != "server":
-        equal(first.ending()[:2], ("F", 124))
+        assert first.ending()[:2] == ("F", 124)
     kind, code, text = first.ending()
-    equal((kind, code, reason in text), ("X", 6 if pool.handler == "server" else 124, True))
+    assert (kind, code, reason in text) == ("X", 6 if pool.handler == "server" else 124, True)
 
 
-def trickle(pool: Pool) -> None:
-    pause(pool, trickles=True)
+@on("serve-program", "serve-lines", "serve-server", "tcp-program", "remote-program", "session-program")
+def test_a_caller_that_pauses_its_upload_loses_the_slot(pool):
+    stall_an_upload(pool, trickles=False)
 
 
-def unread(pool: Pool) -> None:
+@on("serve-program", "listen-program", "tcp-server", "remote-program", "resumed-lines")
+def test_a_caller_that_trickles_its_upload_loses_the_slot(pool):
+    stall_an_upload(pool, trickles=True)
+
+
+@on(
+    "serve-program",
+    "serve-server",
+    "listen-server",
+    "tcp-server",
+    "remote-program",
+    "remote-server",
+    "session-program",
+    "session-server",
+    "resumed-server",
+)
+def test_a_caller_that_does_not_read_its_reply_loses_the_slot_but_keeps_its_session(pool):
     first = pool.first_caller()
     first.send(DOWNLOAD)
     is_kept = pool.route in ("session", "resumed")
@@ -176,40 +183,18 @@ def unread(pool: Pool) -> None:
         pool.await_log(TOO_SLOW)
         pool.check_slot_is_free()
     kind, code, text = first.ending()
-    equal((kind, code, TOO_SLOW in text, "session is kept" in text), ("X", 124, True, is_kept))
+    assert (kind, code, TOO_SLOW in text, "session is kept" in text) == ("X", 124, True, is_kept)
     if is_kept:
         pool.check_slot_is_free(f"hit={first.key}")
 
 
-def prompt(pool: Pool) -> None:
-    """A caller that takes its failure keeps its Hit, however long it waits afterwards."""
+@on("serve-program", "listen-server", "remote-program", "session-program")
+def test_a_caller_that_reads_its_failure_keeps_its_hit_however_long_it_then_waits(pool):
     first = pool.first_caller()
     is_upload = pool.handler != "server"
     first.send(HANG, b"D" if is_upload else b"E")
-    equal(first.ending()[:2], ("F", 124))
+    assert first.ending()[:2] == ("F", 124)
     first.socket.sendall(frame(b"E", b"") * is_upload)
     time.sleep(2 * GRACE)
     first.send(HANG)
-    equal(first.ending()[:2], ("F", 124))
-
-
-def check(cell: tuple[str, str, str]) -> None:
-    route, handler, stall = cell
-    with Site() as site, contextlib.closing(Pool(site, route, handler)) as pool:
-        {test.__name__: test for test in (hang, pause, trickle, unread, prompt)}[stall](pool)
-        assert "hung" not in site.log("worker"), "the server was blamed"
-
-
-def main() -> None:
-    rows = [line.split() for line in CELLS.strip().splitlines()]
-    every_cell = [(route, handler, stall) for route, handler, *stalls in rows for stall in stalls]
-    cells = [cell for cell in every_cell if set(sys.argv[1:]) <= set(cell)]
-    fixtures.c(SERVER)
-    with ThreadPoolExecutor(CELLS_AT_ONCE) as threads:
-        results = {cell: threads.submit(check, cell) for cell in cells}
-    failed = [f"{' '.join(cell)}: {result.exception()!r}" for cell, result in results.items() if result.exception()]
-    assert cells, "no cell has all these words"
-    assert not failed, "\n".join([f"{len(failed)} of {len(cells)} cells have failed:", *failed])
-
-
-main()
+    assert first.ending()[:2] == ("F", 124)
