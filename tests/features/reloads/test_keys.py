@@ -1,6 +1,5 @@
 """Changes each key of a layout under `zhit worker` and `zhit serve`. Either a reload has the same effect as a restart, or `zhit check`,
-`zhit reload` and `zhit ping` all ask for a restart. Arguments select rows by their key."""
-# needs: landlock
+`zhit reload` and `zhit ping` all ask for a restart."""
 
 from __future__ import annotations
 
@@ -10,17 +9,19 @@ import re
 import socket
 import sys
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from support import PATIENCE, ROOT, Site, cache, equal, eventually, free_port
+import pytest
+from plugin import reported_site
+from support import PATIENCE, ROOT, Site, cache, eventually, free_port
+
+pytestmark = pytest.mark.needs("landlock")
 
 Keys = dict[str, Any]  # Values by their path, in which "pool" and "host" stand for the entries under test. None removes a key.
 
 ROLES = ("worker", "serve")
-SITES_MAX = 6
 ENTRIES = {"pool": ["pools", "default"], "host": ["hosts", "alpha"]}
 SECTIONS = ("pool", "pool.handler", "pool.limits", "pool.listen", "host", "timing", "client")
 # These only affect connections between hosts, which tests/integration covers in keys.rs and layouts.rs.
@@ -271,81 +272,75 @@ def asks_to_restart(checked: str, role: str) -> bool:
     return bool(re.search(f"restart ({whom})", checked))
 
 
-def compare_with_restart(role: str, row: Row) -> None:
-    probe = row.probe
-    assert probe
-
-    def is_in_effect() -> bool:
-        return eventually("the new value applies", lambda: probe(service)) if row.is_gradual else probe(service)
-
-    with Site() as site:
-        service = Service(site, role, row.before)
-        if row.key == "pool.handler.connect":
-            site.start(sys.executable, "-S", "-c", SERVER_SOURCE.replace("request)))", f"request)), address='{row.value}')"))
-            eventually("the server listens", lambda: row.value in site.log("other"))
-        assert row.blocks or not probe(service), "the probe cannot tell the old value from the new one"
-        if service.process.poll() is not None:
-            service.start()
-        checked, reloaded = service.change(row.after())
-        assert not asks_to_restart(checked, role), checked
-        assert not re.search("restart|refused", reloaded), reloaded
-        if "on trial" in reloaded:
-            eventually("the trial ends", lambda: service.ask("1") and "on trial" not in service.zhit("reload", "--layout-only"))
-        after_reload = is_in_effect()
-        service.process.terminate()
-        service.process.wait(PATIENCE)
-        service.start()
-        equal({"reload": after_reload, "restart": is_in_effect()}, {"reload": True, "restart": True})
+def cases(*, with_probe: bool) -> list[Any]:
+    """The pairs of role and row whose reload a probe can observe, or else all the others. `zhit serve` rejects builtins."""
+    pairs = [(role, row) for role in ROLES for row in rows() if (role, row.key) != ("serve", "pool.handler.builtin")]
+    chosen = [(role, row) for role, row in pairs if bool(row.probe and role not in row.restarts) == with_probe]
+    return [pytest.param(role, row, id=f"{role}-{row.key}") for role, row in chosen]
 
 
-def compare_advice(role: str, group: list[Row]) -> None:
-    """The rows have the same initial layout, so one process serves them all."""
-    with Site() as site:
-        site.write("data/file", "")
-        site.env["HOME"] = str(site.folder)
-        service = Service(site, role, group[0].before)
-        for row in group:
-            site.write("old.yaml", layout(row.before)).replace(site.folder / "layout.yaml")
-            checked, reloaded = service.change(row.after())
-            needs_restart = role in row.restarts
-            assert asks_to_restart(checked, role) == needs_restart, f"{row.key}: {checked}"
-            assert ("needs a restart" in reloaded) == needs_restart, f"{row.key}: {reloaded}"
-            if needs_restart:
-                name = "sandbox" if row.before == SANDBOX else row.key.replace("host.address", "direct_ports").rpartition(".")[2]
-                assert re.search(f"needs a restart: .*{name}", reloaded), f"{row.key}: {reloaded}"
-                assert re.search(f"restart .* to apply: .*{name}", service.zhit("ping")), f"{row.key}: ping asks for no restart"
+@pytest.fixture(scope="module")
+def shared_service():
+    """A function that returns a running service with a given initial layout. Cases with the same role and layout share one."""
+    services = {}
+
+    def service(role: str, keys: Keys) -> Service:
+        if (role, layout(keys)) not in services:
+            site = stack.enter_context(reported_site())
+            site.write("data/file", "")
+            site.env["HOME"] = str(site.folder)
+            services[role, layout(keys)] = Service(site, role, keys)
+        return services[role, layout(keys)]
+
+    with contextlib.ExitStack() as stack:
+        yield service
 
 
-def all_keys() -> set[str]:
-    """Takes the keys of each section from the error about an unknown one."""
+def test_every_key_has_a_row(site):
+    """The error about an unknown key lists the keys of its section."""
     keys: set[str] = set()
-    with Site() as site:
-        for prefix in ("", *(f"{section}." for section in SECTIONS)):
-            handler = {"pool.handler": None} if prefix == "pool.handler." else {}
-            site.run("zhit", "check", site.write("next.yaml", layout({**handler, f"{prefix}zzzzzz": 1})), code=None)
-            keys.update(prefix + name for name in re.findall(r"there are: ([\w, ]+)", site.log("run"))[-1].split(", "))
+    for prefix in ("", *(f"{section}." for section in SECTIONS)):
+        handler = {"pool.handler": None} if prefix == "pool.handler." else {}
+        site.run("zhit", "check", site.write("next.yaml", layout({**handler, f"{prefix}zzzzzz": 1})), code=None)
+        keys.update(prefix + name for name in re.findall(r"there are: ([\w, ]+)", site.log("run"))[-1].split(", "))
     # After a change of `cluster`, the commands address other processes.
-    return keys - {"cluster", "hosts", "pools", *SECTIONS} - OF_THE_MESH
+    keys = keys - {"cluster", "hosts", "pools", *SECTIONS} - OF_THE_MESH
+    assert keys - {row.key for row in rows()} == set()
 
 
-def main() -> None:
-    equal(all_keys() - {row.key for row in rows()}, set())
-    results = {}
-    with ThreadPoolExecutor(SITES_MAX) as threads:
-        for role in ROLES:
-            groups: dict[str, list[Row]] = {}
-            for row in rows():
-                # `zhit serve` rejects builtins.
-                if (sys.argv[1:] and row.key not in sys.argv) or (role, row.key) == ("serve", "pool.handler.builtin"):
-                    continue
-                if row.probe and role not in row.restarts:
-                    results[f"{role}, {row.key}"] = threads.submit(compare_with_restart, role, row)
-                else:
-                    groups.setdefault(layout(row.before), []).append(row)
-            for group in groups.values():
-                results[f"{role}, the group of {group[0].key}"] = threads.submit(compare_advice, role, group)
-    failures = [f"FAILED {name}: {result.exception()!r}" for name, result in results.items() if result.exception()]
-    assert results and not failures, "\n".join(["", *failures])
+@pytest.mark.parametrize(("role", "row"), cases(with_probe=True))
+def test_a_reload_has_the_same_effect_as_a_restart(site, role, row):
+    def is_in_effect() -> bool:
+        return eventually("the new value applies", lambda: row.probe(service)) if row.is_gradual else row.probe(service)
+
+    service = Service(site, role, row.before)
+    if row.key == "pool.handler.connect":
+        site.start(sys.executable, "-S", "-c", SERVER_SOURCE.replace("request)))", f"request)), address='{row.value}')"))
+        eventually("the server listens", lambda: row.value in site.log("other"))
+    assert row.blocks or not row.probe(service), "the probe cannot tell the old value from the new one"
+    if service.process.poll() is not None:
+        service.start()
+    checked, reloaded = service.change(row.after())
+    assert not asks_to_restart(checked, role), checked
+    assert not re.search("restart|refused", reloaded), reloaded
+    if "on trial" in reloaded:
+        eventually("the trial ends", lambda: service.ask("1") and "on trial" not in service.zhit("reload", "--layout-only"))
+    after_reload = is_in_effect()
+    service.process.terminate()
+    service.process.wait(PATIENCE)
+    service.start()
+    assert {"reload": after_reload, "restart": is_in_effect()} == {"reload": True, "restart": True}
 
 
-main()
+@pytest.mark.parametrize(("role", "row"), cases(with_probe=False))
+def test_check_reload_and_ping_ask_for_a_restart_exactly_if_one_is_needed(shared_service, role, row):
+    service = shared_service(role, row.before)
+    service.site.write("old.yaml", layout(row.before)).replace(service.site.folder / "layout.yaml")
+    checked, reloaded = service.change(row.after())
+    needs_restart = role in row.restarts
+    assert asks_to_restart(checked, role) == needs_restart, checked
+    assert ("needs a restart" in reloaded) == needs_restart, reloaded
+    if needs_restart:
+        name = "sandbox" if row.before == SANDBOX else row.key.replace("host.address", "direct_ports").rpartition(".")[2]
+        assert re.search(f"needs a restart: .*{name}", reloaded), reloaded
+        assert re.search(f"restart .* to apply: .*{name}", service.zhit("ping"))
