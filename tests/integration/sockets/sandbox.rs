@@ -1,4 +1,4 @@
-//! `--sandbox`: a server is either confined or does not start. `tests/libraries/sandbox` has more detailed tests.
+//! `--sandbox`: a server is either confined or does not start. `tests/features/sandbox` has more detailed tests.
 
 use rustix::io::Errno;
 use support::host::NEVER;
