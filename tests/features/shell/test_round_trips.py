@@ -1,5 +1,4 @@
 """Generated values pass through the echo method of a C and a Python server, and `zhit client --call` agrees with the Python client."""
-# needs: cc
 
 from __future__ import annotations
 
@@ -10,11 +9,9 @@ import sys
 from random import Random
 from typing import Any
 
-from rig import Client, serve
-from support import PATIENCE, ROOT, Site, equal
-
-sys.path.insert(0, str(ROOT / "python"))
+import pytest
 import zhit
+from support import PATIENCE
 
 SEEDS = 40
 KEYS = ("$", "v", "z", "a", "10", "2", "", "buffers", "ü\n", "$serde_json::private::Number")
@@ -61,7 +58,9 @@ def exact(value: object) -> str:
     return json.dumps(value, default=convert)
 
 
-def check_generated_values(client: Client, language: str) -> None:
+@pytest.mark.parametrize("language", [pytest.param("c", marks=pytest.mark.needs("cc")), "python"])
+def test_generated_values_come_back_as_they_do_in_python(client_for, language):
+    client = client_for(language)
     pool = zhit.Pool(address=client.site.listener("--pool", language, "--wait", f"{PATIENCE}s", address=f"{language}.sock"))
     for seed in range(SEEDS):
         random = Random(seed)
@@ -70,22 +69,20 @@ def check_generated_values(client: Client, language: str) -> None:
         argument = json.dumps(value, ensure_ascii=random.random() < 0.5, indent=random.choice([None, 1]))
         with pool.open() as hit:
             expected = exact(hit.echo(value, data))
-        equal((language, seed, expected), (language, seed, exact([value, data])))
+        assert expected == exact([value, data])
         [line] = client.call("echo", f":={argument}", "data@/dev/stdin", stdin=data).splitlines()
-        equal((language, seed, exact(json.loads(line))), (language, seed, expected))
+        assert exact(json.loads(line)) == expected
         if language == "python":  # An echo would hide a mistake that the way back undoes.
-            equal((seed, client.call("show", f":={argument}").decode()), (seed, f"(({value!a},), {{}})\n"))
+            assert client.call("show", f":={argument}").decode() == f"(({value!a},), {{}})\n"
 
 
-def check_markers(client: Client) -> None:
-    equal(client.call("show", ':={"$":"handle","v":1}'), b"(({'$': 'handle', 'v': 1},), {})\n")
-    equal(client.call("show", "v:=1", "$=handle"), b"((), {'v': 1, '$': 'handle'})\n")
+def test_arguments_that_look_like_markers_stay_plain_maps(client_for):
+    client = client_for("python")
+    assert client.call("show", ':={"$":"handle","v":1}') == b"(({'$': 'handle', 'v': 1},), {})\n"
+    assert client.call("show", "v:=1", "$=handle") == b"((), {'v': 1, '$': 'handle'})\n"
+
+
+def test_markers_in_a_result_are_printed_as_plain_json(client_for):
+    client = client_for("python")
     texts = ["1.50", "2026-12-24", "00000000-0000-0000-0000-000000000001", "/a", "RED"]
-    equal(exact(json.loads(client.call("markers"))), exact([texts, [1, [2]], {"y": 3, "x": "dGVh"}, [-4, 5]]))
-
-
-with Site() as site:
-    check_generated_values(serve(site, "c"), "c")
-    python = serve(site, "python")
-    check_generated_values(python, "python")
-    check_markers(python)
+    assert exact(json.loads(client.call("markers"))) == exact([texts, [1, [2]], {"y": 3, "x": "dGVh"}, [-4, 5]])

@@ -1,11 +1,13 @@
 """The `console` blocks of the guides print what they show, given the server that precedes them."""
-# needs: bash cc c++ /usr/include/glpk.h
 
 import re
 import shutil
 
 import fixtures
-from support import LIBRARIES, ROOT, Site, equal, eventually
+import pytest
+from support import LIBRARIES, ROOT, Site, eventually
+
+pytestmark = pytest.mark.needs("bash")
 
 
 def block(document: str, kind: str, after: str = "") -> str:
@@ -20,25 +22,29 @@ def check_session(site: Site, serve: str, session: str) -> None:
     steps = re.findall(r"^\$ (.*\n(?: .*\n)*)((?:[^$].*\n)*)", session, re.MULTILINE)  # Indented lines continue a command.
     assert steps, session
     for command, output in steps:
-        equal(site.run("bash", "-euc", command), output)
+        assert site.run("bash", "-euc", command) == output
 
 
-for name in "dice", "notes":
-    with Site() as site:
-        source, script, session = (block("docs/c.md", kind, after=f"`{name}.cpp`") for kind in ("cpp", "sh", "console c++"))
-        compiles, _, serves = script.partition("\n")
-        # example/manual.py compiles the same files, so the two tests share one build.
-        headers = ["zhit.h", "zhit_methods.h", "zhit.hpp"]
-        files = {f"{name}.cpp": source, **{header: (LIBRARIES / "c" / header).read_text() for header in headers}}
-        shutil.copy(fixtures.by_script(compiles, files) / name, site.folder)
-        check_session(site, serves, session)
+@pytest.mark.needs("cc", "c++")
+@pytest.mark.parametrize("name", ["dice", "notes"])
+def test_the_c_guide_prints_what_it_shows(site, name):
+    source, script, session = (block("docs/c.md", kind, after=f"`{name}.cpp`") for kind in ("cpp", "sh", "console c++"))
+    compiles, _, serves = script.partition("\n")
+    # examples/test_c_guide.py compiles the same files, so the two tests share one build.
+    headers = ["zhit.h", "zhit_methods.h", "zhit.hpp"]
+    files = {f"{name}.cpp": source, **{header: (LIBRARIES / "c" / header).read_text() for header in headers}}
+    shutil.copy(fixtures.by_script(compiles, files) / name, site.folder)
+    check_session(site, serves, session)
 
-with Site() as site:
+
+def test_the_python_guide_prints_what_it_shows(site):
     site.env["PYTHONPATH"] = str(ROOT / "python")
     site.run("bash", "-euc", block("docs/python.md", "sh python3").removesuffix("python3 shop.py\n"))
     check_session(site, block("docs/python.md", "sh"), block("docs/python.md", "console python3"))
 
-with Site() as site:
+
+@pytest.mark.needs("cc", "/usr/include/glpk.h")
+def test_the_glpk_example_prints_what_it_shows(site):
     shutil.copy(ROOT / "examples/glpk/bakery.lp", site.folder)
     shutil.copy(fixtures.c(ROOT / "examples/glpk/server.c", "-Wall", "-Wextra", "-Werror", "-lglpk", "-pthread"), site.folder)
     check_session(site, "zhit serve --listen glpk.sock -- ./server", block("examples/glpk/README.md", "console cc"))

@@ -12,7 +12,6 @@ import fixtures
 from support import PATIENCE, ROOT, Site, Word
 
 HERE = Path(__file__).parent
-LANGUAGES = ("c", "cpp", "python")
 PYTHON_PATH = {"PYTHONPATH": f"{ROOT / 'python'}:{HERE}"}
 
 
