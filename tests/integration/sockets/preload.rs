@@ -1,4 +1,4 @@
-//! `--preload`: each server is forked from a template process. `tests/libraries/templates` has more detailed tests.
+//! `--preload`: each server is forked from a template process. `tests/features/preload` has more detailed tests.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,5 +1,5 @@
 //! Reloads every kind of release under steady load, with every combination of options. The fleet does not know about
-//! sandboxes, so only `tests/libraries/templates/rollouts.py` varies those.
+//! sandboxes, so only `tests/features/reloads/test_rollouts.py` varies those.
 
 use super::positions::OWN;
 use super::world::{REQUESTS, Release, World};

@@ -1,4 +1,4 @@
-"""Peak memory counts a template once, and never the debugger that writes a crash report."""
+"""The peak memory that `zhit ping` reports for a preloaded pool."""
 
 import re
 import sys
@@ -18,13 +18,14 @@ def peak(site: Site) -> int:
     return int(re.findall(r'"peak_memory":(\d+)', site.run("zhit", "ping", "--format", "json", code=None))[0])
 
 
-with Site() as site:
+def test_the_template_counts_once(site):
     served = Served(site, CODE, "--pool", "p", "--kill-memory", "1GiB")
     served("1")
     assert MODEL <= peak(site) < 2 * MODEL
     served.stop()
 
-with Site() as site:
+
+def test_the_debugger_that_writes_a_crash_report_does_not_count(site):
     site.write("bin/gdb", DEBUGGER).chmod(0o755)
     served = Served(site, "", "--pool", "p", "--kill-memory", "1GiB", "--slots", "2", "--grace", "200ms")
     served("1")

@@ -1,5 +1,4 @@
 """Each copy has its own sandbox. Each probe succeeds if the copy skips it, and keeps only that of the template."""
-# needs: landlock
 
 import os
 import platform
@@ -7,8 +6,11 @@ import re
 import signal
 from pathlib import Path
 
+import pytest
 from preloaded import SANDBOX, Served
-from support import Site, equal, eventually
+from support import eventually
+
+pytestmark = pytest.mark.needs("landlock")
 
 CODE = """
 HOME = os.getcwd()
@@ -42,31 +44,54 @@ if SCOPE.exists() and SCOPE.read_text().strip() != "0":  # Then no copy can open
     REFUSED = [probe for probe in REFUSED if "/mem" not in probe]
 FLAGS = (*SANDBOX, "--allow-read", "/proc", "--max-hits", "1")
 
-with Site() as site:
-    site.env["TMPDIR"] = str(site.write("tmp/file", "").parent)
-    for code, expected in (CODE + SKIP, ALLOWED + REFUSED), (CODE, ALLOWED):
-        served = Served(site, code, *FLAGS, "--processes", "2")
-        victim, hit = served.hit(), served.hit()
-        pid, home = victim("open('upload', 'w') and os.getpid(), os.getcwd()")
-        equal([probe for probe in ALLOWED + REFUSED if hit(f"succeeds({probe.format(pid=pid, home=home)!r})")], expected)
-        equal(hit("succeeds('os.setpgid(0, 0)'), os.getpgid(0) == os.getpid()"), (False, True))
-        victim.socket.close()
-        eventually("the private directory is gone", lambda home=home: not os.path.exists(home))
-        os.kill(template := hit("TEMPLATE"), signal.SIGKILL)
-        eventually("another template works", lambda served=served, template=template: served("TEMPLATE") != template)
-        equal(hit("open(HOME + '/model').read()"), "")
-        hit.socket.close()
-        served.stop()
-        assert "does not separate" not in served.log()
-    equal(os.listdir(site.folder / "tmp"), ["file"])
 
+@pytest.fixture(autouse=True)
+def temporary(site):
+    site.env["TMPDIR"] = str(site.write("tmp/file", "").parent)
+
+
+with_and_without_own_sandbox = pytest.mark.parametrize("code", [CODE, CODE + SKIP], ids=["own-sandbox", "skipped"])
+
+
+@with_and_without_own_sandbox
+def test_only_its_own_sandbox_keeps_a_copy_from_its_neighbour_and_its_template(site, code):
+    expected = ALLOWED + REFUSED if SKIP in code else ALLOWED
+    served = Served(site, code, *FLAGS, "--processes", "2")
+    victim, hit = served.hit(), served.hit()
+    pid, home = victim("open('upload', 'w') and os.getpid(), os.getcwd()")
+    assert [probe for probe in ALLOWED + REFUSED if hit(f"succeeds({probe.format(pid=pid, home=home)!r})")] == expected
+    assert hit("succeeds('os.setpgid(0, 0)'), os.getpgid(0) == os.getpid()") == (False, True)
+    assert "does not separate" not in served.log()
+
+
+@with_and_without_own_sandbox
+def test_a_private_directory_lasts_as_long_as_a_copy_needs_it(site, code):
+    served = Served(site, code, *FLAGS, "--processes", "2")
+    victim, hit = served.hit(), served.hit()
+    _, home = victim("open('upload', 'w') and os.getpid(), os.getcwd()")
+    hit("1")
+    victim.socket.close()
+    eventually("the private directory is gone", lambda: not os.path.exists(home))
+    os.kill(template := hit("TEMPLATE"), signal.SIGKILL)
+    eventually("another template works", lambda: served("TEMPLATE") != template)
+    assert hit("open(HOME + '/model').read()") == ""
+    hit.socket.close()
+    served.stop()
+    assert os.listdir(site.folder / "tmp") == ["file"]
+
+
+def test_hits_that_share_a_copy_cause_a_warning(site):
     served = Served(site, "", *FLAGS, "--processes", "1", "--slots", "2")
-    equal(served("1"), 1)
+    assert served("1") == 1
     assert "the sandbox does not separate them" in served.log()
 
+
+def test_a_file_that_is_open_for_appending_is_refused(site):
     refusal = Served(site, "log = open('log', 'a')", *SANDBOX).failure()
     assert "could overwrite what others have appended" in refusal and "strace" not in refusal, refusal
-    # A copy could make this mapping writable.
+
+
+def test_a_shared_mapping_that_a_copy_could_make_writable_is_refused(site):
     code = """
 import ctypes, mmap
 with open('file', 'w+') as file:

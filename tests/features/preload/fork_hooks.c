@@ -1,4 +1,4 @@
-/* A library with fork hooks, for ../templates/hooks.py. $HOOK selects what they do. With -DSERVER, it also serves. */
+/* A library with fork hooks, for test_hooks.py. $HOOK selects what they do. With -DSERVER, it also serves. */
 #include "zhit.h"
 
 enum {

@@ -1,16 +1,17 @@
 """Reloads good and bad releases under steady load. The cells cover each pair of values; core/src/fleet/tests/matrix.rs has all of them."""
-# needs: landlock
 
 from __future__ import annotations
 
 import itertools
 import threading
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+import pytest
 from preloaded import SANDBOX, Lost, Served
-from support import PATIENCE, Site, equal, eventually
+from support import PATIENCE, eventually
+
+pytestmark = pytest.mark.needs("landlock")
 
 RELEASES = {
     "good": "",
@@ -23,10 +24,7 @@ RELEASES = {
 UNSTARTABLE = ("cannot start", "setup fails")
 HITS = 14  # More than three processes can serve with --max-hits 4.
 REQUESTS = 3  # Per Hit.
-CELLS_AT_ONCE = 3
 STAYS, NONE_LEFT = "the old server stays in use", "no old server is left"
-# The cells of each release take turns to crash in the first, second and last request of a Hit.
-fatal_requests = {release: itertools.cycle(range(1, REQUESTS + 1)) for release in RELEASES}
 
 
 class Cell(NamedTuple):
@@ -106,19 +104,19 @@ def roll_out(cell: Cell, fatal: int, served: Served, load: Load) -> None:
     if cell.release == "slow":
         eventually("the release loads", lambda: ": loading" in served.log())
         assert not is_safe or load.next_answers(HITS) == {"old"}
-        equal(reload.poll(), None)
+        assert reload.poll() is None
         site.write("code/loaded", "")
     code, verdict = reload.wait(2 * PATIENCE), site.log("reload")
     if cell.release in ("good", "slow", "poisoned"):
-        equal((code, load.next_answers(3), load.answers.count("lost")), (0, {"new"}, int(cell.release == "poisoned")))
+        assert (code, load.next_answers(3), load.answers.count("lost")) == (0, {"new"}, int(cell.release == "poisoned"))
         assert "refused" not in verdict + served.log()
         return
-    equal((code, ": refused: " in verdict, "will retry" in verdict), (3, True, cell.release in UNSTARTABLE))
+    assert (code, ": refused: " in verdict, "will retry" in verdict) == (3, True, cell.release in UNSTARTABLE)
     # On a slow machine, an old server may last until the refusal suspends --max-hits.
     is_safe |= cell.release == "crashes" and cell.max_hits == 4 and STAYS in verdict
-    equal(STAYS in verdict, is_safe)
+    assert (STAYS in verdict) == is_safe
     if is_safe:
-        equal((load.next_answers(HITS), load.answers.count("lost")), ({"old"}, 3 * (cell.release == "crashes")))
+        assert (load.next_answers(HITS), load.answers.count("lost")) == ({"old"}, 3 * (cell.release == "crashes"))
         assert STAYS in site.run("zhit", "ping", code=3)
     else:
         eventually("ping admits the outage", lambda: NONE_LEFT in site.run("zhit", "ping", code=3))
@@ -126,24 +124,27 @@ def roll_out(cell: Cell, fatal: int, served: Served, load: Load) -> None:
         assert load.answers.count("old") <= cell.processes * (cell.max_hits or 0)
 
 
-def check(cell: Cell) -> None:
-    fatal = next(fatal_requests[cell.release])
-    with Site() as site:
-        site.write("cell.log", f"{cell}, fatal request {fatal}")
-        served = Served(site, "VERSION = 'old'", *cell.flags(), is_preloaded=cell.preload)
-        site.run("zhit", "ping", "--wait-ready", f"{PATIENCE}s")
-        eventually("all servers work", lambda: served.log().count(" works") >= (1 if cell.sleeps else cell.processes))
-        eventually("the pool sleeps", lambda: not cell.sleeps or "has ended" in served.log())
-        load = Load(served, fatal if cell.release == "poisoned" else None)
-        roll_out(cell, fatal, served, load)
-        served.edit("VERSION = 'repaired'")
-        site.run("zhit", "reload", "--all", "--wait", f"{PATIENCE}s")
-        equal(load.next_answers(3), {"repaired"})
-        load.ends.set()
-        load.join()
-        eventually("ping finds no trouble", lambda: site.start("zhit", "ping").wait() == 0)
-        served.stop()
+def cases() -> Iterator[Any]:
+    """The cells of each release take turns to crash in the first, second and last request of a Hit."""
+    fatal_requests = {release: itertools.cycle(range(1, REQUESTS + 1)) for release in RELEASES}
+    for cell in cells():
+        settings = [name if value is True else f"{name}={value}" for name, value in cell._asdict().items() if value and name != "release"]
+        yield pytest.param(cell, next(fatal_requests[cell.release]), id="-".join([cell.release, *settings]))
 
 
-with ThreadPoolExecutor(CELLS_AT_ONCE) as executor:
-    print(len(list(executor.map(check, cells()))), "cells")
+@pytest.mark.parametrize(("cell", "fatal"), list(cases()))
+def test_a_good_release_takes_over_and_a_bad_one_is_refused_until_it_is_repaired(request, site, cell, fatal):
+    served = Served(site, "VERSION = 'old'", *cell.flags(), is_preloaded=cell.preload)
+    site.run("zhit", "ping", "--wait-ready", f"{PATIENCE}s")
+    eventually("all servers work", lambda: served.log().count(" works") >= (1 if cell.sleeps else cell.processes))
+    eventually("the pool sleeps", lambda: not cell.sleeps or "has ended" in served.log())
+    load = Load(served, fatal if cell.release == "poisoned" else None)
+    request.addfinalizer(load.ends.set)
+    roll_out(cell, fatal, served, load)
+    served.edit("VERSION = 'repaired'")
+    site.run("zhit", "reload", "--all", "--wait", f"{PATIENCE}s")
+    assert load.next_answers(3) == {"repaired"}
+    load.ends.set()
+    load.join()
+    eventually("ping finds no trouble", lambda: site.start("zhit", "ping").wait() == 0)
+    served.stop()

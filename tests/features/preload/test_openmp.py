@@ -1,12 +1,14 @@
-"""A template that has used OpenMP makes copies that can use it too, with the same number of threads."""
-# needs: gcc
+"""Templates that have used OpenMP."""
 
 import shutil
 from pathlib import Path
 
 import fixtures
+import pytest
 from preloaded import Served
-from support import LIBRARIES, Site, equal, eventually
+from support import LIBRARIES, eventually
+
+pytestmark = pytest.mark.needs("gcc")
 
 MODEL = """
 #include <omp.h>
@@ -57,27 +59,31 @@ int main(void) {
 """
 
 
-def check(pool, model):
-    """Returns the logs of a server in C and of one in Python."""
+def serve(site, pool, model):
+    """Checks that a C and a Python server each have three threads, and returns the names of their logs."""
     server = fixtures.c(SERVER, "-ldl", name="openmp.c")
     site.start("zhit", "worker", "--pool", pool, "--preload", "--processes", "1", "--server", "--", server, model, log=pool)
-    equal(site.run("zhit", "client", "--pool", pool, "--wait", "60s", "x"), "3\n")
+    assert site.run("zhit", "client", "--pool", pool, "--wait", "60s", "x") == "3\n"
     served = Served(site, PYTHON.format(str(model)), "--processes", "1")
-    equal(served("threads"), 3)
+    assert served("threads") == 3
     return pool, served.name
 
 
-with Site() as site:
+def test_a_copy_gets_a_team_of_the_same_size(site):
     # As in a wheel, the runtime's file has another name.
     runtime = Path(site.run("gcc", "-print-file-name=libgomp.so.1").strip())
     (site.folder / "libgomp.so.1").symlink_to(shutil.copy(runtime, site.folder / "libgomp-a34b3233.so.1"))
     site.env["LD_LIBRARY_PATH"] = str(site.folder)
-    for log in check("new", fixtures.c(MODEL, "-fopenmp", "-shared", "-fPIC", name="model.c", compiler="gcc")):
+    for log in serve(site, "new", fixtures.c(MODEL, "-fopenmp", "-shared", "-fPIC", name="model.c", compiler="gcc")):
         assert "OpenMP" not in site.log(log)
+
+
+def test_a_runtime_that_cannot_be_paused_causes_a_warning_with_the_remedy(site):
     old = shutil.copy(fixtures.c(OLD_RUNTIME, "-shared", "-fPIC", name="old.c"), site.folder / "libgomp-old.so")
-    for log in check("old", old):
+    for log in serve(site, "old", old):
         eventually("the log has the remedy", lambda log=log: "OpenMP" in site.log(log) and "OMP_NUM_THREADS=1" in site.log(log))
 
-    # The search for runtimes adds no warning to a static link.
+
+def test_the_search_for_runtimes_adds_no_warning_to_a_static_link(site):
     site.run("gcc", "-static", "-pthread", f"-I{LIBRARIES}/c", site.write("linked.c", LINKED))
     assert "dlopen" not in site.log("run")

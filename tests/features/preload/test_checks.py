@@ -1,7 +1,8 @@
 """The worker checks what a template has left behind."""
 
+import pytest
 from preloaded import Lost, Served
-from support import Site, equal, eventually, raises
+from support import eventually, raises
 
 REFUSED = {
     "import socket; pair = socket.socketpair()": "has left socket:[",
@@ -28,25 +29,36 @@ def run():
 _thread.start_new_thread(run, ()); named.acquire()
 """
 
-with Site() as site:
-    site.write("data", "0123456789")
-    for code, text in REFUSED.items():
-        log = Served(site, code).failure()
-        assert "cannot preload the server: " in log and text in log, log
 
+@pytest.fixture(autouse=True)
+def data(site):
+    site.write("data", "0123456789")
+
+
+@pytest.mark.parametrize("code", REFUSED)
+def test_a_template_that_cannot_be_copied_safely_is_refused(site, code):
+    log = Served(site, code).failure()
+    assert "cannot preload the server: " in log and REFUSED[code] in log
+
+
+def test_a_copy_that_exits_at_once_fails_the_startup(site):
     assert "(exit 9)" in Served(site, "os.register_at_fork(after_in_child=lambda: os._exit(9))").failure()
 
+
+def test_each_copy_can_use_files_that_are_safe_to_keep_open(site):
     served = Served(site, KEPT, "--processes", "1", "--max-hits", "1")
-    equal([served("data.read(3), log.write(b'x'), len(random.read(1))") for _ in range(3)], [(b"234", 1, 1)] * 3)
-    equal((site.folder / "appended").read_text(), "xxx")
+    assert [served("data.read(3), log.write(b'x'), len(random.read(1))") for _ in range(3)] == [(b"234", 1, 1)] * 3
+    assert (site.folder / "appended").read_text() == "xxx"
     pid = served("os.write(errors, b'mine\\n') and os.getpid()")
     served.stop()
     assert f"server {pid}: mine" in served.log()
     assert "WARN" not in served.log()
 
+
+def test_a_thread_that_copies_lack_is_named_once_in_the_log_and_in_reports(site):
     served = Served(site, THREAD, "--processes", "2", "--timeout", "100ms")
     with raises(Lost):
         served("signal.pause()")
     warning = "the template has threads that its copies lack (exporter)"
     eventually("the report names the thread", lambda: any(warning in path.read_text() for path in site.folder.glob("crashes/**/*.txt")))
-    equal(served.log().count(warning), 1)
+    assert served.log().count(warning) == 1
