@@ -1,4 +1,4 @@
-"""The application for uvicorn. See __init__.py for its routes."""
+"""The application for uvicorn. See ../test_web_servers.py for its routes."""
 
 import asyncio
 import logging

@@ -1,39 +1,107 @@
-"""The cells of the matrix. To run only some of them, pass their names to a web server's script."""
+"""Runs real web servers through everything that can go wrong while they stream a live body to or from a pool.
 
-from __future__ import annotations
+Each application in matrix/ listens on 127.0.0.1, at the port in its first argument, and serves the same routes:
+
+    POST /METHOD   streams the request's body to this method of matrix/files.py, and responds with the result
+    GET /METHOD    streams the method's pieces into the response
+    GET /running   counts the other requests in progress, plus the threads or tasks that are still working for the client
+
+The headers Address, Label, Wait and Timeout configure the Hit. An error from the method becomes status 422, and the other statuses follow
+docs/callers.md. Once a response has begun, an error cuts the connection instead. Anything that an application prints fails the test.
+"""
 
 import http.client
+import os
+import shutil
 import sys
+from pathlib import Path
+from unittest import mock
 
-from support import Site, Word, equal, limits
+import aspnet
+import fixtures
+import pytest
+from plugin import reported_site
+from support import equal_bytes, limits
 
-from matrix.visitors import DOWNLOAD_PIECES, PIECE, SMALL_UPLOAD, Visitor
-from matrix.website import SLOTS, Website
+from .matrix.visitors import DOWNLOAD_PIECES, PIECE, SMALL_UPLOAD, Visitor
+from .matrix.website import FOLDER, SLOTS, Website
 
 WAIT = 0.1  # Seconds. The pool stays full, so the length does not affect the result.
 TIMEOUT = 0.5  # Seconds. `limits` raises it if it expires before the step that should miss it.
 FILLING_TIMEOUT = 3  # Seconds. A download must fill all buffers before this, or zhit cannot see that its visitor stalls.
+JARS = ("/usr/share/java/tomcat10-embed-core.jar", "/usr/share/java/tomcat10-annotations-api.jar")
 
 
-def upload_pauses(web: Website) -> None:
+def kestrel(site):
+    with fixtures.without_time_limit():
+        aspnet.use_sdk(site)
+    dotnet = str(shutil.which("dotnet", path=site.env["PATH"]))
+    references = [f"-r:{path}" for path in sorted(Path(dotnet).parent.glob("packs/Microsoft.AspNetCore.App.Ref/*/ref/*/*.dll"))]
+    with mock.patch.dict(os.environ, DOTNET=dotnet):
+        _, program = fixtures.csharp(fixtures.ZHIT_CS, FOLDER / "Application.cs", flags=["-define:ZHIT_NO_MAIN", "-warn:9999", *references])
+    runtime = site.write("runtime.json", fixtures.RUNTIME.replace("Microsoft.NETCore.App", "Microsoft.AspNetCore.App"))
+    return dotnet, "exec", "--runtimeconfig", runtime, program
+
+
+def node(site):
+    return "node", FOLDER / "application.mjs"
+
+
+def tomcat(site):
+    *java, classes, _ = fixtures.java("Zhit")
+    return *java, ":".join([classes, *JARS]), FOLDER / "Application.java"
+
+
+def uvicorn(site):
+    return sys.executable, FOLDER / "application.py"
+
+
+@pytest.fixture(
+    scope="module",
+    params=[
+        pytest.param(kestrel, marks=pytest.mark.needs("micromamba")),
+        pytest.param(node, marks=pytest.mark.needs("node")),
+        pytest.param(tomcat, marks=pytest.mark.needs("javac", *JARS)),
+        uvicorn,
+    ],
+)
+def website(request):
+    with reported_site() as site:
+        yield Website(site, *request.param(site))
+
+
+@pytest.fixture
+def pool():
+    return "threads"
+
+
+@pytest.fixture
+def web(website, pool):
+    """Runs the case in the middle of a bystander's upload, then checks that nothing has leaked."""
+    with website.cell(pool):
+        yield website
+
+
+def test_a_paused_upload_does_not_block_other_visitors(web):
     visitor = web.visitor().begin_upload("checksum").await_method()
     _serve_another(web)
     visitor.finish_checksum()
 
 
-def upload_meets_full_pool(web: Website) -> None:
+def test_an_upload_to_a_full_pool_gets_503(web):
     with web.full_pool():
         visitor = _refused_upload(web)
         visitor.send_rest()
         visitor.expect(503)
 
 
-def upload_leaves_full_pool(web: Website) -> None:
+def test_a_visitor_may_leave_after_a_full_pool_has_refused_its_upload(web):
     with web.full_pool():
         _refused_upload(web).leave()
 
 
-def upload_meets_crash(web: Website) -> None:
+@pytest.mark.parametrize("pool", ["processes"])
+def test_a_crash_during_an_upload_frees_the_slot_and_gives_502(web):
     visitor = web.visitor().begin_upload("crash").await_method()
     visitor.release_method()
     web.await_hits(1)
@@ -42,7 +110,7 @@ def upload_meets_crash(web: Website) -> None:
     visitor.expect(502)
 
 
-def upload_meets_timeout(web: Website) -> None:
+def test_an_upload_whose_method_overruns_gets_504(web):
     for seconds in limits(TIMEOUT):
         visitor = web.visitor(timeout=seconds).begin_upload("overrun")
         visitor.send_rest()
@@ -50,27 +118,27 @@ def upload_meets_timeout(web: Website) -> None:
         has_started = visitor.method_has("started")
         visitor.release_method()
         if has_started:
-            equal(status, 504)
+            assert status == 504
             return
         web.check_free_slots()
 
 
-def upload_gets_early_reply(web: Website) -> None:
+def test_an_upload_receives_an_early_reply(web):
     _answered_upload(web, "reply_early").expect(200, b"enough")
 
 
-def upload_gets_early_error(web: Website) -> None:
+def test_an_upload_receives_an_early_error(web):
     _answered_upload(web, "reject").expect(422)
 
 
-def upload_leaves(web: Website) -> None:
+def test_an_abandoned_upload_never_looks_complete(web):
     visitor = web.visitor().begin_upload("checksum").await_method()
     visitor.leave()
     web.check_free_slots()
     assert not visitor.method_has("complete"), "the method took a truncated upload for a whole one"
 
 
-def upload_stalls(web: Website) -> None:
+def test_a_stalled_upload_frees_its_slot_at_the_deadline(web):
     for seconds in limits(TIMEOUT):
         visitor = web.visitor(timeout=seconds).begin_upload("checksum")
         web.await_failure(visitor)
@@ -84,27 +152,28 @@ def upload_stalls(web: Website) -> None:
     assert not visitor.method_has("complete"), "the method took a truncated upload for a whole one"
 
 
-def download_pauses(web: Website) -> None:
+def test_a_paused_download_does_not_block_other_visitors(web):
     response = web.visitor().get("download").response()
     _serve_another(web)
-    equal(response.status, 200)
-    assert response.read() == PIECE * DOWNLOAD_PIECES, "the download is corrupt"
+    assert response.status == 200
+    equal_bytes(response.read(), PIECE * DOWNLOAD_PIECES)
 
 
-def download_meets_full_pool(web: Website) -> None:
+def test_a_download_from_a_full_pool_gets_503(web):
     with web.full_pool():
         web.visitor(wait=WAIT).get("download").expect(503)
 
 
-def download_meets_crash(web: Website) -> None:
+@pytest.mark.parametrize("pool", ["processes"])
+def test_a_crash_cuts_a_download(web):
     _break_download(web, "download_and_crash")
 
 
-def download_meets_error(web: Website) -> None:
+def test_an_error_cuts_a_download(web):
     _break_download(web, "download_and_fail")
 
 
-def download_meets_timeout(web: Website) -> None:
+def test_a_deadline_cuts_a_download(web):
     for seconds in limits(TIMEOUT):
         visitor = web.visitor(timeout=seconds).get("download_and_fail")
         response = visitor.response()
@@ -116,15 +185,16 @@ def download_meets_timeout(web: Website) -> None:
         web.check_free_slots()
 
 
-def download_leaves(web: Website) -> None:
+def test_an_abandoned_download_frees_its_slot(web):
     visitor = web.visitor().get("download_forever")
     response = visitor.response()
-    equal(response.status, 200)
+    assert response.status == 200
     _serve_another(web)
     visitor.leave()
 
 
-def download_stalls(web: Website) -> None:
+@pytest.mark.parametrize("pool", ["short-grace"])
+def test_a_stalled_download_frees_its_slot_at_the_deadline(web):
     for seconds in limits(FILLING_TIMEOUT):
         visitor = web.visitor(timeout=seconds).get("download_forever")
         response = visitor.response()
@@ -164,40 +234,9 @@ def _break_download(web: Website, method: str) -> None:
 
 
 def _expect_cut(response: http.client.HTTPResponse) -> None:
-    equal(response.status, 200)
+    assert response.status == 200
     try:
         size = len(response.read())
     except (http.client.IncompleteRead, ConnectionResetError):
         return
     raise AssertionError(f"a failed download of {size} bytes looks complete")
-
-
-CELLS = {
-    upload_pauses: "threads",
-    upload_meets_full_pool: "threads",
-    upload_leaves_full_pool: "threads",
-    upload_meets_crash: "processes",
-    upload_meets_timeout: "threads",
-    upload_gets_early_reply: "threads",
-    upload_gets_early_error: "threads",
-    upload_leaves: "threads",
-    download_pauses: "threads",
-    download_meets_full_pool: "threads",
-    download_meets_crash: "processes",
-    download_meets_error: "threads",
-    download_meets_timeout: "threads",
-    download_leaves: "threads",
-    upload_stalls: "threads",
-    download_stalls: "short-grace",
-}
-
-
-def run(site: Site, *command: Word) -> None:
-    """Runs the cells against the web server that this command starts."""
-    by_name = {cell.__name__: cell for cell in CELLS}
-    web = Website(site, *command)
-    for name in sys.argv[1:] or by_name:
-        print(name, flush=True)
-        cell = by_name[name]
-        with web.cell(CELLS[cell]):
-            cell(web)

@@ -1,4 +1,4 @@
-"""A web server with its pools, and the checks that apply to every cell of the matrix."""
+"""A web server with its pools, and the checks that apply to every case."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from pathlib import Path
 
 from support import PATIENCE, ROOT, Site, Word, equal, eventually, free_port
 
-from matrix import FOLDER
-from matrix.visitors import SMALL_UPLOAD, Visitor
+from .visitors import SMALL_UPLOAD, Visitor
 
+FOLDER = Path(__file__).resolve().parent
 # A bystander shares its process with the other visitors. Only a crash calls for separate processes.
 SLOTS = {"threads": 3, "processes": 2, "short-grace": 3}
 NEVER = 10 * PATIENCE  # Seconds. A leaked slot must fail the test before a deadline frees it.

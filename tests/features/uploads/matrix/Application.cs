@@ -1,4 +1,4 @@
-// The application for Kestrel. See __init__.py for its routes.
+// The application for Kestrel. See ../test_web_servers.py for its routes.
 using System;
 using System.IO;
 using System.Threading;

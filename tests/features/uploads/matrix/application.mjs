@@ -1,4 +1,4 @@
-// The application for Node. See __init__.py for its routes.
+// The application for Node. See ../test_web_servers.py for its routes.
 import http from "node:http";
 import { Busy, Failed, Hit, Instance, Lost, Raised } from "../../../../libraries/node/zhit.mjs";
 

@@ -9,7 +9,7 @@ import java.util.logging.Logger;
 import org.apache.catalina.LifecycleException;
 import org.apache.catalina.startup.Tomcat;
 
-/** The application for Tomcat. See __init__.py for its routes. */
+/** The application for Tomcat. See ../test_web_servers.py for its routes. */
 final class Application extends HttpServlet {
     private static final long serialVersionUID = 1;
     private static final AtomicInteger RUNNING = new AtomicInteger();

@@ -10,7 +10,7 @@ from typing import BinaryIO
 import zhit
 from support import eventually
 
-from matrix.visitors import DOWNLOAD_PIECES, PIECE
+from .visitors import DOWNLOAD_PIECES, PIECE
 
 
 class Files:
