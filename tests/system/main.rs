@@ -15,7 +15,6 @@ mod examples;
 mod interactive;
 mod joining;
 mod kernels;
-mod libraries;
 mod namespaces;
 mod needs;
 mod packaging;
@@ -49,7 +48,6 @@ fn main() -> ExitCode {
         // Start the longest tests first. This one compiles the previous release.
         vec![upgrades.remove(0)],
         python::trials(),
-        libraries::trials(),
         remote::trials(),
         conformance::trials(),
         end_to_end::trials(),

@@ -59,7 +59,7 @@ pub(crate) fn command() -> Command {
         .env("ZHIT", env!("CARGO_BIN_EXE_zhit"))
         .env(
             "PYTHONPATH",
-            format!("{TOP}/tests/support/python:{TOP}/tests/libraries:{TOP}/tests"),
+            format!("{TOP}/tests/support/python"),
         )
         .env("PYTHONUNBUFFERED", "1");
     python

@@ -91,11 +91,6 @@ class Page:
         self.socket.close()
 
 
-def again_with() -> str:
-    """Returns the first word of the script's line `# again with ...` in that repetition, and otherwise an empty text."""
-    return "".join(sys.argv[1:2])
-
-
 def tcp_listener(site: Site, *arguments: Word) -> str:
     return "tcp://" + site.listener(*arguments, address=f"127.0.0.1:{free_port()}")
 

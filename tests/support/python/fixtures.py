@@ -86,8 +86,8 @@ def java(main: str, source: Word = "") -> list[str]:
     return ["java", *JVM, "-ea", "-cp", path, main]
 
 
-def dotnet(main: str, runtime: str = "") -> list[Word]:
-    """Returns the command for a class in dotnet/*.cs, or for Zhit. The runtime is .NET, unless it is "mono"."""
+def dotnet(main: str, runtime: str = "dotnet") -> list[Word]:
+    """Returns the command for a class in dotnet/*.cs, or for Zhit. The runtime is "dotnet" or "mono"."""
     sources = sorted(TESTS.glob("dotnet/*.cs"))
     if runtime == "mono":
         sources = [path for path in sources if re.search(rf"\bclass {main}\b", path.read_text(encoding="utf-8"))]
@@ -95,7 +95,7 @@ def dotnet(main: str, runtime: str = "") -> list[Word]:
     return [*csharp(ZHIT_CS, *sources, START_CS, flags=["-main:Start"]), main]
 
 
-def csharp(*sources: Word, flags: Sequence[str] = (), runtime: str = "", name: str = "pages") -> list[Word]:
+def csharp(*sources: Word, flags: Sequence[str] = (), runtime: str = "dotnet", name: str = "pages") -> list[Word]:
     """Returns the command for a program with these sources."""
     texts = {f"{number}.cs": str(source) for number, source in enumerate(sources) if _is_text(source)}
     files = [Path(source) for source in sources if not _is_text(source)]
