@@ -37,9 +37,18 @@ RELEASES = {
 }
 # Up to 0.10.0, tests/system was called tests/surroundings.
 DOCUMENTS = ("README.md", "docs/*.md", "libraries/python/README.md", "tests/surroundings/recipes.md", "tests/system/recipes.md")
-# In the release's tests/libraries. The first three run the examples.
-TESTS = ("example/*.py", "old*/*.py", "c/tcl.py", "c/bindings.py", "dotnet/calls.py", "dotnet/native.py", "java/native.py", "python/*.py")
-# Since 0.6.0, the tests of Python are in tests/python. Today's release tier repeats them with other interpreters.
+# Up to 0.14.0, these were scripts in tests/libraries. The first three run the examples.
+SCRIPTS = ("example/*.py", "old*/*.py", "c/tcl.py", "c/bindings.py", "dotnet/calls.py", "dotnet/native.py", "java/native.py", "python/*.py")
+# The pytest files in tests/. Those of Python exist since 0.6.0, and the others replace the scripts after 0.14.0.
+PYTEST_FILES = (
+    "examples/test_*.py",
+    "libraries/c/test_bindings.py",
+    "libraries/dotnet/test_calls.py",
+    "libraries/dotnet/test_native.py",
+    "libraries/java/test_cpp_servers.py",
+    "python/test_*.py",
+)
+# Today's release tier repeats the tests of Python with other interpreters.
 PYTEST = ("-m", "pytest", "-q", "--tb=short", "--show-capture=no", "-m", "not (gevent or eventlet or python39 or python314)")
 NO_CASES = 5  # pytest's exit code if these modes are all that a file has.
 CASE_SECONDS = 600
@@ -213,8 +222,9 @@ def scripts(tree: Path) -> Iterator[Case]:
 
 
 def tests(tree: Path) -> Iterator[Case]:
-    found = [path for pattern in TESTS for path in sorted((tree / "tests/libraries").glob(pattern))]
-    for test in *found, *sorted(tree.glob("tests/python/test_*.py")):
+    found = [path for pattern in SCRIPTS for path in sorted((tree / "tests/libraries").glob(pattern))]
+    found += [path for pattern in PYTEST_FILES for path in sorted((tree / "tests").glob(pattern))]
+    for test in found:
         yield Case(f"{tree.name}/{test.parent.name}/{test.stem.removeprefix('test_')}", tree, test.read_text(encoding="utf-8"), test)
 
 

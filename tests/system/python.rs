@@ -57,10 +57,7 @@ pub(crate) fn command() -> Command {
     let mut python = Command::new("python3");
     python
         .env("ZHIT", env!("CARGO_BIN_EXE_zhit"))
-        .env(
-            "PYTHONPATH",
-            format!("{TOP}/tests/support/python"),
-        )
+        .env("PYTHONPATH", format!("{TOP}/tests/support/python"))
         .env("PYTHONUNBUFFERED", "1");
     python
 }

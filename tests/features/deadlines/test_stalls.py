@@ -12,7 +12,7 @@ from typing import Any
 
 import fixtures
 import pytest
-from common import SERVER, Page, frame
+from common import SERVER, Page
 from support import PATIENCE, Site, eventually, free_port
 
 pytestmark = pytest.mark.needs("cc")
@@ -70,7 +70,9 @@ class Pool:
             eventually("the pool is ready", lambda: "ready on" in site.log("worker"))
             return
         elsewhere = self._join_two_hosts() if route == "remote" else []
-        site.worker(*flags, *["--server"] * (handler == "server"), *command)
+        if handler == "server":
+            flags.append("--server")
+        site.worker(*flags, *command)
         site.listener(f"--timeout={DEADLINE}", *elsewhere, address=self.address)
 
     def _join_two_hosts(self) -> list[str]:
@@ -90,7 +92,9 @@ class Pool:
     def first_caller(self) -> Caller:
         if self.route == "resumed":
             return self.caller("label=first", "ttl=10m", "hit=" + self.site.run("zhit", "client", "--open").strip())
-        return self.caller("label=first", *["ttl=10m"] * (self.route == "session"))
+        if self.route == "session":
+            return self.caller("label=first", "ttl=10m")
+        return self.caller("label=first")
 
     def check_slot_is_free(self, *options: str) -> None:
         second = self.caller(f"timeout={PATIENCE}s", *options)
@@ -121,7 +125,7 @@ def on(*pools: str) -> pytest.MarkDecorator:
 def test_a_handler_that_hangs_frees_the_slot(pool):
     client = {"shell": ["--pool=./app.sock"], "broker": ["--route=broker"], "direct": ["--route=direct"]}.get(pool.route)
     if client:
-        deadline = [f"--timeout={DEADLINE}"] * (pool.route != "shell")
+        deadline = [] if pool.route == "shell" else [f"--timeout={DEADLINE}"]
         pool.site.run("zhit", "client", *client, *deadline, HANG.decode(), code=124)
     else:
         first = pool.first_caller()
@@ -138,7 +142,8 @@ def stall_an_upload(pool: Pool, *, trickles: bool) -> None:
 
     def is_logged() -> bool:
         with contextlib.suppress(ConnectionError):
-            first.socket.sendall(frame(b"D", b"_") * trickles)
+            if trickles:
+                first.send(b"_", b"D")
         return (pool.site.folder / "access.log").exists() and reason in pool.site.log("access")
 
     if pool.route == "tcp":
@@ -194,7 +199,8 @@ def test_a_caller_that_reads_its_failure_keeps_its_hit_however_long_it_then_wait
     is_upload = pool.handler != "server"
     first.send(HANG, b"D" if is_upload else b"E")
     assert first.ending()[:2] == ("F", 124)
-    first.socket.sendall(frame(b"E", b"") * is_upload)
+    if is_upload:
+        first.send(b"")
     time.sleep(2 * GRACE)
     first.send(HANG)
     assert first.ending()[:2] == ("F", 124)

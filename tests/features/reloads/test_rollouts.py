@@ -37,9 +37,16 @@ class Cell(NamedTuple):
     stop_first: bool
 
     def flags(self) -> list[str]:
-        flags = ["--pool", "p", "--grace", "1s", "--processes", str(self.processes), *SANDBOX * self.sandbox]
-        flags += ["--max-hits", str(self.max_hits)] * bool(self.max_hits) + ["--stop-first"] * self.stop_first
-        return flags + ["--min-processes", "0", "--shrink-after", "1s"] * self.sleeps
+        flags = ["--pool", "p", "--grace", "1s", "--processes", str(self.processes)]
+        if self.sandbox:
+            flags += SANDBOX
+        if self.max_hits:
+            flags += ["--max-hits", str(self.max_hits)]
+        if self.stop_first:
+            flags += ["--stop-first"]
+        if self.sleeps:
+            flags += ["--min-processes", "0", "--shrink-after", "1s"]
+        return flags
 
     def has_fallback(self) -> bool:
         return self.preload and not self.stop_first

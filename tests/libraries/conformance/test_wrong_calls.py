@@ -25,7 +25,7 @@ FAULTS = [
 ]
 
 
-@pytest.mark.parametrize(("target", "conversation", "right", "wrong"), FAULTS, ids=[fault[1] for fault in FAULTS])
+@pytest.mark.parametrize(("target", "conversation", "right", "wrong"), FAULTS, ids=[f"{fault[1]}: {fault[2]}" for fault in FAULTS])
 def test_one_changed_line_fails_its_conversation(site, target, conversation, right, wrong):
     role, driver, file = target
     (site.folder / "python").symlink_to(ROOT / "python")

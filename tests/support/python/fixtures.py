@@ -64,7 +64,7 @@ def c(source: Word, *flags: str, compiler: str = "", name: str = "") -> Path:
     language = ["-xc++", "-std=c++17"] if compiler.endswith("++") else []
     command = [compiler, f"-I{LIBRARIES}/c", *language, name if _is_text(source) else str(source), *flags]
     texts = {name: str(source)} if _is_text(source) else {}
-    program = Path(name).stem + ".exe" * is_windows
+    program = Path(name).stem + (".exe" if is_windows else "")
     linked = [] if {"-c", "-fsyntax-only"} & set(flags) else ["-lws2_32" if is_windows else "-lpthread"]
     return _build([*command, *linked, "-o", program], _included(command, texts), texts) / program
 
@@ -91,7 +91,8 @@ def dotnet(main: str, runtime: str = "dotnet") -> list[Word]:
     sources = sorted(TESTS.glob("dotnet/*.cs"))
     if runtime == "mono":
         sources = [path for path in sources if re.search(rf"\bclass {main}\b", path.read_text(encoding="utf-8"))]
-        return csharp(ZHIT_CS, *sources, flags=["-define:ZHIT_NO_MAIN", *["-langversion:5"] * (main in IN_CSHARP_5)], runtime=runtime)
+        version = ["-langversion:5"] if main in IN_CSHARP_5 else []
+        return csharp(ZHIT_CS, *sources, flags=["-define:ZHIT_NO_MAIN", *version], runtime=runtime)
     return [*csharp(ZHIT_CS, *sources, START_CS, flags=["-main:Start"]), main]
 
 

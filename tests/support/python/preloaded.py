@@ -59,7 +59,9 @@ class Served:
         self.address, self.script = site.folder / f"{self.name}.sock", site.folder / f"code/{self.name}.py"
         self.edit(code)
         shutil.copy(LIBRARIES / "python/server.py", self.script.parent)
-        words = ["--listen", self.address, "--wait", f"{PATIENCE}s", "--crashes", "crashes", *["--preload"] * is_preloaded, *flags]
+        words = ["--listen", self.address, "--wait", f"{PATIENCE}s", "--crashes", "crashes", *flags]
+        if is_preloaded:
+            words.append("--preload")
         self.process = site.start("zhit", "serve", *words, "--", *wrapper, sys.executable, self.script, log=self.name)
 
     def edit(self, code: str) -> None:
