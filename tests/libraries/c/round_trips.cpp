@@ -1,4 +1,4 @@
-/* The server of test_round_trips.py, also for Java and .NET. It returns generated values, and checks what comes back. */
+/* The server of test_round_trips.py, also for Java and .NET. It checks the values that come back. */
 #include "zhit.hpp"
 
 #include <chrono>
