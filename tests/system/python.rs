@@ -146,20 +146,13 @@ pub(crate) fn trials() -> Vec<Test> {
         .collect()
 }
 
-/// Cargo would never run a case whose mark it cannot see in the file's source, or whose folder it overlooks.
+/// Cargo would never run a case whose mark it cannot see in the file's source, or whose folder lacks `__init__.py`.
 fn cargo_and_pytest_agree_on_the_tiers() {
     let files: Vec<File> = OTHER_FOLDERS.into_iter().flat_map(files_in).collect();
     for (marks, is_release) in [("not release", false), ("release", true)] {
         let mut pytest = command();
-        pytest.args([
-            "-m",
-            "pytest",
-            "--collect-only",
-            "-q",
-            "--ignore=tests/python",
-            "-m",
-            marks,
-        ]);
+        pytest.args(["-m", "pytest", "--collect-only", "-q", "-m", marks]);
+        pytest.args(OTHER_FOLDERS.map(|folder| format!("tests/{folder}")));
         let listed = pytest.current_dir(TOP).output().expect("python3 starts");
         let text = String::from_utf8_lossy(&listed.stdout);
         assert!(listed.status.success(), "{text}");
