@@ -15,7 +15,6 @@ mod examples;
 mod interactive;
 mod joining;
 mod kernels;
-mod libraries;
 mod namespaces;
 mod needs;
 mod packaging;
@@ -34,6 +33,8 @@ mod upgrade;
 mod users;
 
 use std::any::type_name;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use harness::Test;
@@ -47,7 +48,6 @@ fn main() -> ExitCode {
         // Start the longest tests first. This one compiles the previous release.
         vec![upgrades.remove(0)],
         python::trials(),
-        libraries::trials(),
         remote::trials(),
         conformance::trials(),
         end_to_end::trials(),
@@ -107,6 +107,14 @@ fn ignorable(name: &str, run: impl FnOnce() -> Result<(), String> + 'static) -> 
 fn path_of<F>() -> &'static str {
     let path = type_name::<F>();
     path.split_once("::").map_or(path, |(_, rest)| rest)
+}
+
+/// The paths in a directory, sorted.
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).expect("cannot list a directory");
+    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
+    paths.sort();
+    paths
 }
 
 /// Turns text into a test name: `The first, and the second` becomes `the_first_and_the_second`.

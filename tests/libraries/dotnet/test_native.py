@@ -1,0 +1,41 @@
+""".NET calls servers that use zhit.hpp."""
+
+import fixtures
+import pytest
+from common import tcp_listener
+
+pytestmark = pytest.mark.needs("dotnet", "c++")
+
+EXPECTED = """\
+(a, 0.5, 12) (b, 3, )
+1.5 0.1
+0 255
+(2, )
+cannot use IWrong with this server:
+  WrongWord.Text: it is Int32, but the server has text
+  WrongWord.Colour: Word(text text, double[2] box, int? font_size) has no field colour
+  WrongWord: it lacks the field box of Word(text text, double[2] box, int? font_size)
+  IWrongPage.Words, result: it is String[], but the server has Word[]
+  IWrong.Channels, parameter samples: it is Single[], but the server has map<float[]>
+  IWrong.Channels, result: it is Dictionary<String, Int32[]>, but the server has map<float[]>
+  IWrong.FirstOf, result: it is Int32, but the server has int?
+  IWrong.Rest, result: it is Int32, but the server has void
+(16, 1, 0)
+(0, True)
+(16, True)
+(100, True)
+(-1500, -00:00:01.5000000, SemiBold)
+cannot convert the result of weight: System.DayOfWeek has no member thin
+close has waited
+"""
+
+
+def test_a_right_interface_calls_the_server_and_a_wrong_one_gets_a_list_of_differences(site):
+    site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
+    assert site.run(*fixtures.dotnet("Native"), site.listener("--wait", "30s")) == EXPECTED
+
+
+@pytest.mark.parametrize("runtime", ["dotnet", pytest.param("mono", marks=[pytest.mark.release, pytest.mark.needs("mono")])])
+def test_columns_match_json_and_large_arrays_survive_frames_of_any_size(site, runtime):
+    site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "c/records.cpp"))
+    assert site.run(*fixtures.dotnet("Values", runtime), tcp_listener(site, "--wait", "30s")) == "done\n"
