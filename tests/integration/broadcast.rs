@@ -52,7 +52,7 @@ fn end(workers: Vec<Process>) {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_broadcast_ends_when_the_last_worker_has_answered() {
     let host = Host::new();
     let all = workers(&host, 10, "tr a-z A-Z");
@@ -160,7 +160,7 @@ fn a_broadcast_names_the_result_of_each_worker_with_evidence() {
 
 /// Rules B1, B2: after the broker dies, the command asks the same workers through the new broker, and no worker runs
 /// the broadcast twice.
-#[test]
+#[test(wide("CPU time"))]
 fn a_broadcast_survives_its_broker() {
     let host = Host::new();
     let script = "echo ran >> $ROOM/$ZHIT_WORKER; until [ -e $ROOM/go ]; do sleep 0.01; done; echo done";
@@ -222,7 +222,7 @@ fn a_hit_handler_may_broadcast_but_a_broadcast_handler_may_not() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn an_interrupted_broadcast_names_the_workers_that_have_not_answered() {
     let host = Host::new();
     let all = workers(
@@ -241,7 +241,7 @@ fn an_interrupted_broadcast_names_the_workers_that_have_not_answered() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_rolling_broadcast_stops_after_failures_and_logs_each_job() {
     let host = Host::new();
     let all = workers(&host, 5, "echo x >> $ROOM/ran; [ $ZHIT_WORKER != w2 ]");
@@ -280,7 +280,7 @@ fn a_rolling_broadcast_stops_after_failures_and_logs_each_job() {
 
 /// This happens in `zhit broadcast --joblog log x | head -1`. Every output format is tested, because each first writes
 /// to stdout at a different time.
-#[test]
+#[test(wide("CPU time"))]
 fn the_job_log_is_complete_even_if_stdout_is_closed() {
     let host = Host::new();
     let script = "echo $ZHIT_WORKER; [ $ZHIT_WORKER != w2 ] || exit 3; [ $ZHIT_WORKER != w3 ] || sleep 0.3";
@@ -323,7 +323,7 @@ fn without_a_job_log_a_broadcast_ends_when_stdout_is_closed() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn impossible_broadcasts_fail_with_the_reason() {
     let host = Host::new();
     let without_broker = host.zhit(&["broadcast", "--patience", "1s", "x"]).run().code(4);
@@ -389,7 +389,7 @@ fn a_new_broker_lists_all_workers_of_its_predecessor() {
 
 /// Rules B2, O9: the broker learns from a killed worker's state file whether the broadcast had started, and kills the
 /// handlers that the worker left behind.
-#[test]
+#[test(wide("CPU time"))]
 fn a_broadcast_reports_whether_a_killed_worker_had_begun() {
     let host = Host::new();
     let mut all = workers(
@@ -444,7 +444,7 @@ fn a_broker_replaces_its_removed_socket() {
 }
 
 /// Nested broadcasts are refused because they could trigger each other forever.
-#[test]
+#[test(wide("CPU time"))]
 fn the_error_of_a_nested_broadcast_names_the_reason() {
     let mut host = Host::new();
     let zhit = env!("CARGO_BIN_EXE_zhit");

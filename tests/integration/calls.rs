@@ -20,7 +20,7 @@ fn serving() -> Host {
     Host::serving(1, &["--server", "--", "env", "NAME=ann", &server()])
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn methods_are_listed_and_called() {
     let host = serving();
     let list = host.client(&["--methods"]).run().code(0).text();
@@ -42,7 +42,7 @@ fn methods_are_listed_and_called() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_download_replaces_its_file_only_on_success() {
     let host = serving();
     let script = "mkdir files; cd files; head -c 10000000 /dev/urandom > in; echo old > out; chmod 640 out; ln -s out link; mkfifo pipe
@@ -58,7 +58,7 @@ fn a_download_replaces_its_file_only_on_success() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn into_truncates_the_file_only_if_the_result_can_mean_an_empty_stream() {
     let host = Host::serving(1, &["--", "sh", "-c", "cat \"$ROOM/reply\""]);
     let file = host.room().join("out").display().to_string();
@@ -76,7 +76,7 @@ fn into_truncates_the_file_only_if_the_result_can_mean_an_empty_stream() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn no_empty_keeps_the_file_unless_bytes_arrive() {
     let server = r#"if grep -q export; then cat "$ROOM/pieces"; fi; echo '{"value":null}'"#;
     let host = Host::serving(1, &["--", "sh", "-c", server]);
@@ -115,7 +115,7 @@ fn an_endless_reply_of_a_plain_program_is_refused() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_socket_path_selects_the_pool_that_currently_serves_it() {
     let mut host = Host::new();
     host.start_broker(&[]);
@@ -148,7 +148,7 @@ fn a_socket_path_selects_the_pool_that_currently_serves_it() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn exit_status_distinguishes_program_failures_from_zhit_failures() {
     let host = Host::serving(1, &["--", "sh"]);
     for (words, code) in [
@@ -174,7 +174,7 @@ fn several_silent_failures_get_one_hint() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_long_list_is_printed_without_a_tree_of_its_values() {
     let host = Host::serving(
         1,

@@ -28,7 +28,7 @@ fn broadcast(host: &Host, arguments: &[&str]) -> Ended {
     host.zhit(&[&["broadcast"], arguments].concat()).run()
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn padded_ranges_select_and_fold_hosts() {
     let cluster = cluster(&["node01", "node02", "node03", "node3"]);
     let run = |arguments: &[&str]| broadcast(&cluster.hosts[0], arguments);
@@ -98,7 +98,7 @@ fn in_order_follows_the_patterns_of_to() {
     cluster.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_dry_run_lists_the_workers_and_runs_nothing() {
     let cluster = cluster(&["node1", "node2"]);
     let host = &cluster.hosts[0];

@@ -94,7 +94,7 @@ fn two_hundred_hits_on_four_slots_each_have_their_own_process() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn netstring_and_u32_carry_any_bytes_and_lines_refuse_a_newline() {
     let lines = host_with_framing(1, &[], "lines", COUNTER);
     let refused = lines.client(&[]).stdin("a\nb").run().code(1).wrote("");
@@ -127,7 +127,7 @@ fn netstring_and_u32_carry_any_bytes_and_lines_refuse_a_newline() {
 }
 
 /// An earlier refusal would kill the pipeline's other commands with SIGPIPE.
-#[test]
+#[test(wide("CPU time"))]
 fn a_request_that_is_too_long_is_read_to_its_end() {
     let host = Host::with_script(1, &["--framing=lines"], "cat");
     let script = "head -c 30000000 /dev/zero | tee $ROOM/copy | zhit client --wait 2m; echo $? $(wc -c <$ROOM/copy)";
@@ -188,7 +188,7 @@ fn a_failed_request_does_not_end_the_hit() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_process_that_exits_during_a_request_fails_it_and_ends_the_hit() {
     let host = host_with_framing(
         1,
@@ -225,7 +225,7 @@ fn a_deadline_ends_the_process_and_its_hit() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_end_of_a_hit_closes_the_stdin_of_its_process() {
     let host = host_with_framing(
         1,
@@ -248,7 +248,7 @@ fn the_end_of_a_hit_closes_the_stdin_of_its_process() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_client_warns_about_buffering_if_its_handler_reads_but_does_not_answer() {
     let host = host_with_framing(1, &[], "lines", "exec cat > $ROOM/buffer");
     let client = host.client(&["a"]).start();

@@ -197,7 +197,7 @@ fn a_client_returns_to_a_repaired_direct_route() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_client_learns_that_its_worker_died_even_if_the_new_broker_does_not_know_the_client() {
     let mut host = echo_host();
     let relay = start_relay(&host);
@@ -271,7 +271,7 @@ fn finish(mut client: Process) -> ((usize, u64), Ended) {
     ((BODY_BYTES, digest), client.wait())
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_body_continues_through_the_broker_if_its_connection_breaks() {
     large_body_survives(Relay::close_and_refuse);
 }
@@ -342,7 +342,7 @@ fn a_client_goes_through_the_broker_if_the_slots_socket_is_missing() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn the_route_flag_forces_a_route() {
     let host = echo_host();
     let relay = start_relay(&host);

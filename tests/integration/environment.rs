@@ -62,7 +62,7 @@ fn handlers_get_the_key_file_only_if_they_can_read_it() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn suggested_commands_are_quoted_and_keep_the_cluster() {
     let host = Host::new();
     let key = host.room().join("my $key");

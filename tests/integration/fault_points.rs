@@ -88,7 +88,7 @@ fn a_caller_whose_worker_dies_after_consuming_its_first_bytes_gets_no_other_slot
 }
 
 /// The new broker finds the Hit in the worker's state file and waits for the slot.
-#[test]
+#[test(wide("CPU time"))]
 fn a_hit_survives_a_broker_that_dies_while_its_slot_is_stopped() {
     for point in ["Leased", "Started", "Answered"] {
         let (host, mut worker) = host_with_faulty_worker(point, "stop");
@@ -141,7 +141,7 @@ fn a_hit_that_has_not_begun_goes_to_the_next_worker() {
 }
 
 /// The next broker reads the state file of the dead worker.
-#[test]
+#[test(wide("real time"))]
 fn a_client_learns_what_ran_if_worker_and_broker_die_together() {
     for point in ["Started", "Answered"] {
         let (host, mut worker) = host_with_faulty_worker(point, "stop");
@@ -337,7 +337,7 @@ fn a_broadcast_survives_a_broker_that_dies_at_any_point() {
 }
 
 /// Rule B2: the worker dies either just before its handler starts or just after it ends. Its state file shows which.
-#[test]
+#[test(wide("CPU time"))]
 fn a_broadcast_reports_whether_a_dead_worker_ran_it() {
     for (point, message, logged) in [
         ("BroadcastBegun", "; it had started the request\n", &["w1"][..]),
@@ -365,7 +365,7 @@ fn a_broadcast_reports_whether_a_dead_worker_ran_it() {
 }
 
 /// Rule E2. A new runtime directory stands in for a pause that outlasts the broker's memory.
-#[test]
+#[test(wide("real time"))]
 fn a_client_that_slept_past_its_wait_does_not_deny_a_request_that_its_broker_has_no_record_of() {
     let mut host = Host::new();
     host.start_broker(&[]);

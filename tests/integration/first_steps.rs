@@ -25,7 +25,7 @@ fn add_newline_lets_read_see_requests_and_broadcasts() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn fail_on_stderr_fails_a_program_that_only_warns() {
     let flags = ["--fail-on-stderr", "--on-broadcast", "echo remark >&2", "--", "sh"];
     let host = Host::serving(1, &flags);
@@ -70,7 +70,7 @@ fn a_binary_for_another_system_is_not_run_as_a_script() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_newline_is_added_only_on_request_and_only_if_it_is_missing() {
     let host = Host::new();
     // Larger than a client's initial flow control credit.
@@ -90,7 +90,7 @@ fn a_newline_is_added_only_on_request_and_only_if_it_is_missing() {
     remote.code(2).says("give it to its workers");
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn only_a_silent_failure_mentions_the_missing_newline() {
     let host = Host::serving(1, &["--on-broadcast", "sh", "--", "sh"]);
     for command in ["client", "broadcast"] {
@@ -128,7 +128,7 @@ fn the_hint_about_newlines_stays_out_of_json_and_the_access_log() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_silent_success_is_mentioned_once_and_only_on_a_terminal() {
     let mut host = Host::new();
     let log = host.room().join("log").display().to_string();

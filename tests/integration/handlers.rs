@@ -180,7 +180,7 @@ fn a_deadline_ends_the_handler_and_gives_exit_code_124() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn each_request_has_its_own_deadline() {
     let host = Host::with_script(1, &[], "[ $ZHIT_SEQ != 2 ] || exec sleep 100; cat");
     let ended = host.client(&["--timeout", AMPLE, "a", "b", "c"]).run().code(124);
@@ -199,7 +199,7 @@ fn a_handler_that_ignores_sigterm_is_killed_after_the_grace() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_handlers_stderr_is_forwarded_to_the_clients_stderr() {
     let host = Host::with_script(1, &[], "echo one; echo two >&2; printf 'three' >&2; cat");
     let ended = host.client(&["x"]).run().code(0).wrote("one\nx\n");
@@ -253,7 +253,7 @@ fn handlers_get_variables_and_a_directory_that_lives_as_long_as_the_hit() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_handler_may_write_before_it_reads() {
     // The handler writes 8 MiB before it reads, then copies its input.
     let host = Host::with_script(1, &[], "head -c 8388608 /dev/zero; cat");
@@ -264,7 +264,7 @@ fn a_handler_may_write_before_it_reads() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_large_body_needs_little_memory() {
     const PIECES: u64 = 64 * 16;
     let mut host = Host::serving(1, &["--", "cat"]);

@@ -10,7 +10,7 @@ fn usage_error(host: &Host, words: &[&str]) -> String {
     host.zhit(words).run().code(2).stderr_without_slow_notes()
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn an_unexpected_argument_gets_a_fitting_tip() {
     let host = Host::new();
     for (words, tip) in [
@@ -193,7 +193,7 @@ fn a_full_pool_points_to_its_hits() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_literal_newline_is_pointed_out_when_the_mark_is_overdue() {
     let host = Host::serving(1, &["--request-end", r"true\necho {mark}", "--", "sh"]);
     let mut client = host.patient_client(&["true"]).start();

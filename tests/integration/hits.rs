@@ -28,7 +28,7 @@ fn id(hit: &Value) -> String {
     name.rsplit('/').next().unwrap_or_default().to_owned()
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn operators_see_who_holds_a_slot_and_for_how_long() {
     let host = Host::with_script(3, &[], WAITS);
     assert_eq!(host.zhit(&["ping", "--hits"]).run().code(0).text(), "no Hits\n");
@@ -55,7 +55,7 @@ fn operators_see_who_holds_a_slot_and_for_how_long() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_client_learns_who_closed_its_hit() {
     close_hit_of_client(NEVER);
 }
@@ -106,7 +106,7 @@ fn a_caller_learns_who_closed_its_hit() {
 }
 
 /// The Hit's worker is stopped, so its slot cannot register with the new broker.
-#[test]
+#[test(wide("real time"))]
 fn a_new_broker_does_not_report_a_hit_as_gone_before_its_slot_registers() {
     let mut host = Host::new();
     host.start_worker(&["--pool", "other"]);

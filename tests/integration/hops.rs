@@ -112,7 +112,7 @@ fn failed_requests_are_counted_and_the_first_error_is_shown() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_missing_broker_worker_or_slot_gives_the_same_errors_as_for_a_client() {
     let host = Host::new();
     let without_broker = hops(&host, &["--wait", "300ms"]).run().code(4).wrote("");
@@ -157,7 +157,7 @@ fn a_killed_worker_ends_the_measurement_with_the_results_so_far() {
     assert!(hop(&all, "client-slot")["count"].as_u64() > Some(0), "{all}");
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_signal_ends_the_measurement_with_the_results_so_far() {
     for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
         let host = host_with_notes();

@@ -80,7 +80,7 @@ fn key_of(host: &Host) -> PathBuf {
     host.runtime_base().with_file_name("zhit").join("key")
 }
 
-#[test]
+#[test(wide("real time"))]
 fn guests_may_do_what_the_layout_allows_and_unknown_keys_are_refused() {
     let cluster = KeyedCluster::new().cluster.with_default_timing();
     let mut site = KeyedCluster { cluster };
@@ -179,7 +179,7 @@ fn keygen_y_prints_the_public_key_of_a_secret_key() {
 }
 
 /// Users sometimes pass the key itself instead of the path to its file. It must not end up in a log.
-#[test]
+#[test(wide("CPU time"))]
 fn no_message_shows_a_secret_key() {
     const SECRET: &str = "zhit-secret-1y3amjdczwktuljz8u229vvn0mxtcpse5awgcsqyk6tsq62mu6jssme59wp";
     let host = Host::new();
@@ -204,7 +204,7 @@ fn no_message_shows_a_secret_key() {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn only_keys_that_may_broadcast_can_see_and_cancel_broadcasts() {
     let mut site = KeyedCluster::new();
     let ((web, web_key), (ann, ann_key)) = (site.guest("web"), site.guest("ann"));
@@ -242,7 +242,7 @@ fn only_keys_that_may_broadcast_can_see_and_cancel_broadcasts() {
 
 /// Encryption adds overhead, and the longest allowed answer must still fit within the receiving host's message size
 /// limit.
-#[test]
+#[test(wide("CPU time"))]
 fn the_longest_answer_to_a_broadcast_passes_between_hosts() {
     let cluster = Cluster::with_keys(&["alpha", "beta"]);
     let mut site = KeyedCluster { cluster };
@@ -373,7 +373,7 @@ fn is_pong(relayed: &Relay, nonce: u64) -> bool {
 
 /// Sends every kind of message with the key of every role, and checks the broker's answers against the table in
 /// `core/src/permissions.rs`.
-#[test]
+#[test(wide("CPU time"))]
 fn brokers_refuse_every_message_that_a_role_may_not_send() {
     let mut site = KeyedCluster::new();
     let [(web, web_key), (ann, ann_key), (gamma, gamma_key)] = ["web", "ann", "gamma"].map(|name| site.guest(name));
@@ -445,7 +445,7 @@ fn brokers_refuse_every_message_that_a_role_may_not_send() {
 }
 
 /// A guest can only end its own Hits. Operators and other hosts can end any Hit.
-#[test]
+#[test(wide("CPU time"))]
 fn keys_decide_which_hits_a_command_may_end() {
     let mut site = KeyedCluster::new();
     let [(web, web_key), (tim, tim_key), (ann, ann_key)] = ["web", "tim", "ann"].map(|name| site.guest(name));
@@ -492,7 +492,7 @@ impl KeyedCluster {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn removing_a_guest_from_the_layout_ends_only_its_own_hits() {
     let mut site = KeyedCluster::new();
     let [(web, web_key), (ann, ann_key)] = ["web", "ann"].map(|name| site.guest(name));
@@ -519,7 +519,7 @@ fn removing_a_guest_from_the_layout_ends_only_its_own_hits() {
     site.cluster.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_guest_that_is_revoked_while_it_waits_is_refused() {
     let mut site = KeyedCluster::new();
     let (web, web_key) = site.guest("web");
@@ -545,7 +545,7 @@ fn a_guest_that_is_revoked_while_it_waits_is_refused() {
     site.cluster.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_worker_applies_new_keys_even_if_its_sandbox_setting_changed() {
     let mut site = KeyedCluster::new();
     let (web, web_key) = site.guest("web");
@@ -563,7 +563,7 @@ fn a_worker_applies_new_keys_even_if_its_sandbox_setting_changed() {
     site.cluster.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn top_and_wait_ready_name_a_missing_key() {
     let mut site = KeyedCluster::new();
     site.serve();
@@ -594,7 +594,7 @@ fn top_and_wait_ready_name_a_missing_key() {
     site.cluster.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn an_aborted_handshake_hints_at_a_tunnel_without_a_broker() {
     let site = KeyedCluster::new();
     let (web, _) = site.guest("web");
@@ -614,7 +614,7 @@ fn an_aborted_handshake_hints_at_a_tunnel_without_a_broker() {
 
 /// Hosts and keys are added to the layout while the broker and worker are running. A client without a key must not be
 /// able to connect at any point.
-#[test]
+#[test(wide("real time"))]
 fn a_running_host_that_gets_a_key_refuses_clients_without_one() {
     let mut site = KeyedCluster::new();
     let (web, web_key) = site.guest("web");

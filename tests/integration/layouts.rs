@@ -45,7 +45,7 @@ fn addresses_outside_the_loopback_network_are_detected() {
     assert_eq!(remote_addresses(script), [Ipv4Addr::new(192, 0, 2, 5)]);
 }
 
-#[test]
+#[test(wide("real time"))]
 fn pools_of_the_examples_serve_as_their_layout_says() {
     let host = Host::new();
     assert_eq!(ask_pool(&host, "desk", "render", &["10\n9\n"]), "9\n10\n");
@@ -57,7 +57,7 @@ fn pools_of_the_examples_serve_as_their_layout_says() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn ping_check_compares_a_new_layout_with_the_current_one() {
     let host = Host::new();
     let write = |name: &str, text: &str| {
@@ -204,7 +204,7 @@ fn errors_in_a_layout_name_file_line_and_column() {
 }
 
 /// A worker that started without its layout would reply `World`, and the mistake could go unnoticed.
-#[test]
+#[test(wide("CPU time"))]
 fn a_worker_uses_a_layout_in_a_default_location_or_refuses_to_start() {
     let host = Host::new();
     let config = host.room().join("config");
@@ -314,7 +314,7 @@ fn auto_counts_the_cores_that_a_worker_may_use() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_reload_gives_new_hits_the_new_handler_and_lets_old_ones_finish() {
     let host = Host::new();
     let file = host.room().join("layout.yaml");
@@ -354,7 +354,7 @@ fn a_reload_gives_new_hits_the_new_handler_and_lets_old_ones_finish() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_host_can_be_renamed_in_the_layout() {
     let host = Host::new();
     let file = host.room().join("layout.yaml");
@@ -414,7 +414,7 @@ fn a_reload_replaces_spare_processes_even_if_only_their_program_has_changed() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn clients_cannot_exceed_the_limits_of_a_pool() {
     let host = Host::new();
     let file = host.room().join("layout.yaml");

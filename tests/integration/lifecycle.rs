@@ -60,7 +60,7 @@ fn a_pipe_framing_works_with_init_reset_and_reuse() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn output_between_hits_reaches_no_client_and_ends_the_program() {
     let mut host = shell(&["--reuse"]);
     for (number, stream) in [(1, "stdout"), (2, "stderr"), (3, "file descriptor 3")] {
@@ -85,7 +85,7 @@ fn the_log_names_descriptor_3_if_a_reused_program_writes_an_invalid_line_there()
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_reload_lets_a_running_reset_finish() {
     let reset = format!("{UNTIL_GO}; echo >$ROOM/cleaned$$");
     let mut host = shell(&["--grace", "10m", "--exit-wait", "0", "--reset", &reset]);
@@ -112,7 +112,7 @@ fn the_program_is_not_reused_if_a_client_leaves_during_a_request() {
 }
 
 /// In a Hit created with `--open`, the request runs to completion even though its client has left.
-#[test]
+#[test(wide("CPU time"))]
 fn the_program_is_not_reused_if_a_client_leaves_an_open_hit_during_a_request() {
     let host = shell(&["--reuse"]);
     let old = pid(&host);
@@ -144,7 +144,7 @@ fn a_reset_delays_only_the_next_hit_and_is_hidden() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_hit_gets_a_new_program_if_the_reset_fails() {
     for (reset, cause) in [
         ("sleep 0.1; false", "replied with status 1"),
@@ -159,7 +159,7 @@ fn a_hit_gets_a_new_program_if_the_reset_fails() {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn max_hits_max_memory_and_shrink_after_end_a_reused_program() {
     let host = shell(&["--reuse", "--max-hits", "2"]);
     let pids = [(); 4].map(|()| pid(&host));
@@ -194,7 +194,7 @@ fn a_reused_program_counts_as_a_warm_one_and_is_used_first() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_reload_and_a_shutdown_let_a_reused_program_finish() {
     let flags = [&WITH_STATUS[..], &["--reuse", "--exit-wait", "10m", "--grace", "10m"]].concat();
     let mut host = Host::with_script(1, &flags, "sh; sleep 1.2; echo >$ROOM/saved$$");
@@ -207,7 +207,7 @@ fn a_reload_and_a_shutdown_let_a_reused_program_finish() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_killed_worker_leaves_no_job_of_a_reused_program_behind() {
     let mut host = shell(&["--reuse"]);
     ask(&host, "sleep 1000 &");
@@ -257,7 +257,7 @@ fn a_failed_init_is_a_failed_start() {
 }
 
 /// The worker is started with SIGINT ignored, as it is by `zhit worker &` in a script.
-#[test]
+#[test(wide("real time"))]
 fn an_interrupt_fails_one_request_and_keeps_the_state_for_that_hit_only() {
     let mut host = Host::new();
     host.start_broker(&[]);
@@ -304,7 +304,7 @@ fn a_cancel_interrupts_the_request_and_the_hit_continues() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_program_that_ignores_the_interrupt_is_stopped() {
     let host = shell(&["--interrupt", "--grace", "200ms", "--init", "trap '' INT"]);
     let ended = host.client(&["--timeout", "1s", "sleep 1000", "echo next"]).run();
@@ -312,7 +312,7 @@ fn a_program_that_ignores_the_interrupt_is_stopped() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn the_log_explains_the_default_exit_wait_once() {
     for (flags, count) in [(&[][..], 1), (&["--exit-wait", "0"], 0)] {
         let mut host = Host::with_script(1, &[&WITH_STATUS, flags].concat(), "sh; exec sleep 1000");
@@ -323,7 +323,7 @@ fn the_log_explains_the_default_exit_wait_once() {
     }
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_local_client_explains_the_default_exit_wait_itself() {
     let host = Host::new();
     let flags = [

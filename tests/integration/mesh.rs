@@ -36,7 +36,7 @@ fn patient_broadcast(host: &Host, arguments: &[&str]) -> Start {
     broadcast(host, &[&["--patience", NEVER], arguments].concat())
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_broadcast_from_any_host_reaches_all_workers() {
     let cluster = serving(&["alpha", "beta", "gamma"], 3, "echo $ZHIT_HOST");
     for host in &cluster.hosts {
@@ -71,7 +71,7 @@ fn a_failed_test_shows_log_and_ping_of_its_host() {
 
 /// Rule B3: a broadcast reports a host that does not answer, and says why. Only the first broadcast waits for that
 /// host; after that, the broker already knows that it is unreachable.
-#[test]
+#[test(wide("real time"))]
 fn a_host_without_a_broker_is_unreachable() {
     let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
     serve(&mut cluster.hosts[0], 2, "cat");
@@ -116,7 +116,7 @@ fn a_broadcast_survives_the_brokers_of_all_hosts() {
 }
 
 /// The ping or its answer is lost when the broker dies, so `zhit ping` retries.
-#[test]
+#[test(wide("CPU time"))]
 fn ping_reaches_a_host_whose_broker_has_just_died() {
     let cluster = serving(&["alpha", "beta"], 1, "cat");
     let [alpha, beta] = &cluster.hosts[..] else {
@@ -131,7 +131,7 @@ fn ping_reaches_a_host_whose_broker_has_just_died() {
     cluster.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn hosts_join_and_leave_when_brokers_reload_the_layout() {
     let names = ["alpha", "beta"];
     let places = addresses(&names);
@@ -175,7 +175,7 @@ fn hosts_join_and_leave_when_brokers_reload_the_layout() {
     alpha.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn both_brokers_log_that_their_layouts_differ() {
     let names = ["alpha", "beta"];
     let mut cluster = Cluster::new(&names);
@@ -318,7 +318,7 @@ fn commands_without_a_working_broker_ask_through_another_host() {
 
 /// A command gives up quickly on a host that has no broker, without waiting as it would for a silent broker, and tries
 /// the next host. If no host has a broker, the command lists them all.
-#[test]
+#[test(wide("real time"))]
 fn commands_skip_hosts_without_a_broker() {
     let mut cluster = Cluster::new(&["alpha", "beta", "delta", "gamma"]);
     serve(&mut cluster.hosts[3], 1, "echo $ZHIT_HOST");
@@ -347,7 +347,7 @@ fn two_hundred_concurrent_broadcasts_do_not_mix() {
     assert_own_answers(201);
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn broadcasts_from_three_hosts_do_not_mix() {
     assert_own_answers(3);
 }
@@ -395,7 +395,7 @@ fn a_broker_finds_the_layout_of_the_worker_that_started_it() {
     cluster.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn ping_shows_every_host_and_any_worker_or_slot() {
     let mut cluster = Cluster::new(&["alpha", "beta", "gamma"]).with_default_timing();
     for host in &mut cluster.hosts[..2] {
@@ -454,7 +454,7 @@ fn ping_shows_every_host_and_any_worker_or_slot() {
 }
 
 /// If the layout has become invalid, the next broker still serves its own host.
-#[test]
+#[test(wide("CPU time"))]
 fn workers_start_a_broker_even_if_the_layout_is_invalid() {
     let cluster = serving(&["alpha", "beta"], 2, "cat");
     let alpha = &cluster.hosts[0];
@@ -532,7 +532,7 @@ fn a_broker_survives_idle_connections_to_its_port() {
 }
 
 /// The layout is a copy with a new cluster name, but its addresses still point to the original cluster.
-#[test]
+#[test(wide("CPU time"))]
 fn commands_that_reach_another_cluster_warn_with_both_names_and_still_work() {
     let cluster = serving(&["alpha", "beta"], 1, "cat");
     let copy = cluster.layout.with_file_name("copy.yaml");
@@ -567,7 +567,7 @@ fn commands_that_reach_another_cluster_warn_with_both_names_and_still_work() {
 }
 
 /// The timing is tested in `core/src/broker/mesh/tests/backoff.rs`.
-#[test]
+#[test(wide("real time"))]
 fn a_broker_keeps_few_sockets_for_hosts_that_are_down_and_finds_one_that_returns() {
     const DOWN: usize = 300;
     let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();

@@ -31,7 +31,7 @@ pub(crate) fn ask(address: &str, request: &str) -> (u16, String) {
     (status.expect("a status"), body.to_owned())
 }
 
-#[test]
+#[test(wide("real time"))]
 fn healthz_succeeds_while_at_least_one_worker_is_ready() {
     let mut host = Host::new();
     let (server, address) = serve(&host);
@@ -78,7 +78,7 @@ fn healthz_succeeds_while_at_least_one_worker_is_ready() {
 }
 
 /// If a counter dropped, Prometheus would assume that the worker had restarted and count its requests twice.
-#[test]
+#[test(wide("CPU time"))]
 fn totals_survive_the_death_of_the_broker() {
     let mut host = Host::new();
     host.start_worker(&[]);
@@ -256,7 +256,7 @@ fn the_hit_of_a_killed_worker_counts_as_lost() {
     drop(client);
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_pool_whose_last_worker_died_is_reported_until_it_gets_a_new_one() {
     let mut host = Host::new();
     host.start_broker(&[]);

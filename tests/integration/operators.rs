@@ -125,7 +125,7 @@ fn rollout(host: &Host) -> String {
     ping(host).pop().unwrap()["rollout"].to_string()
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_worker_without_its_program_gets_no_hits_until_the_program_is_back() {
     let site = Deployment::started();
     let [alpha, beta] = site.hosts();
@@ -177,7 +177,7 @@ fn a_reload_to_a_missing_program_keeps_the_old_one_until_the_new_one_is_there() 
     site.0.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn ping_shows_a_rollout_until_each_process_has_the_layout() {
     let site = Deployment::started();
     let [alpha, beta] = site.hosts();
@@ -213,7 +213,7 @@ fn ping_shows_a_rollout_until_each_process_has_the_layout() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_rollout_continues_only_after_the_trial_of_a_new_server() {
     let mut site = Deployment::new();
     site.change("[./program]", "{server: [sh, server]}");
@@ -248,7 +248,7 @@ fn a_rollout_continues_only_after_the_trial_of_a_new_server() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_drain_waits_for_hits_and_sessions_and_outlives_broker_and_workers() {
     let mut site = Deployment::started();
     let [alpha, beta] = site.hosts();
@@ -308,7 +308,7 @@ fn a_drain_waits_for_hits_and_sessions_and_outlives_broker_and_workers() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn two_simultaneous_drains_leave_one_host_serving() {
     let site = Deployment::started();
     for _ in 0..5 {
@@ -322,7 +322,7 @@ fn two_simultaneous_drains_leave_one_host_serving() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn ping_does_not_fail_for_a_drained_host_that_is_switched_off() {
     let mut site = Deployment::new();
     let ann = site.guest("ann", "operator: true");
@@ -350,7 +350,7 @@ fn ping_does_not_fail_for_a_drained_host_that_is_switched_off() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn only_hosts_and_operators_may_reload_drain_or_resume_and_the_log_names_them() {
     let mut site = Deployment::new();
     let (ann, web) = (

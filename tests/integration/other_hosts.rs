@@ -37,7 +37,7 @@ fn host_of(key: &str) -> &str {
 }
 
 /// Rule O6: a client prefers its own host, then any host with idle slots. It only joins a queue if all hosts are full.
-#[test]
+#[test(wide("CPU time"))]
 fn clients_of_a_full_host_use_idle_slots_of_other_hosts() {
     let cluster = serving(2, &["--builtin", "whoami"]);
     let alpha = &cluster.hosts[0];
@@ -92,7 +92,7 @@ fn many_clients_of_all_hosts_share_all_slots() {
     cluster.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_client_without_a_broker_uses_another_host() {
     let mut cluster = Cluster::new(&NAMES);
     cluster.hosts[1].start_worker(&["--grace", "0s", "--builtin", "whoami"]);
@@ -126,7 +126,7 @@ fn a_client_waits_in_the_queue_of_a_host_that_serves_its_pool() {
     cluster.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn hits_on_other_hosts_can_be_held_used_and_closed() {
     let cluster = serving(1, &["--builtin", "whoami"]);
     let [alpha, beta, gamma] = [0, 1, 2].map(|at| &cluster.hosts[at]);
@@ -228,12 +228,12 @@ fn client_survives_death_of_other_broker(route: &str) {
     cluster.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_client_on_the_direct_route_survives_the_other_hosts_broker() {
     client_survives_death_of_other_broker("direct");
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_client_on_the_broker_route_survives_the_other_hosts_broker() {
     client_survives_death_of_other_broker("broker");
 }

@@ -41,7 +41,7 @@ fn without_an_answer_ping_says_what_is_missing() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn wait_ready_waits_for_a_broker_and_a_slot_of_the_pool() {
     let mut host = Host::new();
     let alone = host.zhit(&["ping", "--wait-ready", "300ms"]).run();

@@ -52,7 +52,7 @@ fn work_after(host: &Host, hits: u64) -> Work {
     })
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn totals_outlive_the_broker() {
     let mut host = Host::serving(
         2,
@@ -70,7 +70,7 @@ fn totals_outlive_the_broker() {
 }
 
 /// The `--open` command has already exited when another command uses its Hit.
-#[test]
+#[test(wide("real time"))]
 fn the_access_log_does_not_attribute_a_later_clients_request_to_the_first_client() {
     let (host, log) = with_log(&["--builtin", "echo"]);
     let name = host.client(&["--open"]).run().code(0).text();
@@ -85,7 +85,7 @@ fn the_access_log_does_not_attribute_a_later_clients_request_to_the_first_client
 
 /// The server answers the first requests directly, on the lent connection. Then the client sends two at once, which
 /// makes the server give the connection back, so the rest go through the worker.
-#[test]
+#[test(wide("CPU time"))]
 fn each_request_counts_once_on_either_route() {
     let site = SocketHost::new(1, &[], &[]);
     let mut client = site.connect();
@@ -104,7 +104,7 @@ fn each_request_counts_once_on_either_route() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_server_and_its_worker_put_a_duration_in_the_same_histogram_bucket() {
     let program = compile("cc", "tests/integration/times.c", &[]);
     for (step, most) in REQUEST_MICROS.into_iter().enumerate() {
@@ -150,7 +150,7 @@ fn the_access_log_has_a_line_for_each_request() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_access_log_includes_requests_that_bypass_the_worker() {
     let (host, log) = with_log(&["--server", "--", server()]);
     let site = SocketHost::of(host, &[]);
@@ -195,7 +195,7 @@ fn the_access_log_includes_requests_that_bypass_the_worker() {
 }
 
 /// One Hit occupies the only slot without sending a request, and a second client times out waiting for it.
-#[test]
+#[test(wide("real time"))]
 fn the_access_log_includes_clients_that_run_nothing() {
     let (host, log) = with_log(&["--builtin", "echo"]);
     let name = host.client(&["--open"]).run().code(0).text();
@@ -212,7 +212,7 @@ fn the_access_log_includes_clients_that_run_nothing() {
 }
 
 /// A killed worker cannot log its lost Hits itself.
-#[test]
+#[test(wide("CPU time"))]
 fn the_next_worker_logs_the_hits_of_a_killed_one() {
     let script = [
         "--",
@@ -242,7 +242,7 @@ fn the_next_worker_logs_the_hits_of_a_killed_one() {
 }
 
 /// A symlink to `/dev/full` simulates a full disk.
-#[test]
+#[test(wide("real time"))]
 fn a_full_disk_only_loses_log_lines_and_the_log_later_says_how_many() {
     let mut host = Host::new();
     let log = host.room().join("access.log");

@@ -32,7 +32,7 @@ fn log_of(mut host: Host) -> String {
     log
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_deadline_ends_its_hit_but_spares_a_reused_program_that_is_starting() {
     for flags in [&["--reuse"][..], &["--reuse", "--warm", "1", "--max-hits", "1"]] {
         let script = format!("echo $$ >>$ROOM/starts; {UNTIL_GO}; exec sh");
@@ -68,7 +68,7 @@ fn hits_avoid_a_slot_whose_program_is_stuck_starting_while_another_is_free() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn hits_prefer_the_slot_with_a_program_only_if_programs_are_reused() {
     for (flags, slots) in [(&["--reuse"][..], 1), (&[], 3)] {
         let host = shells(3, flags);
@@ -103,7 +103,7 @@ fn no_caller_waits_for_a_reset_while_another_slot_is_free() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn unsafe_and_misleading_settings_get_one_warning_at_start_up_and_in_a_check() {
     for (keys, warning) in [
         ("framing: lines, reuse: true", Some("unsafe with --framing lines")),
@@ -159,7 +159,7 @@ fn a_carriage_return_in_the_middle_of_a_line_prevents_reuse() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn an_error_never_quotes_output_that_an_earlier_hit_may_have_caused() {
     for (framing, script) in [
         (
@@ -239,7 +239,7 @@ fn the_stderr_of_a_program_that_fails_to_start_is_logged_even_after_its_client_l
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_program_that_exits_before_its_first_mark_counts_as_crashed_whatever_its_code() {
     for script in ["exit 0", "exit 1"] {
         let host = Host::serving(

@@ -22,7 +22,7 @@ fn take_log(host: &Host) -> String {
     log.trim_end().replace('\n', " ")
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn fail_fast_sends_nothing_after_a_failure() {
     let host = Host::with_script(1, &[], LOGGER);
     for route in ["broker", "direct"] {
@@ -86,7 +86,7 @@ fn cluster() -> Cluster {
     cluster
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_quiet_broadcast_reports_only_problems_and_names_are_optional() {
     let cluster = cluster();
     for mode in ["", "--stream"] {
@@ -106,7 +106,7 @@ fn a_quiet_broadcast_reports_only_problems_and_names_are_optional() {
     cluster.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn ping_shows_one_pool_on_all_hosts() {
     let cluster = cluster();
     let ping = |flags: &str| sh(&cluster.hosts[0], &format!("zhit ping {flags}"));

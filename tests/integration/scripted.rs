@@ -37,7 +37,7 @@ fn run_all(combinations: &[Settings], hits: usize) {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_program_with_a_mark_answers_only_its_own_requests() {
     let interrupted = Settings {
         keep: Keep::Reset,

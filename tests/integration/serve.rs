@@ -123,7 +123,7 @@ fn a_server_that_cannot_start_at_first_ends_the_command_with_its_output() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn each_socket_has_its_own_server() {
     let host = Host::new();
     let start = |name, version| {
@@ -176,7 +176,7 @@ fn sighup_reloads_the_server() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_first_caller_after_a_change_gets_the_new_code_and_open_hits_keep_the_old_one() {
     let host = Host::new();
     save_version(&host, "a", 1);
@@ -229,7 +229,7 @@ fn a_server_can_broadcast_to_its_private_pool() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_reload_names_the_private_pools_that_it_skips() {
     let mut host = Host::new();
     host.start_worker(&[]);
@@ -250,7 +250,7 @@ fn a_reload_names_the_private_pools_that_it_skips() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn other_hosts_can_reach_the_server_only_if_it_has_a_named_pool() {
     let mut cluster = Cluster::with_keys(&["alpha", "beta"]);
     cluster.hosts[1].start_worker(&[]);
@@ -307,7 +307,7 @@ fn python_writes_no_cache_that_could_hide_an_edit() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn after_the_first_signal_the_worker_is_not_ready_but_still_serves_its_callers() {
     let host = Host::new();
     save_version(&host, "a", 1);

@@ -107,7 +107,7 @@ fn killing_a_holder_ends_its_hit_and_its_command() {
 }
 
 /// An interactive shell or interpreter keeps running after Ctrl-C, so its Hit must survive too.
-#[test]
+#[test(wide("CPU time"))]
 fn ctrl_c_interrupts_only_the_command_of_a_holder() {
     let host = host_with_counter();
     // The script counts fifty signals. Sending that many takes longer than the window in which zhit treats repeated
@@ -133,7 +133,7 @@ fn ctrl_c_interrupts_only_the_command_of_a_holder() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_hold_survives_its_broker_but_not_its_worker() {
     let mut host = Host::new();
     host.start_worker(&["--framing", "lines", "--", "sh", "-c", COUNTER]);
@@ -187,7 +187,7 @@ fn commands_do_not_claim_that_requests_of_earlier_commands_never_ran() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn separate_commands_can_open_use_and_close_a_hit() {
     let host = host_with_counter();
     let name = open(&host, &[]);
@@ -210,7 +210,7 @@ fn separate_commands_can_open_use_and_close_a_hit() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn an_unused_hit_ends_after_its_ttl() {
     let host = host_with_counter();
     let name = open(&host, &["--ttl", AMPLE]);
@@ -281,7 +281,7 @@ fn invalid_names_of_hits_are_refused() {
 }
 
 /// Rule O8: if a client dies while sending a request, the slot stops that request and tells the next client.
-#[test]
+#[test(wide("real time"))]
 fn an_incomplete_request_is_stopped_and_reported_to_the_next_client() {
     let host = Host::with_script(1, &["--grace", "200ms"], "cat; echo end");
     let name = open(&host, &[]);

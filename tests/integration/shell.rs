@@ -69,7 +69,7 @@ fn a_truncated_layout_does_not_replace_the_handler() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn progress_counts_answers_rather_than_sent_requests() {
     let host = Host::with_script(2, &[], "[ $(cat) = a ] || exec sleep 1000");
     fs::write(host.room().join("lines"), "a\nb\nc\nd\n").unwrap();

@@ -90,7 +90,7 @@ fn a_hit_stays_on_one_thread() {
     );
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn ten_hits_at_once_stay_on_their_threads_and_use_all_four() {
     let host = Host::serving(4, &["--builtin", "whoami"]);
     let clients: Vec<_> = (0..10)
@@ -108,7 +108,7 @@ fn ten_hits_at_once_stay_on_their_threads_and_use_all_four() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_slot_that_was_idle_longest_is_next() {
     let host = Host::serving(4, &["--builtin", "whoami"]);
     let order: Vec<_> = (0..8)
@@ -133,7 +133,7 @@ fn each_pool_has_its_own_handler() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn ping_shows_what_each_slot_does() {
     let script =
         "echo progress 3 4 'almost there' >&3; echo $$ > $ROOM/started; until [ -e $ROOM/go ]; do sleep 0.01; done";
@@ -186,7 +186,7 @@ fn ping_shows_what_each_slot_does() {
 }
 
 /// Running a program takes several file descriptors per request, so requests on the extra slots would fail.
-#[test]
+#[test(wide("CPU time"))]
 fn a_worker_offers_only_as_many_slots_as_its_open_file_limit_allows() {
     let mut host = Host::new();
     let worker = "ulimit -n 200; exec \"$0\" worker --slots 60 -- sh -c 'echo >> $ROOM/begun; until [ -e $ROOM/go ]; do sleep 0.01; done; cat'";
@@ -211,7 +211,7 @@ fn a_worker_offers_only_as_many_slots_as_its_open_file_limit_allows() {
 }
 
 /// The broker inherits its open file limit from the worker that starts it.
-#[test]
+#[test(wide("CPU time"))]
 fn clients_can_connect_even_if_the_broker_lacks_descriptors_for_all_slots() {
     let mut host = Host::new();
     let worker = "ulimit -n 256; exec \"$0\" worker --slots 60 --builtin echo";

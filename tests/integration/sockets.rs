@@ -92,7 +92,7 @@ fn two_hundred_callers_share_sixteen_slots() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn large_bodies_need_little_memory() {
     const BYTES: usize = 20_000_000;
     let mut site = SocketHost::new(4, &[], &[]);
@@ -153,7 +153,7 @@ fn a_reply_that_is_cancelled_halfway_fails() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn listeners_and_servers_work_with_other_handlers_and_clients() {
     // `zhit client` can use a server.
     let site = SocketHost::new(1, &["--pool", "web"], &["--pool", "web"]);
@@ -193,7 +193,7 @@ fn raw_framing_passes_any_protocol() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_listener_relays_hits_on_another_host() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     cluster.hosts[0].start_worker(&["--pool", "other"]);
@@ -223,7 +223,7 @@ fn a_listener_relays_hits_on_another_host() {
 }
 
 /// Each of these Hits has its own connection to its slot, which only wakes the listener when data arrives.
-#[test]
+#[test(wide("CPU time"))]
 fn a_listener_sleeps_while_its_hits_on_another_host_are_idle() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     cluster.hosts[0].start_worker(&["--pool", "other"]);
@@ -249,7 +249,7 @@ fn a_listener_sleeps_while_its_hits_on_another_host_are_idle() {
 
 /// SIGTERM also ends the listener's command. That exit must not be treated like a second signal, which would abort the
 /// Hits.
-#[test]
+#[test(wide("CPU time"))]
 fn a_listener_lets_hits_on_other_hosts_finish_after_sigterm() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     cluster.hosts[0].start_worker(&["--pool", "other"]);
@@ -273,7 +273,7 @@ fn a_listener_lets_hits_on_other_hosts_finish_after_sigterm() {
 }
 
 /// Each Hit first tries the listener's own host, which has no broker, and then falls back to beta.
-#[test]
+#[test(wide("CPU time"))]
 fn a_listener_without_a_broker_uses_one_connection_to_another_host() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     cluster.hosts[1].start_worker(&["--server", "--", server()]);

@@ -9,7 +9,7 @@ use support::host::{Host, NEVER};
 
 const HOST_HINT: &str = "--host names this machine";
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_host_flag_that_names_another_machine_gets_a_hint() {
     let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
     cluster.hosts[0].start_worker(&[]);
@@ -146,7 +146,7 @@ fn a_deadline_that_the_client_did_not_set_names_its_sources() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_reload_does_not_deny_that_a_private_pool_runs() {
     let host = Host::new();
     let socket = host.room().join("app.sock");

@@ -32,7 +32,7 @@ fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
     found.unwrap_or_else(|| panic!("no {start:?} in {text}")).0
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_broadcast_names_what_it_has_not_asked_before_its_last_line() {
     let cluster = cluster();
     let notes = |flags: &str, count: &str| {
@@ -55,7 +55,7 @@ fn a_broadcast_names_what_it_has_not_asked_before_its_last_line() {
     cluster.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn hosts_that_only_the_broker_knows_are_named_and_the_advice_reaches_them() {
     let cluster = cluster();
     let alpha = &cluster.hosts[0];
@@ -83,7 +83,7 @@ fn hosts_that_only_the_broker_knows_are_named_and_the_advice_reaches_them() {
     cluster.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_advice_for_another_cluster_has_its_layout() {
     let mut host = Host::new();
     let file = host.room().join("two clusters.yaml");
@@ -117,7 +117,7 @@ fn the_advice_for_another_cluster_has_its_layout() {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_machine_outside_is_asked_only_while_it_runs_workers() {
     let cluster = cluster();
     let mut lap = Host::of_cluster("lap", &cluster.layout, None);
@@ -162,7 +162,7 @@ fn a_machine_outside_the_cluster_waits_for_any_host_and_is_not_told_to_become_on
     cluster.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn using_a_held_hit_with_another_pool_is_an_error_and_the_hit_continues() {
     let cluster = cluster();
     // From alpha the Hit is local, and from gamma it is on another host.

@@ -25,7 +25,7 @@ fn steps_of_hit(stderr: &str) -> Vec<&str> {
     steps
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_call_shows_its_steps_only_with_the_flag() {
     let host = Host::serving(1, &["--", "cat"]);
     let ended = host
@@ -57,7 +57,7 @@ fn a_call_shows_its_steps_only_with_the_flag() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn an_error_stays_the_last_line() {
     let host = Host::with_script(1, &[], "[ $(cat) = good ]");
     for words in [
@@ -144,7 +144,7 @@ fn no_summary_of_a_message_contains_the_key() {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn one_id_follows_a_hit_through_all_roles_and_no_log_has_a_secret() {
     const BODY: &str = "confidential";
     let mut cluster = Cluster::with_keys(&["alpha", "beta"]).with_default_timing();

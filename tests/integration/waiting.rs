@@ -29,7 +29,7 @@ fn ask_without_broker(limit: Duration) {
     assert!(!host.runtime_base().exists(), "a client creates no directory");
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_client_of_a_pool_without_workers_exits_with_code_5() {
     ask_pool_without_workers(AMPLE, Duration::MAX);
 }
@@ -54,7 +54,7 @@ fn ask_pool_without_workers(wait: &str, limit: Duration) {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_client_of_a_full_pool_exits_with_code_5_and_counts_the_slots() {
     let host = Host::with_script(
         1,
@@ -86,7 +86,7 @@ fn by_default_a_client_waits_longer_for_a_slot_than_for_a_worker() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn by_default_a_client_waits_5s_for_a_worker_or_broker() {
     let host = Host::serving(1, &["--pool", "resize"]);
     let empty_host = Host::new();
@@ -143,7 +143,7 @@ fn a_worker_starts_the_broker_that_its_client_needs() {
 }
 
 /// The order even survives a broker restart, although the clients reconnect in any order.
-#[test]
+#[test(wide("CPU time"))]
 fn queued_clients_are_served_in_order() {
     let script = "read word; echo $word >> $ROOM/order; until [ -e $ROOM/go ]; do sleep 0.01; done";
     let mut host = Host::with_script(1, &[], script);

@@ -21,7 +21,7 @@ fn watch(host: &Host, fault: &str) -> Process {
     terminal
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_terminal_is_restored_however_the_command_ends() {
     let host = Host::serving(2, &["--pool", "pages"]);
     let type_keys = |keys: &[u8], terminal: &mut Process| {

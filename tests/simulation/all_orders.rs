@@ -570,7 +570,7 @@ fn describe(start: &World, steps: &[(usize, usize)]) -> Vec<String> {
     texts.collect()
 }
 
-#[test]
+#[test(wide("exhaustive searches"))]
 fn no_hit_starts_twice_in_a_small_search() {
     assert_no_hit_starts_twice(&World::new(1, 0));
 }
@@ -588,7 +588,7 @@ fn assert_no_hit_starts_twice(start: &World) {
 }
 
 /// Proves that the search can fail: without one of these rules, it finds a Hit that starts twice.
-#[test]
+#[test(wide("mutations"))]
 fn the_search_notices_a_missing_rule() {
     for rule in [Rule::L16, Rule::L17, Rule::L18] {
         switch_off(Some(rule));

@@ -36,7 +36,7 @@ fn every_seed_keeps_the_promises() {
 }
 
 #[cfg(debug_assertions)]
-#[test]
+#[test(wide("mutations"))]
 fn a_missing_rule_is_noticed() {
     use zhit_core::protocol::mutation::Rule;
     for rule in [

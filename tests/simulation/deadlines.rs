@@ -108,17 +108,17 @@ mod mutations {
 
     use super::SIMULATOR;
 
-    #[test]
+    #[test(wide("mutations"))]
     fn missing_d1_is_noticed() {
         SIMULATOR.check_that_seeds_notice(Rule::D1);
     }
 
-    #[test]
+    #[test(wide("mutations"))]
     fn judging_by_acknowledgements_is_noticed() {
         SIMULATOR.check_that_seeds_notice(Rule::AckedIsRead);
     }
 
-    #[test]
+    #[test(wide("mutations"))]
     fn blaming_a_caller_for_an_outage_is_noticed() {
         SIMULATOR.check_that_seeds_notice(Rule::SilenceCounts);
     }

@@ -59,7 +59,7 @@ fn a_seed_replays_identically() {
 }
 
 #[cfg(debug_assertions)]
-#[test]
+#[test(wide("mutations"))]
 fn each_missing_rule_is_noticed() {
     use zhit_core::protocol::mutation::{Rule, switch_off};
 

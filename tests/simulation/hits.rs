@@ -52,7 +52,7 @@ mod mutations {
 
     macro_rules! noticed {
         ($($name:ident: $rule:ident),+ $(,)?) => { $(
-            #[test]
+            #[test(wide("mutations"))]
             fn $name() {
                 SIMULATOR.check_that_seeds_notice(Rule::$rule);
             }

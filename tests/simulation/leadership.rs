@@ -21,7 +21,7 @@ fn a_seed_replays_identically() {
 }
 
 #[cfg(debug_assertions)]
-#[test]
+#[test(wide("mutations"))]
 fn a_missing_rule_is_noticed() {
     use zhit_core::protocol::mutation::Rule;
     for rule in [Rule::L12, Rule::L13, Rule::L14, Rule::A3] {

@@ -65,27 +65,27 @@ mod mutations {
         assert!(is_noticed, "without {rule:?}, none of {SEEDS} seeds breaks {promise:?}");
     }
 
-    #[test]
+    #[test(wide("mutations"))]
     fn holding_callers_back_while_a_slot_is_idle_is_noticed() {
         check(Rule::HoldsBesideRoom, NOT_IDLE);
     }
 
-    #[test]
+    #[test(wide("mutations"))]
     fn an_idle_slot_of_another_host_is_noticed() {
         check(Rule::UntoldRoom, NOT_IDLE);
     }
 
-    #[test]
+    #[test(wide("mutations"))]
     fn holding_callers_back_while_other_clients_wait_is_noticed() {
         check(Rule::HoldsBesideOthers, IN_ORDER);
     }
 
-    #[test]
+    #[test(wide("mutations"))]
     fn a_starving_client_is_noticed() {
         check(Rule::Starving, IN_ORDER);
     }
 
-    #[test]
+    #[test(wide("mutations"))]
     fn a_host_that_misses_its_turns_is_noticed() {
         check(Rule::NoTurns, TURNS);
     }

@@ -73,7 +73,7 @@ fn search_all(depth: usize) {
     });
 }
 
-#[test]
+#[test(wide("many runs"))]
 fn one_fault_breaks_no_promise() {
     if let Ok(text) = std::env::var("ZHIT_SIM_PLAN") {
         let plan = text

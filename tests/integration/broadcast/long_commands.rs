@@ -10,7 +10,7 @@ const SHELL: &str = r#"cd $ROOM; eval "$(cat)""#;
 
 const HANG: &str = "echo $ZHIT_BROADCAST >id; exec sleep 1000";
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_hanging_broadcast_is_visible_and_can_be_cancelled() {
     let host = Host::new();
     let all = workers(&host, 1, SHELL);
@@ -91,7 +91,7 @@ fn a_stream_survives_its_broker_and_ctrl_c_cancels_it() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn only_a_stream_may_be_longer_than_a_reply() {
     let host = Host::new();
     let all = workers(&host, 1, SHELL);
@@ -161,7 +161,7 @@ fn a_stream_whose_reader_exits_says_how_to_cancel_it() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn an_endless_command_is_stopped_once_the_pipe_is_closed() {
     let host = Host::new();
     let all = workers(&host, 2, SHELL);
@@ -175,7 +175,7 @@ fn an_endless_command_is_stopped_once_the_pipe_is_closed() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn no_worker_is_asked_if_too_few_match_or_the_flags_are_wrong() {
     let host = Host::new();
     let all = workers(&host, 2, SHELL);

@@ -73,7 +73,7 @@ fn a_worker_without_a_broker_ends_at_once() {
     }
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_worker_lets_running_requests_finish() {
     for (signal, _) in END_SIGNALS {
         let mut host = Host::with_script(1, &["--grace", NEVER], WAITS_FOR_GO);
@@ -89,7 +89,7 @@ fn a_worker_lets_running_requests_finish() {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_worker_ends_requests_that_exceed_the_grace() {
     end_worker_during_request(Duration::MAX);
 }
@@ -135,7 +135,7 @@ fn a_handler_that_ignores_sigterm_gets_no_second_grace() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_worker_exits_even_if_its_client_does_not_read() {
     end_worker_with_unread_reply(Duration::MAX);
 }
@@ -156,7 +156,7 @@ fn end_worker_with_unread_reply(limit: Duration) {
     }
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_broker_ends_at_once_and_its_hits_continue_with_the_next() {
     for (signal, _) in END_SIGNALS {
         let mut host = with_endless_grace(&["--", "sh", "-c", WAITS_FOR_GO]);
@@ -172,7 +172,7 @@ fn a_broker_ends_at_once_and_its_hits_continue_with_the_next() {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_second_signal_ends_a_worker_and_its_handlers_at_once() {
     for (signal, code) in END_SIGNALS {
         // The pipeline puts several processes in the handler's process group.

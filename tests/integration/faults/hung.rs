@@ -143,7 +143,7 @@ fn a_broker_that_is_stopped_briefly_is_not_killed() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_stopped_broker_exits_when_it_continues_without_its_directory() {
     let mut host = Host::new();
     host.start_worker(&["--", "cat"]);
@@ -162,7 +162,7 @@ fn a_stopped_broker_exits_when_it_continues_without_its_directory() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_client_learns_of_a_killed_worker_after_all_handler_processes_have_ended() {
     for broker_dies in [false, true] {
         let mut host = host_with_workers(1, "echo $$ > $ROOM/started; sleep 1000 | cat");
@@ -234,7 +234,7 @@ fn the_files_of_a_thousand_dead_workers_do_not_block_the_next_broker() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn ping_shows_the_votes() {
     let host = host_with_workers(3, "cat");
     let shown = host.zhit(&["ping", "--vote", "--wait", NEVER]).run().code(0);
@@ -256,7 +256,7 @@ fn ping_shows_the_votes() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_vote_of_a_stopped_worker_stays_valid_for_the_layouts_silence_limit() {
     let mut host = host_with_workers(1, "cat");
     host.signal_workers(Signal::STOP);

@@ -23,7 +23,7 @@ fn a_killed_handler_fails_only_its_request() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_killed_worker_loses_its_running_request() {
     let mut host = Host::with_script(1, &[], HANGS_IN_THE_SECOND);
     let mut client = host.patient_client(&["a", "b", "c"]).start();
@@ -50,7 +50,7 @@ fn a_killed_worker_loses_its_running_request() {
 
 /// When a worker dies, the kernel kills only its direct children. The broker finds their descendants by process group
 /// (rule O9).
-#[test]
+#[test(wide("CPU time"))]
 fn children_of_idle_handlers_end_with_a_killed_worker() {
     for options in [&["--server"][..], &["--warm", "2", "--framing", "lines"]] {
         let started = "sleep 1000 & echo $! >> $ROOM/started; wait";
@@ -119,7 +119,7 @@ fn a_request_survives_a_killed_broker() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_body_survives_killed_brokers() {
     const PIECE: usize = 1024 * 1024;
     let mut host = Host::serving(1, &["--", "cat"]);

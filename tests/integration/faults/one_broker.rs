@@ -45,7 +45,7 @@ fn a_second_broker_exits_and_says_how_to_take_over() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_takeover_ends_the_first_broker_but_no_hit() {
     let mut host = Host::with_script(1, &[], WAITS_FOR_GO);
     let client = host.client(&["a", "b"]).start();
@@ -60,7 +60,7 @@ fn a_takeover_ends_the_first_broker_but_no_hit() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn only_force_replaces_a_stopped_broker() {
     let mut host = Host::with_script(1, &["--liveness", "100"], WAITS_FOR_GO);
     let client = host.client(&["a", "b"]).start();
@@ -96,7 +96,7 @@ fn a_forced_takeover_leaves_no_time_for_another_broker() {
 }
 
 /// If a takeover is slow, a worker starts another broker instead of waiting (rule L4).
-#[test]
+#[test(wide("real time"))]
 fn a_takeover_also_ends_a_broker_that_started_in_the_meantime() {
     let host = host_with_elected_broker("cat");
     let first = host.elected_broker().expect("a broker");
@@ -116,7 +116,7 @@ fn a_takeover_also_ends_a_broker_that_started_in_the_meantime() {
 }
 
 /// Rule L10: if the broker's state file is missing, the slots still remember the last term.
-#[test]
+#[test(wide("real time"))]
 fn terms_grow_even_if_the_brokers_state_file_is_removed() {
     const FAR: u64 = 1 << 40;
     let host = host_with_elected_broker("cat");
@@ -137,7 +137,7 @@ fn terms_grow_even_if_the_brokers_state_file_is_removed() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_broker_started_by_hand_replaces_an_elected_one() {
     let mut host = host_with_elected_broker(WAITS_FOR_GO);
     let client = host.client(&["a", "b"]).start();
@@ -225,7 +225,7 @@ fn an_elected_broker_gets_no_signals_from_a_terminal() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn an_elected_broker_without_workers_and_clients_exits() {
     let mut host = host_with_elected_broker("cat");
     host.client(&["x"]).run().code(0);
@@ -261,7 +261,7 @@ fn workers_that_start_together_start_one_broker() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_broker_exits_if_its_directory_is_removed() {
     let host = host_with_elected_broker("cat");
     let pid = host.elected_broker().expect("a broker");

@@ -240,7 +240,7 @@ fn close_succeeds_if_its_first_answer_is_lost() {
 }
 
 /// Rule N6: the broker tells the client that the slot's worker is silent.
-#[test]
+#[test(wide("real time"))]
 fn a_client_names_the_stopped_worker_of_its_hit_and_waits_until_its_deadline() {
     const CAUSE: &str = "worker alpha/w1 has the Hit, but is suspended or hung";
     let mut host = Host::new();

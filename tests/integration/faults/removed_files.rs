@@ -63,25 +63,25 @@ fn a_hit_outlives_the_removal_of(removed: &str) {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_hit_outlives_the_removal_of_its_workers_file() {
     a_hit_outlives_the_removal_of("members/w1");
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_hit_outlives_the_removal_of_the_members_directory() {
     a_hit_outlives_the_removal_of("members");
 }
 
 /// With the directory gone, both workers get the same number.
-#[test]
+#[test(wide("CPU time"))]
 fn a_hit_outlives_the_removal_of_the_whole_directory() {
     a_hit_outlives_the_removal_of("");
 }
 
 /// Only the idle slot is registered again. Counting the running Hit, the worker never has more slots than `--slots`
 /// allows.
-#[test]
+#[test(wide("CPU time"))]
 fn a_worker_offers_its_idle_slots_again_after_the_removal_of_its_directory() {
     let mut host = Host::new();
     host.start_worker(&["--slots", "2", "--", "sh", "-c", WAITS_FOR_GO]);
@@ -108,7 +108,7 @@ fn a_worker_offers_its_idle_slots_again_after_the_removal_of_its_directory() {
 
 /// A broker lingers for a few seconds after its last worker exits, so its cleanup may run after the directory has been
 /// emptied and reused.
-#[test]
+#[test(wide("CPU time"))]
 fn an_old_broker_spares_the_files_of_new_workers_after_its_directory_was_emptied() {
     for emptied in ["", "default/alpha"] {
         let mut host = Host::new();
@@ -143,7 +143,7 @@ fn an_old_broker_spares_the_files_of_new_workers_after_its_directory_was_emptied
     }
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_worker_retries_if_registering_again_fails() {
     let mut host = Host::new();
     host.start_worker(&["--builtin", "echo"]);
@@ -160,7 +160,7 @@ fn a_worker_retries_if_registering_again_fails() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_worker_still_reaps_its_broker_after_registering_again() {
     let mut host = Host::new();
     host.start_worker(&[]);
@@ -178,7 +178,7 @@ fn a_worker_still_reaps_its_broker_after_registering_again() {
 }
 
 /// Also checks that the worker does not tell its service manager that it is stopping.
-#[test]
+#[test(wide("CPU time"))]
 fn a_worker_still_reloads_its_layout_after_registering_again() {
     let mut host = Host::new();
     let layout = host.room().join("layout.yaml");
@@ -213,7 +213,7 @@ fn a_worker_still_reloads_its_layout_after_registering_again() {
 
 /// The new broker uses the state files to tell which workers are alive, and kills the handlers of the rest. It must not
 /// mistake this worker for a dead one.
-#[test]
+#[test(wide("real time"))]
 fn a_hit_outlives_its_broker_and_the_removal_of_its_workers_files() {
     for removed in ["members/w1", "members"] {
         let mut host = Host::new();
@@ -236,7 +236,7 @@ fn a_hit_outlives_its_broker_and_the_removal_of_its_workers_files() {
 
 /// The first worker to notice the removal creates a new lock file and starts a broker. The other worker holds no lock
 /// in the new file yet, but must not be taken for dead.
-#[test]
+#[test(wide("CPU time"))]
 fn hits_outlive_the_removal_of_the_lock_file() {
     let mut host = Host::new();
     let script = "echo $$ > $ROOM/$ZHIT_POOL; until [ -e $ROOM/go ]; do sleep 0.01; done; cat";
@@ -269,7 +269,7 @@ fn hits_outlive_the_removal_of_the_lock_file() {
 
 /// A worker holds two locks that prove it is alive. An interrupted `rm -r` can remove both but leave the state file
 /// that lists its handlers.
-#[test]
+#[test(wide("CPU time"))]
 fn a_hit_outlives_the_removal_of_both_locks_of_its_worker() {
     let mut host = Host::new();
     host.start_worker(&["--", "sh", "-c", WAITS_FOR_GO]);
@@ -354,7 +354,7 @@ fn systemd_tmpfiles_removes_no_files_of_a_running_host() {
     assert!(!host.room().exists(), "a directory without a lock is removed");
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_worker_that_has_registered_anew_counts_once_in_a_broadcast() {
     let mut host = Host::new();
     host.start_worker(&["--slots", "2", "--on-broadcast", "cat", "--", "sh", "-c", WAITS_FOR_GO]);

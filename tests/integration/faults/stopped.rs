@@ -9,7 +9,7 @@ use super::{SECOND, WAITS_FOR_GO};
 /// A short patience, for tests in which the handler is stopped or slow but all zhit processes keep responding.
 const SHORT_PATIENCE: [&str; 6] = short_patience("500ms");
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_client_warns_about_a_silent_worker_and_waits() {
     let mut host = Host::new();
     host.start_broker(&[]);
@@ -78,7 +78,7 @@ fn ping_shows_a_stopped_idle_worker_as_silent_and_its_slots_as_not_idle() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_stopped_worker_is_shown_as_hung_and_gets_no_hit() {
     // Keep the default timing. With a short interval, every brief stall of the broker would restart its silence timer
     // (rule A3).

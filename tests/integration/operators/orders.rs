@@ -33,7 +33,7 @@ fn overlapping_reloads_are_applied_once_each() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_drain_that_was_not_confirmed_is_reported_as_unknown() {
     let mut host = Host::new();
     let broker = host.zhit(&["broker"]).env("ZHIT_FAULT", "Managed=kill").start();

@@ -2,7 +2,7 @@
 
 use super::*;
 
-#[test]
+#[test(wide("CPU time"))]
 fn commands_from_outside_find_the_only_host_that_knows_their_key() {
     let mut site = Deployment(Cluster::with_keys(&["alpha", "beta", "gamma"]).with_default_timing());
     for host in &mut site.0.hosts {
@@ -35,7 +35,7 @@ fn a_worker_warns_if_its_pool_runs_another_program() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn commands_accept_the_socket_of_a_private_pool() {
     let host = Host::new();
     let zhit = |words: &str| start_in_room(&host, &format!("{words} --pool ./later/app.sock"));

@@ -59,7 +59,7 @@ fn assert_reload(host: &Host, flags: &[&str], code: i32, outcome: &str) {
     assert!(text.contains(&format!("(default): {outcome}")), "{text}");
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn only_a_full_reload_moves_new_hits_and_broadcasts_to_the_new_release() {
     let host = serving(2, "--on-broadcast 'echo release-$(cat version)' -- ./sh");
     let running = host.patient_client(&[UNTIL_GO, "cat version"]).start();
@@ -121,7 +121,7 @@ fn reload_and_ping_name_a_socket_that_stayed_in_the_old_release() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn relative_paths_follow_the_link_once_the_first_release_is_deleted() {
     let host = serving(1, "--access-log access.log --record hits --crashes crashes -- ./sh");
     deploy(&host, "two", "");
@@ -139,7 +139,7 @@ fn relative_paths_follow_the_link_once_the_first_release_is_deleted() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn the_old_directory_stays_until_there_is_a_new_one_with_the_program() {
     let host = serving(1, "-- ./sh");
     fs::rename(host.room().join("one"), host.room().join("old")).unwrap();
@@ -155,7 +155,7 @@ fn the_old_directory_stays_until_there_is_a_new_one_with_the_program() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_relative_layout_that_stays_in_the_old_release_needs_a_restart() {
     let mut host = Host::new();
     let write_layout = |host: &Host, handler: &str| {
@@ -180,7 +180,7 @@ fn a_relative_layout_that_stays_in_the_old_release_needs_a_restart() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_reused_program_that_cannot_start_is_refused() {
     let only_mark = "--reuse --request-end 'echo {mark}' -- sh -c '. ./library && exec sh'";
     let with_child = "--reuse --request-end 'echo {mark}' -- sh -c 'tail -f /dev/null & . ./library && exec sh'";
@@ -216,7 +216,7 @@ fn the_tested_program_starts_after_the_old_one_has_exited_and_serves_the_next_hi
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_second_reload_lets_the_tested_program_clean_up() {
     let locking = "mkdir $ROOM/lock || exit; sh; rmdir $ROOM/lock";
     let host = serving(1, &format!("{REUSED} --exit-wait 10m -- sh -c '{locking}'"));
@@ -230,7 +230,7 @@ fn a_second_reload_lets_the_tested_program_clean_up() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_late_failure_of_the_old_release_does_not_count_against_the_new_one() {
     let host = serving(2, &format!("{REUSED} -- sh"));
     fs::write(host.room().join("one/library"), format!("{UNTIL_GO}; false")).unwrap();
@@ -245,7 +245,7 @@ fn a_late_failure_of_the_old_release_does_not_count_against_the_new_one() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_reload_of_the_layout_does_not_cut_a_test_short() {
     let host = serving(1, &format!("{REUSED} -- sh"));
     deploy(&host, "two", &format!("{UNTIL_GO}; false"));
@@ -257,7 +257,7 @@ fn a_reload_of_the_layout_does_not_cut_a_test_short() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_tested_program_that_gets_no_hit_exits_after_shrink_after() {
     let host = serving(
         1,
@@ -268,7 +268,7 @@ fn a_tested_program_that_gets_no_hit_exits_after_shrink_after() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn without_an_idle_slot_the_program_is_not_tested() {
     let host = serving(1, &format!("{REUSED} -- sh"));
     let running = host.patient_client(&[UNTIL_GO]).start();
@@ -285,7 +285,7 @@ fn without_an_idle_slot_the_program_is_not_tested() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_refused_init_stops_the_rollout_every_time() {
     let site = Deployment::started();
     let [_, beta] = site.hosts();
@@ -305,7 +305,7 @@ fn a_refused_init_stops_the_rollout_every_time() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_missing_server_does_not_replace_a_program() {
     let site = Deployment::started();
     let [alpha, _] = site.hosts();
@@ -315,7 +315,7 @@ fn a_missing_server_does_not_replace_a_program() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_resource_shortage_is_reported_but_does_not_stop_the_rollout() {
     let site = Deployment::started();
     let [alpha, beta] = site.hosts();

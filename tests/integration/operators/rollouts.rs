@@ -41,7 +41,7 @@ fn an_unfinished_reload_mentions_no_keys_in_a_cluster_without_them() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_reload_of_the_layout_revokes_a_guest_and_replaces_only_changed_servers() {
     let mut site = Deployment::new();
     let web = site.guest("web", "pools: [default]");
@@ -74,7 +74,7 @@ fn a_reload_of_the_layout_revokes_a_guest_and_replaces_only_changed_servers() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn the_first_request_after_a_reload_reaches_the_new_server() {
     let mut site = Deployment::new();
     start_servers(&mut site, "{server: [sh, server], processes: 2}, grace: 10m");
@@ -90,7 +90,7 @@ fn the_first_request_after_a_reload_reaches_the_new_server() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_rollout_can_skip_a_host_that_is_down() {
     let mut site = Deployment::started();
     let alpha = &mut site.0.hosts[0];
@@ -130,7 +130,7 @@ fn drain_and_resume_print_json_even_if_they_fail() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_worker_with_only_a_failing_version_steps_back_until_a_request_succeeds() {
     let mut site = Deployment::new();
     start_servers(

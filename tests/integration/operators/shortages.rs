@@ -8,7 +8,7 @@ use crate::metrics;
 /// Fewer file descriptors than a worker already has open, but enough for its poll(2) calls to succeed.
 const FEW_DESCRIPTORS: u64 = 16;
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_worker_without_descriptors_fails_one_request_and_recovers_by_itself() {
     let mut site = Deployment::started();
     let worker = Pid::from_raw(site.0.hosts[0].worker().pid().cast_signed());
@@ -46,7 +46,7 @@ fn a_worker_without_descriptors_fails_one_request_and_recovers_by_itself() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn any_failed_start_marks_a_worker_as_broken_but_a_few_failed_requests_do_not() {
     let site = Deployment::started();
     let [alpha, _] = site.hosts();
@@ -81,7 +81,7 @@ fn a_program_that_is_being_overwritten_fails_only_that_request() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_reload_succeeds_as_soon_as_the_program_has_been_overwritten() {
     let site = Deployment::started();
     let [alpha, _] = site.hosts();
@@ -98,7 +98,7 @@ fn a_reload_succeeds_as_soon_as_the_program_has_been_overwritten() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_drain_that_cannot_be_stored_takes_effect_and_is_stored_later() {
     let site = Deployment::started();
     let [alpha, beta] = site.hosts();
@@ -126,7 +126,7 @@ fn a_drain_that_cannot_be_stored_takes_effect_and_is_stored_later() {
     site.0.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_worker_whose_program_cannot_run_steps_back_until_a_reload() {
     let site = Deployment::started();
     let [alpha, beta] = site.hosts();

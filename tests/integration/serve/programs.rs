@@ -229,7 +229,7 @@ fn a_reused_program_can_save_its_state_when_the_command_ends() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_caller_that_stalls_past_its_deadline_and_the_grace_loses_the_slot() {
     let host = Host::new();
     let serve = serve(&host, &["--per-request", "--slots", "1", "--grace", "1s", "--", "cat"]);

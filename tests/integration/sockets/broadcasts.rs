@@ -25,7 +25,7 @@ fn answers(host: &Host, request: &str) -> Vec<String> {
     lines.lines().map(answer).collect()
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn all_server_processes_answer_while_all_slots_are_busy() {
     let mut site = SocketHost::new(2, &["--broadcast-to-server"], &[]);
     let [mut one, mut other] = [(); 2].map(|()| site.connect());

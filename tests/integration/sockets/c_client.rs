@@ -19,7 +19,7 @@ fn program(flags: &[&str]) -> String {
     compile("cc", "tests/integration/sockets/c_client.c", flags)
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_label_stays_one_line() {
     let program = program(&[]);
     let (long, cut) = ("€".repeat(100), "€".repeat(85));
@@ -40,7 +40,7 @@ fn another_option_with_a_line_break_is_an_error() {
     client.arg("").arg("2s\nttl=1h").run().code(Errno::INVAL.raw_os_error());
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn processes_take_turns_with_a_hit() {
     for flags in [&[][..], &["-std=c99"]] {
         let host = Host::new();

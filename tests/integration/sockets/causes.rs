@@ -27,7 +27,7 @@ fn a_report_does_not_rule_out_a_crash_behind_a_wrapper() {
 
 /// The second caller learns the cause from the broker rather than from the slot. So would a caller whose message from
 /// the slot was lost.
-#[test]
+#[test(wide("real time"))]
 fn the_next_caller_of_a_session_on_another_host_learns_the_cause() {
     let mut cluster = Cluster::new(&["alpha", "beta"]).with_default_timing();
     cluster.hosts[0].start_broker(&[]);

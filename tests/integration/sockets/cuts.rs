@@ -90,7 +90,7 @@ fn a_client_never_accepts_a_truncated_reply() {
     cut_replies(1);
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_client_notices_a_truncated_reply() {
     cut_replies(30);
 }

@@ -19,7 +19,7 @@ fn open(site: &SocketHost, count: usize) -> Vec<Client> {
     clients
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_clients_of_a_dead_server_learn_what_ran() {
     let site = SocketHost::new(8, &[], &[]);
     let mut clients = open(&site, 8);
@@ -74,7 +74,7 @@ fn a_request_that_a_dead_server_has_not_read_runs_on_the_next_one() {
 
 /// Unread bytes prove that nothing ran only if the request is one short frame. A server can act on the start of any
 /// other request before it crashes.
-#[test]
+#[test(wide("CPU time"))]
 fn a_request_that_a_dead_server_has_partly_read_runs_again_only_if_it_is_one_short_frame() {
     let program = compile("cc", "tests/integration/sockets/partial.c", &[]);
     let site = SocketHost::of(Host::serving(1, &["--server", "--", &program]), &[]);
@@ -99,7 +99,7 @@ fn a_request_that_a_dead_server_has_partly_read_runs_again_only_if_it_is_one_sho
 
 /// The slot has already acknowledged the request, and its worker cannot start another server. Callers from other hosts
 /// are handled by the same code.
-#[test]
+#[test(wide("CPU time"))]
 fn a_client_starts_over_if_its_server_dies_before_it_reads_the_request() {
     let once = r#"mkdir "$ROOM/once" && exec "$0""#;
     let mut host = Host::serving(1, &["--server", "--", "sh", "-c", once, server()]);
@@ -134,7 +134,7 @@ fn a_caller_outlives_a_worker_whose_library_has_not_started() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_caller_outlives_a_server_and_then_a_worker_whose_libraries_have_not_started() {
     let mut site = SocketHost::new(1, &[], &[]);
     let (mut client, server_pid) = with_library_that_starts(&site);
@@ -178,7 +178,7 @@ fn describe_slot(site: &SocketHost) -> String {
 
 /// These flags make requests go through the worker. The longer request does not fit in the buffer of the server's
 /// socket.
-#[test]
+#[test(wide("CPU time"))]
 fn a_long_request_that_a_dead_server_never_read_runs_on_the_next_one() {
     let records = tempfile::tempdir().expect("a directory");
     let records = records.path().to_str().expect("a path");
@@ -217,7 +217,7 @@ fn lose_server_before(site: &SocketHost, request: &[u8]) {
 }
 
 /// The worker declares the server hung and tells the client.
-#[test]
+#[test(wide("real time"))]
 fn a_cancelled_request_does_not_wait_for_a_library_that_hangs_at_its_start() {
     let site = SocketHost::with_short_grace(1, &[], &[]);
     let (mut client, _) = with_library_that_starts(&site);
@@ -231,7 +231,7 @@ fn a_cancelled_request_does_not_wait_for_a_library_that_hangs_at_its_start() {
 
 /// The server is stopped, so it never reads the connection that it is offered. Then every process on the host dies
 /// except the listener.
-#[test]
+#[test(wide("CPU time"))]
 fn a_caller_whose_request_is_unread_outlives_its_host() {
     let mut site = SocketHost::new(1, &[], &[]);
     let pid = text(site.connect().ask(b"i")).parse().expect("a pid");
@@ -250,7 +250,7 @@ fn a_caller_whose_request_is_unread_outlives_its_host() {
 
 /// These callers have sent only their options. `setpriv` keeps the kernel from signalling the server when its worker
 /// dies, as happens to a server that runs as another user.
-#[test]
+#[test(wide("CPU time"))]
 fn a_caller_without_a_request_outlives_its_worker() {
     let unsignalled = ["--server", "--", "setpriv", "--pdeathsig", "clear", server()];
     for handler in [&unsignalled[..], &["--builtin", "hello"]] {
@@ -260,7 +260,7 @@ fn a_caller_without_a_request_outlives_its_worker() {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_caller_without_a_request_outlives_its_workers_grace_period() {
     for handler in [&["--server", "--", server()][..], &["--builtin", "hello"]] {
         let (mut site, client) = with_silent_caller(&[&["--grace", "100ms"], handler].concat());
@@ -375,7 +375,7 @@ fn connections_end_when_their_worker_dies() {
 }
 
 /// The second broker does not know which listener opened the Hit, so it cannot tell that listener when the Hit ends.
-#[test]
+#[test(wide("CPU time"))]
 fn a_hit_that_is_lost_after_a_broker_restart_no_longer_counts_towards_the_limit() {
     let mut site = SocketHost::new(1, &[], &["--limit", "1"]);
     let mut client = site.connect();
@@ -423,7 +423,7 @@ fn a_worker_exits_after_its_last_hit() {
 }
 
 /// The new sockets have the same names as the old ones, and must not be removed when the old server exits.
-#[test]
+#[test(wide("CPU time"))]
 fn a_worker_whose_directory_is_removed_creates_new_sockets() {
     let mut host = Host::new();
     host.start_worker(&["--server", "--", server()]);

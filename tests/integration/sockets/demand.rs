@@ -137,7 +137,7 @@ fn a_caller_takes_the_first_free_server_while_another_is_waking_or_fails_to_wake
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_client_that_gives_up_learns_that_the_server_is_still_waking() {
     let mut host = Host::new();
     host.start_worker(&flags("1", "0"));

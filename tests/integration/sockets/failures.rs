@@ -16,7 +16,7 @@ fn connect(path: &Path, options: &str) -> Client {
     client
 }
 
-#[test]
+#[test(wide("real time"))]
 fn the_log_names_clients_without_a_slot_and_lost_ones() {
     let mut site = SocketHost::new(1, &["--pool", "web"], &["--pool", "web"]);
     let mut first = connect(&site.path(), "label=/first");
@@ -38,7 +38,7 @@ fn the_log_names_clients_without_a_slot_and_lost_ones() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_log_names_lost_clients_that_the_listener_relays() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     cluster.hosts[0].start_worker(&["--pool", "other"]);

@@ -122,7 +122,7 @@ fn callers_are_served_in_order_and_most_need_no_lease() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn another_client_waits_for_at_most_two_later_callers() {
     let site = SocketHost::new(1, &[], &PATIENT);
     let other = listen(&site.host, "other.sock", &PATIENT);
@@ -149,7 +149,7 @@ fn another_client_waits_for_at_most_two_later_callers() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn waiting_callers_use_the_slots_of_a_new_worker() {
     let mut site = SocketHost::new(1, &[], &PATIENT);
     let mut callers = fill(&site, 12);
@@ -161,7 +161,7 @@ fn waiting_callers_use_the_slots_of_a_new_worker() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_caller_in_the_listener_learns_why_it_gets_no_slot_and_counts_as_turned_away() {
     let site = SocketHost::new(1, &[], &PATIENT);
     let mut callers = fill(&site, 3);

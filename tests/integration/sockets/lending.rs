@@ -92,7 +92,7 @@ fn a_server_with_frames_serves_raw_clients() {
 }
 
 /// In the second round, the server's library is also slow to start.
-#[test]
+#[test(wide("real time"))]
 fn a_client_that_stops_in_the_middle_of_a_request_loses_its_hit() {
     for is_closed in [false, true] {
         let site = SocketHost::new(1, &[], &["--idle", "300ms"]);

@@ -57,7 +57,7 @@ fn clients_that_do_not_read_or_write_slowly_do_not_disturb_others() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn errors_name_servers_that_do_not_answer() {
     let assert_error = |worker: &[&str], timeout: &str, expected: &str| {
         let site = SocketHost::of(Host::serving(1, worker), &["--timeout", timeout]);
@@ -146,7 +146,7 @@ fn a_listener_does_not_replace_a_file() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn the_log_names_each_caller_of_a_burst_that_got_no_slot() {
     let mut site = SocketHost::new(1, &[], &[]);
     let mut first = site.connect();
@@ -179,7 +179,7 @@ fn a_listener_without_a_broker_names_the_one_that_runs_with_other_settings() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn clients_can_choose_pool_and_wait() {
     let site = SocketHost::new(1, &["--pool", "web"], &[]);
     let connect = |options: &str| {
@@ -201,7 +201,7 @@ fn clients_can_choose_pool_and_wait() {
 }
 
 /// The worker buffers the rest of the reply until the client reads it.
-#[test]
+#[test(wide("CPU time"))]
 fn a_slow_reader_frees_its_slot_after_the_last_reply() {
     for framing in ["zhit", "raw"] {
         let options = ["--framing", framing];
@@ -233,7 +233,7 @@ fn flags_without_effect_are_refused() {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_listener_uses_the_socket_it_inherits_or_makes_one_if_that_is_missing() {
     let activate = compile("cc", "tests/support/site/activate.c", &[]);
     let host = Host::serving(1, &["--builtin", "whoami"]);

@@ -61,7 +61,7 @@ fn a_caller_that_arrives_while_its_expired_hit_ends_gets_another_one() {
 }
 
 /// Keys are chosen by clients, so the listener must not use any part of a key to identify a caller.
-#[test]
+#[test(wide("real time"))]
 fn keys_that_end_in_zeros_are_treated_as_ordinary_unknown_hits() {
     // A newly started broker makes clients wait if it does not know their Hit. The long timings keep it doing so for
     // the whole test.

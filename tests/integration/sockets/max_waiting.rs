@@ -200,7 +200,7 @@ fn nobody_is_refused_while_a_server_wakes_beside_a_running_one() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_burst_at_idle_slots_is_served() {
     let site = SocketHost::new(20, &[], &ONE_WAITS);
     // The second burst meets the slots' offers.
@@ -258,7 +258,7 @@ fn callers_that_the_limit_of_hits_holds_back_count() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_reload_sets_and_lowers_the_limit_only_for_new_callers() {
     let host = Host::serving(1, &["--server", "--", server()]);
     let layout = host.room().join("layout.yaml");

@@ -31,7 +31,7 @@ fn wait_for_kills(host: &Host, kills: u64) {
     });
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn each_kind_of_memory_bomb_loses_only_its_own_hit() {
     let site = site_on(Host::new(), &["--processes", "2"]);
     let mut innocent = site.connect();
@@ -61,7 +61,7 @@ fn each_kind_of_memory_bomb_loses_only_its_own_hit() {
 }
 
 /// Each caller leaks 16 MiB, so the third pushes its process over `--max-memory`.
-#[test]
+#[test(wide("CPU time"))]
 fn no_hit_begins_above_max_memory() {
     let site = site_on(Host::new(), &["--processes", "1", "--max-memory", "46MiB"]);
     let pids: Vec<String> = (0..12).map(|_| text(site.connect().ask(b"l"))).collect();
@@ -70,7 +70,7 @@ fn no_hit_begins_above_max_memory() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_local_client_limits_its_handler() {
     let host = Host::new();
     let local = |how: &str| {
@@ -85,7 +85,7 @@ fn a_local_client_limits_its_handler() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn operators_see_a_kill_and_can_replay_its_hit() {
     let host = Host::new();
     let (log, records) = (host.room().join("log"), host.room().join("records"));
@@ -118,7 +118,7 @@ fn operators_see_a_kill_and_can_replay_its_hit() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn forks_and_mapped_files_kill_no_caller() {
     let site = site_on(Host::new(), &["--processes", "1"]);
     let mut caller = site.connect();
@@ -131,7 +131,7 @@ fn forks_and_mapped_files_kill_no_caller() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_handler_is_killed_with_its_children() {
     let script = format!("read -r how; {} \"$how\"; echo survived", program());
     for framing in [&[][..], &["--framing", "lines"]] {
@@ -145,7 +145,7 @@ fn a_handler_is_killed_with_its_children() {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_limit_holds_without_a_main_thread_and_for_broadcasts() {
     let (mut host, program) = (Host::new(), program());
     let command = format!("{program} b");
@@ -207,7 +207,7 @@ fn a_limit_without_effect_is_refused_or_gets_a_warning() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_layout_sets_the_limit_for_a_pool_or_its_server() {
     let (dir, program) = (tempfile::tempdir().expect("a directory"), program());
     let layout = dir.path().join("layout.yaml");

@@ -31,7 +31,7 @@ fn caller_without_lease(site: &SocketHost) -> Client {
     })
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_slot_that_waits_for_a_caller_counts_as_idle_and_serves_others() {
     let site = SocketHost::new(1, &[], &[]);
     for _ in 0..3 {
@@ -47,7 +47,7 @@ fn a_slot_that_waits_for_a_caller_counts_as_idle_and_serves_others() {
 }
 
 /// The worker notices that the server is stopped because it no longer accepts connections.
-#[test]
+#[test(wide("real time"))]
 fn a_caller_at_an_offered_slot_outlives_a_stopped_server() {
     let site = SocketHost::new(1, &short_patience(AMPLE), &[]);
     let server: u32 = text(site.connect().ask(b"i")).parse().expect("a number");
@@ -160,7 +160,7 @@ fn a_caller_gets_another_slot_if_its_worker_dies_before_its_hit_begins() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_listener_watches_a_worker_as_soon_as_a_descriptor_is_free() {
     let mut site = SocketHost::new(1, &[], &SHORT_INTERVAL);
     replace_worker_of_caller(&mut site, |_| {});
@@ -185,7 +185,7 @@ fn a_listener_watches_a_worker_as_soon_as_a_descriptor_is_free() {
 }
 
 /// The worker keeps its process and its number, but has a new state file.
-#[test]
+#[test(wide("CPU time"))]
 fn a_caller_outlives_a_worker_that_has_registered_again() {
     let mut site = SocketHost::new(1, &[], &SHORT_INTERVAL);
     drop(caller_without_lease(&site));
@@ -199,7 +199,7 @@ fn a_caller_outlives_a_worker_that_has_registered_again() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_listener_that_exits_waits_for_callers_that_have_not_begun() {
     let mut site = SocketHost::new(1, &[], &SHORT_INTERVAL);
     replace_worker_of_caller(&mut site, |listener| {

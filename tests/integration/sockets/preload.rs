@@ -25,7 +25,7 @@ fn each_caller_gets_a_new_copy_of_one_template() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_old_template_serves_until_a_new_release_works() {
     let script = r#"[ ! -e "$ROOM/broken" ] && exec "$0""#;
     let flags = ["--preload", "--processes", "1", "--max-hits", "1"];
@@ -47,7 +47,7 @@ fn the_old_template_serves_until_a_new_release_works() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn ping_lists_the_template_of_a_refused_release() {
     let script = r#"[ -e "$ROOM/broken" ] && export BROKEN=1; exec "$0""#;
     let flags = ["--preload", "--processes", "1", "--grace", "200ms"];

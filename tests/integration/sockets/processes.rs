@@ -47,7 +47,7 @@ fn hits_go_to_the_least_busy_process_which_knows_its_number_and_slots() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn ping_shows_each_process_and_a_broadcast_asks_each() {
     let site = site_with(3, &["--processes", "3", "--broadcast-to-server"]);
     let (open, pid) = caller(&site);
@@ -68,7 +68,7 @@ fn ping_shows_each_process_and_a_broadcast_asks_each() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_process_that_retires_finishes_its_hit_and_gets_no_other() {
     let mut site = site_with(2, &["--processes", "1"]);
     let (mut open, pid) = caller(&site);
@@ -106,7 +106,7 @@ fn crash_beside_a_caller(crashes: u32) {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn only_the_process_that_missed_its_deadline_is_killed() {
     let mut site = site_with(2, &["--processes", "2"]);
     let (mut other, other_pid) = caller(&site);
@@ -125,7 +125,7 @@ fn only_the_process_that_missed_its_deadline_is_killed() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_call_that_ends_soon_after_its_deadline_keeps_its_process_and_hit() {
     let site = site_with(1, &["--processes", "1", "--kill-after", NEVER]);
     let mut late = site.connect();
@@ -138,7 +138,7 @@ fn a_call_that_ends_soon_after_its_deadline_keeps_its_process_and_hit() {
 }
 
 /// The grace period expires long before the call ends.
-#[test]
+#[test(wide("real time"))]
 fn a_call_whose_caller_has_left_may_run_until_its_deadline() {
     let host = Host::serving(1, &["--grace", "10ms", "--processes", "1", "--server", "--", server()]);
     let site = SocketHost::of(host, &["--timeout", NEVER]);
@@ -168,7 +168,7 @@ fn a_hanging_call_whose_caller_has_left_is_killed_at_its_deadline() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn with_one_hit_per_process_no_two_callers_share_a_process() {
     let site = site_with(2, &["--processes", "2", "--max-hits", "1"]);
     let pids: BTreeSet<_> = (0..20).map(|_| caller(&site).1).collect();
@@ -179,7 +179,7 @@ fn with_one_hit_per_process_no_two_callers_share_a_process() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_reload_replaces_all_processes_after_one_trial() {
     let mut site = site_with(3, &["--processes", "3"]);
     let old = serving(&site.host.pong_now().unwrap());
@@ -193,7 +193,7 @@ fn a_reload_replaces_all_processes_after_one_trial() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
     let records = tempfile::tempdir().unwrap();
     // Test both routes: a lent connection, and through the worker.
@@ -217,7 +217,7 @@ fn a_new_version_is_proven_only_by_a_request_that_succeeds() {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_new_version_that_only_fails_is_reported_even_without_an_old_server() {
     let mut site = site_with(1, &["--processes", "1", "--max-hits", "1"]);
     site.host.worker().signal(Signal::HUP);
@@ -258,7 +258,7 @@ fn a_new_version_that_has_lost_three_hits_is_refused_until_the_next_reload() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_memory_limit_below_the_size_of_a_new_server_is_reported() {
     let script = r#"model=$(head -c 5M /dev/zero | tr '\0' x); "$0"; exit"#;
     let flags = ["--max-memory", "4MiB", "--server", "--", "sh", "-c", script, server()];
@@ -270,7 +270,7 @@ fn a_memory_limit_below_the_size_of_a_new_server_is_reported() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_memory_of_a_helper_counts_even_after_it_is_orphaned() {
     // `tail` buffers everything that it reads until its input ends.
     let script =
@@ -283,7 +283,7 @@ fn the_memory_of_a_helper_counts_even_after_it_is_orphaned() {
     site.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_process_that_has_grown_is_replaced_after_its_hit() {
     let mut site = site_with(1, &["--max-memory", "40MiB"]);
     let (mut large, pid) = caller(&site);
@@ -360,7 +360,7 @@ fn invalid_process_flags_get_a_suggested_fix() {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn ping_says_when_a_release_has_reached_only_some_processes() {
     let script = r#"[ ! -e "$ROOM/broken$ZHIT_PROCESS" ] && exec "$0""#;
     let flags = ["--processes", "2", "--server", "--", "sh", "-c", script, server()];

@@ -51,7 +51,7 @@ fn read_all(client: &mut UnixStream) -> String {
     rest
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_server_that_speaks_first_closes_its_connection_cleanly() {
     let host = Host::new();
     let (server, received) = greet(&host, 5);
@@ -86,7 +86,7 @@ fn a_server_that_speaks_first_closes_its_connection_cleanly() {
 }
 
 /// As with SSH, the client speaks right away, so its first bytes reach the slot together with the connection.
-#[test]
+#[test(wide("real time"))]
 fn a_client_need_not_wait_for_a_server_that_speaks_first() {
     let mut host = Host::new();
     let (server, received) = greet(&host, 5);
@@ -204,7 +204,7 @@ fn alternate_messages_and_bodies(rounds: u32, lines: u32) {
 }
 
 /// The slot handles short and long replies differently, so test one kind after the other.
-#[test]
+#[test(wide("CPU time"))]
 fn each_reply_arrives_whole_and_is_logged_once() {
     const SIZES: [usize; 6] = [1, 4096, 4097, 100_000, 3_000_000, 7];
     let mut host = Host::new();
@@ -248,7 +248,7 @@ fn each_reply_arrives_whole_and_is_logged_once() {
 }
 
 /// The data must back up in the sockets rather than fill the worker's memory.
-#[test]
+#[test(wide("real time"))]
 fn a_client_waits_for_a_server_that_does_not_read() {
     let mut host = Host::new();
     let path = host.room().join("server");
@@ -279,7 +279,7 @@ fn a_client_waits_for_a_server_that_does_not_read() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn the_log_explains_why_a_server_that_speaks_first_is_silent() {
     let host = Host::new();
     let (server, received) = greet(&host, u64::MAX);
@@ -300,7 +300,7 @@ fn the_log_explains_why_a_server_that_speaks_first_is_silent() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn idle_ends_a_hit_in_which_both_sides_are_silent() {
     let mut host = Host::new();
     let (server, _received) = greet(&host, u64::MAX);
@@ -324,7 +324,7 @@ fn idle_ends_a_hit_in_which_both_sides_are_silent() {
 }
 
 /// The readers' Hits are already over, and the slot still buffers the end of each reply.
-#[test]
+#[test(wide("CPU time"))]
 fn slow_readers_get_their_whole_replies() {
     const BYTES: usize = 300_000;
     let script = format!("cat >/dev/null; head -c {BYTES} /dev/zero");

@@ -10,7 +10,7 @@ fn host(then: &str) -> Host {
     host
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_server_may_report_ready_twice() {
     let site = SocketHost::of(host("repeats"), &["--wait", "20s"]);
     for _ in 0..3 {

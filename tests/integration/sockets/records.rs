@@ -44,7 +44,7 @@ fn record(host: &Host, records: &PathBuf, requests: &[&str], code: i32) -> Strin
     path.into_os_string().into_string().expect("a path")
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_replayed_hit_is_compared_with_its_record() {
     let (host, records) = host("--record");
     let same = record(&host, &records, &["b3000000", "f", "b5"], 1);
@@ -123,7 +123,7 @@ fn record_failed_keeps_only_failed_hits() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_hit_whose_end_hangs_counts_as_failed() {
     let mut host = Host::new();
     let records = host.room().join("records");
@@ -137,7 +137,7 @@ fn a_hit_whose_end_hangs_counts_as_failed() {
     host.stop();
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn callers_are_served_even_if_recordings_cannot_be_written() {
     let (mut host, records) = host("--record");
     fs::remove_dir(&records).expect("an empty directory");

@@ -58,7 +58,7 @@ impl Manager {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_next_process_takes_over_the_socket_while_hits_continue() {
     take_over(false);
 }
@@ -136,7 +136,7 @@ fn install(host: &mut Host, content: &[u8]) {
     host.install(program.to_str().expect("a path"));
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_current_process_keeps_serving_if_the_next_one_fails_to_start() {
     let mut host = Host::serving(1, &["--builtin", "whoami"]);
     let path = host.room().join("socket");
@@ -160,7 +160,7 @@ fn the_current_process_keeps_serving_if_the_next_one_fails_to_start() {
 
 /// The new process listens but cannot report that it is ready, because the script redirects the stdin that it would
 /// report on.
-#[test]
+#[test(wide("CPU time"))]
 fn a_next_process_that_exits_too_early_leaves_the_socket_to_the_current_one() {
     let mut host = Host::serving(1, &["--builtin", "whoami"]);
     let path = host.room().join("socket");
@@ -200,7 +200,7 @@ fn a_listener_forwards_sighup_to_its_command() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn after_sigterm_a_listener_serves_the_clients_that_wait() {
     serve_after_sigterm(false);
 }

@@ -102,7 +102,7 @@ fn the_report_about_a_server_that_exits_has_its_last_output() {
     stop(site);
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_hang_after_the_last_request_is_traced_to_its_caller() {
     let mut site = site("1", "");
     let mut caller = site.connect();

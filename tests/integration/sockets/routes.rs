@@ -40,7 +40,7 @@ fn on_each_route(ttl: &str, listener: &[&str], check: impl Fn(&mut SocketHost, &
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_cancel_directly_after_a_large_request_keeps_the_hit() {
     on_each_route(NEVER, &[], |site, connect| {
         let mut caller = connect(site);
@@ -53,7 +53,7 @@ fn a_cancel_directly_after_a_large_request_keeps_the_hit() {
     });
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_failure_has_its_code_and_text() {
     on_each_route(NEVER, &[], |site, connect| {
         let mut caller = connect(site);
@@ -113,7 +113,7 @@ fn a_caller_that_leaves_in_a_request_is_not_blamed_on_the_server() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_caller_without_a_request_has_its_deadline_at_a_stopped_worker() {
     let mut site = SocketHost::of(Host::serving(1, &["--builtin", "echo"]), &["--patience", "1s"]);
     let mut caller = site.connect();
@@ -202,7 +202,7 @@ fn a_caller_that_leaves_in_a_request_has_one_line_in_the_access_log() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn an_idle_caller_learns_that_its_worker_was_asked_to_end() {
     let mut site = SocketHost::with_short_grace(1, &[], &[]);
     let mut caller = site.connect();
@@ -213,7 +213,7 @@ fn an_idle_caller_learns_that_its_worker_was_asked_to_end() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn each_request_reports_its_progress_even_if_it_is_unchanged() {
     on_each_route(NEVER, &[], |site, connect| {
         let mut caller = connect(site);
@@ -226,7 +226,7 @@ fn each_request_reports_its_progress_even_if_it_is_unchanged() {
     });
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_last_caller_ends_its_session_even_if_it_disconnects_immediately() {
     let site = SocketHost::new(1, &[], &[]);
     let address = addresses(&["listener"]).remove(0);

@@ -10,7 +10,7 @@ use support::host::{AMPLE, Host, NEVER, eventually};
 use support::site::{Client, Reply, SocketHost, server, text};
 use zhit_core::protocol::message::ServerState;
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_hung_server_is_replaced_but_may_finish_its_other_hits() {
     let mut site = SocketHost::with_short_grace(3, &[], &[]);
     let mut other = site.connect();
@@ -71,7 +71,7 @@ fn a_deadline_ends_a_call_and_a_hung_call_ends_its_hit() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_client_learns_of_its_deadline_without_waiting_for_the_servers_grace_period() {
     let worker = ["--grace", NEVER, "--server", "--", server()];
     let mut site = SocketHost::of(Host::serving(1, &worker), &["--timeout", AMPLE]);
@@ -149,7 +149,7 @@ fn the_thread_of_a_hit_has_the_name_of_its_slot() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_worker_can_connect_to_a_running_server() {
     let started = SocketHost::new(2, &["--framing", "raw"], &["--framing", "raw"]);
     // The second host uses the first host's listener as its server.
@@ -166,7 +166,7 @@ fn a_worker_can_connect_to_a_running_server() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn an_idle_hit_ends_and_a_silent_connection_has_no_slot() {
     let site = SocketHost::new(1, &[], &["--idle", AMPLE]);
     let _silent = site.connect();
@@ -191,7 +191,7 @@ fn progress_reaches_the_client() {
 }
 
 /// Three clients stop in the middle of a request: one misses its deadline, one disconnects, and one shuts down writing.
-#[test]
+#[test(wide("real time"))]
 fn an_incomplete_request_never_runs() {
     let mut site = SocketHost::new(2, &[], &["--timeout", AMPLE]);
     let part = b"D\0\0\0\x06lwrong";
@@ -214,7 +214,7 @@ fn an_incomplete_request_never_runs() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn silent_connections_do_not_count_towards_the_limit() {
     let site = SocketHost::new(2, &[], &["--limit", "1", "--idle", AMPLE]);
     let _silent: Vec<Client> = (0..5).map(|_| site.connect()).collect();
@@ -229,7 +229,7 @@ fn silent_connections_do_not_count_towards_the_limit() {
     site.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_worker_can_connect_to_a_port_and_reports_a_missing_server() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("a port").to_string();

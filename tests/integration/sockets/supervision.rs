@@ -30,7 +30,7 @@ fn answer(mut connection: impl std::io::Read + std::io::Write) {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn callers_avoid_workers_whose_server_does_not_work() {
     let mut host = Host::serving(2, &["--server", "--", server()]);
     host.start_worker(&["--slots", "2", "--server", "--", "false"]);
@@ -78,7 +78,7 @@ fn stop_server(pid: &str) -> Pid {
 }
 
 /// The caller should not wait for the same worker's next server, which may take a minute to start.
-#[test]
+#[test(wide("CPU time"))]
 fn a_caller_that_a_dead_server_never_accepted_moves_to_another_worker() {
     // With `--record`, requests go through the slot, which has already read the first one when the server dies.
     for records in [false, true] {
@@ -189,7 +189,7 @@ fn an_address_that_closes_connections_at_once_gets_no_hits() {
     host.stop();
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_worker_finds_its_server_when_the_socket_appears_or_is_replaced() {
     let mut host = Host::new();
     let path = host.room().join("server");
@@ -224,7 +224,7 @@ fn program(host: &Host, target: &str) {
     symlink(target, path).expect("a link");
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn the_old_server_stays_in_use_until_a_new_version_works() {
     let host = Host::new();
     program(&host, server());
@@ -260,7 +260,7 @@ fn the_old_server_stays_in_use_until_a_new_version_works() {
 }
 
 /// With `LOCK`, the server locks a file and exits if it is already locked.
-#[test]
+#[test(wide("CPU time"))]
 fn a_server_that_cannot_run_twice_is_stopped_first() {
     for flags in [&[][..], &["--stop-first"]] {
         let mut host = Host::new();
@@ -280,7 +280,7 @@ fn a_server_that_cannot_run_twice_is_stopped_first() {
     }
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn a_new_server_starts_in_the_latest_release() {
     let mut host = Host::new();
     let room = host.room();

@@ -74,7 +74,7 @@ fn only_local_programs_may_connect_without_encryption() {
     listen(&[&["127.0.0.1:7501"], &missing[..]].concat()).says("none.key");
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_session_outlives_its_connections_and_can_be_continued_elsewhere() {
     continue_session_elsewhere();
 }
@@ -141,7 +141,7 @@ fn a_raw_client_gets_an_error_if_its_listener_dies() {
     assert_eq!(end, Err(ErrorKind::ConnectionReset));
 }
 
-#[test]
+#[test(wide("CPU time"))]
 fn clients_wait_if_the_listener_has_too_few_descriptors() {
     let host = Host::serving(2, &["--builtin", "whoami"]);
     let address = addresses(&["listener"]).remove(0);

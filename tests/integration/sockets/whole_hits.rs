@@ -48,7 +48,7 @@ fn crash(caller: &mut Client) {
     assert!(matches!(reply, Reply::Over(..)), "{reply:?}");
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_hit_that_crashes_in_its_first_second_or_fifth_request_does_not_pass_a_trial() {
     on_each_route(|site| {
         for successes in [0, 1, 4] {
@@ -64,7 +64,7 @@ fn a_hit_that_crashes_in_its_first_second_or_fifth_request_does_not_pass_a_trial
     });
 }
 
-#[test]
+#[test(wide("real time"))]
 fn a_hit_passes_a_trial_even_if_the_server_crashes_or_hangs_at_its_end() {
     on_each_route(|site| {
         for request in [b"K", b"H"] {

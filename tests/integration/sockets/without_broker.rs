@@ -33,7 +33,7 @@ fn served_caller(site: &SocketHost) -> Client {
 
 /// Rule Q3: a host whose workers have exited delays no caller. The listener's interval is so long that a caller sent to
 /// the stopped broker would be stuck there.
-#[test]
+#[test(wide("CPU time"))]
 fn no_caller_asks_a_host_whose_worker_has_ended() {
     // Keep the default timing. The listener contacts each broker only once, and a broker forgets a listener after
     // twenty intervals, as set in the layout.
@@ -61,7 +61,7 @@ fn no_caller_asks_a_host_whose_worker_has_ended() {
 }
 
 /// Of the nine callers, two get slots, three wait at the brokers, and four wait in the listener.
-#[test]
+#[test(wide("CPU time"))]
 fn the_load_counts_each_caller_once_wherever_it_waits() {
     let (cluster, site) = start(&["--limit", "5"]);
     let load_of = |host: &Host| {

@@ -54,7 +54,7 @@ fn a_seed_replays_identically() {
     EVERY_USAGE.check_determinism(10);
 }
 
-#[test]
+#[test(wide("mutations"))]
 #[cfg(debug_assertions)]
 fn each_missing_rule_is_noticed() {
     use zhit_core::protocol::mutation::Rule;
@@ -65,7 +65,7 @@ fn each_missing_rule_is_noticed() {
     }
 }
 
-#[test]
+#[test(wide("mutations"))]
 #[cfg(debug_assertions)]
 fn each_missing_rule_of_shared_hits_and_routes_is_noticed() {
     use zhit_core::protocol::mutation::Rule;

@@ -209,7 +209,7 @@ mod mutations {
     use super::super::mutations::check_with;
     use super::{BOUNDED, HOLDS_AT_MOST, NOT_WHILE_WAKING, ONLY_FULL, run, run_with_outage};
 
-    #[test]
+    #[test(wide("mutations"))]
     fn an_unlimited_backlog_is_noticed() {
         check_with(run, Rule::UnlimitedBacklog, BOUNDED);
     }
@@ -224,12 +224,12 @@ mod mutations {
         check_with(run_with_outage, Rule::RefusesWithoutSlots, NOT_WHILE_WAKING);
     }
 
-    #[test]
+    #[test(wide("mutations"))]
     fn a_refusal_beside_idle_slots_of_another_host_is_noticed() {
         check_with(run, Rule::RefusesBeforeRoom, ONLY_FULL);
     }
 
-    #[test]
+    #[test(wide("mutations"))]
     fn a_refusal_by_a_starting_pool_is_noticed() {
         check_with(run, Rule::RefusesWithoutSlots, ONLY_FULL);
     }

@@ -27,12 +27,12 @@ fn needs(rule: Rule, promise: &str, search: &Search) {
     assert_eq!(failure.broken.invariant, promise, "{}", failure.plan);
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_client_that_sleeps_in_the_queue_does_not_confuse_two_leases() {
     needs(Rule::E1, ONCE, &Search::of_sequence(QUEUED, &[PauseClient(Long)]));
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_pause_just_before_a_repeated_open_gets_no_second_slot() {
     needs(
         Rule::E1,
@@ -41,32 +41,32 @@ fn a_pause_just_before_a_repeated_open_gets_no_second_slot() {
     );
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_declined_hit_does_not_move_while_its_slot_may_accept_a_reminder() {
     let search = Search::of_sequence(WEB_STRANDED, &[KillBroker, PauseBroker(Short)]);
     needs(Rule::E5, ONE_SLOT, &search);
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn the_withdrawal_of_a_forgotten_hit_proves_nothing() {
     let search = Search::of_sequence(DEADLINES, &[KillBroker, PauseClientBeforeTick(Long)]);
     needs(Rule::E2, NEVER_RAN, &search);
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_withdrawal_after_a_reboot_proves_nothing() {
     let search = Search::of_sequence(OLD_REMOTE_WAIT, &[Reboot, PauseClientBeforeTick(Short)]);
     needs(Rule::LostRecordsCount, NEVER_RAN, &search);
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_withdrawal_at_another_host_proves_nothing() {
     let search = Search::of_sequence(OLD_REMOTE_WAIT, &[ReuseAddress]);
     let aims = [Transition::Reads("broker", Command::Opened)];
     needs(Rule::StrangerConfirms, NEVER_RAN, &search.aimed_at(&aims));
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn another_hosts_refusal_of_a_repeat_proves_nothing() {
     needs(
         Rule::StrangerRefuses,
@@ -75,7 +75,7 @@ fn another_hosts_refusal_of_a_repeat_proves_nothing() {
     );
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_client_stops_waiting_for_its_only_host_if_that_was_replaced() {
     needs(
         Rule::StrangerGivesHope,
@@ -84,13 +84,13 @@ fn a_client_stops_waiting_for_its_only_host_if_that_was_replaced() {
     );
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_dead_slot_does_not_speak_for_a_hit_that_has_moved() {
     let search = Search::of_sequence(LONG, &[KillWorker, KillBrokerAndDelayWorker]);
     needs(Rule::E3, ONCE, &search.aimed_at(&[Transition::SLOT_LEASED]));
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_slot_whose_server_was_dead_does_not_end_the_hit_in_its_next_slot() {
     let search = Search::of_sequence(LONG_DIRECT, &[KillServer, KillWorker, KillBrokerAndDelayWorker]);
     let aims = [
@@ -101,7 +101,7 @@ fn a_slot_whose_server_was_dead_does_not_end_the_hit_in_its_next_slot() {
     needs(Rule::E3, NOT_EARLY, &search.aimed_at(&aims));
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn recovery_does_not_revoke_a_hit_that_ran() {
     needs(
         Rule::E4,
@@ -110,13 +110,13 @@ fn recovery_does_not_revoke_a_hit_that_ran() {
     );
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_paused_broker_reads_a_late_open_before_it_forgets() {
     let search = Search::of_sequence(OLD_PINNED, &[LateMessages(Short), PauseBroker(Long)]);
     needs(Rule::ForgetsInPause, NEVER_RAN, &search);
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_client_with_a_deadline_and_all_its_replies_does_not_wait_for_a_paused_worker() {
     let search = Search::of_sequence(DEADLINES, &[PauseWorker(Short), PauseBroker(Short), PauseWorker(Long)]);
     let aims = [
@@ -126,38 +126,38 @@ fn a_client_with_a_deadline_and_all_its_replies_does_not_wait_for_a_paused_worke
     needs(Rule::WaitsWhenDone, IN_TIME, &search.aimed_at(&aims));
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_client_whose_clock_stood_still_does_not_run_its_request_again() {
     needs(Rule::E6, ONCE, &Search::of_sequence(REMOTE, &[PauseMachine]));
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn an_address_that_is_reused_unnoticed_gets_no_second_run() {
     needs(Rule::E6, ONCE, &Search::of_sequence(LISTED, &[ReuseAddress]));
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn an_open_that_outlasts_every_record_runs_nothing() {
     // The first slot would remember the Hit, and decline it.
     let search = Search::of_sequence(PINNED, &[LateMessages(Long), KillWorker]);
     needs(Rule::E6, ONCE, &search);
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn the_slot_of_such_an_open_does_not_speak_for_the_one_that_ran_the_request() {
     let search = Search::of_sequence(GUEST, &[LateMessages(Long), PauseMachine, KillWorker]);
     let aims = [Transition::Reads("broker", Command::Open), Transition::SLOT_STARTED];
     needs(Rule::E7, NEVER_RAN, &search.aimed_at(&aims));
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_session_stays_on_the_host_of_its_key() {
     needs(Rule::N9, KEY_HOLDS, &Search::of_sequence(SESSION, &[Outage(Short)]));
 }
 
 // Reporting a loss is always safe, so the following tests guard against too much caution.
 
-#[test]
+#[test(wide("mutations"))]
 fn a_short_outage_ends_no_wait() {
     for scenario in [REMOTE, RELAYED] {
         needs(
@@ -168,24 +168,24 @@ fn a_short_outage_ends_no_wait() {
     }
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_client_that_starts_over_after_a_short_outage_has_time_to_ask() {
     let search = Search::of_sequence(PINNED, &[Outage(Short)]);
     needs(Rule::StartOverKeepsClock, NO_NEEDLESS_LOSS, &search);
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_hit_that_has_not_begun_survives_its_worker() {
     needs(Rule::O3, NO_NEEDLESS_LOSS, &Search::of_sequence(PLAIN, &[KillWorker]));
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_client_that_stayed_awake_at_a_stopped_worker_moves_on_when_it_dies() {
     let search = Search::of_sequence(OLD_REMOTE, &[PauseWorker(Long), KillWorker]);
     needs(Rule::HeldLeaseUnproven, NO_NEEDLESS_LOSS, &search);
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_dead_slot_proves_that_nothing_ran_however_old_its_lease_is() {
     let search = Search::of_sequence(PLAIN, &[PauseWorker(Long), KillWorker, KillBroker]);
     let aims = [
@@ -196,7 +196,7 @@ fn a_dead_slot_proves_that_nothing_ran_however_old_its_lease_is() {
     needs(Rule::OldLeaseIgnored, NO_NEEDLESS_LOSS, &search.aimed_at(&aims));
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_client_whose_first_open_reached_another_host_moves_on() {
     needs(
         Rule::FirstRefusalUnproven,
@@ -205,7 +205,7 @@ fn a_client_whose_first_open_reached_another_host_moves_on() {
     );
 }
 
-#[test]
+#[test(wide("mutations"))]
 fn a_failure_shrinks_to_the_faults_that_it_needs_and_replays_from_its_text() {
     switch_off(Some(Rule::E1));
     let search = Search::of_sequence(QUEUED, &[WrapLog, PauseClient(Long)]);
