@@ -1,7 +1,5 @@
 //! Runs workers and clients in containers, where they may have pid 1.
 
-mod healing;
-
 use harness::Test;
 use rustix::process::Signal;
 use support::host::{Ended, Host, Start};
@@ -10,8 +8,7 @@ use support::site::{Client, Reply, listen, text};
 use crate::test;
 
 pub(crate) fn trials() -> Vec<Test> {
-    let mut trials = healing::trials();
-    trials.extend([
+    vec![
         test(&["containers"], worker_and_client_find_each_other_in_a_container),
         test(
             &["containers"],
@@ -31,8 +28,7 @@ pub(crate) fn trials() -> Vec<Test> {
             &["containers"],
             clients_notice_when_the_container_with_the_only_broker_dies,
         ),
-    ]);
-    trials
+    ]
 }
 
 /// Runs a script as process 1 of a container.

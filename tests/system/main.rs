@@ -12,6 +12,7 @@ mod documents;
 mod end_to_end;
 mod environment;
 mod examples;
+mod healing;
 mod interactive;
 mod joining;
 mod kernels;
@@ -49,6 +50,7 @@ fn main() -> ExitCode {
         vec![upgrades.remove(0)],
         python::trials(),
         remote::trials(),
+        healing::trials(),
         conformance::trials(),
         end_to_end::trials(),
         examples::trials(),

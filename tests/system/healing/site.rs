@@ -106,7 +106,7 @@ impl Site {
             }
             container(&self.host, &[], &(script + &supervise))
         };
-        let program = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/containers/healing/supervise");
+        let program = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/healing/supervise");
         let start = start.env("SUPERVISE", program).env("JOB", JOB).env("SERVER", server());
         let start = start.env("METRICS", &self.metrics);
         start.env("TMPDIR", self.host.room().join("tmp")).start()

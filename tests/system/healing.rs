@@ -33,7 +33,7 @@ const VICTIMS: [Victim; 6] = [
 
 const RANDOM_ROUNDS: usize = 8;
 
-pub(super) fn trials() -> Vec<Test> {
+pub(crate) fn trials() -> Vec<Test> {
     let mut trials = causes::trials();
     for (seed, (place, surroundings)) in (1..).zip(SURROUNDINGS) {
         let name = |test: &str| format!("healing::{test}_{place}");
