@@ -40,6 +40,7 @@ import dataclasses, types, typing, zhit
 {declaration}
 PASSWORD = "swordfish"
 settings = types.SimpleNamespace(limit=3, password=PASSWORD)
+CONFIG = vars(settings)
 
 class Uploader:
     def send(self): return PASSWORD
@@ -59,13 +60,30 @@ HOLDERS = {
     "function": "def Holder(sinks: Sequence[Uploader]): pass",
     "method": "class Holder:\n    def add(self, sinks: Sequence[Uploader]): pass",
     "alias": "type Holder = Sequence[Uploader]",
+    "attribute": "class Holder: sinks: typing.Annotated[Sequence[int], settings.limit]",
+    "item": "def Holder(sinks: typing.Annotated[int, Sequence(CONFIG['limit'])]): pass",
+    "call": "class Holder: sinks: typing.Annotated[Sequence[int], len(PASSWORD)]",
+    "unresolved key": "class Holder: sinks: typing.Annotated[Sequence[int], CONFIG.get(Sequence)]",
 }
-# With a lazy import, these do send the value: the first two resolve the import in the caller, and the server can evaluate the third.
+# With a lazy import, these do send the class, because they resolve the import in the caller.
 ONLY_IF_UNDEFINED = {
     "dataclass": "@dataclasses.dataclass\nclass Holder: sinks: Sequence[Uploader]",
     "named tuple": "class Holder(typing.NamedTuple): sinks: Sequence[Uploader]",
-    "attribute": "class Holder: sinks: typing.Annotated[Sequence[int], settings.limit]",
 }
+
+NARROWED = """
+import sys, types, typing, zhit
+lazy from graphlib import TopologicalSorter
+CONFIG = {"limit": 3, "size": types.SimpleNamespace(unit="kB")}
+Many = list[typing.TypeVar("T")]
+
+class Holder:
+    KEY = "limit"
+    order: typing.Annotated[Many[TopologicalSorter], CONFIG[KEY], CONFIG["size"].unit]
+
+with zhit.Executor(1) as executor:
+    print(executor.submit(lambda: str(Holder.__annotations__["order"])).result(), "graphlib" in sys.modules)
+"""
 
 UNIMPORTABLE = """
 import annotationlib, sys, zhit
@@ -152,6 +170,11 @@ def test_a_class_beside_a_lazy_import_stays_behind(shared_site, name):
     """Python imports eagerly from a module that is already loaded, so this uses one that isn't."""
     source = UNRESOLVED.format(declaration="lazy from graphlib import TopologicalSorter as Sequence", holder=HOLDERS[name])
     equal(shared_site.run(sys.executable, "-c", source), "(True, False) False\n")
+
+
+@lazy
+def test_the_server_gets_the_values_that_an_annotation_reads(shared_site):
+    equal(shared_site.run(sys.executable, "-c", NARROWED), "typing.Annotated[list[graphlib.TopologicalSorter], 3, 'kB'] False\n")
 
 
 @deferred

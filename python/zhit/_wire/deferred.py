@@ -11,7 +11,7 @@ import functools
 import sys
 import typing
 from collections.abc import Callable
-from types import FunctionType, ModuleType
+from types import FunctionType, GenericAlias, ModuleType
 from typing import Any
 
 from zhit._wire import lazy, mentions, portable
@@ -77,32 +77,65 @@ def is_reference(kind: type) -> bool:
 def reduce_reference(reference: Any, can_copy: CanCopy, is_local: IsLocal) -> Any:
     """Reduces a `ForwardRef`, which holds all globals of its module. The copy gets only the names in its expression.
 
-    If one of them is undefined, the reference cannot be evaluated, so the script's definitions among the others stay behind."""
+    If one of them is undefined, the reference cannot be evaluated, so the script's definitions and data among the others stay behind."""
     names, extra = None, reference.__extra_names__  # Python invents the extra names for the parts that it has already evaluated.
     if reference.__globals__ is not None:
-        names, is_undefined = _names_in(reference)
-        if is_undefined:
-            names, extra = _without_script(names, is_local), extra and _without_script(extra, is_local)
+        scope, used = {**reference.__globals__, **_cells_of(reference)}, _names_in(_parsed(reference.__forward_arg__))
+        names = {name: scope[name] for name in sorted(used & scope.keys())}
+        if used.difference(scope, extra or (), getattr(reference.__owner__, "__dict__", ()), vars(builtins)):
+            names = _without_script({name: value for name, value in names.items() if not _is_data(value)}, is_local)
+            extra = extra and _without_script(extra, is_local)
         names = {name: value for name, value in names.items() if can_copy(value)}
     kept = ("__forward_is_argument__", "__forward_is_class__", "__forward_module__", "__owner__")
     slots = {"__globals__": names, "__extra_names__": extra, **{name: getattr(reference, name) for name in kept}}
     return type(reference), (reference.__forward_arg__,), (None, slots)
 
 
-def _names_in(reference: Any) -> tuple[dict[str, object], bool]:
-    """Returns the variables that the reference's expression uses, and whether it has an undefined name."""
+def _parsed(text: str) -> Any:
     import ast  # Already imported by annotationlib.
 
-    try:
-        nodes = list(ast.walk(ast.parse(f"({reference.__forward_arg__},)")))
-    except SyntaxError:
-        nodes = []
-    scope, used = {**reference.__globals__, **_cells_of(reference)}, {node.id for node in nodes if type(node) is ast.Name}
-    undefined = used.difference(scope, reference.__extra_names__ or (), getattr(reference.__owner__, "__dict__", ()), vars(builtins))
-    if undefined:  # `settings.limit` must not send all of `settings`.
-        bases = {node.value.id for node in nodes if type(node) is ast.Attribute and type(node.value) is ast.Name}
-        used -= {name for name in bases & scope.keys() if not issubclass(type(scope[name]), (type, *_IMPORTS))}
-    return {name: scope[name] for name in sorted(used) if name in scope}, bool(undefined)
+    with contextlib.suppress(SyntaxError):  # The text of a lambda, for example, is its `repr`.
+        return typing.cast(ast.Tuple, ast.parse(f"({text},)", mode="eval").body).elts[0]  # The tuple allows `*Ts`.
+    return ast.Constant(None)
+
+
+def _names_in(tree: Any) -> set[str]:
+    import ast
+
+    return {node.id for node in ast.walk(tree) if type(node) is ast.Name}
+
+
+def _is_data(value: object) -> bool:
+    kind = type(value)
+    return not issubclass(kind, (type, GenericAlias, FunctionType, *_IMPORTS)) and kind.__module__ not in ("typing", "typing_extensions")
+
+
+def _narrowed(text: str, scope: dict[str, Any], owner: object) -> tuple[str, dict[str, object]]:
+    """Evaluates the parts of an expression that read data, so that `settings.limit` does not send all of `settings`.
+
+    Returns the remaining expression and its variables."""
+    import ast  # Already imported by annotationlib.
+
+    known = {name: value for name, value in scope.items() if type(value) is not lazy.PLACEHOLDER}
+    tree = _parsed(text)
+    data = {name for name in _names_in(tree) & known.keys() if _is_data(known[name])}
+    values: dict[str, object] = {}
+
+    class Narrower(ast.NodeTransformer):
+        def visit(self, node: Any) -> Any:
+            if type(node) is ast.Name and node.id in scope:
+                values[node.id] = scope[node.id]
+            elif type(node) in (ast.Attribute, ast.Subscript, ast.Call) and data & _names_in(node):
+                with contextlib.suppress(Exception):  # The part may have an undefined name too.
+                    value = _annotationlib().ForwardRef(ast.unparse(node), owner=owner).evaluate(globals=known)
+                    values[name := f"_zhit_{len(values)}"] = value
+                    return ast.Name(name)
+                if isinstance(access := getattr(node, "func", node), (ast.Attribute, ast.Subscript)) and ast.unparse(access.value) in data:
+                    return node  # The server cannot evaluate it either, because the data stays behind.
+            return self.generic_visit(node)
+
+    tree = Narrower().visit(tree)
+    return ast.unparse(tree) if data else text, values
 
 
 def _without_script(names: dict[str, object], is_local: IsLocal) -> dict[str, object]:
@@ -133,9 +166,8 @@ def _reference_of(value: object, text: str, evaluate: Any, own: Any, can_copy: C
     """Returns a part if the value has an undefined name. `evaluate` produced it, and is `own` or its variant without lazy imports."""
     if not (inner := _unresolved(value)):
         return None
-    whole = type(inner)(text, owner=inner.__owner__, is_class=inner.__forward_is_class__)
-    whole.__globals__ = {**(inner.__globals__ if evaluate is own else own.__globals__), **_cells_of(inner)}
-    names = _names_in(whole)[0]
+    rest, names = _narrowed(text, {**(inner.__globals__ if evaluate is own else own.__globals__), **_cells_of(inner)}, inner.__owner__)
+    whole = type(inner)(rest, owner=inner.__owner__, is_class=inner.__forward_is_class__)
     whole.__globals__ = {name: value for name, value in names.items() if type(value) in _IMPORTS}
     mentioned = {name: _mention_of(value, name, can_copy, is_local) for name, value in names.items() if type(value) not in _IMPORTS}
     return _part("reference", (whole, mentioned), text)
