@@ -58,6 +58,29 @@ with zhit.Executor(1) as executor:
 print([name for name, error in errors.items() if "import_script=True" not in str(error) or isinstance(error, msgspec.MsgspecError)])
 """
 
+RENAMED = """
+import msgspec, zhit
+
+class Event(msgspec.Struct, tag=True, rename={"type": "kind"}):
+    type: str
+
+with zhit.Executor(1) as executor:
+    print(executor.submit(lambda: isinstance(1, Event)).result())
+"""
+
+SHADOWING = """
+import zhit
+
+def caught(_): return ConnectionError.__module__
+
+def main():
+    import collections
+    with zhit.Executor(1, import_script=True) as executor:
+        print(executor.submit(caught, collections.namedtuple("ConnectionError", "host")).result())
+
+if __name__ == "__main__": main()
+"""
+
 QUOTED = """
 import typing, zhit
 
@@ -135,6 +158,15 @@ def test_there_is_no_note_without_a_script(shared_site):
 @pytest.mark.needs("module msgspec")
 def test_each_use_of_a_copied_struct_names_the_remedy(shared_site):
     equal(shared_site.run(sys.executable, "-c", STRUCTS), "[]\n")
+
+
+@pytest.mark.needs("module msgspec")
+def test_a_job_may_mention_a_struct_whose_renamed_field_has_the_name_of_its_tag(shared_site):
+    equal(shared_site.run(sys.executable, "-c", RENAMED), "False\n")
+
+
+def test_a_copied_class_does_not_replace_a_builtin_in_the_imported_script(shared_site):
+    equal(shared_site.run(sys.executable, shared_site.write("script.py", SHADOWING)), "builtins\n")
 
 
 def test_the_copied_class_of_a_pool_resolves_its_quoted_name(shared_site):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import abc
 import base64
+import builtins
 import contextlib
 import enum
 import functools
@@ -105,10 +106,11 @@ def by_script_names(definitions: list[Any]) -> dict[str, Any]:
 
 
 def publish(named: dict[str, Any]) -> None:
-    """Adds copied classes to the server's `__main__`, where Python looks up quoted annotations. The module keeps its own names."""
+    """Adds copied classes to the server's `__main__`, where Python looks up quoted annotations. Its own names and the builtins win."""
     script = vars(sys.modules["__main__"])
     for name, each in named.items():
-        if issubclass(type(each), type) and (name not in script or script[name] is PUBLISHED.get(name, script)):
+        is_free = script[name] is PUBLISHED.get(name, script) if name in script else name not in vars(builtins)
+        if is_free and issubclass(type(each), type):
             script[name] = PUBLISHED[name] = each
 
 

@@ -172,6 +172,7 @@ def guard_struct(cls: Any, arguments: tuple[Any, ...], attributes: dict[str, Any
     if not (fields := [name for name in cls.__struct_fields__ if name in vars(cls).get("__slots__", ())]):
         return arguments
     options = {name: getattr(cls.__struct_config__, name) for name in ("array_like", "tag", "tag_field")}
+    options["rename"] = dict(zip(cls.__struct_fields__, cls.__struct_encode_fields__))  # Otherwise a field may clash with the tag.
     names: dict[str, object] = {**dict.fromkeys(fields, _NO_DEFAULT), "__post_init__": portable.refuse_struct}
     if sys.version_info >= (3, 14):  # There, `__annotations__` would hide the real annotations, which arrive later.
         names["__annotate_func__"] = functools.partial(portable.annotate, dict.fromkeys(fields, type))
