@@ -102,7 +102,7 @@ class Executor(concurrent.futures.Executor):
             raise TypeError(f"cannot use initializer={initializer!r:.100}: pass a function, and its arguments as initargs")
         if initializer is not None:
             from concurrent.futures import process  # noqa: F401 - the caller can raise `BrokenProcessPool` only if it has imported it
-        self._max_workers = max_workers = serve_flags.pool_size("max_workers", max_workers)  # dask reads this attribute.
+        self._max_workers = serve_flags.pool_size("max_workers", max_workers)  # dask reads this attribute.
         max_hits = None if max_tasks_per_child is None else serve_flags.count("max_tasks_per_child", max_tasks_per_child)
         main = _script_to_import(import_script, by_default=isinstance(self, ProcessPoolExecutor) and not sandbox)
         origin, owner = Origin(functions.Executor, main, checked_preload(preload)), (main and main.path) if pool else os.urandom(16).hex()

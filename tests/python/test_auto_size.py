@@ -102,6 +102,12 @@ def test_only_auto_caps_the_minimum(monkeypatch, given, expected):
     equal(serve_flags.sizes(*given), expected)
 
 
+def test_auto_caps_the_minimum_of_an_executor(here, monkeypatch):
+    monkeypatch.setattr(cores, "available", lambda: 1)
+    with zhit.Executor("auto", min_processes=9) as executor:
+        equal(executor.submit(abs, -1).result(), 1)
+
+
 @pytest.mark.parametrize(
     ("arguments", "kind", "text"),
     [
