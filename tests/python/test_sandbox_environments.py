@@ -19,15 +19,21 @@ FILES = ["lib/libmesh.so.4.13", "lib/mesh/table.dat", "bin/secrets"]
 
 
 @pytest.mark.parametrize(
-    ("folder", "readable"),
-    [pytest.param("env", FILES[:2], id="a folder of its own"), pytest.param(".", FILES[:1], id="the application's folder")],
+    ("folder", "script", "readable"),
+    [
+        pytest.param("env", "main.py", FILES[:2], id="a folder of its own"),
+        pytest.param("env", "env/bin/tool", FILES[:2], id="an installed tool"),
+        pytest.param(".", "main.py", FILES[:1], id="the application's folder"),
+        pytest.param("env", "env/lib/mesh/main.py", FILES[:1], id="an application in lib"),
+    ],
 )
-def test_a_sandbox_reads_the_libraries_of_a_virtual_environment(site, folder, readable):
+def test_a_sandbox_reads_the_libraries_of_a_virtual_environment(site, folder, script, readable):
     import cloudpickle
 
     site.run(sys.executable, "-m", "venv", "--without-pip", folder)
     for name in FILES:
         site.write(f"{folder}/{name}", "content")
     packages = cloudpickle.__path__[0].removesuffix("/cloudpickle")
-    output = site.run(f"{folder}/bin/python", "-c", READER, *FILES, env={"PYTHONPATH": f"{site.env['PYTHONPATH']}:{packages}"})
+    site.write(script, READER)
+    output = site.run(f"{folder}/bin/python", script, *FILES, env={"PYTHONPATH": f"{site.env['PYTHONPATH']}:{packages}"})
     equal(output.split(), readable)

@@ -8,6 +8,7 @@ import sys
 import sysconfig
 from collections.abc import Iterator
 from importlib.machinery import PathFinder
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from zhit import _warning, client, server
@@ -101,7 +102,9 @@ def _libraries_of_wheels(of_application: list[str]) -> list[str]:
     After `python -m venv .`, that folder may also hold the application's own files, so then only the shared libraries count."""
     if sys.prefix == sys.base_prefix or not os.path.isdir(lib := os.path.join(sys.prefix, "lib")):
         return []
-    if {os.path.realpath(sys.prefix), os.path.realpath(lib)}.isdisjoint(map(os.path.realpath, of_application)):
+    roots, folders = ({Path(os.path.realpath(each)) for each in paths} for paths in ((sys.prefix, lib), of_application))
+    inside = [folder.relative_to(root).parts for folder in folders for root in roots if folder.is_relative_to(root)]
+    if all(parts == ("bin",) or set(parts) & set(INSTALLED) for parts in inside):  # A tool such as gunicorn runs from `bin`.
         return [lib]
     with contextlib.suppress(OSError):  # The folder may not be listable.
         return [os.path.join(lib, name) for name in os.listdir(lib) if name.endswith(".so") or ".so." in name]
