@@ -67,6 +67,15 @@ def test_a_package_without_a_guard_does_not_run_again(site):
 def test_a_script_without_a_guard_gets_a_warning(site):
     site.write("script.py", SCRIPT.format(arguments="") + "main()")
     equal(outcome(site, "script.py"), ("10", ["no-main-guard"]))
+    assert "or pass import_script=False" in site.log("run")
+
+
+def test_the_warning_under_a_profiler_names_no_argument(site):
+    site.write("script.py", SCRIPT.format(arguments="") + GUARD)
+    run = "exec(open('script.py').read(), {'__name__': '__main__', '__file__': 'script.py'})"  # As cProfile does in Python 3.11.
+    site.write("profiler.py", f"if __name__ == '__main__': {run}")
+    equal(outcome(site, "profiler.py"), ("1", ["script-not-importable"]))
+    assert "import_script" not in site.log("run")
 
 
 @pytest.mark.parametrize(

@@ -64,7 +64,7 @@ class Origin:
             files = {name: file for module in copy.modules for name, file in modules.files_of(module).items()}
             return {**recipe, "identity": os.urandom(16).hex(), "copy": copy.text(), "files": {**files, **self._files}}
         if self._script:
-            self._script.check_guard()
+            self._script.check_guard(is_for_executor=not self.sender.has_handles)
             return {**recipe, "identity": self._script.path, "is_script": True, "script": self._script.describe()}
         return {**recipe, "identity": modules.place_of(self._module, self._path) or self._files.get(self._module)}
 

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
 TREE_FRAMES = 7000  # Python can run a sum of 3,000 terms, and walking or compiling its AST takes up to two frames per term.
 
+_INTO_MODULE = "move the class into a module"
 _MISSING = object()
 _UNREADABLE = (SyntaxError, ValueError, RecursionError, MemoryError)  # What `ast.parse` can raise.
 
@@ -44,13 +45,14 @@ class Script:
         self._module = getattr(getattr(main, "__spec__", None), "name", None)
         self.source = _read(self.path)
 
-    def check_guard(self) -> None:
+    def check_guard(self, is_for_executor: bool) -> None:
         with contextlib.suppress(*_UNREADABLE):  # The servers will report the error.
             if not _analyse(self.source).has_guard:
                 _warn_once(
                     "no-main-guard",
                     self.path,
                     f"{self.path} has no main guard, so each server repeats the statements before the use of the pool",
+                    "pass import_script=False" if is_for_executor else _INTO_MODULE,
                 )
 
     def expects_import(self) -> bool:
@@ -116,7 +118,7 @@ def warn_unless_imported(main: Script | None) -> None:
         cause = f"it runs inside of {main.path}" if main else "this program has no source file"
         warn_once(
             "script-not-importable",
-            f"import_script=True cannot import your script, because {cause}; configure the jobs in an initializer",
+            f"the servers cannot import your script, because {cause}; configure the jobs in an initializer",
         )
 
 
@@ -128,9 +130,9 @@ def warn_of_skip(path: str, line: int) -> None:
     )
 
 
-def _warn_once(name: str, path: str, text: str) -> None:
+def _warn_once(name: str, path: str, text: str, alternative: str = _INTO_MODULE) -> None:
     if _warned.setdefault(path, mark := object()) is mark:
-        warn(name, f'{text}; put the work of the script below `if __name__ == "__main__":`, or move the class into a module')
+        warn(name, f'{text}; put the work of the script below `if __name__ == "__main__":`, or {alternative}')
 
 
 def find(qualname: str, cls: Target | None) -> Script | None:
