@@ -103,7 +103,7 @@ class Pool(Generic[P, T]):
     - `min_processes` lets idle servers stop, down to this number, which may be 0. They stop after `shrink_after` without a Hit (5 min),
       and start again when callers are waiting.
     - `wait` is how long to wait for a slot before raising `Busy` (10 s).
-    - `max_waiting` raises `Busy` immediately if this many callers already wait for a full pool (no limit). Futures count, but retry.
+    - `max_waiting` raises `Busy` for callers beyond the pool's slots plus this number (no limit). Futures count, but retry.
     - `timeout` is the deadline for each call, after which it raises `Timeout` (30 s).
     - `start_wait` is how long to wait for the pool to start or wake before raising `Busy` (600 s).
     - `idle` ends a Hit after this long without a call (never).
