@@ -181,7 +181,7 @@ async def check_asyncio(books, library):
 
 
 @each_pool
-def test_calls_with_asyncio(books, library):
+def test_asyncio_can_call_a_class(books, library):
     asyncio.run(check_asyncio(books, library))
 
 

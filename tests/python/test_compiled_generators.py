@@ -69,7 +69,7 @@ def test_it_is_closed_with_its_hit() -> None:
     assert unread is not None and list(Source.last) == []
 
 
-def test_it_yields_pieces() -> None:
+def test_into_refuses_an_item_that_cannot_be_a_piece() -> None:
     with raises(TypeError, "cannot send _Element as a piece"):
         zhit.Pool(Source, in_process=True).call("compiled", zhit.Into(io.BytesIO()))
 

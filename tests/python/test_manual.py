@@ -40,24 +40,24 @@ def serve(site, *command, flags=()):
     return str(socket)
 
 
-def test_the_python_reference(site):
+def test_the_python_reference_shows_what_its_examples_print(site):
     run_examples(site, "docs/python-reference.md")
 
 
-def test_the_python_notes(site):
+def test_the_python_notes_show_what_their_examples_print(site):
     run_examples(site, "libraries/python/notes.md")
 
 
-def test_the_guide_to_untrusted_input(site):
+def test_the_guide_to_untrusted_input_shows_what_its_examples_print(site):
     run_examples(site, "docs/sandbox.md")
 
 
-def test_the_examples_outside_the_manual(site):
+def test_the_examples_outside_the_manual_print_what_they_show(site):
     run_examples(site, "tests/python/examples.md")
 
 
 @pytest.mark.needs("c++")
-def test_the_bindings(site):
+def test_the_page_on_bindings_shows_what_its_examples_print(site):
     """The server consists of the blocks `cpp` that a block `pycon` follows, except for the first one, which needs Xapian."""
     page = "libraries/c/bindings.md"
     found = blocks(page)

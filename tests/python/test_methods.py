@@ -91,7 +91,7 @@ def test_a_part_keeps_its_released_owner_alive(server):
     equal(server.destroyed(), "b a ")
 
 
-def test_calls_with_asyncio(pool):
+def test_asyncio_can_call_methods_and_use_handles(pool):
     async def page():
         async with pool.open() as server:
             async with await server.make("a") as thing:

@@ -140,7 +140,8 @@ def using(package):
 @pytest.mark.parametrize("name", ["old_page", "old_server"])
 def test_the_releases_understand_each_other(site, previous, release, name):
     page, server = (previous, CURRENT) if name == "old_page" else (CURRENT, previous)
-    host = (sys.executable, "-m", "zhit.host", "--pickle", *["--share-hits"] * (release != "0.4.0"), "lib:Lib")
+    sharing = [] if release == "0.4.0" else ["--share-hits"]
+    host = (sys.executable, "-m", "zhit.host", "--pickle", *sharing, "lib:Lib")
     site.worker("--pool", name, "--server", "--", *host, env=using(server))
     address = site.listener("--pool", name, "--wait", "60s", address=f"{name}.sock")
     site.run(sys.executable, shutil.copy(PROGRAMS / "page.py", site.folder), address, page, server, release, env=using(page))

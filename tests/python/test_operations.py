@@ -258,7 +258,7 @@ def test_operations_have_the_local_outcome(pools, kind):
 @pytest.mark.modes("program", "children")
 @both_formats
 @pytest.mark.parametrize("is_late", [False, True], ids=["in_the_block", "after_the_block"])
-def test_operations_through_servers(pools, kind, is_late):
+def test_operations_through_servers_have_the_local_outcome(pools, kind, is_late):
     (test_operations_after_the_block if is_late else test_operations_have_the_local_outcome)(pools, kind)
 
 

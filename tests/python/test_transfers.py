@@ -145,7 +145,7 @@ def test_tasks_stream_in_turn_with_asynchronous_files(pool):
         pool.call("talk", zhit.Into(File()))
 
 
-def test_jobs_stream(pool):
+def test_the_jobs_of_a_chunk_each_read_their_own_stream(pool):
     equal(list(pool.map("read", map(zhit.Stream, [b"a", b"b", b"c"]), chunksize=2)), [b"a", b"b", b"c"])
 
 
