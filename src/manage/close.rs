@@ -71,7 +71,7 @@ fn not_found(options: &PingOptions, id: HitId, hosts: &Inquiry, inquirer: &mut I
     let silent = answers.filter_map(|((host, _), answer)| Some((host, answer, answer.silence_reason()?)));
     match silent.last() {
         None => {
-            let why = "there is no such Hit here: it has ended, is still waiting for a slot, or was opened with another key; to drop a \
+            let why = "there is no such Hit here: it has ended, is still waiting for a slot, or your key has not opened it; to drop a \
                        waiting Hit, stop its client";
             Err(ExitError::with(Exit::Lost, why))
         }
