@@ -106,8 +106,9 @@ pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Erro
         && let Some(tip) = tip(words)
     {
         // In a call, the word may just as well be a misspelt flag.
-        if tip != CALL_TIP && !is_typo_of_suggestion(&error) {
-            error.remove(ContextKind::SuggestedArg);
+        if tip != CALL_TIP && !is_typo_of_suggestion(&error) && error.remove(ContextKind::SuggestedArg).is_some() {
+            // Clap's usage line repeats its suggestion.
+            error.remove(ContextKind::Usage);
         }
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }

@@ -63,6 +63,8 @@ fn an_unexpected_argument_gets_a_fitting_tip() {
     }
     let error = usage_error(&host, &["client", "--timeout", "-5s"]);
     assert!(!error.contains("tip:"), "{error}");
+    let error = usage_error(&host, &["worker", "--max-waiting", "4"]);
+    assert!(!error.contains("--max-hits"), "{error}");
 }
 
 #[test]
