@@ -253,8 +253,14 @@ impl<K: Copy + Ord> WaitLimit<K> {
             let is_due = |(_, verdict): &(K, Verdict)| !matches!(verdict, Verdict::RefuseAt(at) if now < *at);
             let due = self.verdicts().find(is_due)?;
             match due {
-                (id, Verdict::Admit) => self.admit(id),
-                (id, Verdict::RefuseAt(_)) => return Some(Decision::Refuse(id)),
+                (id, Verdict::Admit) => {
+                    self.on_judged(id, None);
+                    self.admit(id);
+                }
+                (id, Verdict::RefuseAt(_)) => {
+                    self.on_judged(id, Some(now));
+                    return Some(Decision::Refuse(id));
+                }
                 (id, Verdict::AskBroker) => return Some(Decision::Recall(self.callers.get(&id)?.pool.clone())),
             }
         }
@@ -271,6 +277,19 @@ impl<K: Copy + Ord> WaitLimit<K> {
 
     fn is_starting(&self, pool: &str) -> bool {
         !self.started.contains(pool) && self.started.len() < STARTED_POOLS_MAX
+    }
+
+    /// A slot counts as frozen once a caller has been held for its answer in vain, and until no answer is outstanding.
+    /// Otherwise every caller would be held that long, and a high enough rate would take all of a site's threads.
+    fn on_judged(&mut self, id: K, refused_at: Option<Moment>) {
+        if let Some(caller) = self.callers.get(&id)
+            && let Some(waiting) = self.pools.get_mut(&caller.pool)
+        {
+            let is_overbooked = waiting.overbooked(id, self.served.passed_to(&caller.pool)) > 0;
+            let awaits_slot = is_overbooked || waiting.admitted_in_queues() < waiting.admitted();
+            let was_held = refused_at.is_some_and(|at| at >= caller.since + ROOM_WITHIN);
+            waiting.has_frozen_slot = awaits_slot && (was_held || waiting.has_frozen_slot);
+        }
     }
 
     /// The first undecided caller of each pool, and its verdict.
@@ -299,14 +318,14 @@ impl<K: Copy + Ord> WaitLimit<K> {
         if waiting.admitted() + overbooked < places || waiting.wakes_servers() {
             return Verdict::Admit;
         }
-        if waiting.admitted() < places {
+        if waiting.admitted() < places && !waiting.has_frozen_slot {
             // Unless a worker is frozen, a slot is about to report the end of a Hit, or to decline a lease.
             return Verdict::RefuseAt(caller.since + ROOM_WITHIN);
         }
         // A message that is on its way may still make room for this caller.
         let held_since = if may_find_room {
             waiting.since()
-        } else if waiting.admitted_in_queues() < places {
+        } else if waiting.admitted_in_queues() < places && !waiting.has_frozen_slot {
             // A recall empties the queue for a moment, which must not restart the time of its callers.
             waiting.since().map(|since| since.min(caller.since))
         } else {

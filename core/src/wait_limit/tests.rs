@@ -253,3 +253,29 @@ fn a_slot_whose_offer_was_taken_counts_once_even_if_the_broker_has_not_heard_of_
         assert_eq!(refused(&mut limit, NOW + ROOM_WITHIN), expected);
     }
 }
+
+#[test]
+fn only_the_first_callers_beside_a_frozen_slot_are_held_before_they_are_refused() {
+    let later = NOW + ROOM_WITHIN;
+    let refused_on_arrival = |limit: &mut WaitLimit<u8>, caller, queue: &Queue| {
+        let (host, may_move) = (None, false);
+        limit.set(later, caller, POOL, ASKING);
+        limit.on_placement(later, caller, None, &queue.placement);
+        limit.set(later, caller, POOL, Standing::Queued { host, may_move });
+        refused(limit, later)
+    };
+    // The frozen slot's offer was taken, and the broker either counts it as unleased or has leased it to caller 2.
+    for (second, busy) in [(Standing::InBacklog, 0), (ASKING, 1)] {
+        let mut limit = limit_of(1);
+        limit.on_served(1, POOL, Service::Passed);
+        assert_eq!(arrive(&mut limit, [2], &Standing::InBacklog), []);
+        assert_eq!(arrive(&mut limit, [2], &second), []);
+        assert_eq!(join(&mut limit, [3], &here(1, busy)), []);
+        assert_eq!(refused(&mut limit, later), [3]);
+        assert_eq!(refused_on_arrival(&mut limit, 4, &here(1, busy)), [4]);
+        // Once the slot has answered, the next delay gets its time again.
+        assert_eq!(join(&mut limit, [2], &here(1, 1)), []);
+        assert_eq!(refused_on_arrival(&mut limit, 5, &here(1, 1)), [5]);
+        assert_eq!(refused_on_arrival(&mut limit, 6, &here(1, 0)), []);
+    }
+}

@@ -56,6 +56,8 @@ pub(super) struct Waiting<K> {
     queues: BTreeMap<QueueId, Queue>,
     /// An answer counts only while its queue has callers. It arrives before its caller is counted there.
     answers: BTreeMap<QueueId, Answer>,
+    /// Whether a slot has owed an answer for longer than a working one needs.
+    pub(super) has_frozen_slot: bool,
 }
 
 impl<K> Default for Waiting<K> {
@@ -68,6 +70,7 @@ impl<K> Default for Waiting<K> {
             asking_here: BTreeSet::new(),
             queues: BTreeMap::new(),
             answers: BTreeMap::new(),
+            has_frozen_slot: false,
         }
     }
 }
