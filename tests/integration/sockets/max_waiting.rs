@@ -118,10 +118,15 @@ fn the_limit_holds_while_a_crashed_server_restarts() {
         let site = SocketHost::of(host, &ONE_WAITS);
         let mut holders = vec![holder(&site), holder(&site)];
         site.host.make_file("slow");
-        signal(server_pids(&site)[0], Signal::KILL);
+        let killed = server_pids(&site)[0];
+        signal(killed, Signal::KILL);
         let lost = eventually("the lost Hit", || holders.iter().position(Client::has_input));
         holders.remove(lost);
         site.host.wait_for("the free slot", |pong| pong.workers[0].busy == 1);
+        // Until the broker hears of the crash, it leases the free slot, which then counts as busy.
+        eventually("the new server", || {
+            (!server_pids(&site).contains(&killed)).then_some(())
+        });
         let waiting = waiting_of_burst(&site, 2);
         fs::remove_file(site.host.room().join("slow")).unwrap();
         drop(holders);
