@@ -65,6 +65,8 @@ pub(super) fn nobody(all: &Coordinator, folder: &NameFolder) -> String {
     let silent: Vec<String> = all.silent_hosts().cloned().collect();
     match &all.config().targets.pool {
         _ if !silent.is_empty() => format!("found no matching worker, and cannot reach {}", folder.fold(&silent)),
+        // This is how a resumed broadcast ends if nobody is left, and `--all` would then run it in other pools.
+        _ if all.excepted().next().is_some() => "no worker matches outside --except".to_owned(),
         Some(pool) => format!("no worker matches in pool {pool}; to ask all pools, use --all"),
         None => "no worker matches".to_owned(),
     }

@@ -423,7 +423,7 @@ fn object(now: Moment, recipient: &Recipient) -> Value {
         "incarnation": format!("{:016x}", recipient.id.incarnation.0),
         "verdict": verdict,
         "evidence": Some(evidence).filter(|evidence| !evidence.is_empty()),
-        "asked": recipient.was_asked(),
+        "asked": recipient.may_have_request(),
         "may_still_run": recipient.may_still_run(),
         // `null` if the worker has not answered.
         "status": status(recipient).map(|status| status.to_string()),

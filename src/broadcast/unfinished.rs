@@ -93,7 +93,7 @@ pub(super) fn still_running(all: &Coordinator, folder: &NameFolder) -> Option<St
 /// The line for stderr that lists everyone who was never asked. It appears only if a verdict leaves that open, as
 /// *outstanding* and *unreachable* do for a listed worker.
 pub(super) fn never_asked(all: &Coordinator, folder: &NameFolder) -> Option<String> {
-    let unasked = all.recipients().iter().filter(|recipient| !recipient.was_asked());
+    let unasked = all.recipients().iter().filter(|one| !one.may_have_request());
     let is_unclear = |recipient: &Recipient| {
         !recipient.is_whole_host() && matches!(recipient.verdict, None | Some(BroadcastVerdict::Unreachable(_)))
     };

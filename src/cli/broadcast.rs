@@ -299,12 +299,12 @@ fn check_inclusions(list: &str) -> Result<(), String> {
         }
     }
     // A list reads as "any of these", but a worker must match both a name and a tag.
-    let tag = items.iter().find(|item| item.starts_with('@'));
-    let name = items.iter().find(|item| !item.is_empty() && !item.starts_with('@'));
-    if let (Some(tag), Some(name)) = (tag, name) {
-        let [tag, name] = [tag, name].map(|item| shell::quote(&*one_line(item)));
+    let items = items.into_iter().filter(|item| !item.is_empty());
+    let (tags, names): (Vec<&str>, Vec<&str>) = items.partition(|item| item.starts_with('@'));
+    if !tags.is_empty() && !names.is_empty() {
+        let [tags, names] = [tags, names].map(|items| shell::quote(&*one_line(&items.join(","))));
         return Err(format!(
-            "cannot mix names and tags in one list for --to; to ask the workers that match both, write --to {name} --to {tag}"
+            "cannot mix names and tags in one list for --to; to ask the workers that match both, write --to {names} --to {tags}"
         ));
     }
     Ok(())

@@ -63,6 +63,9 @@ fn lists_of_names_or_tags_split_at_commas_and_white_space() {
     for list in ["a1 @a2", "@a2,a1"] {
         dry_run("--to", list).code(2).says("write --to a1 --to @a2");
     }
+    dry_run("--to", "a1 @a2 b @b")
+        .code(2)
+        .says("write --to a1,b --to @a2,@b");
     for flag in ["--to", "--except"] {
         for blank in ["", " \n", "a1,", "a1, ,a2", "@a1,"] {
             dry_run(flag, blank).code(2).says("invalid pattern \"\"");

@@ -342,6 +342,9 @@ impl Coordinator {
             Ran::Begun => "; it had started the request",
             Ran::Over => "; it had finished the request, but its answer is lost",
         };
+        if matches!(known.fate, Some(Fate::Died | Fate::Left)) {
+            self.recipients[index].on_gone(now, silent, known.ran);
+        }
         let ago = span(silent);
         match known.fate {
             Some(Fate::Died) => Some(BroadcastVerdict::Dead(format!("its process died {ago} ago{ran}"))),

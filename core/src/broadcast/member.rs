@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::coordinator::{CHECK_EVERY, Config};
 use super::stream::Receiver;
-use crate::protocol::message::{FailedServer, ListedWorker, WorkState};
+use crate::protocol::message::{FailedServer, ListedWorker, Ran, WorkState};
 use crate::protocol::{Moment, Status, ids};
 use crate::text::human::span;
 
@@ -76,6 +76,8 @@ pub struct Recipient {
     pub(super) stream: Option<Box<Receiver>>,
     /// Set if its command has finished, but the answer is queued behind streamed output.
     pub has_unread_output: bool,
+    /// Set if it was gone before the request reached it.
+    was_gone: bool,
     /// When it was last asked.
     pub last_asked_at: Moment,
     /// When its last message arrived. `None` until it confirms the request.
@@ -112,6 +114,14 @@ impl Recipient {
     pub const fn on_asked_again(&mut self, now: Moment) {
         self.last_asked_at = now;
         self.missed_confirmations = 0;
+    }
+
+    /// Records the broker's report that the worker ended `ago`. After a clean exit, the broker rarely knows what the
+    /// worker `ran`, but the times may show that it had ended before its turn.
+    pub(super) fn on_gone(&mut self, now: Moment, ago: Duration, ran: Ran) {
+        let is_before_turn = self.first_asked_at.is_some_and(|at| now.since(at) < ago);
+        let has_missed_it = ran == Ran::NotBegun || (ran == Ran::Unknown && is_before_turn);
+        self.was_gone = has_missed_it && self.last_message_at.is_none();
     }
 
     /// Restarts the clocks after the issuer was stopped, because it knows nothing about that period (rule A3).
@@ -182,6 +192,12 @@ impl Recipient {
     /// Whether the coordinator has sent the request, which may not have arrived.
     pub const fn was_asked(&self) -> bool {
         self.first_asked_at.is_some()
+    }
+
+    /// Whether the request may have reached the worker. Reports call this "asked", so that a resumed broadcast includes
+    /// the successor of a worker that ended before its turn.
+    pub const fn may_have_request(&self) -> bool {
+        self.was_asked() && !self.was_gone
     }
 
     /// Whether its verdict is *ok* or *failed*.

@@ -39,13 +39,14 @@ const RESTART: &str = r#"trap '' TERM; echo "$ZHIT_HOST" >>"$STARTED"; echo $$ >
 
 type Story = fn(&mut Fleet);
 
-const STORIES: [(&str, Story); 8] = [
+const STORIES: [(&str, Story); 9] = [
     ("the_guide_shows_the_real_output", the_guide_shows_the_real_output),
     ("the_first_command_fails", the_first_command_fails),
     ("a_host_is_down_from_the_start", a_host_is_down_from_the_start),
     ("a_host_is_away_between_turns", a_host_is_away_between_turns),
     ("a_host_dies_before_its_turn", a_host_dies_before_its_turn),
     ("a_host_dies_during_its_turn", a_host_dies_during_its_turn),
+    ("a_worker_is_replaced_early", a_worker_is_replaced_early),
     ("the_deadline_passes", the_deadline_passes),
     ("the_operator_presses_ctrl_c", the_operator_presses_ctrl_c),
 ];
@@ -324,6 +325,22 @@ fn a_host_dies_during_its_turn(fleet: &mut Fleet) {
     fleet.assert_logged(&["replica1/w1 ok asked", lost, "primary/w1 skipped"]);
     fleet.boot(REPLICA2);
     fleet.resume(1);
+    fleet.assert_started("replica1 replica2 primary");
+}
+
+/// The successor has never run the command, so resuming must not leave it out.
+fn a_worker_is_replaced_early(fleet: &mut Fleet) {
+    let running = fleet.restart_until(REPLICA1, "restart");
+    let old = fleet.pid(REPLICA2, "worker");
+    signal(old, Signal::TERM);
+    let host = fleet.host(REPLICA2);
+    host.wait_for("the successor", |pong| pong.workers.iter().any(|one| one.pid != old));
+    fleet.remove(REPLICA1, "slow");
+    running.wait().code(3).says("replica2/w1 left: it exited ");
+    fleet.assert_logged(&["replica1/w1 ok asked", "replica2/w1 left", "primary/w1 skipped"]);
+    fleet.resume(2);
+    let done = fleet.type_in("restart").wait().code(3);
+    done.says("no worker matches outside --except; to see");
     fleet.assert_started("replica1 replica2 primary");
 }
 

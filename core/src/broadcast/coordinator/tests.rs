@@ -194,6 +194,21 @@ fn a_restarted_worker_is_late_only_if_its_predecessor_never_answered() {
 }
 
 #[test]
+fn a_worker_that_was_gone_before_its_turn_never_got_the_request() {
+    for (ago_ms, ran, may_have_request) in [
+        (900, Ran::Unknown, false),
+        (100, Ran::Unknown, true),
+        (100, Ran::NotBegun, false),
+        (900, Ran::Begun, true),
+    ] {
+        let mut bench = Bench::asking(config(), 1);
+        bench.receive(500, testing::gone(1, Fate::Left, ago_ms, ran));
+        let worker = &bench.coordinator.recipients()[0];
+        assert_eq!(worker.may_have_request(), may_have_request, "{ago_ms} {ran:?}");
+    }
+}
+
+#[test]
 fn a_stopped_worker_or_handler_hangs_after_the_patience() {
     let mut bench = Bench::asking(config(), 3);
     bench.receive(10, receipt(1));
