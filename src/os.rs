@@ -57,7 +57,7 @@ pub use process::{
     Container, KnownProcess, Life, Signalled, Stat, WatchedProcess, has_ended, is_here, is_running, moment_of,
     signal_process, start_ticks, this_process, watch_child,
 };
-pub use random::random_key;
+pub use random::{fresh_key, random_key};
 pub use role_thread::RoleThread;
 pub use tree::{empty_tree, remove_tree};
 pub use user_files::{config_places, locate, original_dir, path_in, path_of, read_limited, start_dir, typed_path};

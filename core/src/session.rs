@@ -455,7 +455,9 @@ impl Session {
         let answered = self.answered();
         let last_sent = self.exchange.requests.last_sent();
         let maybe = if self.may_have_run() {
-            last_sent.max(answered).max(self.exchange.resumed)
+            // If the server speaks first, any message after OPENED starts the first request, without a byte of it.
+            let empty = u64::from(self.config.server_speaks_first && self.opened.is_some());
+            last_sent.max(answered).max(self.exchange.resumed).max(empty)
         } else {
             answered
         };

@@ -14,11 +14,23 @@ pub fn random_key() -> Result<HitKey, String> {
             return Ok(HitKey::from_bytes(key));
         }
         let mut keys = [[0; 16]; KEYS];
-        getrandom::fill(keys.as_flattened_mut()).map_err(|error| format!("cannot get random bytes: {error}"))?;
+        fill(keys.as_flattened_mut())?;
         let [key, others @ ..] = keys;
         unused.extend(others);
         Ok(HitKey::from_bytes(key))
     })
+}
+
+/// Like [`random_key`], but drawn only now, for a Hit whose caller receives the key. A process that is restored from a
+/// snapshot would repeat the keys that it had fetched ahead, and an old caller's key would open a new caller's session.
+pub fn fresh_key() -> Result<HitKey, String> {
+    let mut key = [0; 16];
+    fill(&mut key)?;
+    Ok(HitKey::from_bytes(key))
+}
+
+fn fill(bytes: &mut [u8]) -> Result<(), String> {
+    getrandom::fill(bytes).map_err(|error| format!("cannot get random bytes: {error}"))
 }
 
 #[cfg(test)]

@@ -183,7 +183,8 @@ impl Session {
             timeout_ms: config.timeout_ms(),
             hold: config.leave == Leave::Hold,
             pool: config.pool.clone(),
-            is_socket_caller: config.is_listener,
+            // Otherwise the slot would start a server that speaks first before this client has read OPENED.
+            is_socket_caller: config.is_listener || config.server_speaks_first,
             listener: config.listener,
             was_queued: self.was_queued(),
             process: config.process,

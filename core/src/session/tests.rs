@@ -820,6 +820,19 @@ fn a_client_of_a_server_that_speaks_first_starts_over_without_a_request() {
     assert_eq!(bench.phase(), "Opening");
 }
 
+#[test]
+fn a_client_of_a_server_that_speaks_first_does_not_start_over_once_it_may_have_started() {
+    for started in [1, crate::protocol::limits::SEQ_UNKNOWN] {
+        let mut bench = silent();
+        bench.hit.config.server_speaks_first = true;
+        assert_eq!(bench.hit.ledger().maybe, 0);
+        bench.receive(Message::Opened(bench.opened()));
+        bench.receive(died(1, started));
+        assert!(matches!(bench.hit.outcome(), Some(Outcome::Lost(_))));
+        assert_eq!(bench.hit.ledger().maybe, 1);
+    }
+}
+
 /// A broker that was only slow may still lease a slot.
 #[test]
 fn a_client_closes_its_hit_if_no_broker_confirms_its_withdraw() {

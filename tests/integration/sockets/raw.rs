@@ -107,6 +107,30 @@ fn a_client_need_not_wait_for_a_server_that_speaks_first() {
 }
 
 #[test]
+fn a_program_that_speaks_first_does_not_run_again_if_its_worker_dies() {
+    let mut cluster = Cluster::new(&["alpha", "beta"]);
+    let runs = cluster.hosts[1].room().join("runs");
+    // Only the first run blocks.
+    let script = r#"[ -e "$0" ] && { echo again; exit; }; : >"$0"; exec cat"#;
+    let path = runs.to_str().expect("a path");
+    let worker = ["--pool", "web", "--", "sh", "-c", script, path];
+    cluster.hosts[0].start_worker(&["--pool", "other"]);
+    cluster.hosts[1].start_worker(&worker);
+    cluster.hosts[1].wait_for_slots(1);
+    cluster.wait_until_connected();
+    let options = ["--pool", "web", "--framing", "raw", "--server-speaks-first"];
+    let listener = listen(&cluster.hosts[0], "socket", &options);
+    let mut client = connect(&cluster.hosts[0]);
+    eventually("the program runs", || runs.exists().then_some(()));
+    let first = cluster.hosts[1].take_worker();
+    cluster.hosts[1].start_worker(&worker).wait_for_stderr("serves pool");
+    first.end_by(rustix::process::Signal::KILL);
+    assert_eq!(read_all(&mut client), "");
+    listener.end_by(rustix::process::Signal::TERM).code(0);
+    cluster.stop();
+}
+
+#[test]
 fn a_server_on_another_host_speaks_first() {
     let mut cluster = Cluster::new(&["alpha", "beta"]);
     let (server, received) = greet(&cluster.hosts[1], u64::MAX);

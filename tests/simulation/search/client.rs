@@ -78,6 +78,7 @@ impl Client {
         if scenario.writes == Writes::AfterKey {
             config.leave = Leave::Keep;
         }
+        config.server_speaks_first = scenario.writes == Writes::AfterReply;
         Self::new(starts_at, SUBJECT, config, scenario.work)
     }
 
@@ -147,10 +148,13 @@ impl Client {
         while let Some(piece) = session.next_reply() {
             session.consumed(piece.bytes.len() as u64, piece.end.is_some());
         }
+        if session.config.server_speaks_first {
+            return self.await_greeting(now);
+        }
         let is_due = match scenario.writes {
             Writes::WithOpen => true,
             Writes::AfterKey if index == SUBJECT => self.key.is_some_and(|key| now.since(key.sent_at) >= SLOW_UPLOAD),
-            Writes::AfterOpened | Writes::AfterKey => session.is_open(),
+            Writes::AfterOpened | Writes::AfterKey | Writes::AfterReply => session.is_open(),
         };
         if is_due && session.room().is_some() && !session.is_outstanding() {
             self.written += 1;
@@ -158,6 +162,19 @@ impl Client {
             if self.written == scenario.requests {
                 session.complete();
             }
+        }
+    }
+
+    /// Sends no byte, and ends the request once the server has spoken.
+    fn await_greeting(&mut self, now: Moment) {
+        let session = &mut self.session;
+        if session.is_answered_early() && session.room().is_some() {
+            session.write(now, Bytes::new(), true);
+            session.complete();
+        } else if session.is_open() && self.written == 0 {
+            // A listener does this when it begins to relay. The acknowledgement makes the slot start the server.
+            session.raise_reply_credit(now);
+            self.written = 1;
         }
     }
 }

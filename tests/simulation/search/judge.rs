@@ -33,6 +33,7 @@ enum Request {
     #[default]
     WithClient,
     InOpen(Attempt),
+    /// It was sent after OPENED, or needs no sending because the server speaks first.
     InData,
 }
 
@@ -124,6 +125,9 @@ impl Judge {
     pub(super) fn on_client_read(&mut self, now: Moment, message: &Message) {
         if !self.has_withdrawn {
             self.on_news(now, message);
+        }
+        if matches!(message, Message::Opened(opened) if opened.server_speaks_first) {
+            self.request = Request::InData;
         }
         let Message::Placement(placement) = message else { return };
         let is_refused = !matches!(placement.refusal, None | Some(RefusalReason::Withdrawn));

@@ -28,6 +28,8 @@ pub(super) enum Writes {
     AfterOpened,
     /// Like a session's caller, which gets its key with the slot, and then takes [`SLOW_UPLOAD`] to begin.
     AfterKey,
+    /// Like the caller of a server that speaks first: the request starts without a byte, and ends after its reply.
+    AfterReply,
 }
 
 /// Which release a client imitates.
@@ -166,6 +168,13 @@ pub(super) const SESSION: Scenario = Scenario {
     ..REMOTE
 };
 
+pub(super) const SPEAKS_FIRST: Scenario = Scenario {
+    name: "speaks-first",
+    routing: Routing::Broker,
+    writes: Writes::AfterReply,
+    ..REMOTE
+};
+
 /// Another Hit has used up the guest's limit at first.
 pub(super) const GUEST: Scenario = Scenario {
     name: "guest",
@@ -260,7 +269,7 @@ pub(super) const WEB_FULL: Scenario = Scenario {
     ..WEB
 };
 
-pub(super) const ALL: [Scenario; 20] = [
+pub(super) const ALL: [Scenario; 21] = [
     PLAIN,
     DEADLINES,
     QUEUED,
@@ -273,6 +282,7 @@ pub(super) const ALL: [Scenario; 20] = [
     PINNED,
     LISTED,
     SESSION,
+    SPEAKS_FIRST,
     GUEST,
     WEB,
     WEB_OFFER,

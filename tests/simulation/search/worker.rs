@@ -14,7 +14,7 @@ use zhit_core::slot::connection::Reserved;
 use zhit_core::slot::{Action, End, NextHandler, Slot};
 use zhit_core::state::{Step, WorkerState};
 
-use super::client::is_subjects;
+use super::client::{SUBJECT, is_subjects};
 use super::network::{Delivery, Event, Node};
 use super::scenario::SHORT_WORK;
 use super::world::{Transition, World, ms};
@@ -326,9 +326,12 @@ fn start_request(world: &mut World, index: usize) {
         hit.on_end(now, End { reply: None, next }, &mut out);
         return worker.actions.extend(out);
     }
-    let body = hit.next_input().expect("a request has input").bytes;
-    let client = usize::from(body[0]);
-    let request = body[1];
+    let (client, request) = if hit.lease().server_speaks_first {
+        (SUBJECT, 1)
+    } else {
+        let body = hit.next_input().expect("a request has input").bytes;
+        (usize::from(body[0]), body[1])
+    };
     let work = if request == 1 {
         world.clients[client].work
     } else {
