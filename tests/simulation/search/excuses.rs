@@ -31,16 +31,15 @@ excuses! {
     TtlPassed: "time-limits.md", "a Hit survives without heartbeats from its client or listener";
     HandlerDied: "guarantees.md", "a server crashes | Its running Hits are lost.";
     HostLost: "guarantees.md", "a host dies | Its Hits are lost";
-    RecordsOverwritten: "guarantees.md", "A new broker relies on records that later Hits overwrite. Without them, the Hit is lost.";
+    RecordsOverwritten: "guarantees.md",
+        "The broker of a busy host is replaced before the Hit's first request has started.";
     OpenUnanswered: "guarantees.md",
-        "A client that has given its request to its own broker waits a TTL for a slot or a place in the queue.";
+        "The client's own broker has the request, but offers neither a slot nor a place in the queue for a TTL.";
     WithdrawalUnconfirmed: "guarantees.md",
-        "When `--wait` ends, a silent broker or worker has 6 s to confirm that the request never started.";
-    WorkerUnaccounted: "guarantees.md",
-        "A client gives up a suspended worker if, for a TTL, no broker reports that this worker has its Hit.";
+        "`--wait` ends while the broker or worker is silent, and the silence lasts another 6 s.";
+    WorkerUnaccounted: "guarantees.md", "The Hit's worker is suspended, and the client gets no news of it for a TTL";
     MoveMissed: "guarantees.md",
-        "If a worker dies just as it accepts a Hit, or after a TTL of suspension, a second fault can hide that \
-         nothing ran.";
+        "A worker dies just as it accepts the Hit, or after a TTL of suspension, and a second fault follows.";
     ListenerDied: "guarantees.md", "Connections already passed to a slot survive, but cannot move to another.";
 }
 
