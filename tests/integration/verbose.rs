@@ -100,7 +100,7 @@ fn a_stderr_that_nobody_reads_stops_no_command() {
 fn a_reader_that_starts_late_gets_every_step() {
     let host = Host::serving(1, &["--builtin", "echo"]);
     // The steps overflow the pipe. Like a pager, the reader then leaves it unread for a few seconds.
-    let script = "seq 1000 | zhit client -v --lines --wait 1m 2>&1 >replies | { sleep 3; grep -c 'received reply'; }";
+    let script = "seq 1000 | zhit client -v --lines --wait 1m 2>&1 >/dev/null | { sleep 3; grep -c 'received reply'; }";
     host.run_program("sh", &["-c", script]).run().code(0).wrote("1000\n");
     host.stop();
 }
