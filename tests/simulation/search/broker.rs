@@ -247,8 +247,11 @@ fn perform_one(world: &mut World, index: usize, action: Action) {
         }
         Action::SendToHost(_, message) => _ = world.send(me, Node::Broker(1 - index), message),
         Action::Record(lease) => {
+            let previous = host.log.iter().rfind(|earlier| earlier.slot == lease.slot);
+            let follows_subject = lease.slot.is_some() && previous.is_some_and(|earlier| is_subjects(earlier.key));
             host.log.push(lease);
             match lease.slot {
+                _ if !is_subjects(lease.key) && follows_subject => judge::on_record_overwritten(world),
                 _ if !is_subjects(lease.key) => {}
                 Some((member, _)) => {
                     let worker = worker::index_of(member.worker);

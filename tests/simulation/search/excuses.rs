@@ -72,8 +72,6 @@ pub(super) struct Harm {
     pub(super) has_reconnected: bool,
     /// Whether one pause or outage alone has outlasted the ttl.
     pub(super) has_long_fault: bool,
-    /// Whether a new broker may lack the records of the Hit.
-    pub(super) has_overwritten_records: bool,
 }
 
 impl Harm {
@@ -89,8 +87,6 @@ impl Harm {
             let broker_pauses = faults.iter().filter(|fault| matches!(fault, Fault::PauseBroker(_)));
             harm.unreported_for = SILENCE_MAX * (1 + broker_pauses.count() as u32);
         }
-        let overwrites = faults.contains(&Fault::WrapLog) || faults.contains(&Fault::OtherHits);
-        harm.has_overwritten_records = harm.has_new_broker && overwrites;
         harm
     }
 

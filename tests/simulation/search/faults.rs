@@ -7,7 +7,7 @@ use super::network::{Event, Node};
 use super::plan::{Fault, Span};
 use super::scenario::SHORT_WORK;
 use super::world::{World, ms};
-use super::{broker, web, worker};
+use super::{broker, judge, web, worker};
 
 const CLIENT: Node = Node::Client(SUBJECT);
 
@@ -46,7 +46,7 @@ pub(super) fn strike(world: &mut World, fault: Fault) {
         }
         Fault::KillListener => web::listener::kill(world),
         Fault::OtherHits => world.add_other_hits(now, host, SHORT_WORK),
-        Fault::WrapLog => world.hosts[host].forget_leases_before(now.before(LOG_COVERS_MIN)),
+        Fault::WrapLog => wrap_log(world, host),
         Fault::PauseClient(span) => world.net.pause(CLIENT, span.duration()),
         Fault::PauseClientBeforeTick(span) => pause_before_tick(world, CLIENT, span),
         Fault::PauseMachine => pause_machine(world),
@@ -91,6 +91,14 @@ fn strike_worker(world: &mut World, fault: Fault) {
             world.net.pause(Node::Control(index), span.duration());
         }
         _ => unreachable!("{fault:?} does not strike a worker"),
+    }
+}
+
+fn wrap_log(world: &mut World, host: usize) {
+    let oldest = world.net.now.before(LOG_COVERS_MIN);
+    world.hosts[host].forget_leases_before(oldest);
+    if oldest > world.subject().starts_at {
+        judge::on_record_overwritten(world);
     }
 }
 

@@ -57,6 +57,8 @@ pub(super) struct Judge {
     has_lost_handler: bool,
     /// Whether a broker has taken back a lease of the Hit.
     was_revoked: bool,
+    /// Whether another Hit has replaced a record of this one, in its slot or in the lease log.
+    has_lost_record: bool,
     news: News,
     /// Set once the client has stopped waiting. Later news did not influence that decision.
     has_withdrawn: bool,
@@ -168,6 +170,10 @@ pub(super) fn on_revoked(world: &mut World, host: usize) {
             format!("it ran in slot {worker}")
         }));
     }
+}
+
+pub(super) fn on_record_overwritten(world: &mut World) {
+    world.judge.has_lost_record |= world.subject().is_under_way(world.net.now);
 }
 
 pub(super) fn on_run(world: &mut World, client: usize, request: u8, worker: usize) {
@@ -292,6 +298,12 @@ pub(super) fn excuse_for_refusal(world: &World) -> Option<Excuse> {
     ])
 }
 
+/// Whether a new broker can have lacked the proof that nothing ran. Once a request has started, its slot keeps the
+/// record until the Hit ends.
+pub(super) fn lacks_record(world: &World, harm: &Harm) -> bool {
+    harm.has_new_broker && world.judge.has_lost_record && world.subject().runs.is_empty()
+}
+
 fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
     let World { judge, scenario, .. } = world;
     let harm = Harm::of(&judge.faults);
@@ -317,7 +329,7 @@ fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
     first_of([
         (Excuse::HandlerDied, judge.has_lost_handler),
         (Excuse::HostLost, harm.lost_hosts > 0),
-        (Excuse::RecordsOverwritten, harm.has_overwritten_records),
+        (Excuse::RecordsOverwritten, lacks_record(world, &harm)),
         (
             Excuse::TtlPassed,
             separation >= TTL && judge.has_seen_long_silence(&harm),

@@ -6,7 +6,7 @@ use zhit_core::protocol::limits::{FIRST_REQUEST_SILENCE_MAX, TTL};
 
 use super::caller::Answer;
 use crate::search::excuses::{Excuse, Harm, first_of};
-use crate::search::judge::{NEVER_RAN, NO_NEEDLESS_LOSS, excuse_for_refusal};
+use crate::search::judge::{NEVER_RAN, NO_NEEDLESS_LOSS, excuse_for_refusal, lacks_record};
 use crate::search::world::World;
 use crate::seeds::{Verdict, require};
 
@@ -82,7 +82,7 @@ fn excuse_for_loss(world: &World, harm: &Harm) -> Option<Excuse> {
     let has_second_fault = harm.has_new_broker || harm.lost_workers > 1 || !(separation + harm.worker_pauses).is_zero();
     let has_missed_move = evidence.revoked_leases > 0 && harm.lost_workers > 0 && has_second_fault;
     first_of([
-        (Excuse::RecordsOverwritten, harm.has_overwritten_records),
+        (Excuse::RecordsOverwritten, lacks_record(world, harm)),
         (Excuse::TtlPassed, separation >= TTL),
         (Excuse::WorkerUnaccounted, separation + harm.unregistered_for >= TTL),
         (Excuse::MoveMissed, has_missed_move),
