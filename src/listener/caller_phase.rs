@@ -32,7 +32,7 @@ use super::shared::Shared;
 use super::table::{Descriptor, Watched, events};
 use crate::driver::{Driver, WAIT_MIN};
 use crate::net::Interest;
-use crate::os::random_key;
+use crate::os::{fresh_key, random_key};
 use crate::sockets::{LeavingConnection, ending, handover};
 
 pub(super) enum CallerPhase {
@@ -186,7 +186,9 @@ impl CallerPhase {
         start: Start,
         shared: &mut Shared<'_>,
     ) -> Self {
-        let mut session = match (random_key(), start) {
+        let is_lasting = config.leave == Leave::Keep;
+        let key = if is_lasting { fresh_key() } else { random_key() };
+        let mut session = match (key, start) {
             // Any number but zero, which is reserved for the client that opened the Hit.
             (Ok(random), Start::Asks(Some(key))) => Session::attach(now, key, random.number().max(1), config),
             (Ok(key), _) => Session::open(now, key, config),

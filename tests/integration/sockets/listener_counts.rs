@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::Shutdown;
+use std::os::unix::fs::FileExt as _;
 use std::os::unix::net::UnixStream;
 
 use rustix::process::Signal;
@@ -156,6 +157,41 @@ fn a_session_ends_if_its_client_never_received_the_key() {
     next.choose(&format!("hit={key}\nwait=1h"));
     assert!(text(next.ask(b"x")).ends_with("request 1"));
     drop(next);
+    site.stop();
+}
+
+/// The writable memory of a child process.
+fn snapshot(pid: u32) -> Vec<u8> {
+    let memory = fs::File::open(format!("/proc/{pid}/mem")).expect("a child's memory");
+    let maps = fs::read_to_string(format!("/proc/{pid}/maps")).expect("a child's mappings");
+    let mut all = Vec::new();
+    for (span, _) in maps.lines().filter_map(|line| line.split_once(" rw")) {
+        let (low, high) = span.split_once('-').expect("a range");
+        let [low, high] = [low, high].map(|hex| u64::from_str_radix(hex, 16).expect("an address"));
+        let mut part = vec![0; (high - low) as usize];
+        // The process may have freed this range meanwhile.
+        if memory.read_exact_at(&mut part, low).is_ok() {
+            all.append(&mut part);
+        }
+    }
+    all
+}
+
+/// Otherwise each listener that is restored from this snapshot would give the same key to another caller.
+#[test]
+fn a_snapshot_of_a_listener_holds_no_key_of_a_later_session() {
+    let site = SocketHost::of(Host::serving(1, &WHOAMI), &[]);
+    text(site.connect().ask(b"x"));
+    let before = snapshot(site.listener.pid());
+    let mut caller = site.connect();
+    caller.choose("ttl=1h");
+    let name = caller.key();
+    let key = u128::from_str_radix(name.rsplit('/').next().expect("a key"), 16).expect("a key");
+    let forms = [key.to_be_bytes(), key.to_le_bytes()];
+    // An allocation starts at a multiple of 16, and so does each key in a list.
+    assert!(!before.chunks_exact(16).any(|part| part == forms[0] || part == forms[1]));
+    assert!(text(caller.ask(b"x")).ends_with("request 1"));
+    drop(caller);
     site.stop();
 }
 
