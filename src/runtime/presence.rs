@@ -46,7 +46,7 @@ impl Presence {
             // Zero means "no incarnation" elsewhere.
             let member = WorkerInstance::new(id, Incarnation(random.max(1)));
             let path = dir.path().join("scratch").join(worker_name(member));
-            let scratch = WorkerDir::make(path.clone()).map_err(RuntimeError::io("create", path))?;
+            let scratch = WorkerDir::make(&path).map_err(RuntimeError::io("create", path))?;
             return Ok(Self {
                 member,
                 lock,

@@ -29,11 +29,11 @@ struct Locks {
 
 impl WorkerDir {
     /// Creates and locks the directory.
-    pub(super) fn make(path: PathBuf) -> io::Result<Self> {
+    pub(super) fn make(path: &Path) -> io::Result<Self> {
         // A broker may mistake the new directory for a dead worker's and remove it. If so, try again.
-        let made = (0..TRIES).find_map(|_| make_locked(&path).transpose());
+        let made = (0..TRIES).find_map(|_| make_locked(path).transpose());
         let first = made.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()))?;
-        let dir = Self::without_lock(&path);
+        let dir = Self::without_lock(path);
         dir.locks().first = Some(first);
         Ok(dir)
     }
