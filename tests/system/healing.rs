@@ -38,10 +38,10 @@ pub(crate) fn trials() -> Vec<Test> {
     for (seed, (place, surroundings)) in (1..).zip(SURROUNDINGS) {
         let name = |test: &str| format!("healing::{test}_{place}");
         trials.push(named(name("after_each_kill"), &NEEDS, move || {
-            after_each_kill(surroundings)
+            after_each_kill(surroundings);
         }));
         let random = named(name("after_random_kills"), &NEEDS, move || {
-            after_random_kills(surroundings, seed)
+            after_random_kills(surroundings, seed);
         });
         trials.push(random.release("larger storms"));
     }

@@ -190,7 +190,9 @@ impl Site {
             eventually("the end of the host's processes", || {
                 let mut all = self.host.processes();
                 all.retain(|(pid, _)| callers.iter().all(|caller| caller.pid() != *pid));
-                all.iter().for_each(|(pid, _)| _ = try_signal(*pid, Signal::KILL));
+                for (pid, _) in &all {
+                    try_signal(*pid, Signal::KILL);
+                }
                 all.is_empty().then_some(())
             });
         }
