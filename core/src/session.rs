@@ -456,7 +456,8 @@ impl Session {
         let last_sent = self.exchange.requests.last_sent();
         let maybe = if self.may_have_run() {
             // If the server speaks first, any message after OPENED starts the first request, without a byte of it.
-            let empty = u64::from(self.config.server_speaks_first && self.opened.is_some());
+            let starts_empty = self.config.server_speaks_first && !is_off(Rule::EmptyRequestUnsent);
+            let empty = u64::from(starts_empty && self.opened.is_some());
             last_sent.max(answered).max(self.exchange.resumed).max(empty)
         } else {
             answered

@@ -134,6 +134,10 @@ pub enum Rule {
     LeavesSlowHost,
     /// A client keeps its attach number after a repeat is refused, although its first OPEN may still arrive.
     E7,
+    /// O6: the caller of a server that speaks first takes a request without bytes for one that cannot have started.
+    EmptyRequestUnsent,
+    /// O6: the slot starts such a request before its client has read OPENED.
+    EmptyRequestStartsEarly,
     /// A shared Hit ends when a client leaves it.
     H1,
     /// `--close` succeeds as soon as it has sent CLOSE.

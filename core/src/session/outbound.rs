@@ -184,7 +184,8 @@ impl Session {
             hold: config.leave == Leave::Hold,
             pool: config.pool.clone(),
             // Otherwise the slot would start a server that speaks first before this client has read OPENED.
-            is_socket_caller: config.is_listener || config.server_speaks_first,
+            is_socket_caller: config.is_listener
+                || (config.server_speaks_first && !is_off(Rule::EmptyRequestStartsEarly)),
             listener: config.listener,
             was_queued: self.was_queued(),
             process: config.process,

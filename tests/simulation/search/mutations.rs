@@ -14,7 +14,7 @@ use super::plan::Plan;
 use super::plan::Span::{Long, Short};
 use super::scenario::{
     DEADLINES, GUEST, LISTED, LONG, LONG_DIRECT, OLD_PINNED, OLD_REMOTE, OLD_REMOTE_WAIT, PINNED, PLAIN, QUEUED,
-    RELAYED, REMOTE, SESSION, WEB_STRANDED,
+    RELAYED, REMOTE, SESSION, SPEAKS_FIRST, WEB_STRANDED,
 };
 use super::world::{Detail, Transition, World};
 
@@ -153,6 +153,18 @@ fn the_slot_of_such_an_open_does_not_speak_for_the_one_that_ran_the_request() {
 #[test(wide("mutations"))]
 fn a_session_stays_on_the_host_of_its_key() {
     needs(Rule::N9, KEY_HOLDS, &Search::of_sequence(SESSION, &[Outage(Short)]));
+}
+
+#[test]
+fn a_server_that_speaks_first_does_not_run_again_after_its_worker_has_died() {
+    let search = Search::of_sequence(SPEAKS_FIRST, &[KillWorker]);
+    needs(Rule::EmptyRequestUnsent, ONCE, &search);
+}
+
+#[test]
+fn a_server_that_speaks_first_does_not_run_for_a_client_that_has_missed_opened() {
+    let search = Search::of_sequence(SPEAKS_FIRST, &[Outage(Short)]);
+    needs(Rule::EmptyRequestStartsEarly, ONCE, &search);
 }
 
 // Reporting a loss is always safe, so the following tests guard against too much caution.
