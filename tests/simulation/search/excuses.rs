@@ -25,6 +25,9 @@ macro_rules! excuses {
 excuses! {
     WaitEnded: "time-limits.md", "`--wait` | a caller waits for a slot";
     NothingFound: "time-limits.md", "It gives up after 5 s if the pool has no worker, or if no broker has accepted it.";
+    WorkerUnnoticed: "guarantees.md",
+        "A client without `--wait` hears that the pool has no worker, and an outage or a stalled process hides the \
+         new one for the rest of its 5 s.";
     BrokerSilent: "time-limits.md", "until no broker has confirmed its place for 15 s";
     Deadline: "time-limits.md", "`--timeout` | a request may take, including its upload and download";
     SlowRequest: "time-limits.md", "TCP callers also have [fixed limits]";
@@ -52,7 +55,6 @@ pub(super) fn first_of<const N: usize>(candidates: [(Excuse, bool); N]) -> Optio
 
 /// The most that the faults of a run can have done. Each span includes the interval until the next heartbeat or repeat.
 #[derive(Default)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Harm {
     /// Also those of a listener.
     pub(super) client_pauses: Duration,
@@ -62,6 +64,8 @@ pub(super) struct Harm {
     pub(super) server_pauses: Duration,
     /// The time that it takes to replace the processes and connections that were lost.
     pub(super) recoveries: Duration,
+    /// For how long a broker has lacked a worker, because that was being replaced or had not registered.
+    pub(super) worker_absence: Duration,
     /// Rule N6: for how long a paused worker has kept a new broker from answering the client.
     pub(super) unregistered_for: Duration,
     /// Rule A3: a broker needs the silence limit to report a paused worker, and starts over after each of its pauses.
@@ -87,6 +91,9 @@ impl Harm {
             let broker_pauses = faults.iter().filter(|fault| matches!(fault, Fault::PauseBroker(_)));
             harm.unreported_for = SILENCE_MAX * (1 + broker_pauses.count() as u32);
         }
+        let is_reconnection = |fault: &&Fault| matches!(fault, Fault::Reconnect | Fault::LateMessages(_));
+        let reconnecting = INTERVAL * faults.iter().filter(is_reconnection).count() as u32;
+        harm.worker_absence = harm.recoveries.saturating_sub(reconnecting) + harm.unregistered_for;
         harm
     }
 
@@ -143,11 +150,6 @@ impl Harm {
     /// For how long the faults can have kept the client from getting a slot.
     pub(super) fn delay(&self) -> Duration {
         self.client_pauses + self.broker_silence + self.worker_pauses + self.recoveries
-    }
-
-    /// Whether a pool can have been without a worker, as far as its broker knew.
-    pub(super) const fn has_struck_worker(&self) -> bool {
-        self.lost_workers + self.lost_hosts > 0 || self.has_new_broker
     }
 }
 

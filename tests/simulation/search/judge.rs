@@ -50,6 +50,7 @@ enum News {
 }
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Judge {
     pub(super) faults: Vec<Fault>,
     request: Request,
@@ -59,6 +60,8 @@ pub(super) struct Judge {
     was_revoked: bool,
     /// Whether another Hit has replaced a record of this one, in its slot or in the lease log.
     has_lost_record: bool,
+    /// When the client last read a message of its slot, or a report that the slot's worker is silent.
+    accounted_at: Moment,
     news: News,
     /// Set once the client has stopped waiting. Later news did not influence that decision.
     has_withdrawn: bool,
@@ -127,6 +130,10 @@ impl Judge {
     pub(super) fn on_client_read(&mut self, now: Moment, message: &Message) {
         if !self.has_withdrawn {
             self.on_news(now, message);
+        }
+        let is_of_slot = matches!(message, Message::Opened(_) | Message::Data(_) | Message::Working(_));
+        if is_of_slot || matches!(message, Message::Placement(placement) if placement.silent_slot.is_some()) {
+            self.accounted_at = now;
         }
         if matches!(message, Message::Opened(opened) if opened.server_speaks_first) {
             self.request = Request::InData;
@@ -275,22 +282,24 @@ pub(super) fn excuse_for_refusal(world: &World) -> Option<Excuse> {
     let has_one_host = scenario.cluster == Cluster::Pinned || world.subject().key.is_some() || harm.lost_hosts > 1;
     let has_no_host = has_one_host && judge.faults.contains(&Fault::ReuseAddress);
     // The client's own pauses never end its wait (rule A3).
-    let delay = harm.delay().saturating_sub(harm.client_pauses);
+    let silence = harm.broker_silence + harm.unregistered_for + harm.recoveries;
+    let has_found_nothing = match judge.news {
+        _ if has_no_host => judge.ended_at.since(world.subject().starts_at) >= WAIT,
+        News::NoWorker => harm.worker_absence >= WAIT,
+        News::Asked => false,
+        News::NotAccepted => judge.ended_at.since(judge.heard_at) >= WAIT && silence >= WAIT,
+    };
     // A queued client whose OPENED was lost gets no answer, and so keeps its old news, until the silence limit.
     let stale_for = if harm.has_reconnected {
         SILENCE_MAX
     } else {
         Duration::ZERO
     };
-    let has_found_nothing = match judge.news {
-        _ if has_no_host => judge.ended_at.since(world.subject().starts_at) >= WAIT,
-        News::NoWorker => harm.has_struck_worker() && delay + stale_for >= WAIT,
-        News::Asked => false,
-        News::NotAccepted => judge.ended_at.since(judge.heard_at) >= WAIT && delay >= WAIT,
-    };
-    let silence = harm.broker_silence + harm.unregistered_for + harm.recoveries;
+    let hidden_for = harm.broker_silence + harm.worker_pauses + harm.recoveries + stale_for;
+    let has_missed_worker = judge.news == News::NoWorker && !harm.worker_absence.is_zero() && hidden_for >= WAIT;
     first_of([
         (Excuse::NothingFound, has_found_nothing),
+        (Excuse::WorkerUnnoticed, has_missed_worker),
         (
             Excuse::BrokerSilent,
             silence >= TTL && judge.has_seen_long_silence(&harm),
@@ -302,6 +311,14 @@ pub(super) fn excuse_for_refusal(world: &World) -> Option<Excuse> {
 /// record until the Hit ends.
 pub(super) fn lacks_record(world: &World, harm: &Harm) -> bool {
     harm.has_new_broker && world.judge.has_lost_record && world.subject().runs.is_empty()
+}
+
+/// Whether the client has had no word of its slot for a ttl, and a paused worker's `unreported` time explains that.
+pub(super) fn is_worker_unaccounted(world: &World, harm: &Harm, unreported: Duration) -> bool {
+    let judge = &world.judge;
+    let without_word = judge.ended_at.since(judge.accounted_at.max(world.subject().starts_at));
+    // The last word may have been a repeated OPENED, which the client ignores.
+    !harm.worker_pauses.is_zero() && (without_word + INTERVAL).min(unreported) >= TTL
 }
 
 fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
@@ -323,6 +340,12 @@ fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
         (Outcome::Lost(Lost::Unconfirmed), Request::InOpen(_))
     ) && separation.min(judge.ended_at.since(world.subject().starts_at)) >= TTL;
     let is_late = *outcome == Outcome::Deadline && scenario.timeout.is_some_and(|timeout| stall >= timeout);
+    // The client's own pauses count only while its first OPEN may have run (rules A3 and O5).
+    let unheard = match judge.request {
+        Request::InOpen(_) => separation,
+        Request::WithClient | Request::InData => harm.broker_silence,
+    };
+    let unreported = unheard + harm.unregistered_for + harm.unreported_for;
     // Rule N6: after a ttl at a paused worker, the client depends on the one message that reports the move.
     let has_missed_move =
         judge.was_revoked && harm.worker_pauses >= TTL && (harm.has_new_broker || harm.has_reconnected);
@@ -341,7 +364,7 @@ fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
         (Excuse::WithdrawalUnconfirmed, has_given_up_withdrawal),
         (
             Excuse::WorkerUnaccounted,
-            separation + harm.unregistered_for + harm.unreported_for >= TTL && !harm.worker_pauses.is_zero(),
+            is_worker_unaccounted(world, &harm, unreported),
         ),
         (Excuse::MoveMissed, has_missed_move),
     ])

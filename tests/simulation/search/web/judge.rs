@@ -6,7 +6,7 @@ use zhit_core::protocol::limits::{FIRST_REQUEST_SILENCE_MAX, TTL};
 
 use super::caller::Answer;
 use crate::search::excuses::{Excuse, Harm, first_of};
-use crate::search::judge::{NEVER_RAN, NO_NEEDLESS_LOSS, excuse_for_refusal, lacks_record};
+use crate::search::judge::{NEVER_RAN, NO_NEEDLESS_LOSS, excuse_for_refusal, is_worker_unaccounted, lacks_record};
 use crate::search::world::World;
 use crate::seeds::{Verdict, require};
 
@@ -81,10 +81,14 @@ fn excuse_for_loss(world: &World, harm: &Harm) -> Option<Excuse> {
     // The slot has died after it answered the listener, but before it answered the broker (rule O3).
     let has_second_fault = harm.has_new_broker || harm.lost_workers > 1 || !(separation + harm.worker_pauses).is_zero();
     let has_missed_move = evidence.revoked_leases > 0 && harm.lost_workers > 0 && has_second_fault;
+    let unreported = harm.broker_silence + harm.unregistered_for;
     first_of([
         (Excuse::RecordsOverwritten, lacks_record(world, harm)),
         (Excuse::TtlPassed, separation >= TTL),
-        (Excuse::WorkerUnaccounted, separation + harm.unregistered_for >= TTL),
+        (
+            Excuse::WorkerUnaccounted,
+            is_worker_unaccounted(world, harm, unreported),
+        ),
         (Excuse::MoveMissed, has_missed_move),
     ])
 }
