@@ -68,7 +68,7 @@ impl Targets {
 
 /// Splits a list of patterns or tags at commas and white space, except inside a range.
 ///
-/// A blank list, or a blank between commas, yields an empty item, which is no valid pattern. It usually comes from an
+/// A blank list, or a blank between commas, yields an empty item, which is an invalid pattern. It usually comes from an
 /// unset variable, and dropping it could leave `--to` without any pattern, which selects every worker.
 pub fn split_list(list: &str) -> Vec<&str> {
     let mut items = Vec::new();
