@@ -1,6 +1,5 @@
 """The sandbox of a copy uses the paths that its template resolved, so a link can move before the reload."""
 
-import signal
 
 import pytest
 from preloaded import SANDBOX, Served
@@ -30,7 +29,7 @@ def test_copies_keep_the_old_target_until_a_reload(site):
     current.symlink_to("two")
     for _ in range(3):
         assert served(f"{read}, open('{old}').read()") == ("one", "one")
-    served.process.send_signal(signal.SIGHUP)
+    served.reload()
     eventually("the new release serves", lambda: served(read) == "two")
     served.stop()
 

@@ -16,7 +16,7 @@ def test_an_old_template_ends_after_its_last_copy(site):
     old = served.hit()
     template = old("TEMPLATE")
     served.edit("VERSION = 2")
-    served.process.send_signal(signal.SIGHUP)
+    served.reload()
     eventually("the new version serves", lambda: served("VERSION") == 2)
     assert (old("VERSION"), runs(template)) == (1, True)
     old.socket.close()
@@ -28,7 +28,7 @@ def test_a_version_that_fails_to_load_leaves_the_old_one_in_use(site):
     served = Served(site, "VERSION = 2", "--processes", "2")
     eventually("the pool serves", lambda: served("VERSION") == 2)
     served.edit("raise ValueError('broken')")
-    served.process.send_signal(signal.SIGHUP)
+    served.reload()
     eventually("the new version has failed", lambda: "the old server stays in use" in served.log())
     assert served("VERSION") == 2
     served.stop()
@@ -62,7 +62,7 @@ def test_stop_first_ends_the_old_template_before_the_new_one_loads(site, process
     served = Served(site, LOCK + "VERSION = 1", "--stop-first", "--processes", processes)
     assert served("VERSION") == 1
     served.edit(LOCK + "VERSION = 2")
-    served.process.send_signal(signal.SIGHUP)
+    served.reload()
     eventually("the new version serves", lambda: served("VERSION") == 2)
     served.stop()
     assert "BlockingIOError" not in served.log()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import itertools
 import shutil
+import signal
 import socket
 import struct
 import sys
@@ -66,6 +67,11 @@ class Served:
 
     def edit(self, code: str) -> None:
         self.site.write(f"code/{self.name}.py", SOURCE.format(code=code))
+
+    def reload(self) -> None:
+        """The first server answers before the others have started, but until then SIGHUP only repeats the startup, without a trial."""
+        eventually("all servers have started", lambda: "ready on" in self.log())
+        self.process.send_signal(signal.SIGHUP)
 
     def hit(self) -> Hit:
         def connect() -> Hit | None:
