@@ -42,6 +42,7 @@ use std::ffi::OsString;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
 
+use clap::error::ErrorKind;
 use clap::{ArgAction, Args, CommandFactory as _, Parser, Subcommand};
 
 pub use complete::has_names;
@@ -57,6 +58,7 @@ use crate::layout::{Kind as _, Name, PlaceInCluster, Settings};
 use crate::listener::ListenOptions;
 use crate::manage::Operation;
 use crate::serve::ServeOptions;
+use crate::term::{Screen, usage_error};
 use crate::worker::WorkerOptions;
 
 /// A parsed command line.
@@ -108,12 +110,24 @@ pub fn parse() -> Command {
         is_reload: false,
     };
     convert::parse(words, context).unwrap_or_else(|error| {
+        print_clap_message(&error);
         if has_exit_status_flag && error.use_stderr() {
-            let _ = error.print();
             std::process::exit(crate::client::exit_status::OWN_FAILURE.code().into());
         }
-        error.exit()
+        std::process::exit(error.exit_code())
     })
+}
+
+/// Prints an error, the help or the version. clap wraps only the help.
+fn print_clap_message(message: &clap::Error) {
+    let screen = Screen::stderr();
+    let is_help = message.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
+    match screen.columns().filter(|_| message.use_stderr() && !is_help) {
+        Some(columns) if screen.has_colour() => usage_error(&message.render().ansi().to_string(), columns),
+        Some(columns) => usage_error(&message.render().to_string(), columns),
+        // A closed pipe is not an error.
+        None => drop(message.print()),
+    }
 }
 
 /// Parses the same command line again after SIGHUP, because the layout may have changed.

@@ -21,6 +21,6 @@ pub use json::Format;
 pub use progress::{Bar, Progress};
 pub use statistics::Statistics;
 pub use stdio::{Output, Stdin};
-pub use style::{Paint, Screen, error, note};
+pub use style::{Paint, Screen, error, note, usage_error};
 pub use table::{Cell, Piece, Table, fit, pad, share};
 pub use wrap::{paragraph, wrap};

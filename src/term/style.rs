@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::io::Write;
 
-use console::{Term, measure_text_width};
+use console::{Term, measure_text_width, strip_ansi_codes};
 use zhit_core::text::escape::Escaper;
 use zhit_core::text::without_secrets;
 
@@ -134,6 +134,19 @@ pub fn error(text: &dyn Display) {
     }
 }
 
+/// Prints an error in the command line, which already has its labels and colours. Its first line and its tips are
+/// wrapped between words.
+pub fn usage_error(text: &str, columns: usize) {
+    let lines = text.split_inclusive('\n').enumerate().map(|(index, line)| {
+        if index == 0 || strip_ansi_codes(line).starts_with("  tip: ") {
+            between_words(line, columns)
+        } else {
+            line.to_owned()
+        }
+    });
+    print_message(lines.collect::<String>().as_bytes());
+}
+
 /// Prints a remark on stderr, after `zhit: `.
 pub fn note(text: &dyn Display) {
     print_message(&message(Screen::stderr(), Paint::Strong, &text.to_string()));
@@ -149,16 +162,17 @@ fn print_message(line: &[u8]) {
 /// long is left to the terminal, so that a path can still be copied.
 fn between_words(message: &str, columns: usize) -> String {
     let (first, rest) = message.split_at(message.find('\n').unwrap_or(message.len()));
-    let mut wrapped = String::new();
-    let mut used = 0;
-    for word in first.split(' ') {
+    let (margin, words) = first.split_at(first.len() - first.trim_start_matches(' ').len());
+    let mut wrapped = margin.to_owned();
+    let mut used = margin.len();
+    for (index, word) in words.split(' ').enumerate() {
         let width = measure_text_width(word);
-        let separator = match used {
+        let separator = match index {
             0 => "",
             _ if used + 1 + width <= columns => " ",
             _ => {
-                wrapped.push('\n');
-                used = 0;
+                wrapped.extend(["\n", margin]);
+                used = margin.len();
                 INDENT
             }
         };

@@ -16,6 +16,29 @@ fn on_terminal(host: &Host, words: &str) -> String {
 }
 
 #[test]
+fn a_terminal_gets_errors_wrapped_between_words() {
+    let host = Host::new();
+    // One error from zhit, one from clap, and one with a tip.
+    for words in [
+        "keygen -y --key a-key-that-does-not-exist",
+        "ping --layout a-layout-that-does-not-exist.yaml",
+        "client --timeuot 1s x",
+    ] {
+        let command = format!("{} {words}", env!("CARGO_BIN_EXE_zhit"));
+        let piped = host.run_program("sh", &["-c", &command]).run().stderr;
+        let narrow = format!("stty cols 44 rows 24; NO_COLOR=1 {command}");
+        let script = host.run_program("script", &["-qec", &narrow, "/dev/null"]);
+        let shown = script.stdin("").run().text();
+        let is_too_long =
+            |line: &str| line.chars().count() > 44 && line.trim().contains(' ') && !line.starts_with("Usage");
+        assert!(piped.lines().any(is_too_long), "{piped}");
+        assert!(!shown.lines().any(is_too_long), "{shown}");
+        assert!(shown.split_whitespace().eq(piped.split_whitespace()), "{shown}");
+    }
+    host.stop();
+}
+
+#[test]
 fn add_newline_lets_read_see_requests_and_broadcasts() {
     let host = Host::serving(1, &["--add-newline", "--on-broadcast", LOOP, "--", "sh", "-c", LOOP]);
     let lines = host.client(&["--lines"]).stdin("ann\nbob").run();

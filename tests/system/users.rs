@@ -18,6 +18,7 @@ pub(crate) fn trials() -> Vec<Test> {
             an_exiting_worker_names_a_process_that_it_cannot_kill,
         ),
         test(&["root", "setpriv"], a_program_behind_a_closed_directory_is_explained),
+        test(&["root", "setpriv"], a_file_behind_a_closed_directory_is_explained),
         test(&["root", "setpriv"], a_slot_waits_for_a_process_that_cannot_be_killed),
         test(
             &["root", "setpriv", "setsid"],
@@ -86,6 +87,20 @@ fn a_program_behind_a_closed_directory_is_explained() {
             &format!("serve --listen $ROOM/app.sock -- $ROOM/{program}"),
         );
         assert!(!serve.run().says(&cause).stderr.contains("chmod"), "{program}");
+    }
+}
+
+fn a_file_behind_a_closed_directory_is_explained() {
+    let host = host();
+    let setup = "cd $ROOM; mkdir -m 700 private; echo x >private/file";
+    host.run_program("sh", &["-ec", setup]).run().code(0);
+    let closed = host.room().canonicalize().expect("a path").join("private");
+    let cause = format!("this user may not enter the directory {};", closed.display());
+    for words in [
+        "keygen -y --key $ROOM/private/file",
+        "worker --sandbox --allow-read $ROOM/private/file -- cat",
+    ] {
+        zhit(&host, None, words).run().says(&cause);
     }
 }
 

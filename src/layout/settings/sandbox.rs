@@ -9,7 +9,7 @@ use super::declaration::{Change, Group, Key, Listing, Role, Setting};
 use super::field::{SettingKind, Syntax, list, switch, value};
 use super::{Settings, Source};
 use crate::layout::kind::Kind;
-use crate::os::{start_dir, typed_path};
+use crate::os::{closed_directory, start_dir, typed_path};
 
 /// The values of `--allow-read` and the like.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -126,10 +126,18 @@ impl Allowed {
     pub fn check_here(&self) -> Result<(), String> {
         for (verb, paths) in [("read", &self.read), ("write", &self.write)] {
             for path in paths {
-                if let Err(error) = start_dir().join(path).metadata() {
+                let whole = start_dir().join(path);
+                if let Err(error) = whole.metadata() {
+                    let why = match closed_directory(&whole) {
+                        Some(closed) => format!(
+                            "this user may not enter the directory {}; grant access",
+                            closed.display()
+                        ),
+                        None => format!("{error}; create it"),
+                    };
                     let path = path.display();
                     return Err(format!(
-                        "cannot let the sandbox {verb} {path}: {error}; create it, or correct the path"
+                        "cannot let the sandbox {verb} {path}: {why}, or correct the path"
                     ));
                 }
             }

@@ -11,7 +11,7 @@ use zhit_core::text;
 use zhit_core::text::without_secrets;
 
 use super::KeyPair;
-use crate::os::config_places;
+use crate::os::{closed_directory, config_places};
 use crate::term::shell;
 
 /// Path of the file in a configuration directory.
@@ -33,10 +33,7 @@ pub enum KeyFileError {
         .0.display()
     )]
     Missing(PathBuf),
-    #[error(
-        "cannot read the key {}: permission denied; let one of your groups read it (chgrp, chmod 640), or pass another key with \
-         --key", .0.display()
-    )]
+    #[error("cannot read the key {}: {}, or pass another key with --key", .0.display(), why_denied(.0))]
     Denied(PathBuf),
     /// A directory, or a file such as a FIFO, which could block the reader.
     #[error("cannot read the key {}: it is not a regular file; save the key in a regular file and pass its path to --key", .0.display())]
@@ -53,6 +50,17 @@ pub enum KeyFileError {
     Open(PathBuf, u32),
     #[error("cannot use the key {path}: {1}", path = .0.display())]
     Bad(PathBuf, BadKey),
+}
+
+/// Why this user may not read the key, and how to allow it.
+fn why_denied(path: &Path) -> String {
+    match closed_directory(path) {
+        Some(closed) => format!(
+            "this user may not enter the directory {}; grant access",
+            closed.display()
+        ),
+        None => "permission denied; let one of your groups read it (chgrp, chmod 640)".to_owned(),
+    }
 }
 
 /// Where `zhit keygen` creates a key by default.
