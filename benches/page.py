@@ -184,8 +184,8 @@ def real_section(rows: dict[real.Load, Figures], sizes: Sizes, tally: Tally) -> 
         f"[Each request](real) builds an object and makes one or two calls on it. {THREADS} threads share {PROCESSES} warm "
         f"processes, while *the work alone* runs on one thread. The baseline is {real.STANDARD}. `zhit.Pool` keeps the object between "
         "the calls, whereas the others run the request as one job. It also collects "
-        "[reference cycles](../docs/python-reference.md#reference-cycles) afterwards, and `gc.freeze()` in `setup` lets it skip the imported "
-        "libraries."
+        "[reference cycles](../docs/python-reference.md#reference-cycles) afterwards, but skips the imported libraries with "
+        "`preload`, or with `gc.freeze()` in `setup`."
     )
     head = [*others, *(f"{NAMES[peer]}, ratio" for peer in real.OURS)]
     yield table(head, (list(line(load, times)) for load, times in rows.items()))

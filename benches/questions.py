@@ -87,7 +87,7 @@ NATIVE = Question(
 CLASS = Question(
     Task.CLASS,
     unit="web request to a Python object",
-    gist="close to the tools that keep state; one pebble job is faster",
+    gist="close to the tools that keep state, but slower than a stateless process pool",
     setup=(
         f"A web request creates an object, makes {CALLS} calls and closes it. pebble and ProcessPoolExecutor keep no state, so they run "
         "all of that *as one job*. Only *pinned pebble*, our wrapper that reserves a pebble process, gives the same guarantee as "
@@ -103,11 +103,13 @@ CLASS = Question(
         Row(f"DataFrame of {SIZES.frame_rows:,} rows", pool.TITLES["frame"], FASTER),
         Row("small matplotlib chart, against one job", str(real.SMALL_CHART), SLOWER),
         Row("the same, with [`gc.freeze()`](python-reference.md#reference-cycles)", str(real.SMALL_CHART), subject=real.FROZEN),
-        Row("recovery from a crash", recovery.title("crash"), SLOWER),
+        Row("or with `preload`", str(real.SMALL_CHART), subject=real.PRELOADED),
+        Row("recovery from a crash, without a core file", recovery.title("crash"), SLOWER),
         Row("the same, with `preload`", recovery.title("crash"), subject=recovery.PRELOADED),
     ),
     verdict=(
-        "The overhead hardly shows once a web request takes tens of milliseconds, as a PDF does. **Choose pebble** if the whole request "
+        "The overhead hardly shows once a web request takes tens of milliseconds, as a PDF does. By default, zhit writes a core file "
+        "after a crash, which makes recovery about twice as slow, or five times with `preload`. **Choose pebble** if the whole request "
         "fits into one short function. **Choose Pyro5** if your class is thread-safe and doesn't crash, and **a plain lock** if it is also "
         "rarely busy."
     ),

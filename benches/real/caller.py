@@ -24,9 +24,9 @@ from .job import job
 
 def start(peer: str, library: ModuleType) -> Callable[[object], object]:
     """Returns a function that makes one request. The pool runs until the benchmark kills it."""
-    if peer in ("zhit", "zhit with gc.freeze"):
-        served = library.Document if peer == "zhit" else library.FrozenDocument
-        pool = zhit.Pool(served, processes=PROCESSES, wait=PATIENCE_SECONDS)
+    if peer in ("zhit", "zhit with gc.freeze", "zhit with preload"):
+        served = library.FrozenDocument if peer == "zhit with gc.freeze" else library.Document
+        pool = zhit.Pool(served, processes=PROCESSES, wait=PATIENCE_SECONDS, preload=peer == "zhit with preload")
         pool.start()
 
         def request(source: object) -> object:

@@ -13,7 +13,8 @@ from pool import measure as pool
 from rounds import Figures, Plan
 
 FROZEN = "zhit with gc.freeze"
-OURS = ("zhit", FROZEN, "zhit.Executor")
+PRELOADED = "zhit with preload"
+OURS = ("zhit", FROZEN, PRELOADED, "zhit.Executor")
 STANDARD = "ProcessPoolExecutor"
 PEERS = (*OURS, STANDARD)
 DIRECT = "the work alone"
