@@ -1,6 +1,5 @@
 """The sandbox of a copy uses the paths that its template resolved, so a link can move before the reload."""
 
-
 import pytest
 from preloaded import SANDBOX, Served
 from support import eventually
