@@ -14,6 +14,7 @@ pub(crate) struct Turns {
     silent_since: Vec<Moment>,
     /// The hosts that the relay has reported since then.
     reported: BTreeSet<usize>,
+    began_at: Moment,
     last_turn_at: Moment,
     woke_at: Moment,
     is_list_fixed: bool,
@@ -27,6 +28,7 @@ impl Turns {
         Self {
             silent_since: vec![now; hosts],
             reported: BTreeSet::new(),
+            began_at: now,
             last_turn_at: now,
             woke_at: Moment::ZERO,
             is_list_fixed: false,
@@ -60,7 +62,9 @@ impl Turns {
     }
 
     fn is_overdue(&self, now: Moment, host: usize, config: &Config) -> bool {
-        now.since(self.silent_since[host]) >= config.patience
+        let due_at = self.silent_since[host] + config.patience;
+        let outlasts_deadline = config.timeout.is_some_and(|timeout| self.began_at + timeout <= due_at);
+        now >= due_at || (outlasts_deadline && self.reported.contains(&host))
     }
 
     fn is_down(&self, now: Moment, host: usize, config: &Config) -> bool {

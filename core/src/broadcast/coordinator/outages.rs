@@ -79,7 +79,7 @@ impl Coordinator {
         }
     }
 
-    /// Gives up on the hosts that the broadcast is waiting for, once they have been silent for the whole patience.
+    /// Gives up on the hosts that the broadcast is waiting for, once they are overdue.
     pub(super) fn give_up_silent_hosts(&mut self, now: Moment, out: &mut Vec<Action>) {
         for host in 0..self.hosts.len() {
             if !self.is_overdue(now, host) {
@@ -94,7 +94,7 @@ impl Coordinator {
         }
     }
 
-    /// Gives up on the host of a worker whose turn has come, if the host has been silent for the whole patience.
+    /// Gives up on the host of a worker whose turn has come, if the host is overdue.
     pub(super) fn give_up_if_overdue(&mut self, now: Moment, host: usize, out: &mut Vec<Action>) {
         if self.is_overdue(now, host) {
             self.give_up(now, host, out);
@@ -123,8 +123,13 @@ impl Coordinator {
         (0..self.hosts.len()).any(is_in_doubt) && !is_off(Rule::AsksAfterPause)
     }
 
+    /// Whether the patience has run out. If the deadline would come first, the relay's report is enough: otherwise a
+    /// dead host would use up the time in which the others could be asked.
     fn is_overdue(&self, now: Moment, host: usize) -> bool {
-        self.hosts[host].contact.silence(now) >= self.config.patience
+        let contact = &self.hosts[host].contact;
+        let patience_left = self.config.patience.saturating_sub(contact.silence(now));
+        let outlasts_deadline = self.time_left(now).is_some_and(|left| left <= patience_left);
+        patience_left.is_zero() || (outlasts_deadline && contact.report.is_some())
     }
 
     /// The relay's report is enough here. Otherwise a long patience would weaken `--stop-after`.

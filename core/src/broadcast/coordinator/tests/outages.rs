@@ -87,6 +87,25 @@ fn only_the_issuers_patience_ends_the_wait_for_a_worker_under_way() {
 }
 
 #[test]
+fn a_patience_that_would_outlast_the_deadline_ends_with_the_relays_report() {
+    for (timeout, expected) in [(25, "ok lost runs waits"), (61, "ok runs waits waits")] {
+        let mut bench = Bench::new(Config {
+            timeout: Some(Duration::from_secs(timeout)),
+            ..rolling(60, None).coordinator.config().clone()
+        });
+        for (host, workers) in [(ALPHA, 1), (BETA, 1), (GAMMA, 2)] {
+            bench.receive_from(host, 0, testing::roster(workers));
+        }
+        bench.receive_from(ALPHA, 0, answer(1, Status::Ok));
+        bench.hear_only(&[ALPHA, GAMMA], 0, 5000);
+        assert_eq!(bench.states(), "ok runs waits waits");
+        bench.lose_host(BETA, 5000);
+        bench.tick(5100);
+        assert_eq!(bench.states(), expected);
+    }
+}
+
+#[test]
 fn stop_after_counts_a_host_that_is_down_before_it_asks_anyone_else() {
     for (patience, is_reported) in [(5, false), (60, true)] {
         let mut bench = rolling(patience, Some(2));
