@@ -25,48 +25,16 @@ if __name__ == "__main__":
             print(json.dumps([repr(error), str(error), ["import_script=True" in note for note in notes]]))
 """
 
-STRUCTS = """
-import json, msgspec, typing, zhit
-from msgspec.json import decode
-
-class Event(msgspec.Struct):
-    user: str = "nobody"
-class Checked(Event):
-    def __post_init__(self): pass
-class Child(Checked): pass
-class Row(msgspec.Struct, array_like=True):
-    size: int
-class Get(msgspec.Struct, tag=True):
-    key: str
-class Put(msgspec.Struct, tag=True):
-    key: str
-
-USES = {
-    "defaults": lambda: Event(),
-    "arguments": lambda: Event("ada"),
-    "decode": lambda: decode('{"user": "ada"}', type=Event),
-    "convert": lambda: msgspec.convert({"user": "ada"}, Event),
-    "subclass": lambda: decode('{"user": "ada"}', type=Child),
-    "array": lambda: decode("[1]", type=Row),
-    "union": lambda: decode('{"type": "Put", "key": "a"}', type=typing.Union[Get, Put]),
-    "schema": lambda: msgspec.json.schema(Event),
-}
-with zhit.Executor(1) as executor:
-    errors = {name: executor.submit(use).exception() for name, use in USES.items()}
-    errors["argument"] = executor.submit(repr, Event()).exception()
-# A job that skips invalid data must not swallow the error.
-print([name for name, error in errors.items() if "import_script=True" not in str(error) or isinstance(error, msgspec.MsgspecError)])
-"""
-
-RENAMED = """
+STRUCT = """
 import msgspec, zhit
+from models import Base
 
-class Event(msgspec.Struct, tag=True, rename={"type": "kind"}):
-    type: str
+{definition}
 
 with zhit.Executor(1) as executor:
-    print(executor.submit(lambda: isinstance(1, Event)).result())
+    print(executor.submit(lambda: {job}).result())
 """
+MODELS = "import msgspec\nclass Base(msgspec.Struct):\n    id: int"
 
 SHADOWING = """
 import zhit
@@ -155,14 +123,36 @@ def test_there_is_no_note_without_a_script(shared_site):
     equal(json.loads(shared_site.run(sys.executable, "-c", source)), ["NameError('no')", "no", []])
 
 
-@pytest.mark.needs("module msgspec")
-def test_each_use_of_a_copied_struct_names_the_remedy(shared_site):
-    equal(shared_site.run(sys.executable, "-c", STRUCTS), "[]\n")
+def use_struct(site, definition, job, warnings):
+    site.write("models.py", MODELS)
+    source = STRUCT.format(definition=definition, job=job)
+    return site.run(sys.executable, "-c", source, env={"ZHIT_WARNINGS": warnings})
 
 
 @pytest.mark.needs("module msgspec")
-def test_a_job_may_mention_a_struct_whose_renamed_field_has_the_name_of_its_tag(shared_site):
-    equal(shared_site.run(sys.executable, "-c", RENAMED), "False\n")
+def test_a_copied_struct_that_loses_its_fields_causes_a_warning_with_the_remedy(site):
+    equal(use_struct(site, "class Event(Base): user: str", "Event.__name__", ""), "Event\n")
+    log = site.log("run")
+    assert "Struct Event lacks its fields" in log and "import_script=True" in log, log
+
+
+@pytest.mark.needs("module msgspec")
+def test_a_copied_struct_without_fields_of_its_own_causes_no_warning(shared_site):
+    equal(use_struct(shared_site, "class Event(Base): pass", "Event(7).id", "error"), "7\n")
+
+
+@pytest.mark.needs("module msgspec")
+@pytest.mark.parametrize(
+    ("definition", "job"),
+    [
+        pytest.param("class Event(Base): cache: int = 0", "Event(7).id", id="an inherited field"),
+        pytest.param(
+            "class Event(msgspec.Struct, tag=True, rename={'type': 'kind'}): type: str", "7 + isinstance(1, Event)", id="a mention"
+        ),
+    ],
+)
+def test_a_job_that_needs_no_lost_field_of_a_struct_still_works(shared_site, definition, job):
+    equal(use_struct(shared_site, definition, job, "ignore:copied-struct"), "7\n")
 
 
 def test_a_copied_class_does_not_replace_a_builtin_in_the_imported_script(shared_site):

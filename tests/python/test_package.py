@@ -37,6 +37,16 @@ def run_page(shared_site, wheel):
     return lambda system: site.run(python, page, address, system)
 
 
+def test_the_oldest_python_compiles_each_file(site):
+    """Its own tests are in the release tier, and ruff misses some syntax that it lacks."""
+    python = cache("") / "python-3.9/bin/python3"
+    if not python.exists():
+        pytest.skip("needs Python 3.9, which .ci/install installs")
+    site.run(
+        python, "-X", f"pycache_prefix={site.folder}", "-m", "compileall", "-q", ROOT / "python", LIBRARIES / "python", ROOT / "examples"
+    )
+
+
 def test_the_wheel_is_reproducible(shared_site, wheel):
     again = build(shared_site, "again")
     assert wheel.name.endswith("-py3-none-any.whl") and wheel.read_bytes() == again.read_bytes()

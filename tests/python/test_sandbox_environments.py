@@ -19,15 +19,15 @@ FILES = ["lib/libmesh.so.4.13", "lib/mesh/table.dat", "bin/secrets"]
 
 
 @pytest.mark.parametrize(
-    ("folder", "script", "readable"),
+    ("folder", "script"),
     [
-        pytest.param("env", "main.py", FILES[:2], id="a folder of its own"),
-        pytest.param("env", "env/bin/tool", FILES[:2], id="an installed tool"),
-        pytest.param(".", "main.py", FILES[:1], id="the application's folder"),
-        pytest.param("env", "env/lib/mesh/main.py", FILES[:1], id="an application in lib"),
+        pytest.param("env", "main.py", id="a folder of its own"),
+        pytest.param("env", "env/bin/tool", id="an installed tool"),
+        pytest.param(".", "main.py", id="the application's folder"),
+        pytest.param("env", "env/lib/mesh/main.py", id="an application in lib"),
     ],
 )
-def test_a_sandbox_reads_the_libraries_of_a_virtual_environment(site, folder, script, readable):
+def test_a_sandbox_reads_only_the_libraries_of_a_virtual_environment(site, folder, script):
     import cloudpickle
 
     site.run(sys.executable, "-m", "venv", "--without-pip", folder)
@@ -36,4 +36,4 @@ def test_a_sandbox_reads_the_libraries_of_a_virtual_environment(site, folder, sc
     packages = cloudpickle.__path__[0].removesuffix("/cloudpickle")
     site.write(script, READER)
     output = site.run(f"{folder}/bin/python", script, *FILES, env={"PYTHONPATH": f"{site.env['PYTHONPATH']}:{packages}"})
-    equal(output.split(), readable)
+    equal(output.split(), FILES[:1])

@@ -8,7 +8,6 @@ import sys
 import sysconfig
 from collections.abc import Iterator
 from importlib.machinery import PathFinder
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from zhit import _warning, client, server
@@ -43,7 +42,7 @@ def plan(rights: Rights, recipe: Recipe, path: list[str], directory: str) -> San
     folders = [*path, *recipe["path"], *modules.roots_of(recipe["files"]), os.path.dirname(_PACKAGE)]
     packages = [folder for folder in folders if os.path.basename(folder) in INSTALLED]
     own = _existing(_files_of_class(recipe, folders))
-    needed = [*_existing([*_files_of_python(), *_libraries_of_wheels([directory, *folders]), *packages]), *own]
+    needed = [*_existing([*_files_of_python(), *_libraries_of_wheels(), *packages]), *own]
     _warn_of_home(rights, [*needed, *folders])
     found = [f"--allow-read={file}" for file in needed]
     found += [f"--allow-list={folder}" for folder in sorted(set(filter(os.path.isdir, folders)))]
@@ -96,18 +95,14 @@ def _files_of_python() -> list[str]:
     return [*libraries, sysconfig.get_path("stdlib"), os.path.join(sys.prefix, "pyvenv.cfg"), *own]
 
 
-def _libraries_of_wheels(of_application: list[str]) -> list[str]:
+def _libraries_of_wheels() -> list[str]:
     """Wheels such as gmsh install their shared libraries in the virtual environment's `lib`.
 
-    After `python -m venv .`, that folder may also hold the application's own files, so then only the shared libraries count."""
-    if sys.prefix == sys.base_prefix or not os.path.isdir(lib := os.path.join(sys.prefix, "lib")):
-        return []
-    roots, folders = ({Path(os.path.realpath(each)) for each in paths} for paths in ((sys.prefix, lib), of_application))
-    inside = [folder.relative_to(root).parts for folder in folders for root in roots if folder.is_relative_to(root)]
-    if all(parts == ("bin",) or set(parts) & set(INSTALLED) for parts in inside):  # A tool such as gunicorn runs from `bin`.
-        return [lib]
-    with contextlib.suppress(OSError):  # The folder may not be listable.
-        return [os.path.join(lib, name) for name in os.listdir(lib) if name.endswith(".so") or ".so." in name]
+    The rest of that folder stays closed, because an application that lives in its environment may keep secrets there."""
+    if sys.prefix != sys.base_prefix:
+        lib = os.path.join(sys.prefix, "lib")
+        with contextlib.suppress(OSError):  # The folder may not be listable.
+            return [os.path.join(lib, name) for name in os.listdir(lib) if name.endswith(".so") or ".so." in name]
     return []
 
 

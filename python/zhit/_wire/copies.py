@@ -72,8 +72,16 @@ def dump(item: object, new_pickler: Callable[[Extras], Any]) -> Any:
             if not pickler.has_extras:
                 raise
         else:
-            return pickler
-    (pickler := new_pickler(Extras.NONE)).dump(item)
+            break
+    else:
+        (pickler := new_pickler(Extras.NONE)).dump(item)
+    # Not an error. Needed by: programs written for 0.14.0 whose jobs never read these fields.
+    for struct in filter(gaps.loses_fields, pickler.copied):
+        warn_once(
+            "copied-struct",
+            f"the server's copy of the msgspec.Struct {label(struct)} lacks its fields, and drops their data; move it to the top level "
+            "of a module, or of your script and pass import_script=True to an Executor",
+        )
     return pickler
 
 
@@ -259,8 +267,6 @@ def pickler_class() -> Any:
                     arguments = reduced[1]
                     if kind.__name__ == "_TypedDictMeta":  # It adds the base `dict` itself, which cloudpickle passes before Python 3.12.
                         arguments = (*arguments[:2], tuple(base for base in arguments[2] if base is not dict), *arguments[3:])
-                    elif hasattr(kind, "__struct_config__"):
-                        arguments = gaps.guard_struct(value, arguments, reduced[2][0])
                     return self.by_value(value, reduced[0], arguments, *self._completed(value, arguments, reduced[2], reduced[5]))
             return reduced
 

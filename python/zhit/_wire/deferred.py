@@ -128,7 +128,8 @@ def _narrowed(text: str, scope: dict[str, Any], owner: object) -> tuple[str, dic
             elif type(node) in (ast.Attribute, ast.Subscript, ast.Call) and data & _names_in(node):
                 with contextlib.suppress(Exception):  # The part may have an undefined name too.
                     value = _annotationlib().ForwardRef(ast.unparse(node), owner=owner).evaluate(globals=known)
-                    values[name := f"_zhit_{len(values)}"] = value
+                    name = f"_zhit_{len(values)}"
+                    values[name] = value
                     return ast.Name(name)
                 if isinstance(access := getattr(node, "func", node), (ast.Attribute, ast.Subscript)) and ast.unparse(access.value) in data:
                     return node  # The server cannot evaluate it either, because the data stays behind.

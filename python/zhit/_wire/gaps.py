@@ -15,8 +15,6 @@ CODES_KEPT = 256  # The maximum number of functions whose analysis is cached. A 
 _CO_OPTIMIZED = 0x1  # Same value as `inspect.CO_OPTIMIZED`. Class bodies lack this flag.
 _MARKER_MODULES = ("dataclasses", "typing")  # Their names, such as `ClassVar`, change what an annotation does.
 _OF_EVERY_MEMBER = ("_value_", "_name_", "__objclass__", "_sort_order_", "_inverted_")
-# The default of a copied struct's fields. `msgspec.json.schema` cannot encode it, and quotes its type's name in the error.
-_NO_DEFAULT = symbols.Call(portable.run, ("result = type('copied Struct field (pass import_script=True)', (), {})()", {}))
 
 
 def all_names(code: CodeType) -> set[str]:
@@ -163,22 +161,10 @@ def complete_enum(cls: Any, members: dict[str, object], state: Any, fill: Any) -
     return ((fill, state, attributes), portable.fill_enum) if attributes else (state, fill)
 
 
-def guard_struct(cls: Any, arguments: tuple[Any, ...], attributes: dict[str, Any]) -> tuple[Any, ...]:
-    """Returns the arguments for the copy of a `msgspec.Struct` that raises on each new instance, instead of dropping the data.
-
-    msgspec fixes the fields and hooks when it creates the class. The copy gets just enough of them for any input to reach the hook."""
-    if cls.__struct_fields__:
-        attributes.pop("__post_init__", None)  # Subclasses must inherit the guard.
-    if not (fields := [name for name in cls.__struct_fields__ if name in vars(cls).get("__slots__", ())]):
-        return arguments
-    options = {name: getattr(cls.__struct_config__, name) for name in ("array_like", "tag", "tag_field")}
-    options["rename"] = dict(zip(cls.__struct_fields__, cls.__struct_encode_fields__))  # Otherwise a field may clash with the tag.
-    names: dict[str, object] = {**dict.fromkeys(fields, _NO_DEFAULT), "__post_init__": portable.refuse_struct}
-    if sys.version_info >= (3, 14):  # There, `__annotations__` would hide the real annotations, which arrive later.
-        names["__annotate_func__"] = functools.partial(portable.annotate, dict.fromkeys(fields, type))
-    else:
-        names["__annotations__"] = dict.fromkeys(fields, int)
-    return functools.partial(arguments[0], **options), *arguments[1:3], {**arguments[3], **names}, *arguments[4:]
+def loses_fields(cls: Any) -> bool:
+    """Whether this is a `msgspec.Struct` with fields of its own. msgspec fixes them when it creates the class, so a copy has none."""
+    is_struct = hasattr(type(cls), "__struct_config__")
+    return is_struct and not set(cls.__struct_fields__).isdisjoint(vars(cls).get("__slots__", ()))
 
 
 def _named_by_constructors(cls: type) -> set[object]:

@@ -127,10 +127,4 @@ def fill_enum(cls: Any, parts: tuple[Any, Any, dict[str, dict[str, object]]]) ->
         vars(cls[name]).update(own)
 
 
-def refuse_struct(self: object) -> None:
-    """The `__post_init__` of a copied `msgspec.Struct`. msgspec would report a TypeError or ValueError as invalid data."""
-    advice = "move it to the top level of a module, or of your script and pass import_script=True to an Executor"
-    raise RuntimeError(f"cannot use {type(self).__name__} in the server: the copy of a msgspec.Struct loses its fields; {advice}")
-
-
-FUNCTIONS = {evaluate, mentioned, try_load, annotate, run, try_import, remember, update, member_maker, fill_enum, refuse_struct}
+FUNCTIONS = {evaluate, mentioned, try_load, annotate, run, try_import, remember, update, member_maker, fill_enum}
