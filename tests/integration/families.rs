@@ -139,6 +139,29 @@ fn stopping_a_request_spares_the_children_of_a_kept_job() {
     host.stop();
 }
 
+/// The job's child has lost `ZHIT_KEEP`, so it looks like a leftover, but it began after the broker's clean-up.
+#[test]
+fn the_successor_of_a_killed_worker_spares_the_later_children_of_a_kept_job() {
+    let job = "echo >$ROOM/kept; until [ -e $ROOM/go ]; do sleep 0.01; done; unset ZHIT_KEEP; \
+               sh -c \"echo \\$\\$ >$ROOM/child; until [ -e $ROOM/on ]; do sleep 0.01; done\"; echo $? >$ROOM/result";
+    let script =
+        format!("ZHIT_KEEP=1 setsid sh -c '{job}' >/dev/null 2>&1 & sh -c 'echo $$ >$ROOM/left; sleep 1000; :'");
+    let mut host = Host::with_script(1, &[], &script);
+    let client = host.patient_client(&["x"]).start();
+    host.wait_for_file("kept");
+    host.wait_for_file("left");
+    host.take_worker().end_by(Signal::KILL);
+    // The client hears of the loss only after the clean-up.
+    client.wait().code(6);
+    wait_for_end(&host, "left");
+    host.make_file("go");
+    host.wait_for_file("child");
+    host.start_worker(&["--", "cat"]);
+    host.patient_client(&["x"]).run().code(0);
+    host.make_file("on");
+    assert_eq!(host.wait_for_file("result"), "0");
+}
+
 #[test]
 fn a_request_does_not_end_the_daemons_of_another_one() {
     let script = "read -r name; (setsid sh -c \"echo \\$\\$ > $ROOM/$name; exec sleep 1000\" >/dev/null 2>&1 &)

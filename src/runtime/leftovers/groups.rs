@@ -2,6 +2,7 @@
 //! state files. Those that left their groups are identified by their environment.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -13,7 +14,7 @@ use super::life_of_worker;
 use crate::os::family::{all_processes, belongs_to_worker, outlives_handler};
 use crate::os::{Life, Signalled, Stat, clock, is_running, signal_process};
 use crate::runtime::state::WorkerFile;
-use crate::runtime::{RuntimeDir, Workers};
+use crate::runtime::{HostLock, Role, RuntimeDir, Workers};
 
 /// The maximum number of scans for a group's processes. Each scan catches processes forked during the previous one.
 const SCANS_MAX: u32 = 8;
@@ -24,11 +25,23 @@ const END_WAIT: Duration = Duration::from_millis(500);
 /// Kills what the handlers of this container's dead workers have left running. A worker calls this before it registers,
 /// because a broker in another container cannot see those processes.
 pub fn kill_handlers_of_ended_workers(dir: &RuntimeDir) {
+    // A second round would hit what the kept daemons have started since the broker's, which may include this worker.
+    if has_broker_in_this_container(dir) {
+        return;
+    }
     // If the directory cannot be read, registering reports that.
     let members = Workers::with_file(dir).unwrap_or_default().into_iter();
     let ended = members.filter(|member| life_of_worker(dir, *member) == Life::Ended);
     let ended: Vec<_> = ended.filter_map(|member| WorkerFile::read(dir, member)).collect();
     kill_handlers_of(&ended);
+}
+
+fn has_broker_in_this_container(dir: &RuntimeDir) -> bool {
+    let namespace_of = |pid: u32| fs::read_link(format!("/proc/{pid}/ns/pid")).ok();
+    let lock = HostLock::find(dir).ok().flatten();
+    let broker = lock.and_then(|lock| lock.process_with(Role::BROKER).ok().flatten());
+    let theirs = broker.and_then(namespace_of);
+    theirs.is_some() && theirs == namespace_of(std::process::id())
 }
 
 /// Kills the remaining processes of these dead workers' handlers, and waits until they are gone.
@@ -86,7 +99,7 @@ fn kill_groups<'a>(dead: impl IntoIterator<Item = &'a WorkerState>) -> usize {
 fn scan_and_kill(groups: &BTreeSet<Group>, exited: &[&WorkerState]) -> Vec<Signalled> {
     let mut signalled = Vec::new();
     for (pid, stat) in all_processes() {
-        if stat.has_ended() {
+        if stat.has_ended() || pid == std::process::id() {
             continue;
         }
         let must_end = if is_in(groups, pid) {
