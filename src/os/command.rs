@@ -104,6 +104,9 @@ impl Command {
         let exit = self.child.try_wait().ok().flatten().map(exit_of);
         let is_over = exit.is_some() || self.last_stage == 3;
         if let Some(descendants) = self.descendants.take_if(|descendants| is_over || descendants.is_due()) {
+            if self.last_stage < 3 {
+                descendants.wait_for_clean_ups();
+            }
             descendants.stop();
         }
         // A command in another process group, such as timeout(1), does not receive keyboard signals itself. We use nix

@@ -27,6 +27,8 @@ pub(super) struct Descendants {
     outputs: Vec<PathBuf>,
     /// If so, all its descendants inherit that, and ignoring SIGHUP says nothing about them.
     command_ignores_hangup: bool,
+    /// If so, it may forward the signal to its programs.
+    command_handles_term: bool,
     stop_at: Moment,
 }
 
@@ -37,6 +39,7 @@ impl Descendants {
             listed: BTreeSet::new(),
             outputs: [1, 2].into_iter().filter_map(|fd| pipe_at(command, fd)).collect(),
             command_ignores_hangup: ignores_hangup(command),
+            command_handles_term: handles_term(command),
             stop_at: clock::now() + COMMAND_STOPS_WITHIN,
         };
         descendants.listed = descendants.below(command).collect();
@@ -46,6 +49,16 @@ impl Descendants {
     /// Whether the command has had its time.
     pub(super) fn is_due(&self) -> bool {
         clock::now() >= self.stop_at
+    }
+
+    /// Gives the rest of the command's time to programs that may be handling a SIGTERM that it has forwarded. A second
+    /// one would interrupt their clean-up.
+    pub(super) fn wait_for_clean_ups(&self) {
+        let may_clean_up =
+            |(pid, started): &(u32, u64)| is_running(*pid, *started) && handles_term(*pid) && !self.is_spared(*pid);
+        while self.command_handles_term && !self.is_due() && self.listed.iter().any(may_clean_up) {
+            clock::pause();
+        }
     }
 
     /// Sends SIGTERM to those that still run, and to the processes that they have started since.
@@ -104,10 +117,19 @@ fn pipe_at(pid: u32, fd: u8) -> Option<PathBuf> {
 }
 
 fn ignores_hangup(pid: u32) -> bool {
+    is_in_mask(pid, "SigIgn:", Signal::HUP)
+}
+
+fn handles_term(pid: u32) -> bool {
+    is_in_mask(pid, "SigCgt:", Signal::TERM)
+}
+
+/// Whether the signal is set in the line with this label in the process's `status`.
+fn is_in_mask(pid: u32, label: &str, signal: Signal) -> bool {
     // The program's name comes first, and need not be UTF-8.
     let status = fs::read(format!("/proc/{pid}/status")).unwrap_or_default();
     let status = String::from_utf8_lossy(&status);
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    ignored.is_some_and(|mask| mask & 1 << (Signal::HUP.as_raw() - 1) != 0)
+    let mask = status.lines().find_map(|line| line.strip_prefix(label));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & 1 << (signal.as_raw() - 1) != 0)
 }

@@ -75,6 +75,18 @@ fn a_trap_can_use_the_scripts_programs_and_the_loss_is_reported_meanwhile() {
     wait_for_end(program);
 }
 
+#[test(wide("real time"))]
+fn a_program_that_got_the_signal_from_the_script_finishes_its_clean_up() {
+    let mut host = Host::serving(1, &[]);
+    let job = "trap 'sleep 1 && echo cleaned >$ROOM/log; exit' TERM; echo >$ROOM/started; while :; do sleep 0.02; done";
+    std::fs::write(host.room().join("job"), job).unwrap();
+    let holder = hold(&host, "trap 'kill $!; exit' TERM; sh $ROOM/job & wait");
+    host.wait_for_file("started");
+    host.take_worker().end_by(Signal::KILL);
+    holder.wait().code(6);
+    assert_eq!(std::fs::read_to_string(host.room().join("log")).unwrap(), "cleaned\n");
+}
+
 /// The logger writes only after the shell has exited and its other program was stopped.
 #[test(wide("real time"))]
 fn a_logger_can_write_the_last_lines_of_a_trap() {
