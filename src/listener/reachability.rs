@@ -9,7 +9,7 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, UTIME_NOW, utimensat};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, UTIME_NOW, UTIME_OMIT, utimensat};
 use tracing::{info, warn};
 use zhit_core::protocol::message::SocketState;
 
@@ -159,16 +159,15 @@ impl SocketFile {
 
     /// Touches the file through its descriptor, so never another one that has taken its path. A missing file is not
     /// recreated, because people remove a socket in order to replace its server.
+    ///
+    /// The modification time stays. Needed by: scripts that restart a server if its code is newer than its socket.
     fn touch_if_old(&self, now: u64) {
-        let modified_at = self.link().metadata().map(|file| file.mtime());
-        if modified_at.is_ok_and(|at| now.cast_signed().abs_diff(at) > TOUCH_AFTER.as_secs()) {
-            let now = Timespec {
-                tv_sec: 0,
-                tv_nsec: UTIME_NOW,
-            };
+        let accessed_at = self.link().metadata().map(|file| file.atime());
+        if accessed_at.is_ok_and(|at| now.cast_signed().abs_diff(at) > TOUCH_AFTER.as_secs()) {
+            let special = |tv_nsec| Timespec { tv_sec: 0, tv_nsec };
             let times = Timestamps {
-                last_access: now,
-                last_modification: now,
+                last_access: special(UTIME_NOW),
+                last_modification: special(UTIME_OMIT),
             };
             // If this fails, the next check tries again.
             let _ = utimensat(CWD, self.link(), &times, AtFlags::empty());

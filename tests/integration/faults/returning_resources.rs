@@ -35,9 +35,10 @@ fn a_listener_touches_its_old_socket() {
     let host = Host::serving(1, &[]);
     let listener = listen(&host, "socket", &[]);
     let socket = host.room().join("socket");
-    let is_young = || socket.metadata().unwrap().modified().unwrap() > SystemTime::UNIX_EPOCH + Duration::from_secs(1);
+    let is_young = || socket.metadata().unwrap().accessed().unwrap() > SystemTime::UNIX_EPOCH + Duration::from_secs(1);
     Start::new("touch", &["-d", "@0"]).arg(&socket).run().code(0);
     eventually("a young socket", || is_young().then_some(()));
+    assert_eq!(socket.metadata().unwrap().modified().unwrap(), SystemTime::UNIX_EPOCH);
     listener.end_by(Signal::TERM).code(0);
     host.stop();
 }
