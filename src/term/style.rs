@@ -11,6 +11,22 @@ use super::stdio::Output;
 use super::table::Piece;
 use super::wrap::INDENT;
 
+/// The programs that error messages suggest running.
+const COMMANDS: [&str; 12] = [
+    "zhit",
+    "sudo",
+    "chmod",
+    "chgrp",
+    "chown",
+    "kill",
+    "sed",
+    "iconv",
+    "openssl",
+    "systemctl",
+    "ulimit",
+    "mkdir",
+];
+
 /// Properties of an output stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Screen {
@@ -165,7 +181,7 @@ fn between_words(message: &str, columns: usize) -> String {
     let (margin, words) = first.split_at(first.len() - first.trim_start_matches(' ').len());
     let mut wrapped = margin.to_owned();
     let mut used = margin.len();
-    for (index, word) in words.split(' ').enumerate() {
+    for (index, word) in unbreakable_parts(words).into_iter().enumerate() {
         let width = measure_text_width(word);
         let separator = match index {
             0 => "",
@@ -180,6 +196,24 @@ fn between_words(message: &str, columns: usize) -> String {
         used += separator.len() + width;
     }
     wrapped + rest
+}
+
+/// Splits a line into words, but keeps each command whole, because half of a pasted command would run on its own.
+fn unbreakable_parts(line: &str) -> Vec<&str> {
+    let (mut parts, mut start, mut end) = (Vec::new(), 0, 0);
+    let mut is_command = false;
+    for word in line.split(' ') {
+        let name = word.trim_start_matches(['(', '`']);
+        is_command |= COMMANDS.contains(&name) || (name.starts_with("ZHIT_") && name.contains('='));
+        is_command &= !word.ends_with([',', ';', ')', '`']);
+        end += word.len();
+        if !is_command || end == line.len() {
+            parts.push(&line[start..end]);
+            start = end + 1;
+        }
+        end += 1;
+    }
+    parts
 }
 
 fn message(screen: Screen, paint: Paint, text: &str) -> Vec<u8> {
@@ -222,6 +256,15 @@ mod tests {
         assert_eq!(
             between_words(text, 17),
             "\x1b[1mzhit:\x1b[0m cannot open\n  the file\n  /a/path/that/is/too/long:\n  世界 is gone\n  1 | an excerpt that stays whole\n"
+        );
+    }
+
+    #[test]
+    fn a_command_in_an_error_stays_on_one_line() {
+        let text = "zhit: start one (zhit worker --pool a -- CMD) or run: sed -i 's/a/b/' FILE\n";
+        assert_eq!(
+            between_words(text, 17),
+            "zhit: start one\n  (zhit worker --pool a -- CMD)\n  or run:\n  sed -i 's/a/b/' FILE\n"
         );
     }
 
