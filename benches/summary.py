@@ -65,16 +65,9 @@ def answer(question: Question, comparisons: Sequence[Comparison]) -> Iterator[st
         yield question.picture
 
 
-def overview(comparisons: Sequence[Comparison]) -> str:
-    def line(question: Question) -> list[str]:
-        task, best = question.task.value, best_alternative(question.task, question.rows[0], comparisons)
-        return [
-            f"[{task}]({anchor(task)})",
-            f"{question.unit}: {duration(best.ours)} ({best.peer}: {duration(best.theirs)})",
-            question.gist,
-        ]
-
-    return table(("one figure", "zhit is"), map(line, QUESTIONS), corner="task")
+def overview() -> str:
+    lines = ([f"[{question.task.value}]({anchor(question.task.value)})", question.gist] for question in QUESTIONS)
+    return table(("zhit is",), lines, corner="task")
 
 
 def method(records: Sequence[Record]) -> Iterator[str]:
@@ -103,7 +96,7 @@ def write(comparisons: Sequence[Comparison], records: Sequence[Record]) -> str:
             "zhit's overhead matters most for short Hits: each one opens two connections, and each call is a round trip. Find your task "
             "below to see what that costs, and when another tool is the better choice."
         ),
-        overview(comparisons),
+        overview(),
         paragraph(
             "In the following tables, a *ratio* is zhit's time divided by the alternative's, so below 1, zhit is faster. Its margin of "
             f"error is in parentheses. The ratio in **bold** is zhit's worst in [all results]({ALL_ROWS}) for that task. A plain "
