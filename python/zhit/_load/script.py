@@ -118,7 +118,7 @@ def warn_unless_imported(main: Script | None) -> None:
         cause = f"it runs inside of {main.path}" if main else "this program has no source file"
         warn_once(
             "script-not-importable",
-            f"the servers cannot import your script, because {cause}; configure the jobs in an initializer",
+            f"import_script=True cannot import your script, because {cause}; configure the jobs in an initializer",
         )
 
 
