@@ -109,7 +109,7 @@ class Script:
         return line
 
 
-def warn_unless_imported(main: Script | None) -> None:
+def warn_unless_imported(main: Script | None, subject: str) -> None:
     """Warns if `import_script=True` cannot work. A profiler, for example, runs the script with globals other than those of `__main__`."""
     frame: FrameType | None = sys._getframe()
     while frame and not (frame.f_globals.get("__name__") == "__main__" and "__file__" in frame.f_globals):
@@ -118,7 +118,7 @@ def warn_unless_imported(main: Script | None) -> None:
         cause = f"it runs inside of {main.path}" if main else "this program has no source file"
         warn_once(
             "script-not-importable",
-            f"import_script=True cannot import your script, because {cause}; configure the jobs in an initializer",
+            f"{subject} cannot import your script, because {cause}; configure the jobs in an initializer",
         )
 
 
