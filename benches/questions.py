@@ -41,7 +41,7 @@ class Row:
 @dataclass(frozen=True)
 class Question:
     task: Task
-    unit: str  # What the first row measures. That row is the headline in the README.
+    unit: str  # The first row's label in the README.
     gist: str  # The verdict in a few words.
     setup: str
     rows: tuple[Row, ...]

@@ -260,12 +260,12 @@ def _script_to_import(import_script: bool | None, by_default: bool) -> script.Sc
     if import_script is not None and type(import_script) is not bool:
         raise TypeError(f"cannot use import_script={import_script!r:.100}: write True or False")
     main = None if import_script is False else script.current()
-    is_default = import_script is None
-    if is_default and by_default and main and main.expects_import():
+    is_omitted = import_script is None
+    if is_omitted and by_default and main and main.expects_import():
         import_script = True
     if not nesting.forbids(functions.NAME):
         if import_script:
-            script.warn_unless_imported(main, "the servers" if is_default else "import_script=True")
+            script.warn_unless_imported(main, "the servers" if is_omitted else "import_script=True")
         elif main:
             main.warn_of_settings()
     return main if import_script else None

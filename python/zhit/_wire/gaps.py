@@ -162,7 +162,7 @@ def complete_enum(cls: Any, members: dict[str, object], state: Any, fill: Any) -
 
 
 def loses_fields(cls: Any) -> bool:
-    """Whether this is a `msgspec.Struct` with fields of its own. msgspec fixes them when it creates the class, so a copy has none."""
+    """Whether this is a `msgspec.Struct` that declares fields. msgspec fixes them when it creates the class, so a copy has none."""
     is_struct = hasattr(type(cls), "__struct_config__")
     return is_struct and not set(cls.__struct_fields__).isdisjoint(vars(cls).get("__slots__", ()))
 
