@@ -91,6 +91,13 @@ fn a_client_may_give_up_after_a_last_attempt_at_a_host_that_is_gone() {
     replay(&plan.parse().unwrap());
 }
 
+/// The new broker finds no record of the Hit, and the worker starts its request when it wakes up.
+#[test]
+fn a_request_may_start_after_its_hit_was_reported_lost() {
+    let plan = "plain PauseWorker(Long)@2 WrapLog@6 KillBroker@20";
+    replay(&plan.parse().unwrap());
+}
+
 #[test(wide("many runs"))]
 fn two_faults_break_no_promise() {
     search_all(2);

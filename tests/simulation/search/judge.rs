@@ -56,6 +56,8 @@ pub(super) struct Judge {
     request: Request,
     /// Whether a worker or server ended after the slot had recorded a start.
     has_lost_handler: bool,
+    /// When the Hit's first request started.
+    first_run_at: Option<Moment>,
     /// Whether a broker has taken back a lease of the Hit.
     was_revoked: bool,
     /// Whether another Hit has replaced a record of this one, in its slot or in the lease log.
@@ -185,6 +187,9 @@ pub(super) fn on_record_overwritten(world: &mut World) {
 
 pub(super) fn on_run(world: &mut World, client: usize, request: u8, worker: usize) {
     world.note(format_args!("slot {worker} RUNS request {request} of client {client}"));
+    if client == SUBJECT {
+        world.judge.first_run_at.get_or_insert(world.net.now);
+    }
     let runs = &mut world.clients[client].runs;
     runs.push(worker);
     let detail = || format!("slot {worker} runs request {request} of client {client}; its runs were in slots {runs:?}");
@@ -308,9 +313,10 @@ pub(super) fn excuse_for_refusal(world: &World) -> Option<Excuse> {
 }
 
 /// Whether a new broker can have lacked the proof that nothing ran. Once a request has started, its slot keeps the
-/// record until the Hit ends.
+/// record until the Hit ends. A paused worker may still start the request after the client has given up.
 pub(super) fn lacks_record(world: &World, harm: &Harm) -> bool {
-    harm.has_new_broker && world.judge.has_lost_record && world.subject().runs.is_empty()
+    let judge = &world.judge;
+    harm.has_new_broker && judge.has_lost_record && judge.first_run_at.is_none_or(|at| at > judge.ended_at)
 }
 
 /// Whether the client has had no word of its slot for a ttl, and a paused worker's `unreported` time explains that.
