@@ -129,7 +129,7 @@ fn run(
                 Err(error) => warn!(%error, "cannot clean up after earlier workers"),
             }
         }
-        kill_handlers_of(dead.iter().filter_map(|one| one.state.as_ref()));
+        files.kill_handlers_once(&dead);
         files.remove(dir, &to_remove);
         for one in dead {
             // This fails after the loop has ended, when the result is no longer needed.
@@ -166,6 +166,8 @@ struct DeadWorkersFiles {
     /// When this thread first saw each state file. The files are kept for twice the ttl after that, because they tell
     /// clients which requests ran (rule O4).
     found_at: BTreeMap<WorkerInstance, Moment>,
+    /// The workers whose handlers this thread has killed, for as long as their state files exist.
+    killed: BTreeSet<WorkerInstance>,
     /// The warnings of the last removal. A removal that keeps failing is logged only once.
     warnings: Vec<String>,
 }
@@ -175,6 +177,7 @@ impl DeadWorkersFiles {
     fn prune(&mut self, dir: &RuntimeDir, now: Moment) -> Result<Found, RuntimeError> {
         let mut all = Workers::with_file(dir)?;
         self.found_at.retain(|member, _| all.contains(member));
+        self.killed.retain(|member| all.contains(member));
         // A worker that cannot be checked may be alive, even if its file is unreadable.
         all.retain(|member| life_of_worker(dir, *member) == Life::Ended);
         // These died before they registered, or their state files were removed.
@@ -201,6 +204,14 @@ impl DeadWorkersFiles {
         );
         all.extend(without_file);
         Ok(Found { all, new })
+    }
+
+    /// A second round would hit what kept daemons have started since the first. Only a worker that has left its entry
+    /// gets one, because it may still have been running then (rule L22).
+    fn kill_handlers_once(&mut self, dead: &[ClearedWorker]) {
+        let states = dead.iter().filter_map(|one| Some((one.member, one.state.as_ref()?)));
+        let due = states.filter(|(member, state)| state.left || self.killed.insert(*member));
+        kill_handlers_of(due.map(|(_, state)| state));
     }
 
     /// Removes the other files of these workers. Each sweep repeats this, in case it has failed.

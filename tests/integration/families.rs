@@ -140,8 +140,8 @@ fn stopping_a_request_spares_the_children_of_a_kept_job() {
 }
 
 /// The job's child has lost `ZHIT_KEEP`, so it looks like a leftover, but it began after the broker's clean-up.
-#[test]
-fn the_successor_of_a_killed_worker_spares_the_later_children_of_a_kept_job() {
+#[test(wide("real time"))]
+fn a_killed_workers_successor_and_the_sweep_spare_the_later_children_of_a_kept_job() {
     let job = "echo >$ROOM/kept; until [ -e $ROOM/go ]; do sleep 0.01; done; unset ZHIT_KEEP; \
                sh -c \"echo \\$\\$ >$ROOM/child; until [ -e $ROOM/on ]; do sleep 0.01; done\"; echo $? >$ROOM/result";
     let script =
@@ -156,8 +156,13 @@ fn the_successor_of_a_killed_worker_spares_the_later_children_of_a_kept_job() {
     wait_for_end(&host, "left");
     host.make_file("go");
     host.wait_for_file("child");
+    let mut directories = fs::read_dir(host.runtime_dir().join("scratch")).unwrap();
+    let leftover = directories.next().unwrap().unwrap().path().join("leftover");
     host.start_worker(&["--", "cat"]);
     host.patient_client(&["x"]).run().code(0);
+    // A sweep removes files after it has killed processes.
+    fs::write(&leftover, "").unwrap();
+    eventually("the next sweep", || (!leftover.exists()).then_some(()));
     host.make_file("on");
     assert_eq!(host.wait_for_file("result"), "0");
 }
