@@ -95,7 +95,8 @@ impl Command {
     /// Forwards this process's signals to the command. The second signal kills it. Returns the exit code when the
     /// command has ended.
     pub(crate) fn turn(&mut self, stop: &Stop) -> Option<Exit> {
-        match (stop.stage(), stop.signal()) {
+        let stage = stop.stage();
+        match (stage, stop.signal()) {
             (0, _) => {}
             (1, number) if number == Signal::INT.as_raw() => self.signal_once(1, Signal::INT),
             (1, number) => self.signal_once(2, Signal::from_named_raw(number).unwrap_or(Signal::TERM)),
@@ -105,7 +106,7 @@ impl Command {
         let is_over = exit.is_some() || self.last_stage == 3;
         if let Some(descendants) = self.descendants.take_if(|descendants| is_over || descendants.is_due()) {
             if self.last_stage < 3 {
-                descendants.wait_for_clean_ups();
+                descendants.wait_for_clean_ups(|| stop.stage() > stage);
             }
             descendants.stop();
         }

@@ -52,11 +52,11 @@ impl Descendants {
     }
 
     /// Gives the rest of the command's time to programs that may be handling a SIGTERM that it has forwarded. A second
-    /// one would interrupt their clean-up.
-    pub(super) fn wait_for_clean_ups(&self) {
+    /// one would interrupt their clean-up. A signal ends the wait, because the next one would end this process.
+    pub(super) fn wait_for_clean_ups(&self, is_signalled: impl Fn() -> bool) {
         let may_clean_up =
             |(pid, started): &(u32, u64)| is_running(*pid, *started) && handles_term(*pid) && !self.is_spared(*pid);
-        while self.command_handles_term && !self.is_due() && self.listed.iter().any(may_clean_up) {
+        while self.command_handles_term && !self.is_due() && !is_signalled() && self.listed.iter().any(may_clean_up) {
             clock::pause();
         }
     }

@@ -87,6 +87,26 @@ fn a_program_that_got_the_signal_from_the_script_finishes_its_clean_up() {
     assert_eq!(std::fs::read_to_string(host.room().join("log")).unwrap(), "cleaned\n");
 }
 
+/// The program handles SIGTERM, so the client waits in case the script has forwarded it.
+#[test]
+fn signals_to_the_client_do_not_leave_a_program_behind_during_the_wait() {
+    let mut host = Host::serving(1, &[]);
+    let job = "trap exit TERM; echo $$ >$ROOM/program; while :; do sleep 0.02; done";
+    std::fs::write(host.room().join("job"), job).unwrap();
+    let script = "trap exit TERM; echo $$ >$ROOM/script; sh $ROOM/job >/dev/null 2>&1 & wait";
+    let holder = hold(&host, script);
+    let (script, program) = (pid_of(&host, "script"), pid_of(&host, "program"));
+    host.take_worker().end_by(Signal::KILL);
+    eventually("the reaping of the script", || {
+        zhit::os::Stat::of(script).is_none().then_some(())
+    });
+    // These are two different signals, because the kernel would merge equal ones.
+    signal(holder.pid(), Signal::TERM);
+    signal(holder.pid(), Signal::INT);
+    wait_for_end(program);
+    holder.wait();
+}
+
 /// The logger writes only after the shell has exited and its other program was stopped.
 #[test(wide("real time"))]
 fn a_logger_can_write_the_last_lines_of_a_trap() {
