@@ -81,4 +81,6 @@ def test_the_command_continues_after_a_bad_file_and_shares_the_web_applications_
     site.run(sys.executable, "convert.py", "cut.docx", "letter.docx", code=1)
     assert text_of(site, "letter.docx.pdf") == "Dear reader"
     assert "cannot convert cut.docx: LibreOffice cannot read this file" in site.log("run")
+    # While the replacement of a killed server takes long to start, ping reports trouble.
+    eventually("ping finds no trouble", lambda: site.start("zhit", "ping").wait() == 0)
     assert site.run("zhit", "ping", "--format", "json").count('"sandbox":true') == 1
