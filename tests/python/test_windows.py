@@ -58,8 +58,8 @@ def test_the_example_of_the_readme_runs_in_a_venv(site):
 
 
 def test_the_checks_of_all_pools_pass(site):
-    for name in "python/portable.py", "libraries/support.py":
-        site.write(f"tests/checks/{name.partition('/')[2]}", (ROOT / "tests" / name).read_text())
+    for path in ROOT / "tests/python/portable.py", ROOT / "tests/support/python/support.py":
+        site.write(f"tests/checks/{path.name}", path.read_text())
     python(site, "tests/checks/portable.py")
 
 
