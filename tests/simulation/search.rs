@@ -91,6 +91,13 @@ fn a_client_may_give_up_after_a_last_attempt_at_a_host_that_is_gone() {
     replay(&plan.parse().unwrap());
 }
 
+/// One host is gone and says so at once. The other is out of reach for the rest of the client's 5 s.
+#[test]
+fn a_refusal_does_not_restart_the_wait_for_a_first_broker() {
+    let plan = "speaks-first ReuseAddress@0 PauseBroker(Short)@4 Outage(Short)@2";
+    replay(&plan.parse().unwrap());
+}
+
 /// The new broker finds no record of the Hit, and the worker starts its request when it wakes up.
 #[test]
 fn a_request_may_start_after_its_hit_was_reported_lost() {

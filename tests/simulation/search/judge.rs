@@ -65,6 +65,8 @@ pub(super) struct Judge {
     /// When the client last read a message of its slot, or a report that the slot's worker is silent.
     accounted_at: Moment,
     news: News,
+    /// Whether the client has read anything but refusals. Until then, its 5 s run from its start.
+    was_accepted: bool,
     /// Set once the client has stopped waiting. Later news did not influence that decision.
     has_withdrawn: bool,
     /// When the client last read a message.
@@ -127,6 +129,7 @@ impl Judge {
             Message::Closed(_) => News::NotAccepted,
             _ => News::Asked,
         };
+        self.was_accepted |= !matches!(message, Message::Placement(placement) if placement.refusal.is_some());
     }
 
     pub(super) fn on_client_read(&mut self, now: Moment, message: &Message) {
@@ -288,10 +291,12 @@ pub(super) fn excuse_for_refusal(world: &World) -> Option<Excuse> {
     let has_no_host = has_one_host && judge.faults.contains(&Fault::ReuseAddress);
     // The client's own pauses never end its wait (rule A3).
     let silence = harm.broker_silence + harm.unregistered_for + harm.recoveries;
+    let waited = judge.ended_at.since(world.subject().starts_at);
     let has_found_nothing = match judge.news {
-        _ if has_no_host => judge.ended_at.since(world.subject().starts_at) >= WAIT,
+        _ if has_no_host => waited >= WAIT,
         News::NoWorker => harm.worker_absence >= WAIT,
         News::Asked => false,
+        News::NotAccepted if !judge.was_accepted => waited.min(silence) >= WAIT,
         News::NotAccepted => judge.ended_at.since(judge.heard_at) >= WAIT && silence >= WAIT,
     };
     // A queued client whose OPENED was lost gets no answer, and so keeps its old news, until the silence limit.
