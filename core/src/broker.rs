@@ -72,7 +72,7 @@ use crate::protocol::message::{
     BacklogReport, Direction, Disconnect, Drain, LayoutState, Manage, Message, Open, OperatorOrder, Recall, Records,
     RefusalReason, TurnedAway, Watch,
 };
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{Attach, HitKey, Moment, Peer, Term, WorkerInstance};
 use crate::state::WorkerState;
 use crate::unreachable::UnreachableCause;
@@ -142,7 +142,7 @@ impl Machine {
     fn handle<T>(&mut self, now: Moment, out: &mut Vec<Action>, event: impl FnOnce(&mut Self) -> T) -> T {
         self.shared.now = now;
         let interval = self.shared.config.interval;
-        if now.since(self.tick_at) > interval && !is_off(Rule::A3) {
+        if now.since(self.tick_at) > interval && !is_planted(Bug::BlamesOthersForPause) {
             // The broker's own loop was stalled, so silence during that time proves nothing.
             let ticked_at = self.tick_at.before(interval);
             self.shared.registry.restart_clocks(now);
@@ -165,7 +165,7 @@ impl Machine {
 
     /// Handles a change in a pool's availability on this host (rules Q3 to Q6).
     fn on_pool_turned(&mut self, pool: &str) {
-        if is_off(Rule::UntoldEnd) {
+        if is_planted(Bug::UntoldEnd) {
             return;
         }
         let shared = &mut self.shared;
@@ -469,11 +469,11 @@ impl Machine {
             // The client will resolve the address again, and try another host unless its request may have run (rule
             // E2). If it was trying to resume a Hit, that Hit is lost, because the Hit's host is gone.
             Message::Open(open) if open.may_start_hit() && shared.is_other_host(&open.wanted_host) => {
-                let records = (!is_off(Rule::StrangerRefuses)).then_some(Records::OfOtherHost);
+                let records = (!is_planted(Bug::StrangerRefuses)).then_some(Records::OfOtherHost);
                 shared.refuse_with(from, &open, RefusalReason::Leaving, records);
             }
             Message::Withdraw(withdraw)
-                if shared.is_other_host(&withdraw.wanted_host) && !is_off(Rule::StrangerConfirms) =>
+                if shared.is_other_host(&withdraw.wanted_host) && !is_planted(Bug::StrangerConfirms) =>
             {
                 shared.confirm_withdrawal(from, &withdraw, Records::OfOtherHost);
             }

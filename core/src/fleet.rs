@@ -42,7 +42,7 @@ use self::trial::{OldVersion, Trial};
 pub use self::verdict::VersionStatus;
 use crate::protocol::Moment;
 use crate::protocol::message::ProcessState;
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 
 /// Identifies one of a worker's servers. Within a position, newer servers have higher ids. A server that restarts after
 /// a failure keeps its id.
@@ -422,7 +422,7 @@ impl Fleet {
     /// What a Hit that begins on this server must show.
     pub fn proof_for(&self, id: ServerId) -> Proof {
         let pass_after =
-            if self.rollout.trial().is_none() || self.renewed_as(id).is_none() || is_off(Rule::FirstSuccessPasses) {
+            if self.rollout.trial().is_none() || self.renewed_as(id).is_none() || is_planted(Bug::FirstSuccessPasses) {
                 Duration::ZERO
             } else if self.may_shorten_trial() && self.policy().shrinking.is_some() {
                 PASS_SOON_AFTER

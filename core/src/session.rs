@@ -29,7 +29,7 @@ use crate::protocol::limits::{
     BROKER_REPLACED_WITHIN, FIRST_CREDIT_BYTES, INTERVAL, LIVENESS, PATIENCE, TTL, WAIT, WINDOW_BYTES,
 };
 use crate::protocol::message::{Close, CloseReason, Message, Opened, ProcessIdentity, Stall, WorkState, Working};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::route::{Route, Routing};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{HitKey, Moment, SlotId, Timing, TraceId};
@@ -456,7 +456,7 @@ impl Session {
         let last_sent = self.exchange.requests.last_sent();
         let maybe = if self.may_have_run() {
             // If the server speaks first, any message after OPENED starts the first request, without a byte of it.
-            let starts_empty = self.config.server_speaks_first && !is_off(Rule::EmptyRequestUnsent);
+            let starts_empty = self.config.server_speaks_first && !is_planted(Bug::EmptyRequestUnsent);
             let empty = u64::from(starts_empty && self.opened.is_some());
             last_sent.max(answered).max(self.exchange.resumed).max(empty)
         } else {
@@ -520,7 +520,7 @@ impl Session {
     /// Records that the user has the Hit's key. The key names the host, so from now on the Hit can only move to another
     /// slot there (rule N9). Unlike `--on`, this gives no access to a drained host or a failing worker.
     pub fn on_key_sent(&mut self) {
-        if !is_off(Rule::N9) {
+        if !is_planted(Bug::MovesLastingHit) {
             self.selector.stay();
         }
     }
@@ -537,7 +537,10 @@ impl Session {
     /// first may already have greeted the caller.
     fn may_start_over(&self) -> bool {
         let is_silent = self.exchange.replies.next() == (1, 0);
-        is_silent && self.is_opener() && self.phase.waited(self.checked_at).is_some() && !is_off(Rule::O3)
+        is_silent
+            && self.is_opener()
+            && self.phase.waited(self.checked_at).is_some()
+            && !is_planted(Bug::LosesUnstartedHit)
     }
 
     // Methods that handle timer, connection and user events.
@@ -569,7 +572,7 @@ impl Session {
     /// Sets the hosts that answer the client's listener and serve the pool. If the client is waiting at a host that has
     /// dropped out, it leaves, provided that rule O6 allows it.
     pub fn on_serving<'a>(&mut self, now: Moment, hosts: impl IntoIterator<Item = &'a String>) {
-        let serving = if is_off(Rule::UnwatchedHosts) {
+        let serving = if is_planted(Bug::UnwatchedHosts) {
             BTreeSet::new()
         } else {
             hosts.into_iter().cloned().collect()
@@ -592,7 +595,7 @@ impl Session {
         if self.outcome().is_some() {
             return;
         }
-        if now.since(self.checked_at) > self.config.interval * 2 && !is_off(Rule::A3) {
+        if now.since(self.checked_at) > self.config.interval * 2 && !is_planted(Bug::BlamesOthersForPause) {
             self.silence.on_suspended(now);
             match &mut self.phase {
                 Phase::Asking(asking) => asking.wait.on_suspended(now),
@@ -813,7 +816,7 @@ impl Session {
         let has_sent = asking.opens.sent().is_some();
         if !has_sent && *asking.wait.why() == NoSlot::Unknown {
             self.end(Outcome::NoBroker);
-        } else if has_sent && is_opener && !is_off(Rule::O6) {
+        } else if has_sent && is_opener && !is_planted(Bug::UnconfirmedNoSlot) {
             asking.opens.on_wait_over();
             self.silence.on_new_question(now);
             self.on_send_event(now, SendEvent::PhaseBegan);

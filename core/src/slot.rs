@@ -12,7 +12,7 @@ use crate::protocol::message::{
     Close, CloseReason, ClosedReason, DeclineReason, Declined, Offer, Open, Opened, Probe, ProcessIdentity, Readiness,
     Register, Released, State,
 };
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::time::{earliest, milliseconds};
 use crate::protocol::{Attach, HitKey, Message, Moment, Peer, SlotId};
 use crate::state::Step;
@@ -154,7 +154,7 @@ impl Slot {
     /// Call this only after the Hit of one of the listener's clients. The next one usually expects the same deadline.
     pub fn offer(&mut self, key: impl FnOnce() -> Option<HitKey>) -> Option<Message> {
         // If the broker knows of the last Hit, it leases the slot to a waiting client before it sends RELEASED.
-        let is_wanted = self.report_end_at.is_some() && !is_off(Rule::Starving);
+        let is_wanted = self.report_end_at.is_some() && !is_planted(Bug::Starving);
         let is_idle = self.hit.is_none() && self.offer.is_none() && !is_wanted;
         if !is_idle || self.registration.is_draining() || self.registration.broker.is_none() {
             return None;
@@ -316,9 +316,13 @@ impl Slot {
         let is_ended = |(key, attach): &(HitKey, Attach)| *key == open.hit && open.attach <= *attach;
         match &self.hit {
             // Rule L17: a newer broker may have leased the Hit to another slot.
-            _ if open.term < self.registration.term() && !is_off(Rule::L17) => Some(DeclineReason::StaleTerm),
+            _ if open.term < self.registration.term() && !is_planted(Bug::AcceptsStaleTerm) => {
+                Some(DeclineReason::StaleTerm)
+            }
             _ if self.ended_hits.iter().any(is_ended) => Some(DeclineReason::Ended),
-            Some(_) if !is_off(Rule::DoubleLease) && !is_off(Rule::O7) => Some(DeclineReason::Busy),
+            Some(_) if !is_planted(Bug::DoubleLease) && !is_planted(Bug::TakesHitAfterOffer) => {
+                Some(DeclineReason::Busy)
+            }
             _ if self.registration.is_draining() => Some(DeclineReason::Draining),
             _ if !open.may_start_hit() => Some(DeclineReason::Unknown),
             _ => None,

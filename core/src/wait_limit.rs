@@ -22,7 +22,7 @@ use self::served::Served;
 use self::waiting::{Answer, Waiting};
 use crate::protocol::Moment;
 use crate::protocol::message::Placement;
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::session::Session;
 
 /// How long other hosts get to offer their idle or sleeping slots with ROOM. They do not answer if they have none.
@@ -208,7 +208,7 @@ impl<K: Copy + Ord> WaitLimit<K> {
         };
         let (pool, host) = (caller.pool.clone(), host.map(str::to_owned));
         let is_full = placement.slots > 0 && placement.busy >= placement.slots;
-        if is_full || is_off(Rule::RefusesWithoutSlots) {
+        if is_full || is_planted(Bug::RefusesWithoutSlots) {
             // Other clients have all the slots, so the pool is older than this listener.
             self.on_started(&pool);
         }
@@ -227,7 +227,7 @@ impl<K: Copy + Ord> WaitLimit<K> {
         let answer = Answer {
             slots: (slots > 0 && !is_recovering).then_some(slots as usize),
             unleased: slots.saturating_sub(placement.busy) as usize,
-            wakes_servers: placement.wakes_servers == Some(true) && !is_off(Rule::RefusesWithoutSlots),
+            wakes_servers: placement.wakes_servers == Some(true) && !is_planted(Bug::RefusesWithoutSlots),
             was_full: is_full || waiting.was_full(host.as_deref()),
         };
         // Needed by: brokers of 0.14.0, which do not say whether an unleased slot is asleep or has failed. As in that
@@ -303,11 +303,12 @@ impl<K: Copy + Ord> WaitLimit<K> {
 
     fn judge(&self, waiting: &Waiting<K>, id: K, caller: &Caller, max: usize) -> Verdict {
         let (may_find_room, recovered_at) = match &caller.standing {
-            Standing::InBacklog if waiting.len() <= max || is_off(Rule::UnlimitedBacklog) => return Verdict::Admit,
+            Standing::InBacklog if waiting.len() <= max || is_planted(Bug::UnlimitedBacklog) => return Verdict::Admit,
             Standing::InBacklog => return Verdict::AskBroker,
-            Standing::Queued { host, may_move } => {
-                (*may_move && !is_off(Rule::RefusesBeforeRoom), self.recovering.get(host))
-            }
+            Standing::Queued { host, may_move } => (
+                *may_move && !is_planted(Bug::RefusesBeforeRoom),
+                self.recovering.get(host),
+            ),
             // The answers to the callers that `--limit` has let through may report a wake, or unleased slots.
             Standing::Postponed | Standing::Asking { .. } => {
                 (waiting.is_anybody_asking(), self.recovering.values().max())

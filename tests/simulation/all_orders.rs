@@ -16,7 +16,7 @@ use zhit_core::broker::{Action, Config, EarlierState, Machine, ThreadActivity};
 use zhit_core::protocol::ids::WorkerInstance;
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS, WINDOW_BYTES};
 use zhit_core::protocol::message::{AckPoint, Channel, Close, CloseReason, Open, Packet, Register, Segment};
-use zhit_core::protocol::mutation::{Rule, switch_off};
+use zhit_core::protocol::mutation::{Bug, plant};
 use zhit_core::protocol::{
     Attach, Attempt, DirId, HitKey, Incarnation, Message, Moment, Peer, SlotId, Status, Term, WorkerId,
 };
@@ -587,16 +587,20 @@ fn assert_no_hit_starts_twice(start: &World) {
     assert!(states > 10_000, "the search has visited only {states} states");
 }
 
-/// Proves that the search can fail: without one of these rules, it finds a Hit that starts twice.
+/// Proves that the search can fail: with any one of these bugs, it finds a Hit that starts twice.
 #[test(wide("mutations"))]
 fn the_search_notices_a_missing_rule() {
-    for rule in [Rule::L16, Rule::L17, Rule::L18] {
-        switch_off(Some(rule));
+    for bug in [
+        Bug::RecordsAfterSending,
+        Bug::AcceptsStaleTerm,
+        Bug::UsesUnconfirmedSlot,
+    ] {
+        plant(Some(bug));
         let (states, twice) = search(&World::new(1, 0));
-        switch_off(None);
+        plant(None);
         let twice = twice.unwrap_or_else(|| {
-            panic!("the search does not notice that rule {rule:?} is off: no Hit starts twice in {states} states")
+            panic!("the search does not notice the bug {bug:?}: no Hit starts twice in {states} states")
         });
-        println!("{rule:?}: after {states} states\n  {}", twice.join("\n  "));
+        println!("{bug:?}: after {states} states\n  {}", twice.join("\n  "));
     }
 }

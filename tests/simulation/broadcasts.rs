@@ -38,32 +38,32 @@ fn every_seed_keeps_the_promises() {
 #[cfg(debug_assertions)]
 #[test(wide("mutations"))]
 fn a_missing_rule_is_noticed() {
-    use zhit_core::protocol::mutation::Rule;
-    for rule in [
-        Rule::B1,
-        Rule::B2,
-        Rule::ForgottenStatus,
-        Rule::UntoldDrop,
-        Rule::CrowdedOut,
-        Rule::B4,
-        Rule::CountedTwice,
-        Rule::A3,
-        Rule::B6,
-        Rule::B7,
-        Rule::UncancelledHung,
-        Rule::B8,
-        Rule::EarlyAnswer,
-        Rule::B9,
-        Rule::EndlessBlock,
-        Rule::SilentGap,
-        Rule::B10,
-        Rule::B11,
-        Rule::B12,
-        Rule::B13,
-        Rule::RelayGivesUp,
-        Rule::B14,
-        Rule::AsksAfterPause,
+    use zhit_core::protocol::mutation::Bug;
+    for bug in [
+        Bug::RosterReplacesList,
+        Bug::RunsRepeatedAsk,
+        Bug::ForgottenStatus,
+        Bug::UntoldDrop,
+        Bug::CrowdedOut,
+        Bug::CountsEveryAnswer,
+        Bug::CountedTwice,
+        Bug::BlamesOthersForPause,
+        Bug::StartsAfterDeadline,
+        Bug::IgnoresEarlyCancel,
+        Bug::UncancelledHung,
+        Bug::AcceptsRepeatedPart,
+        Bug::EarlyAnswer,
+        Bug::NoBackpressure,
+        Bug::EndlessBlock,
+        Bug::SilentGap,
+        Bug::UncheckedRelay,
+        Bug::SkipsNoHost,
+        Bug::NoBatchWait,
+        Bug::GivesUpBeforeTurn,
+        Bug::RelayGivesUp,
+        Bug::StopAfterIgnoresOutage,
+        Bug::AsksAfterPause,
     ] {
-        SIMULATOR.check_that_seeds_notice(rule);
+        SIMULATOR.check_that_seeds_notice(bug);
     }
 }

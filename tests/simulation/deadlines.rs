@@ -104,22 +104,22 @@ fn a_seed_replays_identically() {
 
 #[cfg(debug_assertions)]
 mod mutations {
-    use zhit_core::protocol::mutation::Rule;
+    use zhit_core::protocol::mutation::Bug;
 
     use super::SIMULATOR;
 
     #[test(wide("mutations"))]
     fn missing_d1_is_noticed() {
-        SIMULATOR.check_that_seeds_notice(Rule::D1);
+        SIMULATOR.check_that_seeds_notice(Bug::EndlessStall);
     }
 
     #[test(wide("mutations"))]
     fn judging_by_acknowledgements_is_noticed() {
-        SIMULATOR.check_that_seeds_notice(Rule::AckedIsRead);
+        SIMULATOR.check_that_seeds_notice(Bug::AckedIsRead);
     }
 
     #[test(wide("mutations"))]
     fn blaming_a_caller_for_an_outage_is_noticed() {
-        SIMULATOR.check_that_seeds_notice(Rule::SilenceCounts);
+        SIMULATOR.check_that_seeds_notice(Bug::SilenceCounts);
     }
 }

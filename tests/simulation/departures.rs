@@ -61,48 +61,48 @@ fn a_seed_replays_identically() {
 #[cfg(debug_assertions)]
 #[test(wide("mutations"))]
 fn each_missing_rule_is_noticed() {
-    use zhit_core::protocol::mutation::{Rule, switch_off};
+    use zhit_core::protocol::mutation::{Bug, plant};
 
-    for rule in [Rule::UntoldEnd, Rule::UnwatchedHosts] {
-        switch_off(Some(rule));
+    for bug in [Bug::UntoldEnd, Bug::UnwatchedHosts] {
+        plant(Some(bug));
         let breaks = |seed| world::run(seed, false).is_err_and(|broken| broken.invariant == world::NO_DELAY);
         let is_noticed = (0..48).any(breaks);
-        switch_off(None);
-        assert!(is_noticed, "no seed notices {rule:?}");
+        plant(None);
+        assert!(is_noticed, "no seed notices {bug:?}");
     }
-    for (rule, promise) in [
-        (Rule::Q6, failing::STEPS_BACK),
-        (Rule::EndlessHold, failing::STAYS_IN_USE),
+    for (bug, promise) in [
+        (Bug::NeverStepsBack, failing::STEPS_BACK),
+        (Bug::EndlessHold, failing::STAYS_IN_USE),
     ] {
-        switch_off(Some(rule));
+        plant(Some(bug));
         let breaks = |seed| world::run_failing(seed, false).is_err_and(|broken| broken.invariant == promise);
         let is_noticed = (0..48).any(breaks);
-        switch_off(None);
-        assert!(is_noticed, "no seed notices {rule:?}");
+        plant(None);
+        assert!(is_noticed, "no seed notices {bug:?}");
     }
-    for rule in [Rule::Q6, Rule::SteadyTestHits] {
-        switch_off(Some(rule));
+    for bug in [Bug::NeverStepsBack, Bug::SteadyTestHits] {
+        plant(Some(bug));
         let result = crashes::run_broken_host(1, false);
-        switch_off(None);
+        plant(None);
         let is_noticed = result.is_err_and(|broken| broken.invariant == crashes::FEW_FAILURES);
-        assert!(is_noticed, "a quiet pool does not notice {rule:?}");
+        assert!(is_noticed, "a quiet pool does not notice {bug:?}");
     }
     // These seeds have Hits with three requests, and crash at the first, second and third request respectively.
     for seed in [2, 4, 6] {
-        switch_off(Some(Rule::AnyResultResets));
+        plant(Some(Bug::AnyResultResets));
         let result = crashes::run_broken_host(seed, false);
-        switch_off(None);
+        plant(None);
         let is_noticed = result.is_err_and(|broken| broken.invariant == crashes::FEW_FAILURES);
         assert!(
             is_noticed,
             "seed {seed} does not notice that any result resets the count"
         );
     }
-    for rule in [Rule::Q4, Rule::Q5] {
-        switch_off(Some(rule));
+    for bug in [Bug::UsesWorkerWithoutProgram, Bug::IgnoresDrain] {
+        plant(Some(bug));
         let breaks = |seed| world::run_maintenance(seed, false).is_err_and(|broken| broken.invariant == world::NO_HIT);
         let is_noticed = (0..48).any(breaks);
-        switch_off(None);
-        assert!(is_noticed, "no seed notices {rule:?}");
+        plant(None);
+        assert!(is_noticed, "no seed notices {bug:?}");
     }
 }

@@ -43,38 +43,38 @@ fn a_seed_replays_identically() {
     SIMULATOR.check_determinism(40);
 }
 
-/// Proves that the simulator can fail: with any one of these rules switched off, some seed must notice.
+/// Proves that the simulator can fail: with any one of these bugs planted, some seed must notice.
 #[cfg(debug_assertions)]
 mod mutations {
-    use zhit_core::protocol::mutation::Rule;
+    use zhit_core::protocol::mutation::Bug;
 
     use super::SIMULATOR;
 
     macro_rules! noticed {
-        ($($name:ident: $rule:ident),+ $(,)?) => { $(
+        ($($name:ident: $bug:ident),+ $(,)?) => { $(
             #[test(wide("mutations"))]
             fn $name() {
-                SIMULATOR.check_that_seeds_notice(Rule::$rule);
+                SIMULATOR.check_that_seeds_notice(Bug::$bug);
             }
         )+ };
     }
 
     noticed! {
-        ignored_credit_is_noticed: Credit,
-        missing_s1_is_noticed: S1,
-        missing_s2_is_noticed: S2,
-        missing_o1_is_noticed: O1,
-        missing_o2_is_noticed: O2,
-        missing_o3_is_noticed: O3,
-        missing_o4_is_noticed: O4,
-        missing_o5_is_noticed: O5,
-        missing_o6_is_noticed: O6,
-        missing_o7_is_noticed: O7,
+        ignored_credit_is_noticed: IgnoresCredit,
+        missing_s1_is_noticed: UnorderedStream,
+        missing_s2_is_noticed: FreeEmptyRequests,
+        missing_o1_is_noticed: LeasesWithoutLookup,
+        missing_o2_is_noticed: RecordsAfterHandler,
+        missing_o3_is_noticed: LosesUnstartedHit,
+        missing_o4_is_noticed: IgnoresPredecessor,
+        missing_o5_is_noticed: RepeatsOpenForever,
+        missing_o6_is_noticed: UnconfirmedNoSlot,
+        missing_o7_is_noticed: TakesHitAfterOffer,
         a_starving_client_is_noticed: Starving,
-        missing_o8_is_noticed: O8,
-        missing_a2_is_noticed: A2,
-        missing_a3_is_noticed: A3,
-        missing_r1_is_noticed: R1,
+        missing_o8_is_noticed: AcceptsOldAttach,
+        missing_a2_is_noticed: BusyCountsAsHung,
+        missing_a3_is_noticed: BlamesOthersForPause,
+        missing_r1_is_noticed: StaysOnDeadRoute,
         a_lost_end_is_noticed: LostEnd,
         a_double_lease_is_noticed: DoubleLease,
     }

@@ -23,8 +23,13 @@ fn a_seed_replays_identically() {
 #[cfg(debug_assertions)]
 #[test(wide("mutations"))]
 fn a_missing_rule_is_noticed() {
-    use zhit_core::protocol::mutation::Rule;
-    for rule in [Rule::L12, Rule::L13, Rule::L14, Rule::A3] {
-        SIMULATOR.check_that_seeds_notice(rule);
+    use zhit_core::protocol::mutation::Bug;
+    for bug in [
+        Bug::KeepsStaleVote,
+        Bug::IgnoresNonVoters,
+        Bug::KillsWithoutRecheck,
+        Bug::BlamesOthersForPause,
+    ] {
+        SIMULATOR.check_that_seeds_notice(bug);
     }
 }

@@ -43,50 +43,50 @@ fn a_seed_replays_identically() {
     SIMULATOR.check_determinism(4);
 }
 
-/// Proves that each check can fail: with one rule switched off, some seed must break the promise that depends on it.
+/// Proves that each check can fail: with one bug planted, some seed must break the promise that depends on it.
 #[cfg(debug_assertions)]
 mod mutations {
-    use zhit_core::protocol::mutation::{Rule, switch_off};
+    use zhit_core::protocol::mutation::{Bug, plant};
 
     use super::judge::{IN_ORDER, NOT_IDLE, TURNS};
     use crate::seeds::{BrokenPromise, Summary};
 
     const SEEDS: u64 = 150;
 
-    fn check(rule: Rule, promise: &str) {
-        check_with(super::run, rule, promise);
+    fn check(bug: Bug, promise: &str) {
+        check_with(super::run, bug, promise);
     }
 
-    pub(super) fn check_with(run: fn(u64, bool) -> Result<Summary, BrokenPromise>, rule: Rule, promise: &str) {
-        switch_off(Some(rule));
+    pub(super) fn check_with(run: fn(u64, bool) -> Result<Summary, BrokenPromise>, bug: Bug, promise: &str) {
+        plant(Some(bug));
         let breaks = |seed| run(seed, false).is_err_and(|broken| broken.invariant == promise);
         let is_noticed = (0..SEEDS).any(breaks);
-        switch_off(None);
-        assert!(is_noticed, "without {rule:?}, none of {SEEDS} seeds breaks {promise:?}");
+        plant(None);
+        assert!(is_noticed, "with {bug:?}, none of {SEEDS} seeds breaks {promise:?}");
     }
 
     #[test(wide("mutations"))]
     fn holding_callers_back_while_a_slot_is_idle_is_noticed() {
-        check(Rule::HoldsBesideRoom, NOT_IDLE);
+        check(Bug::HoldsBesideRoom, NOT_IDLE);
     }
 
     #[test(wide("mutations"))]
     fn an_idle_slot_of_another_host_is_noticed() {
-        check(Rule::UntoldRoom, NOT_IDLE);
+        check(Bug::UntoldRoom, NOT_IDLE);
     }
 
     #[test(wide("mutations"))]
     fn holding_callers_back_while_other_clients_wait_is_noticed() {
-        check(Rule::HoldsBesideOthers, IN_ORDER);
+        check(Bug::HoldsBesideOthers, IN_ORDER);
     }
 
     #[test(wide("mutations"))]
     fn a_starving_client_is_noticed() {
-        check(Rule::Starving, IN_ORDER);
+        check(Bug::Starving, IN_ORDER);
     }
 
     #[test(wide("mutations"))]
     fn a_host_that_misses_its_turns_is_noticed() {
-        check(Rule::NoTurns, TURNS);
+        check(Bug::NoTurns, TURNS);
     }
 }

@@ -9,9 +9,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, Once};
 
-use zhit_core::protocol::mutation::{Rule, switch_off};
+use zhit_core::protocol::mutation::{Bug, plant};
 
-/// With a rule switched off, one of this many seeds must fail. If the usual plans rarely exercise a rule, add a plan
+/// With a bug planted, one of this many seeds must fail. If the usual plans rarely reach its code, add a plan
 /// that does.
 const MUTATION_SEEDS: u64 = 1000;
 
@@ -154,17 +154,15 @@ impl Simulator {
         }
     }
 
-    /// Checks that at least one seed fails if this rule is switched off.
-    pub(crate) fn check_that_seeds_notice(self, rule: Rule) {
-        switch_off(Some(rule));
+    /// Checks that at least one seed fails if this bug is planted.
+    pub(crate) fn check_that_seeds_notice(self, bug: Bug) {
+        plant(Some(bug));
         let found = (0..MUTATION_SEEDS).find_map(|seed| self.run(seed, false).err().map(|broken| (seed, broken)));
-        switch_off(None);
+        plant(None);
         let Some((seed, broken)) = found else {
-            panic!(
-                "no seed notices that rule {rule:?} is off: all of {MUTATION_SEEDS} pass; add a plan that tests this rule"
-            )
+            panic!("no seed notices the bug {bug:?}: all of {MUTATION_SEEDS} pass; add a plan that exposes it")
         };
         let detail: String = broken.detail.chars().take(300).collect();
-        println!("{rule:?}: found by seed {seed}: {}: {detail}", broken.invariant);
+        println!("{bug:?}: found by seed {seed}: {}: {detail}", broken.invariant);
     }
 }

@@ -12,7 +12,7 @@ use super::stream::Limits;
 use crate::protocol::ids::{BroadcastId, Peer, ReturnPath, Side, WorkerInstance};
 use crate::protocol::limits::{ANSWER_KEPT_FOR, BROADCASTS_PENDING_MAX, BROADCASTS_REMEMBERED_MAX};
 use crate::protocol::message::{Answer, Ask, Cancel, Channel, Message, Standing, WorkState};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Moment, Status};
 
@@ -180,7 +180,7 @@ impl Broadcasts {
             return out.push(Action::Send(answer));
         }
         if let Some(entry) = self.find(ask.id)
-            && !is_off(Rule::B2)
+            && !is_planted(Bug::RunsRepeatedAsk)
         {
             return entry.on_ask(now, ask, out);
         }
@@ -211,7 +211,7 @@ impl Broadcasts {
             status: Some(Status::Cancelled),
             ..refusal("the command did not start")
         };
-        if self.find(id).is_none() && !is_off(Rule::B7) {
+        if self.find(id).is_none() && !is_planted(Bug::IgnoresEarlyCancel) {
             let new = Entry::cancelled(now, member, &cancel, dropped(), self.retention);
             self.make_room();
             self.entries.push_back(new);
@@ -362,7 +362,7 @@ impl Broadcasts {
     /// Forgets the oldest finished broadcasts if there are too many. Confirmed ones never displace unconfirmed ones,
     /// whose issuers may still ask again.
     fn make_room(&mut self) {
-        if is_off(Rule::CrowdedOut) {
+        if is_planted(Bug::CrowdedOut) {
             return self.forget_oldest(Entry::has_run);
         }
         self.forget_oldest(|entry| entry.is_confirmed);
@@ -383,7 +383,7 @@ impl Broadcasts {
 
 /// Returns the answer to send if it is too late to start the request (rule B6).
 pub fn expired(now: Moment, ask: &Ask) -> Option<Answer> {
-    let is_late = ask.start_before.is_some_and(|end| now.as_micros() >= end) && !is_off(Rule::B6);
+    let is_late = ask.start_before.is_some_and(|end| now.as_micros() >= end) && !is_planted(Bug::StartsAfterDeadline);
     is_late.then(|| Answer {
         id: ask.id,
         status: Some(Status::Deadline),

@@ -23,7 +23,7 @@ use super::{Batch, Mode, Targets};
 use crate::protocol::ids::{self, BroadcastId};
 use crate::protocol::limits::MEMBERS_LISTED_MAX;
 use crate::protocol::message::{Answer, Cancel, Channel, Condition, Confirm, Fate, Ran, WorkState};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{Message, Moment, Status};
 use crate::text::human::span;
 
@@ -329,7 +329,7 @@ impl Coordinator {
         let index = *self.indices.get(&(host, worker))?;
         let verdict = &self.recipients[index].verdict;
         let was_lost = matches!(verdict, Some(BroadcastVerdict::Unreachable(_)));
-        let again = is_off(Rule::B4) || (was_lost && is_off(Rule::CountedTwice));
+        let again = is_planted(Bug::CountsEveryAnswer) || (was_lost && is_planted(Bug::CountedTwice));
         (verdict.is_none() || again).then_some(index)
     }
 
@@ -387,7 +387,7 @@ impl Coordinator {
     /// Restarts all clocks if this process was stopped (rule A3). For the next [`CHECK_EVERY`], messages may still date
     /// from the pause, so no decision is based on them.
     fn check_own_pause(&mut self, now: Moment) {
-        if now.since(self.tick_at) > self.config.interval + CHECK_EVERY && !is_off(Rule::A3) {
+        if now.since(self.tick_at) > self.config.interval + CHECK_EVERY && !is_planted(Bug::BlamesOthersForPause) {
             self.woke_at = now;
             self.hosts.iter_mut().for_each(|host| host.contact.restart_clock(now));
             self.recipients.iter_mut().for_each(Recipient::restart_clocks);
@@ -489,7 +489,7 @@ impl Coordinator {
         for &index in indices {
             let recipient = &self.recipients[index];
             let is_open = recipient.verdict.is_none();
-            let may_run = recipient.may_still_run() && !is_off(Rule::UncancelledHung);
+            let may_run = recipient.may_still_run() && !is_planted(Bug::UncancelledHung);
             if recipient.can_cancel && (is_open || may_run) {
                 able.push(index);
             } else if is_open {

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use crate::protocol::HitId;
 use crate::protocol::limits::END_ORDERS_KEPT;
 use crate::protocol::message::{EndHit, EndResult};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 
 /// The command id, the Hit and the answer of each order, oldest first.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +20,7 @@ impl EndOrders {
             return *result;
         }
         let result = follow();
-        if order.id != 0 && result != EndResult::Unregistered && !is_off(Rule::N5) {
+        if order.id != 0 && result != EndResult::Unregistered && !is_planted(Bug::RepeatsEndHit) {
             if self.0.len() == END_ORDERS_KEPT {
                 self.0.pop_front();
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::protocol::limits::{ENDED_KEYS_MAX, SEQ_UNKNOWN, records_kept_for};
 use crate::protocol::message::{Closed, ClosedReason, LastHit, Message, Open};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{Attach, Attempt, HitKey, Moment};
 
 /// The maximum number of Hits for which the broker remembers why a handler or operator ended them. Each note can take 4
@@ -232,7 +232,7 @@ impl EndedHits {
     /// Forgets expired Hits. Entries are in insertion order, so a Hit behind one with a longer ttl is forgotten a
     /// little late.
     pub(super) fn expire(&mut self, now: Moment) {
-        if now < self.all_kept_until && !is_off(Rule::ForgetsInPause) {
+        if now < self.all_kept_until && !is_planted(Bug::ForgetsInPause) {
             return;
         }
         while self.order.front().is_some_and(|(.., until)| *until <= now) {

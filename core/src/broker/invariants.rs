@@ -1,7 +1,7 @@
 //! Lets tests check the indexes and counters that the broker's parts maintain by hand.
 
 use super::Machine;
-use crate::protocol::mutation::is_any_off;
+use crate::protocol::mutation::is_any_planted;
 
 impl Machine {
     /// Recomputes the indexes and counters of the registry, the leases and the queue. Only tests call this.
@@ -12,7 +12,7 @@ impl Machine {
     ///
     /// If a stored value differs from the recomputed one.
     pub fn check_invariants(&self) {
-        if is_any_off() {
+        if is_any_planted() {
             return;
         }
         self.shared.registry.check_invariants();

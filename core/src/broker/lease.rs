@@ -12,7 +12,7 @@ use super::queue::PendingOpen;
 use super::registry::SlotKey;
 use crate::protocol::head::{Command, Head};
 use crate::protocol::message::{Closed, Declined, LastHit, Open};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Attempt, HitId, HitKey, Moment, Peer};
 
@@ -164,8 +164,11 @@ impl Lease {
     /// the lease (rule N2).
     pub(super) fn given_up_by(&self, open: &Open) -> Option<Attach> {
         let attach = self.tenure.attach;
-        (open.may_start_hit() && attach != Attach::UNKNOWN && attach < open.attach && !is_off(Rule::N2))
-            .then_some(attach)
+        (open.may_start_hit()
+            && attach != Attach::UNKNOWN
+            && attach < open.attach
+            && !is_planted(Bug::RevivesAbandonedLease))
+        .then_some(attach)
     }
 
     /// Keeps the newest OPEN of a client that has given up this lease.
@@ -188,7 +191,7 @@ impl Lease {
 
     /// Whether the slot's OPENED or CLOSED with this attach number is about an earlier lease or client (rule N2).
     pub(super) fn is_earlier(&self, attach: Attach) -> bool {
-        (Attach::FIRST..self.tenure.attach).contains(&attach) && !is_off(Rule::N2)
+        (Attach::FIRST..self.tenure.attach).contains(&attach) && !is_planted(Bug::RevivesAbandonedLease)
     }
 
     /// Whether the slot should not serve this attach number, because its client or the broker has given it up (rules N2
@@ -199,7 +202,10 @@ impl Lease {
 
     /// Records what the slot's CLOSED says about the requests (rule N3).
     pub(super) fn on_closed(&mut self, closed: &Closed) {
-        if closed.attach != Attach::HOLDER && !self.is_earlier(closed.attach) && !is_off(Rule::N3) {
+        if closed.attach != Attach::HOLDER
+            && !self.is_earlier(closed.attach)
+            && !is_planted(Bug::ForgetsStartedRequests)
+        {
             self.tenure.end = Some(End::of_lease(closed));
         }
     }
@@ -230,7 +236,7 @@ impl Lease {
     /// Whether the slot may still accept a reminder that the broker sent after the declined OPEN (rule E5).
     pub(super) fn may_accept_after(&self, declined: &Declined) -> bool {
         match declined.reminders {
-            Some(answered) => answered != self.tenure.reminders && !is_off(Rule::E5),
+            Some(answered) => answered != self.tenure.reminders && !is_planted(Bug::MovesBeforeReminder),
             // The slot is leaving, or too old to say which OPEN it declines. Needed by: workers up to 0.12.0.
             None => false,
         }
@@ -373,7 +379,7 @@ impl Lease {
     pub(super) fn abandon_if_unused(&mut self, client: Peer) -> Option<Attach> {
         let (attach, _) = self.client.filter(|(_, known)| *known == client && self.is_new)?;
         self.is_new = false;
-        self.tenure.abandoned = (!is_off(Rule::N7)).then_some(attach);
+        self.tenure.abandoned = (!is_planted(Bug::ForwardsStaleOpened)).then_some(attach);
         Some(attach)
     }
 

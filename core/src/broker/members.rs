@@ -16,7 +16,7 @@ use crate::protocol::message::{
     Check, Condition, Disconnect, Fate, ListedWorker, Message, PongWorker, Ran, Reentry, Register, Registered, Roll,
     Roster,
 };
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::time::milliseconds;
 use crate::state::{RanBroadcast, WorkerState};
 
@@ -227,7 +227,7 @@ impl Members {
     fn register_slot(&mut self, shared: &mut Shared, leasing: &mut Leasing, from: Peer, register: &Register) {
         let answer = answer_to(shared, leasing, register);
         shared.send(from, Message::Registered(answer));
-        if register.term != shared.config.term && !is_off(Rule::L18) {
+        if register.term != shared.config.term && !is_planted(Bug::UsesUnconfirmedSlot) {
             // Rule L18: the slot may still accept a lease from another broker. The answer tells it this broker's term,
             // and it then registers again. If the slot knows a higher term, this broker must exit (rule L10).
             self.highest_term = self.highest_term.max(register.term);

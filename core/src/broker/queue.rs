@@ -13,7 +13,7 @@ use super::owners::HitsPerOwner;
 use crate::protocol::ids::Side;
 use crate::protocol::limits::{GAVE_UP_MAX, WAITING_LISTED_MAX};
 use crate::protocol::message::{Open, Packet, PoolQueue, Waiting};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{HitKey, Moment, Peer};
 
@@ -101,7 +101,7 @@ impl PendingOpen {
 
     /// Like [`waited`](Self::waited), but a guest's time does not start over whenever it repeats OPEN.
     pub(super) fn queued_for(&self, now: Moment) -> Duration {
-        if is_off(Rule::RestartedHold) {
+        if is_planted(Bug::RestartedHold) {
             return self.waited(now);
         }
         self.waited(now).max(now.since(self.ticket.0))
@@ -150,7 +150,7 @@ impl Line {
     /// The line's position among all lines, or `None` if it is empty.
     fn sort_key(&self, origin: &str) -> Option<LineSortKey> {
         let (ticket, _) = self.waiting.front()?;
-        let round = if is_off(Rule::NoTurns) { 0 } else { self.round };
+        let round = if is_planted(Bug::NoTurns) { 0 } else { self.round };
         Some((round, *ticket, origin.to_owned()))
     }
 

@@ -9,7 +9,7 @@ use super::queue::PendingOpen;
 use super::registry::SlotKey;
 use crate::protocol::limits::{TTL, WAITING_PER_BROKER_MAX, records_kept_for};
 use crate::protocol::message::LastHit;
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{Attach, HitId, HitKey, Moment, SlotId, WorkerInstance};
 use crate::state::{LeaseRecord, WorkerState};
 
@@ -85,7 +85,7 @@ impl Recovery {
         let mut last_of_slot = BTreeMap::new();
         let mut last_of_hit = BTreeMap::new();
         for lease in earlier.leases {
-            if is_off(Rule::OldLeaseIgnored) && !is_recent(now, lease) {
+            if is_planted(Bug::OldLeaseIgnored) && !is_recent(now, lease) {
                 continue;
             }
             last_of_hit.insert(lease.key, lease);
@@ -129,7 +129,7 @@ impl Recovery {
     fn read_slot(&mut self, worker: &WorkerState, number: u32, last: &LastHit, newest: Option<&LeaseRecord>) {
         let slot = (worker.member, number);
         let has_moved = last.started == 0 && newest.is_some_and(|lease| lease.slot != Some(slot));
-        if has_moved && !is_off(Rule::E3) {
+        if has_moved && !is_planted(Bug::BelievesAnySlot) {
             self.superseded.insert(slot, (last.key, last.attach));
             return;
         }

@@ -13,7 +13,7 @@ pub(super) use self::demand::Reserve;
 pub(super) use self::failing::Among;
 use crate::protocol::ids::Side;
 use crate::protocol::message::{LayoutState, PongWorker, Processes, Readiness, Register, ServerState, Work};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{HitKey, Incarnation, Moment, Peer, SlotId, WorkerInstance};
 
@@ -215,7 +215,7 @@ impl RegisteredWorker {
 
     /// Whether it cannot start its program (rule Q4).
     pub(super) fn lacks_program(&self) -> bool {
-        self.server.0 == ServerState::NoProgram && !is_off(Rule::Q4)
+        self.server.0 == ServerState::NoProgram && !is_planted(Bug::UsesWorkerWithoutProgram)
     }
 
     /// Whether it [stays](Self::stays) and can serve Hits, either now or once its server has started.
@@ -274,7 +274,7 @@ impl RegisteredWorker {
     /// Whether a busy slot is hung (rule A2), meaning that an event loop has been stalled for the patience or that the
     /// handler is hung. A long computation does not stall the slot's loop, because the handler is a separate process.
     fn is_hung(&self, now: Moment, number: u32, patience: Duration) -> bool {
-        if is_off(Rule::A2) {
+        if is_planted(Bug::BusyCountsAsHung) {
             return now.since(self.last_message_at) >= patience;
         }
         let activity = self.loops.get(number as usize);

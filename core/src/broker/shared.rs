@@ -13,7 +13,7 @@ use crate::protocol::message::{
     AckPoint, Ask, Cancel, Close, CloseReason, Confirm, Drain, Manage, Message, Open, Placement, Probe, PullOutput,
     Records, RefusalReason, Registered, ServerState, Withdraw,
 };
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Attempt, DirId, HitKey, Moment, Peer, SlotId, Term, WorkerInstance};
 use crate::state::LeaseRecord;
@@ -142,8 +142,8 @@ impl Shared {
     /// Tells a client that this slot answers its attempt, and whether the slot's worker is silent (rule N6).
     pub(super) fn leased_placement(&self, (member, number): SlotKey, hit: HitKey, attempt: Attempt) -> Placement {
         let worker = self.registry.worker(member);
-        let is_silent =
-            !is_off(Rule::N6) && worker.is_some_and(|worker| worker.is_silent(self.now, self.config.silence_max()));
+        let is_silent = !is_planted(Bug::UntoldSilence)
+            && worker.is_some_and(|worker| worker.is_silent(self.now, self.config.silence_max()));
         Placement {
             hit,
             attempt,
@@ -187,7 +187,7 @@ impl Shared {
 
     /// Whether only [pinned](Open::is_pinned) clients get the slots of this pool.
     pub(super) fn is_drained(&self, pool: &str) -> bool {
-        self.drain.is_some() && !self.registry.is_private(pool) && !is_off(Rule::Q5)
+        self.drain.is_some() && !self.registry.is_private(pool) && !is_planted(Bug::IgnoresDrain)
     }
 
     /// Whether this broker started so recently that NEWS from other hosts and heartbeats from listeners may not have

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::Shared;
 use super::registry::{Among, SlotKey};
 use crate::protocol::message::Open;
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 
 /// The most that a host's healthy workers can promise a client that finds none of their slots idle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,19 +58,19 @@ impl Hold {
         // Needed by: clients up to 0.11.0, which do not tell their wait. A new hold could outlast it.
         let is_heeded = self.heeds_waits && open.spare_ms.is_some();
         let may_end_early = self.here != HealthyCapacity::Asleep && !self.is_beside_broken;
-        let settles = is_heeded && is_urgent && may_end_early && !is_off(Rule::HoldOutlastsWait);
+        let settles = is_heeded && is_urgent && may_end_early && !is_planted(Bug::HoldOutlastsWait);
         !open.is_pinned && !settles && self.lasts(open.moves, is_heeded, waited)
     }
 
     fn lasts(self, moves: bool, is_heeded: bool, waited: Duration) -> bool {
         let has_hope_here = match self.here {
             HealthyCapacity::Absent => false,
-            HealthyCapacity::Busy => is_heeded && !is_off(Rule::FeedsFailing),
+            HealthyCapacity::Busy => is_heeded && !is_planted(Bug::FeedsFailing),
             HealthyCapacity::Starting => true,
             HealthyCapacity::Asleep => return true,
         };
         let has_hope = has_hope_here || (moves && self.is_healthy_elsewhere);
-        has_hope && (waited < self.interval || is_off(Rule::EndlessHold))
+        has_hope && (waited < self.interval || is_planted(Bug::EndlessHold))
     }
 }
 

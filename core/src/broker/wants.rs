@@ -14,7 +14,7 @@ use super::registry::Among;
 use crate::protocol::limits::{PROMISES_PER_INTERVAL, WANTING_HOSTS_MAX};
 use crate::protocol::mesh::{Room, Want};
 use crate::protocol::message::Message;
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{Moment, Peer};
 
 /// The maximum number of sleeping servers' slots that are promised at a time. Workers report their own counts, and each
@@ -98,7 +98,7 @@ impl Wants {
     /// Divides a pool's unpromised idle slots among the brokers that want them. The slots of sleeping servers go to the
     /// first broker that cannot wake enough of its own, and those of failing workers to the overdue broker.
     pub(super) fn promise(&mut self, shared: &mut Shared, pool: &str) {
-        if is_off(Rule::UntoldRoom) {
+        if is_planted(Bug::UntoldRoom) {
             return;
         }
         let Some(Wanted {

@@ -6,7 +6,7 @@
 
 use super::{Event, IN_A_ROW, RequestResult};
 use crate::protocol::Status;
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 
 /// A crash that ended a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl HitResults {
             RequestResult::NotRun(_) => {}
             RequestResult::Succeeded | RequestResult::Failed(_) => self.survived = self.survived.saturating_add(count),
         }
-        let needed = if is_off(Rule::AnyResultResets) { 1 } else { IN_A_ROW };
+        let needed = if is_planted(Bug::AnyResultResets) { 1 } else { IN_A_ROW };
         if self.survived >= needed {
             (self.has_crashed, self.survived) = (false, 0);
             report(Event::ProgramRuns);

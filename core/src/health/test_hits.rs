@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::protocol::Moment;
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 
 /// The shortest pause between two test Hits. Doubling a `grace` of zero would get nowhere.
 const TEST_HIT_PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ impl TestHits {
     pub(super) fn on_failure(&mut self, now: Moment) {
         if let Some(pause) = &mut self.pause
             && now.since(pause.set_at) >= pause.length / 2
-            && !is_off(Rule::SteadyTestHits)
+            && !is_planted(Bug::SteadyTestHits)
         {
             pause.length = (pause.length * 2).min(TEST_HIT_PAUSE_MAX);
             pause.set_at = now;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{Moment, Timing, WorkerId};
 
 /// The number of bits in a vote that store when the broker's loop last turned, in microseconds. The value wraps after
@@ -46,7 +46,7 @@ impl LastTurn {
 
     /// Whether `broker` is still the same process, and its loop has not turned since (rule L14).
     pub fn is_current(self, broker: Option<u32>, turned_at: Moment) -> bool {
-        broker == Some(self.pid) && turned_at == self.turned_at || is_off(Rule::L14)
+        broker == Some(self.pid) && turned_at == self.turned_at || is_planted(Bug::KillsWithoutRecheck)
     }
 }
 
@@ -159,7 +159,7 @@ impl Detector {
     /// Handles the timers that are due. `last_turn` identifies the current broker and when its loop last turned (0
     /// until it serves).
     pub fn on_tick(&mut self, now: Moment, last_turn: Option<LastTurn>, out: &mut Vec<Action>) {
-        if now.since(self.tick_at) > self.timing.interval && !is_off(Rule::A3) {
+        if now.since(self.tick_at) > self.timing.interval && !is_planted(Bug::BlamesOthersForPause) {
             // Rule A3: this worker was itself stopped, so it knows nothing about the broker's silence.
             self.awake_since = now;
             self.withdraw("is no longer suspected, because this worker was itself stopped", out);
@@ -250,7 +250,7 @@ impl Detector {
             // If this worker was also suspended, count only the time since it resumed.
             let stopped_for = voter.turned_at.map(|at| now.since(at.max(self.awake_since)));
             let is_excused = stopped_for.is_some_and(|span| span >= self.timing.patience * 2);
-            if !agrees && (is_excused || is_off(Rule::L13)) {
+            if !agrees && (is_excused || is_planted(Bug::IgnoresNonVoters)) {
                 add_name(&mut tally.excused, voter.id);
                 continue;
             }
@@ -291,7 +291,7 @@ impl Detector {
 
     /// Withdraws the vote, because the broker works (rule L12).
     fn on_sign_of_life(&mut self, why: &'static str, out: &mut Vec<Action>) {
-        if !is_off(Rule::L12) {
+        if !is_planted(Bug::KeepsStaleVote) {
             self.withdraw(why, out);
         }
     }

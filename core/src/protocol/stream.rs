@@ -20,7 +20,7 @@ use super::limits::{
     REPEATABLE_BYTES_MAX, RESEND_AFTER, SEGMENTS_MAX, WINDOW_BYTES,
 };
 use super::message::{AckPoint, Channel, Data, Direction, Packet, Segment};
-use super::mutation::{Rule, is_off};
+use super::mutation::{Bug, is_planted};
 use super::pace::Pace;
 use super::status::Status;
 use super::time::Moment;
@@ -45,7 +45,11 @@ const SMALL_PIECE_BYTES: usize = 1024;
 
 /// Credit that a message costs beyond its bytes.
 fn message_cost() -> u64 {
-    if is_off(Rule::S2) { 0 } else { MESSAGE_COST_BYTES }
+    if is_planted(Bug::FreeEmptyRequests) {
+        0
+    } else {
+        MESSAGE_COST_BYTES
+    }
 }
 
 /// A place in a stream: the number of a message, and an offset in it.
@@ -192,7 +196,7 @@ impl Sender {
 
     /// How many bytes [`write`](Self::write) accepts now, or `None` if not even an empty message fits.
     pub fn room(&self) -> Option<usize> {
-        if is_off(Rule::Credit) {
+        if is_planted(Bug::IgnoresCredit) {
             return Some(usize::MAX);
         }
         let cost = if self.next.1 == 0 { message_cost() } else { 0 };
@@ -264,7 +268,7 @@ impl Sender {
         let (seq, offset) = (first.seq, first.offset + first_part as u64);
         let under_way = self.sent_position - self.acked_position;
         let mut bytes_max = self.pace.packet_bytes_max();
-        let is_paced = !is_off(Rule::S5);
+        let is_paced = !is_planted(Bug::UnpacedSender);
         self.drains &= self.is_under_way();
         if self.drains || is_paced && under_way + bytes_max as u64 / 2 > self.pace.bytes_max() {
             return None;
@@ -288,7 +292,7 @@ impl Sender {
             bytes += length;
             let ends = piece.end.is_some() && length == left;
             behind = after((piece.seq, piece.offset + part as u64), length, ends);
-            let loses_end = is_off(Rule::LostEnd) && piece.after() <= self.furthest;
+            let loses_end = is_planted(Bug::LostEnd) && piece.after() <= self.furthest;
             segments.push(Segment {
                 channel: piece.channel,
                 length: length as u32,
@@ -307,7 +311,7 @@ impl Sender {
         }
         let body = self.gather(first_index, first_part, bytes);
         self.furthest = self.furthest.max(behind);
-        if (first_index == 0 && first_part == 0) || is_off(Rule::S5) {
+        if (first_index == 0 && first_part == 0) || is_planted(Bug::UnpacedSender) {
             self.stalled_since = now;
         }
         self.pace.on_sent(now, self.acked_position, self.sent_position);
@@ -360,7 +364,7 @@ impl Sender {
         if point > self.furthest {
             return Err(Violation::AckAhead(ack.seq, ack.offset));
         }
-        let forward = point >= self.acked || is_off(Rule::S1);
+        let forward = point >= self.acked || is_planted(Bug::UnorderedStream);
         if point > self.acked {
             if self.beginning.is_some() {
                 self.copy_received(point);
@@ -379,7 +383,11 @@ impl Sender {
             self.acked_position
         };
         let limit = ack.limit.min(kept_from + WINDOW_BYTES);
-        self.limit = if is_off(Rule::S1) { limit } else { self.limit.max(limit) };
+        self.limit = if is_planted(Bug::UnorderedStream) {
+            limit
+        } else {
+            self.limit.max(limit)
+        };
         self.credit_max = self.credit_max.max(self.limit.saturating_sub(self.acked_position));
         if !forward {
             return Ok(());
@@ -601,11 +609,11 @@ impl Receiver {
         }
         let start = (packet.seq, packet.offset);
         self.ack_within(now, ACK_DELAY);
-        if start > self.next && !is_off(Rule::S1) {
+        if start > self.next && !is_planted(Bug::UnorderedStream) {
             self.has_gap = true;
             return Ok(());
         }
-        if is_off(Rule::S1) {
+        if is_planted(Bug::UnorderedStream) {
             self.next = start;
         }
         let is_repeated = start < self.next;
@@ -649,7 +657,7 @@ impl Receiver {
             end: segment.end,
         };
         let position = self.position + piece.cost();
-        if position > self.last_ack.limit && !is_off(Rule::Credit) {
+        if position > self.last_ack.limit && !is_planted(Bug::IgnoresCredit) {
             return Err(Violation::Credit(position - self.last_ack.limit));
         }
         self.position = position;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::HEAD_START;
 use crate::protocol::Moment;
 use crate::protocol::limits::{BROKER_ABSENCE_MAX, CONNECT_TIMEOUT};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 
 /// How often a quiet relay is checked within the silence limit.
 const CHECKS_PER_SILENCE: u32 = 6;
@@ -86,13 +86,13 @@ impl RelayWatch {
         let ignores_checks = self
             .checked_at
             .is_some_and(|(first, _)| now.since(first) >= self.silence_max / 2);
-        if is_gone || (quiet_for >= self.silence_max && (ignores_checks || is_off(Rule::B10))) {
+        if is_gone || (quiet_for >= self.silence_max && (ignores_checks || is_planted(Bug::UncheckedRelay))) {
             self.heard_at = now;
             self.checked_at = None;
             return Ok(RelayStep::Leave);
         }
         let (first, latest) = self.checked_at.unwrap_or((now, self.heard_at));
-        if now.since(latest) < self.silence_max / CHECKS_PER_SILENCE || is_off(Rule::B10) {
+        if now.since(latest) < self.silence_max / CHECKS_PER_SILENCE || is_planted(Bug::UncheckedRelay) {
             return Ok(RelayStep::Stay);
         }
         self.checked_at = Some((first, now));

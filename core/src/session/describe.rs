@@ -8,7 +8,7 @@ use crate::Exit;
 use crate::frame::Busy;
 use crate::protocol::limits::SEQ_UNKNOWN;
 use crate::protocol::message::{Closed, ClosedReason, RefusalReason, Stall};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::text::human::count;
 use crate::text::one_line;
 
@@ -109,7 +109,7 @@ pub fn ledger(session: &Session) -> String {
             .to_owned();
     }
     // Rule H5: earlier commands may have used the Hit.
-    let is_shared = session.continues_numbering() && !is_off(Rule::H5);
+    let is_shared = session.continues_numbering() && !is_planted(Bug::IgnoresEarlierRequests);
     if is_shared && session.only_closes() {
         return "--close cannot see which requests ran, so check the result of each command that used the Hit"
             .to_owned();

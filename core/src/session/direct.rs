@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::direct_route::Direct;
 use super::{Leave, Lost, Outbox, Session};
 use crate::protocol::limits::{DIRECT_AFTER_BYTES, WAIT};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::route::{Route, Routing, handover_path};
 use crate::protocol::time::{Moment, earliest};
 
@@ -87,7 +87,7 @@ impl Session {
     pub(super) fn fall_back(&mut self, now: Moment) {
         let silence_max = self.config.silence_max();
         let Some(hit) = self.phase.open_hit_mut() else { return };
-        if is_off(Rule::R1) {
+        if is_planted(Bug::StaysOnDeadRoute) {
             return;
         }
         let may_have_switched = hit.direct.on_failed(now, silence_max);

@@ -7,7 +7,7 @@ use super::opens::SentOpens;
 use crate::protocol::Moment;
 use crate::protocol::limits::records_kept_for;
 use crate::protocol::message::{Placement, Records, RefusalReason};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 
 /// The worth of a broker's word that it has no record of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,12 +23,12 @@ pub(super) enum Evidence {
 /// Whether this refusal comes from a broker that had the first OPEN itself, and dropped its request. That stays true
 /// however late the client reads it.
 pub(super) fn is_first_hand(sent: &SentOpens, refusal: &Placement) -> bool {
-    if refusal.records == Some(Records::Whole) && !is_off(Rule::HeldLeaseUnproven) {
+    if refusal.records == Some(Records::Whole) && !is_planted(Bug::HeldLeaseUnproven) {
         return refusal.attempt >= sent.first_attempt;
     }
     // WITHDRAW has the attempt of the last OPEN, so its confirmation does not show that this OPEN arrived.
     let answers_open = refusal.refusal != Some(RefusalReason::Withdrawn);
-    answers_open && refusal.attempt == sent.first_attempt && !is_off(Rule::FirstRefusalUnproven)
+    answers_open && refusal.attempt == sent.first_attempt && !is_planted(Bug::FirstRefusalUnproven)
 }
 
 /// Judges any other refusal. `now` is when the client reads it, so every pause and delay on the way counts against it.
@@ -43,12 +43,14 @@ pub(super) fn weigh(now: Moment, sent: &SentOpens, records: Option<Records>, con
         // A broker up to 0.12.0 may forget a Hit with a short ttl sooner.
         None => config.ttl * 2,
     };
-    if age >= kept_for && !is_off(Rule::E2) && !is_off(Rule::O5) {
+    if age >= kept_for && !is_planted(Bug::BelievesLateRefusal) && !is_planted(Bug::RepeatsOpenForever) {
         return Evidence::TooLate;
     }
     match records {
         Some(Records::OfOtherHost) => Evidence::Inconclusive,
-        Some(Records::ReachBack(ms)) if Duration::from_millis(ms.into()) < age && !is_off(Rule::LostRecordsCount) => {
+        Some(Records::ReachBack(ms))
+            if Duration::from_millis(ms.into()) < age && !is_planted(Bug::LostRecordsCount) =>
+        {
             Evidence::Inconclusive
         }
         Some(Records::ReachBack(_) | Records::Whole) | None => Evidence::Proof,

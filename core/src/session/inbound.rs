@@ -18,7 +18,7 @@ use crate::protocol::message::{
     Closed, ClosedReason, Data, Direction, Message, Opened, Placement, Records, RefusalReason, Stall, WorkState,
     Working,
 };
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::route::{Route, Routing};
 use crate::protocol::{Attach, Moment};
 
@@ -332,13 +332,13 @@ impl Session {
         // gone.
         let is_only_host_gone = self.selector.has_only_one()
             && placement.records == Some(Records::OfOtherHost)
-            && !is_off(Rule::StrangerGivesHope);
+            && !is_planted(Bug::StrangerGivesHope);
         wait.on_answer(
             now,
             NoSlot::Refused(reason),
             !placement.hints.is_empty() && !is_only_host_gone,
         );
-        if sent.may_have_run() && !matches!(reason, Leaving | Withdrawn) && !is_off(Rule::N4) {
+        if sent.may_have_run() && !matches!(reason, Leaving | Withdrawn) && !is_planted(Bug::MovesOnTooEarly) {
             // Rule N4: the first OPEN may still arrive with the request, and find a slot that has become idle. A broker
             // also refuses a guest without looking up whether that OPEN has had a slot.
             opens.on_refusal_deferred(placement);

@@ -4,7 +4,7 @@ use super::Session;
 use super::opens::Step;
 use super::phase::{Asking, Phase};
 use crate::protocol::Attach;
-use crate::protocol::mutation::is_any_off;
+use crate::protocol::mutation::is_any_planted;
 
 impl Session {
     /// Checks that the phase, the numbers and the slot's last OPENED agree. Only tests call this.
@@ -15,7 +15,7 @@ impl Session {
     ///
     /// If they do not.
     pub fn check_invariants(&self) {
-        if is_any_off() || self.outcome().is_some() {
+        if is_any_planted() || self.outcome().is_some() {
             return;
         }
         let numbers = &self.numbers;

@@ -5,7 +5,7 @@ use super::opens::{FirstRequest, Step};
 use super::phase::{Asking, Phase};
 use super::{Farewell, Outbox, Session};
 use crate::protocol::message::{AckPoint, Close, CloseReason, Message};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::route::Route;
 use crate::protocol::{Attach, Moment};
 
@@ -54,7 +54,7 @@ impl Session {
         // a host (rule N1) or by asking anew (rule E1).
         let earlier_numbers = self.numbers.attach().0.saturating_sub(Attach::FIRST.0);
         let has_given_up_number = earlier_numbers > self.numbers.slots_ended();
-        if !has_given_up_number || is_off(Rule::N2) {
+        if !has_given_up_number || is_planted(Bug::RevivesAbandonedLease) {
             return;
         }
         let oldest = self.numbers.attach().0 - earlier_numbers.min(CLOSES_REPEATED_MAX);

@@ -1,7 +1,7 @@
 //! The numbers that tell a client's messages from earlier ones of the same Hit.
 
 use crate::protocol::message::Opened;
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{Attach, Attempt};
 
 /// Identifies a client, and its current try.
@@ -76,7 +76,7 @@ impl Numbers {
 
     /// The client leaves a host that may have its OPEN. It may return before its farewell arrives (rule N1).
     pub(super) fn on_host_left(&mut self) {
-        if !is_off(Rule::N1) {
+        if !is_planted(Bug::KeepsAttachOnLeaving) {
             self.give_up_attach();
         }
     }
@@ -90,7 +90,7 @@ impl Numbers {
     /// A repeat was refused while the first OPEN is unanswered. That OPEN may still get a slot, after the broker has
     /// forgotten the refusal, and this slot must not pass for the one that has run the requests meanwhile (rule E7).
     pub(super) fn on_repeat_refused(&mut self) {
-        if !is_off(Rule::E7) {
+        if !is_planted(Bug::KeepsAttachOnRefusal) {
             self.give_up_attach();
         }
     }

@@ -11,7 +11,7 @@ use crate::protocol::limits::SETTLE_WITHIN;
 use crate::protocol::message::{
     CloseReason, Direction, KeepAlive, Message, Open, Packet, Reattach, RefusalReason, TurnedAway, Withdraw,
 };
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::route::Route;
 use crate::protocol::stream::next_data;
 use crate::protocol::time::milliseconds;
@@ -58,7 +58,7 @@ impl Session {
         self.is_finished()
             && self.silent_worker.lease().is_some()
             && self.config.timeout.is_some()
-            && !is_off(Rule::WaitsWhenDone)
+            && !is_planted(Bug::WaitsWhenDone)
     }
 
     /// Sends OPEN or ATTACH, and repeats it until the slot answers.
@@ -80,7 +80,7 @@ impl Session {
         if let Some(sent) = self.sent()
             && sent.may_have_run()
             && now.since(sent.confirmed_at) >= self.config.remembered_for()
-            && !is_off(Rule::O5)
+            && !is_planted(Bug::RepeatsOpenForever)
         {
             return self.lose(Lost::Unconfirmed);
         }
@@ -118,7 +118,7 @@ impl Session {
         let is_first = self.is_opener() && self.numbers.attach() == Attach::FIRST;
         let may_use_broker = !self.is_direct_only();
         // Rule E6: the proofs of rule E2 compare the client's clock with the broker's.
-        let shares_clock = self.host().is_none() || self.config.imitates_0_13 || is_off(Rule::E6);
+        let shares_clock = self.host().is_none() || self.config.imitates_0_13 || is_planted(Bug::RequestInFirstOpen);
         let Phase::Asking(asking) = &mut self.phase else {
             return None;
         };
@@ -132,7 +132,7 @@ impl Session {
         };
         let request = if packet.is_some() {
             FirstRequest::InOpen
-        } else if is_ready && !shares_clock && requests.has_unsent() && !is_off(Rule::LeavesSlowHost) {
+        } else if is_ready && !shares_clock && requests.has_unsent() && !is_planted(Bug::LeavesSlowHost) {
             FirstRequest::Withheld
         } else {
             FirstRequest::WithClient
@@ -162,7 +162,7 @@ impl Session {
             hit: self.key,
             attach: self.numbers.attach(),
             attempt: self.numbers.attempt(),
-            resume: self.is_open() || (self.sent().is_some_and(is_old) && !is_off(Rule::O5)),
+            resume: self.is_open() || (self.sent().is_some_and(is_old) && !is_planted(Bug::RepeatsOpenForever)),
             takes_late: matches!(&self.phase, Phase::Open(hit) if !hit.is_resuming()),
             term,
             dir,
@@ -185,7 +185,7 @@ impl Session {
             pool: config.pool.clone(),
             // Otherwise the slot would start a server that speaks first before this client has read OPENED.
             is_socket_caller: config.is_listener
-                || (config.server_speaks_first && !is_off(Rule::EmptyRequestStartsEarly)),
+                || (config.server_speaks_first && !is_planted(Bug::EmptyRequestStartsEarly)),
             listener: config.listener,
             was_queued: self.was_queued(),
             process: config.process,
@@ -323,7 +323,7 @@ impl Session {
     /// Closes, leaves or starts holding the Hit once all replies have arrived. This lets the slot serve others while
     /// the user is still reading.
     fn finish(&mut self, now: Moment, out: &mut Outbox) {
-        if self.only_closes() && !is_off(Rule::H2) {
+        if self.only_closes() && !is_planted(Bug::UnconfirmedClose) {
             return self.begin_closing(now, out);
         }
         let reason = match self.config.leave {

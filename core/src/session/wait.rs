@@ -6,7 +6,7 @@ use super::{Config, NoSlot};
 use crate::protocol::Moment;
 use crate::protocol::limits::WAIT;
 use crate::protocol::message::RefusalReason;
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 
 /// A client's wait for a slot, across all the hosts that it asks.
 ///
@@ -67,7 +67,7 @@ impl Wait {
     pub(super) fn patience(&self, has_prospect: bool, config: &Config) -> Duration {
         // A broker that has the OPEN and stays silent may be hung, in which case the workers will replace it. A lost
         // host may come back, and the other brokers cannot tell an outage from a death either (rule N8).
-        if has_prospect || (self.has_lost_host && !is_off(Rule::N8)) {
+        if has_prospect || (self.has_lost_host && !is_planted(Bug::GivesUpAfterLostHost)) {
             config.broker_replaced_within()
         } else {
             WAIT
@@ -121,7 +121,7 @@ impl Wait {
     /// time since the last hope (rule N8).
     pub(super) fn on_slot_ended(&mut self, now: Moment) {
         self.why = NoSlot::Refused(RefusalReason::Busy);
-        if !is_off(Rule::StartOverKeepsClock) {
+        if !is_planted(Bug::StartOverKeepsClock) {
             self.last_hope_at = now;
         }
     }

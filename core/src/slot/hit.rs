@@ -30,7 +30,7 @@ use self::slow_caller::Overdue;
 use super::Action;
 use crate::protocol::limits::{NOTE_BYTES_MAX, WINDOW_BYTES};
 use crate::protocol::message::{Channel, ClosedReason, Direction, Open, Opened, Progress, State, WorkState};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::stream::{Piece, Receiver, Sender, next_data};
 use crate::protocol::{HitKey, Message, Moment, Peer, Status, status};
 use crate::state::Step;
@@ -383,7 +383,7 @@ impl Hit {
             },
             left_input: None,
         });
-        if !is_off(Rule::O2) {
+        if !is_planted(Bug::RecordsAfterHandler) {
             // Rule O2: record the request before its handler starts.
             out.push(Action::Record(Step::Started(seq)));
         }
@@ -547,7 +547,7 @@ impl Hit {
         }
         self.idle_since = now;
         self.answered = self.started;
-        if is_off(Rule::O2) {
+        if is_planted(Bug::RecordsAfterHandler) {
             // A test has switched the rule off, so the start is recorded too late.
             out.push(Action::Record(Step::Started(self.answered)));
         }

@@ -1,7 +1,7 @@
 //! Lets tests check the rules that hold between the fields of a slot.
 
 use super::{ENDED_MAX, Hit, Slot};
-use crate::protocol::mutation::is_any_off;
+use crate::protocol::mutation::is_any_planted;
 
 impl Slot {
     /// Asserts the rules between the fields of the slot, its registration and its Hit. They hold after every event,
@@ -13,7 +13,7 @@ impl Slot {
     ///
     /// If the fields contradict each other.
     pub fn check_invariants(&self) {
-        if is_any_off() {
+        if is_any_planted() {
             return;
         }
         let id = self.id();

@@ -57,29 +57,37 @@ fn a_seed_replays_identically() {
 #[test(wide("mutations"))]
 #[cfg(debug_assertions)]
 fn each_missing_rule_is_noticed() {
-    use zhit_core::protocol::mutation::Rule;
+    use zhit_core::protocol::mutation::Bug;
 
-    UNPLUGGED.check_that_seeds_notice(Rule::O3);
-    for rule in [Rule::N1, Rule::N2, Rule::N3, Rule::N4, Rule::N5, Rule::N6, Rule::N7] {
-        FAULTS.check_that_seeds_notice(rule);
+    UNPLUGGED.check_that_seeds_notice(Bug::LosesUnstartedHit);
+    for bug in [
+        Bug::KeepsAttachOnLeaving,
+        Bug::RevivesAbandonedLease,
+        Bug::ForgetsStartedRequests,
+        Bug::MovesOnTooEarly,
+        Bug::RepeatsEndHit,
+        Bug::UntoldSilence,
+        Bug::ForwardsStaleOpened,
+    ] {
+        FAULTS.check_that_seeds_notice(bug);
     }
 }
 
 #[test(wide("mutations"))]
 #[cfg(debug_assertions)]
 fn each_missing_rule_of_shared_hits_and_routes_is_noticed() {
-    use zhit_core::protocol::mutation::Rule;
+    use zhit_core::protocol::mutation::Bug;
 
-    for rule in [
-        Rule::H1,
-        Rule::H2,
-        Rule::H3,
-        Rule::IdleHold,
-        Rule::H4,
-        Rule::H5,
-        Rule::O8,
-        Rule::R1,
+    for bug in [
+        Bug::EndsOnDetach,
+        Bug::UnconfirmedClose,
+        Bug::OutlivesHolder,
+        Bug::IdleHold,
+        Bug::TakesOverBusyHit,
+        Bug::IgnoresEarlierRequests,
+        Bug::AcceptsOldAttach,
+        Bug::StaysOnDeadRoute,
     ] {
-        EVERY_USAGE.check_that_seeds_notice(rule);
+        EVERY_USAGE.check_that_seeds_notice(bug);
     }
 }

@@ -164,5 +164,5 @@ fn every_seed_sends_bodies_once_and_at_the_speed_of_the_link() {
 #[cfg(debug_assertions)]
 #[test(wide("mutations"))]
 fn missing_s5_is_noticed() {
-    SIMULATOR.check_that_seeds_notice(zhit_core::protocol::mutation::Rule::S5);
+    SIMULATOR.check_that_seeds_notice(zhit_core::protocol::mutation::Bug::UnpacedSender);
 }

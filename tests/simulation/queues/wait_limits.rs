@@ -204,33 +204,33 @@ fn every_seed_keeps_the_limit_while_a_server_is_out_of_order() {
 
 #[cfg(debug_assertions)]
 mod mutations {
-    use zhit_core::protocol::mutation::Rule;
+    use zhit_core::protocol::mutation::Bug;
 
     use super::super::mutations::check_with;
     use super::{BOUNDED, HOLDS_AT_MOST, NOT_WHILE_WAKING, ONLY_FULL, run, run_with_outage};
 
     #[test(wide("mutations"))]
     fn an_unlimited_backlog_is_noticed() {
-        check_with(run, Rule::UnlimitedBacklog, BOUNDED);
+        check_with(run, Bug::UnlimitedBacklog, BOUNDED);
     }
 
     #[test]
     fn too_many_callers_beside_an_outage_are_noticed() {
-        check_with(run_with_outage, Rule::UnlimitedBacklog, HOLDS_AT_MOST);
+        check_with(run_with_outage, Bug::UnlimitedBacklog, HOLDS_AT_MOST);
     }
 
     #[test]
     fn a_refusal_during_a_wake_is_noticed() {
-        check_with(run_with_outage, Rule::RefusesWithoutSlots, NOT_WHILE_WAKING);
+        check_with(run_with_outage, Bug::RefusesWithoutSlots, NOT_WHILE_WAKING);
     }
 
     #[test(wide("mutations"))]
     fn a_refusal_beside_idle_slots_of_another_host_is_noticed() {
-        check_with(run, Rule::RefusesBeforeRoom, ONLY_FULL);
+        check_with(run, Bug::RefusesBeforeRoom, ONLY_FULL);
     }
 
     #[test(wide("mutations"))]
     fn a_refusal_by_a_starting_pool_is_noticed() {
-        check_with(run, Rule::RefusesWithoutSlots, ONLY_FULL);
+        check_with(run, Bug::RefusesWithoutSlots, ONLY_FULL);
     }
 }

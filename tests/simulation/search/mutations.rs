@@ -1,7 +1,7 @@
 //! The faults that each rule exists for. Every placement of them must pass, and one must fail without the rule.
 
 use zhit_core::protocol::head::Command;
-use zhit_core::protocol::mutation::{Rule, switch_off};
+use zhit_core::protocol::mutation::{Bug, plant};
 
 use super::expect_no_failure;
 use super::explore::Search;
@@ -18,24 +18,28 @@ use super::scenario::{
 };
 use super::world::{Detail, Transition, World};
 
-fn needs(rule: Rule, promise: &str, search: &Search) {
+fn needs(bug: Bug, promise: &str, search: &Search) {
     expect_no_failure(search);
-    switch_off(Some(rule));
+    plant(Some(bug));
     let result = search.run();
-    switch_off(None);
-    let failure = result.expect_err("the search does not notice that the rule is off");
+    plant(None);
+    let failure = result.expect_err("the search does not notice the bug");
     assert_eq!(failure.broken.invariant, promise, "{}", failure.plan);
 }
 
 #[test(wide("mutations"))]
 fn a_client_that_sleeps_in_the_queue_does_not_confuse_two_leases() {
-    needs(Rule::E1, ONCE, &Search::of_sequence(QUEUED, &[PauseClient(Long)]));
+    needs(
+        Bug::LeasesForRepeat,
+        ONCE,
+        &Search::of_sequence(QUEUED, &[PauseClient(Long)]),
+    );
 }
 
 #[test(wide("mutations"))]
 fn a_pause_just_before_a_repeated_open_gets_no_second_slot() {
     needs(
-        Rule::E1,
+        Bug::LeasesForRepeat,
         ONCE,
         &Search::of_sequence(OLD_PINNED, &[Reboot, PauseClient(Long)]),
     );
@@ -44,32 +48,32 @@ fn a_pause_just_before_a_repeated_open_gets_no_second_slot() {
 #[test(wide("mutations"))]
 fn a_declined_hit_does_not_move_while_its_slot_may_accept_a_reminder() {
     let search = Search::of_sequence(WEB_STRANDED, &[KillBroker, PauseBroker(Short)]);
-    needs(Rule::E5, ONE_SLOT, &search);
+    needs(Bug::MovesBeforeReminder, ONE_SLOT, &search);
 }
 
 #[test(wide("mutations"))]
 fn the_withdrawal_of_a_forgotten_hit_proves_nothing() {
     let search = Search::of_sequence(DEADLINES, &[KillBroker, PauseClientBeforeTick(Long)]);
-    needs(Rule::E2, NEVER_RAN, &search);
+    needs(Bug::BelievesLateRefusal, NEVER_RAN, &search);
 }
 
 #[test(wide("mutations"))]
 fn a_withdrawal_after_a_reboot_proves_nothing() {
     let search = Search::of_sequence(OLD_REMOTE_WAIT, &[Reboot, PauseClientBeforeTick(Short)]);
-    needs(Rule::LostRecordsCount, NEVER_RAN, &search);
+    needs(Bug::LostRecordsCount, NEVER_RAN, &search);
 }
 
 #[test(wide("mutations"))]
 fn a_withdrawal_at_another_host_proves_nothing() {
     let search = Search::of_sequence(OLD_REMOTE_WAIT, &[ReuseAddress]);
     let aims = [Transition::Reads("broker", Command::Opened)];
-    needs(Rule::StrangerConfirms, NEVER_RAN, &search.aimed_at(&aims));
+    needs(Bug::StrangerConfirms, NEVER_RAN, &search.aimed_at(&aims));
 }
 
 #[test(wide("mutations"))]
 fn another_hosts_refusal_of_a_repeat_proves_nothing() {
     needs(
-        Rule::StrangerRefuses,
+        Bug::StrangerRefuses,
         ONCE,
         &Search::of_sequence(OLD_REMOTE, &[ReuseAddress]),
     );
@@ -78,7 +82,7 @@ fn another_hosts_refusal_of_a_repeat_proves_nothing() {
 #[test(wide("mutations"))]
 fn a_client_stops_waiting_for_its_only_host_if_that_was_replaced() {
     needs(
-        Rule::StrangerGivesHope,
+        Bug::StrangerGivesHope,
         ENDS,
         &Search::of_sequence(PINNED, &[ReuseAddress]),
     );
@@ -87,7 +91,7 @@ fn a_client_stops_waiting_for_its_only_host_if_that_was_replaced() {
 #[test(wide("mutations"))]
 fn a_dead_slot_does_not_speak_for_a_hit_that_has_moved() {
     let search = Search::of_sequence(LONG, &[KillWorker, KillBrokerAndDelayWorker]);
-    needs(Rule::E3, ONCE, &search.aimed_at(&[Transition::SLOT_LEASED]));
+    needs(Bug::BelievesAnySlot, ONCE, &search.aimed_at(&[Transition::SLOT_LEASED]));
 }
 
 #[test(wide("mutations"))]
@@ -98,13 +102,13 @@ fn a_slot_whose_server_was_dead_does_not_end_the_hit_in_its_next_slot() {
         Transition::Reads("broker", Command::Closed),
         Transition::Reads("slot", Command::Data),
     ];
-    needs(Rule::E3, NOT_EARLY, &search.aimed_at(&aims));
+    needs(Bug::BelievesAnySlot, NOT_EARLY, &search.aimed_at(&aims));
 }
 
 #[test(wide("mutations"))]
 fn recovery_does_not_revoke_a_hit_that_ran() {
     needs(
-        Rule::E4,
+        Bug::RevokesServedLease,
         NOT_REVOKED,
         &Search::of_sequence(DEADLINES, &[KillServer, KillBroker]),
     );
@@ -113,7 +117,7 @@ fn recovery_does_not_revoke_a_hit_that_ran() {
 #[test(wide("mutations"))]
 fn a_paused_broker_reads_a_late_open_before_it_forgets() {
     let search = Search::of_sequence(OLD_PINNED, &[LateMessages(Short), PauseBroker(Long)]);
-    needs(Rule::ForgetsInPause, NEVER_RAN, &search);
+    needs(Bug::ForgetsInPause, NEVER_RAN, &search);
 }
 
 #[test(wide("mutations"))]
@@ -123,48 +127,60 @@ fn a_client_with_a_deadline_and_all_its_replies_does_not_wait_for_a_paused_worke
         Transition::Reads("broker", Command::Opened),
         Transition::Reads("slot", Command::Data),
     ];
-    needs(Rule::WaitsWhenDone, IN_TIME, &search.aimed_at(&aims));
+    needs(Bug::WaitsWhenDone, IN_TIME, &search.aimed_at(&aims));
 }
 
 #[test(wide("mutations"))]
 fn a_client_whose_clock_stood_still_does_not_run_its_request_again() {
-    needs(Rule::E6, ONCE, &Search::of_sequence(REMOTE, &[PauseMachine]));
+    needs(
+        Bug::RequestInFirstOpen,
+        ONCE,
+        &Search::of_sequence(REMOTE, &[PauseMachine]),
+    );
 }
 
 #[test(wide("mutations"))]
 fn an_address_that_is_reused_unnoticed_gets_no_second_run() {
-    needs(Rule::E6, ONCE, &Search::of_sequence(LISTED, &[ReuseAddress]));
+    needs(
+        Bug::RequestInFirstOpen,
+        ONCE,
+        &Search::of_sequence(LISTED, &[ReuseAddress]),
+    );
 }
 
 #[test(wide("mutations"))]
 fn an_open_that_outlasts_every_record_runs_nothing() {
     // The first slot would remember the Hit, and decline it.
     let search = Search::of_sequence(PINNED, &[LateMessages(Long), KillWorker]);
-    needs(Rule::E6, ONCE, &search);
+    needs(Bug::RequestInFirstOpen, ONCE, &search);
 }
 
 #[test(wide("mutations"))]
 fn the_slot_of_such_an_open_does_not_speak_for_the_one_that_ran_the_request() {
     let search = Search::of_sequence(GUEST, &[LateMessages(Long), PauseMachine, KillWorker]);
     let aims = [Transition::Reads("broker", Command::Open), Transition::SLOT_STARTED];
-    needs(Rule::E7, NEVER_RAN, &search.aimed_at(&aims));
+    needs(Bug::KeepsAttachOnRefusal, NEVER_RAN, &search.aimed_at(&aims));
 }
 
 #[test(wide("mutations"))]
 fn a_session_stays_on_the_host_of_its_key() {
-    needs(Rule::N9, KEY_HOLDS, &Search::of_sequence(SESSION, &[Outage(Short)]));
+    needs(
+        Bug::MovesLastingHit,
+        KEY_HOLDS,
+        &Search::of_sequence(SESSION, &[Outage(Short)]),
+    );
 }
 
 #[test]
 fn a_server_that_speaks_first_does_not_run_again_after_its_worker_has_died() {
     let search = Search::of_sequence(SPEAKS_FIRST, &[KillWorker]);
-    needs(Rule::EmptyRequestUnsent, ONCE, &search);
+    needs(Bug::EmptyRequestUnsent, ONCE, &search);
 }
 
 #[test]
 fn a_server_that_speaks_first_does_not_run_for_a_client_that_has_missed_opened() {
     let search = Search::of_sequence(SPEAKS_FIRST, &[Outage(Short)]);
-    needs(Rule::EmptyRequestStartsEarly, ONCE, &search);
+    needs(Bug::EmptyRequestStartsEarly, ONCE, &search);
 }
 
 // Reporting a loss is always safe, so the following tests guard against too much caution.
@@ -173,7 +189,7 @@ fn a_server_that_speaks_first_does_not_run_for_a_client_that_has_missed_opened()
 fn a_short_outage_ends_no_wait() {
     for scenario in [REMOTE, RELAYED] {
         needs(
-            Rule::N8,
+            Bug::GivesUpAfterLostHost,
             NO_NEEDLESS_LOSS,
             &Search::of_sequence(scenario, &[Outage(Short)]),
         );
@@ -183,18 +199,22 @@ fn a_short_outage_ends_no_wait() {
 #[test(wide("mutations"))]
 fn a_client_that_starts_over_after_a_short_outage_has_time_to_ask() {
     let search = Search::of_sequence(PINNED, &[Outage(Short)]);
-    needs(Rule::StartOverKeepsClock, NO_NEEDLESS_LOSS, &search);
+    needs(Bug::StartOverKeepsClock, NO_NEEDLESS_LOSS, &search);
 }
 
 #[test(wide("mutations"))]
 fn a_hit_that_has_not_begun_survives_its_worker() {
-    needs(Rule::O3, NO_NEEDLESS_LOSS, &Search::of_sequence(PLAIN, &[KillWorker]));
+    needs(
+        Bug::LosesUnstartedHit,
+        NO_NEEDLESS_LOSS,
+        &Search::of_sequence(PLAIN, &[KillWorker]),
+    );
 }
 
 #[test(wide("mutations"))]
 fn a_client_that_stayed_awake_at_a_stopped_worker_moves_on_when_it_dies() {
     let search = Search::of_sequence(OLD_REMOTE, &[PauseWorker(Long), KillWorker]);
-    needs(Rule::HeldLeaseUnproven, NO_NEEDLESS_LOSS, &search);
+    needs(Bug::HeldLeaseUnproven, NO_NEEDLESS_LOSS, &search);
 }
 
 #[test(wide("mutations"))]
@@ -205,13 +225,13 @@ fn a_dead_slot_proves_that_nothing_ran_however_old_its_lease_is() {
         Transition::TTL_PASSED,
         Transition::PREVIOUS_FAULT,
     ];
-    needs(Rule::OldLeaseIgnored, NO_NEEDLESS_LOSS, &search.aimed_at(&aims));
+    needs(Bug::OldLeaseIgnored, NO_NEEDLESS_LOSS, &search.aimed_at(&aims));
 }
 
 #[test(wide("mutations"))]
 fn a_client_whose_first_open_reached_another_host_moves_on() {
     needs(
-        Rule::FirstRefusalUnproven,
+        Bug::FirstRefusalUnproven,
         NO_NEEDLESS_LOSS,
         &Search::of_sequence(OLD_REMOTE, &[ReuseAddress]),
     );
@@ -219,7 +239,7 @@ fn a_client_whose_first_open_reached_another_host_moves_on() {
 
 #[test(wide("mutations"))]
 fn a_failure_shrinks_to_the_faults_that_it_needs_and_replays_from_its_text() {
-    switch_off(Some(Rule::E1));
+    plant(Some(Bug::LeasesForRepeat));
     let search = Search::of_sequence(QUEUED, &[WrapLog, PauseClient(Long)]);
     let failure = search.run().unwrap_err();
     assert_eq!(failure.plan.strikes.len(), 2);

@@ -6,7 +6,7 @@ use super::{Action, Retention, refusal};
 use crate::broadcast::stream::{Limits, OutgoingPart, Sender};
 use crate::protocol::ids::WorkerInstance;
 use crate::protocol::message::{Answer, Ask, Cancel, Standing};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{Moment, Status};
 
 /// The answer if a command finished, but the rest of its long stream cannot be sent.
@@ -130,7 +130,7 @@ impl Entry {
                 // The last part of a stream may have reached the issuer while it slept.
                 let received = ask.pull.map(|pull| pull.received);
                 let is_complete = unread_until.is_none() || unread_until == received;
-                if (is_complete && !is_off(Rule::ForgottenStatus)) || is_off(Rule::UntoldDrop) {
+                if (is_complete && !is_planted(Bug::ForgottenStatus)) || is_planted(Bug::UntoldDrop) {
                     self.send_answer(now, out);
                 } else {
                     out.push(Action::Send(self.answer_without_output()));

@@ -113,9 +113,9 @@ fn without_b2_a_repeated_question_runs_a_broadcast_again() {
     all.on_ask(at(0), ask(1, 1), &mut out);
     all.on_done(at(5), done(1), &mut out);
     actions(&mut out);
-    crate::protocol::mutation::switch_off(Some(Rule::B2));
+    crate::protocol::mutation::plant(Some(Bug::RunsRepeatedAsk));
     all.on_ask(at(10), ask(1, 1), &mut out);
-    crate::protocol::mutation::switch_off(None);
+    crate::protocol::mutation::plant(None);
     assert_eq!(actions(&mut out), ["run 500"]);
 }
 

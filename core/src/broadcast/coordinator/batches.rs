@@ -6,7 +6,7 @@ use super::{Action, Coordinator, Phase};
 use crate::broadcast::Mode;
 use crate::broadcast::member::{BroadcastVerdict, Recipient};
 use crate::protocol::Moment;
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 
 impl Coordinator {
     /// The next worker in line and when it will be asked, if the broadcast is waiting for nothing but `--batch-wait`.
@@ -42,7 +42,7 @@ impl Coordinator {
     /// restarts its host never answers.
     pub(super) fn vacate_place(&mut self, now: Moment) {
         self.under_way = self.under_way.saturating_sub(1);
-        if !self.config.batch_wait.is_zero() && !is_off(Rule::B12) {
+        if !self.config.batch_wait.is_zero() && !is_planted(Bug::NoBatchWait) {
             self.places_free_at.push_back(now + self.config.batch_wait);
         }
     }

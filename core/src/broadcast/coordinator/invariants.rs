@@ -2,7 +2,7 @@
 
 use super::Coordinator;
 use crate::broadcast::member::VerdictCounts;
-use crate::protocol::mutation::is_any_off;
+use crate::protocol::mutation::is_any_planted;
 
 impl Coordinator {
     /// Recomputes the index and the counters. Only tests call this.
@@ -13,7 +13,7 @@ impl Coordinator {
     ///
     /// If a stored value differs from the recomputed one.
     pub fn check_invariants(&self) {
-        if is_any_off() {
+        if is_any_planted() {
             return;
         }
         let mut counts = VerdictCounts {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{Action, CHECK_EVERY, Coordinator, Phase};
 use crate::protocol::Moment;
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::text::human::span;
 
 /// The relay repeats its report for every ROLL. After this many without it, the report is too old to quote.
@@ -71,7 +71,7 @@ impl Coordinator {
             Phase::Asking => {
                 // The relay goes by its own patience, which may be far shorter than the issuer's.
                 self.hosts[host].contact.report = Some((now, evidence));
-                if is_off(Rule::RelayGivesUp) {
+                if is_planted(Bug::RelayGivesUp) {
                     self.give_up(now, host, out);
                 }
                 self.ask_next(now, out);
@@ -85,7 +85,7 @@ impl Coordinator {
             if !self.is_overdue(now, host) {
                 continue;
             }
-            let is_under_way = |index| index < self.next || is_off(Rule::B13);
+            let is_under_way = |index| index < self.next || is_planted(Bug::GivesUpBeforeTurn);
             if self.phase == Phase::Listing && self.hosts[host].is_pending() {
                 self.list_as_unreachable(now, host, self.evidence(now, host), out);
             } else if self.phase == Phase::Asking && self.unanswered(host).any(is_under_way) {
@@ -106,7 +106,7 @@ impl Coordinator {
     pub(super) fn give_up_if_too_many_are_down(&mut self, now: Moment, limit: usize, out: &mut Vec<Action>) {
         let down: Vec<usize> = (0..self.hosts.len()).filter(|host| self.is_down(now, *host)).collect();
         let workers = down.iter().flat_map(|host| self.unanswered(*host)).count();
-        if workers >= limit && !is_off(Rule::B14) {
+        if workers >= limit && !is_planted(Bug::StopAfterIgnoresOutage) {
             for host in down {
                 self.give_up(now, host, out);
             }
@@ -120,7 +120,7 @@ impl Coordinator {
                 && !self.is_down(now, host)
                 && self.unanswered(host).next().is_some()
         };
-        (0..self.hosts.len()).any(is_in_doubt) && !is_off(Rule::AsksAfterPause)
+        (0..self.hosts.len()).any(is_in_doubt) && !is_planted(Bug::AsksAfterPause)
     }
 
     /// Whether the patience has run out. If the deadline would come first, the relay's report is enough: otherwise a

@@ -10,7 +10,7 @@ use crate::broadcast::{Mode, order};
 use crate::protocol::ids;
 use crate::protocol::limits::{CHECKED_AT_ONCE_MAX, MEMBERS_LISTED_MAX, STREAM_READER_ABSENCE_MAX};
 use crate::protocol::message::{Ask, Check, ListedWorker, Reentry, Roll, Roster};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Message, Moment};
 
@@ -87,14 +87,14 @@ impl Coordinator {
         if self.config.mode != Mode::Cancel {
             keep_newest_entries(&mut members);
         }
-        if self.phase != Phase::Listing && !is_off(Rule::B1) {
+        if self.phase != Phase::Listing && !is_planted(Bug::RosterReplacesList) {
             let all = members.iter().map(|listed| (host, listed.member));
             let room = MEMBERS_LISTED_MAX.saturating_sub(self.late.len());
             self.late
                 .extend(all.filter(|member| !self.indices.contains_key(member)).take(room));
             return;
         }
-        if self.hosts[host].is_pending() || is_off(Rule::B1) {
+        if self.hosts[host].is_pending() || is_planted(Bug::RosterReplacesList) {
             self.unlisted += (roster.total as usize).saturating_sub(listed);
         }
         if self.config.targets.pool.is_some() && members.iter().any(|listed| listed.is_private) {
@@ -150,7 +150,8 @@ impl Coordinator {
             let mut whole_host = Recipient::new(name, index, ListedWorker::default());
             if let Some(Err(evidence)) = &host.list {
                 unreachable.push((index, evidence.clone()));
-                whole_host.is_excused = self.config.skips_unreachable && !host.has_listed && !is_off(Rule::B11);
+                whole_host.is_excused =
+                    self.config.skips_unreachable && !host.has_listed && !is_planted(Bug::SkipsNoHost);
             }
             self.recipients.push(whole_host);
         }

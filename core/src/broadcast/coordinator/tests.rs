@@ -156,13 +156,13 @@ fn repeated_and_foreign_answers_are_not_counted() {
 #[test]
 fn without_b4_a_broadcast_ends_too_early() {
     let mut bench = Bench::asking(config(), 2);
-    crate::protocol::mutation::switch_off(Some(Rule::B4));
+    crate::protocol::mutation::plant(Some(Bug::CountsEveryAnswer));
     for millis in [2, 3] {
         bench
             .coordinator
             .on_message(at(millis), 0, answer(1, Status::Ok), &mut bench.out);
     }
-    crate::protocol::mutation::switch_off(None);
+    crate::protocol::mutation::plant(None);
     assert_eq!((bench.phase(), bench.verdict(2)), (Phase::Closed, None));
 }
 

@@ -3,7 +3,7 @@
 use super::SHARE_BYTES_MAX;
 use crate::protocol::limits::STREAM_LINE_BYTES_MAX;
 use crate::protocol::message::{Channel, Part, Pull};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 
 /// The channel order used by every pair in this module.
 const CHANNELS: [Channel; 2] = [Channel::Body, Channel::Stderr];
@@ -36,7 +36,7 @@ impl Receiver {
     pub(in crate::broadcast) fn on_part(&mut self, part: Part, body: &[u8]) -> Option<Lines> {
         let both: [&[u8]; 2] = body.split_at_checked(part.stdout_bytes as usize)?.into();
         let is_too_large = both.iter().any(|bytes| bytes.len() > SHARE_BYTES_MAX);
-        if is_too_large || (part.number != self.parts && !is_off(Rule::B8)) {
+        if is_too_large || (part.number != self.parts && !is_planted(Bug::AcceptsRepeatedPart)) {
             return None;
         }
         self.parts = self.parts.wrapping_add(1);

@@ -9,7 +9,7 @@ use super::buffer::Buffer;
 use crate::protocol::Moment;
 use crate::protocol::limits::{BROADCAST_BYTES_MAX, STREAM_READER_ABSENCE_MAX, STREAM_UNREAD_BYTES_MAX};
 use crate::protocol::message::{Channel, Part, Pull};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 
 /// A command that was told to stop may buffer this many times the usual amount, so that it can drain its pipe and exit
 /// without a reader.
@@ -69,7 +69,7 @@ impl Sender {
     /// How many bytes to read from the command now (rule B9), or `None` if the reply size limit applies instead.
     pub(in crate::broadcast) fn room(&self, now: Moment) -> Option<usize> {
         let is_gone = now.since(self.pulled_at) >= self.limits?.reader_absence;
-        if (is_gone && !is_off(Rule::EndlessBlock)) || is_off(Rule::B9) {
+        if (is_gone && !is_planted(Bug::EndlessBlock)) || is_planted(Bug::NoBackpressure) {
             return Some(usize::MAX);
         }
         Some(self.stdout_room())
@@ -142,7 +142,7 @@ impl Sender {
     pub(in crate::broadcast) fn loss(&self) -> Option<String> {
         let seconds = self.limits?.reader_absence.as_secs();
         let dropped = self.stdout.dropped;
-        if dropped == 0 || is_off(Rule::SilentGap) {
+        if dropped == 0 || is_planted(Bug::SilentGap) {
             return None;
         }
         Some(format!(
@@ -152,7 +152,7 @@ impl Sender {
 
     /// Whether the issuer has confirmed all output so far.
     pub(in crate::broadcast) fn is_delivered(&self) -> bool {
-        (self.stdout.unread().is_empty() && self.stderr.unread().is_empty()) || is_off(Rule::EarlyAnswer)
+        (self.stdout.unread().is_empty() && self.stderr.unread().is_empty()) || is_planted(Bug::EarlyAnswer)
     }
 
     /// The value of [`Pull::received`] that confirms all output so far.

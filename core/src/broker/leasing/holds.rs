@@ -7,7 +7,7 @@ use crate::broker::Shared;
 use crate::broker::queue::PendingOpen;
 use crate::protocol::HitKey;
 use crate::protocol::limits::{INTERVAL, SETTLE_WITHIN};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 
 /// How many times per interval the broker checks for expired holds. A longer interval than the default does not slow
 /// the checks down, because they must fit into [`SETTLE_WITHIN`].
@@ -40,12 +40,12 @@ impl Leasing {
     /// whether such a host has an idle slot. If it has none, the client returns without time to spare, and stays.
     fn send_urgent(&mut self, shared: &mut Shared, pool: &str) {
         let hosts: Vec<String> = shared.other_hosts.failing(pool).cloned().collect();
-        if hosts.is_empty() || shared.has_healthy_sleeper(pool) || is_off(Rule::UnsentUrgent) {
+        if hosts.is_empty() || shared.has_healthy_sleeper(pool) || is_planted(Bug::UnsentUrgent) {
             return;
         }
         let short: Duration = shared.config.interval * SHORT_WAIT_INTERVALS;
         let is_due = |pending: &&PendingOpen| {
-            let is_first_time = pending.had_time || is_off(Rule::SentAgain);
+            let is_first_time = pending.had_time || is_planted(Bug::SentAgain);
             // WANT reports this time, and a guest's starts over with each OPEN. So for a guest, every wait is short.
             let is_short = pending.waited(shared.now) < short;
             pending.open.moves && pending.is_urgent(shared.now) && is_short && is_first_time

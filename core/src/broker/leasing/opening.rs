@@ -12,7 +12,7 @@ use crate::protocol::limits::{ENDED_KEYS_MAX, TTL};
 use crate::protocol::message::{
     ClosedReason, DeclineReason, Declined, Message, Open, OpenKind, Records, RefusalReason, Withdraw,
 };
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::time::milliseconds;
 use crate::protocol::{Attach, Attempt, HitKey, Moment, Peer};
 use crate::state::LeaseRecord;
@@ -26,7 +26,7 @@ impl Leasing {
             // know the Hit.
             open.allow_start();
         }
-        if !is_off(Rule::O1) {
+        if !is_planted(Bug::LeasesWithoutLookup) {
             // Rule O1: look up the key before leasing a slot.
             if self.leases.get(hit).is_some() {
                 return self.repeat_open(shared, from, open);
@@ -48,10 +48,10 @@ impl Leasing {
         }
         // Rule O5: the client's first OPEN went to an earlier runtime directory, or was sent before a reboot. This
         // broker has no records of Hits from that time.
-        let is_from_other_dir = open.is_from_other_dir(shared.config.dir) && !is_off(Rule::O5);
+        let is_from_other_dir = open.is_from_other_dir(shared.config.dir) && !is_planted(Bug::RepeatsOpenForever);
         let is_unconfirmed =
             self.recovery.may_be_served(now, hit) || (is_from_other_dir && self.recovery.is_starting(now));
-        if open.kind() != OpenKind::First && is_unconfirmed && !is_off(Rule::O4) {
+        if open.kind() != OpenKind::First && is_unconfirmed && !is_planted(Bug::IgnoresPredecessor) {
             // The Hit may belong to a slot that has not registered yet.
             return self.recovery.postpone(PendingOpen::new(now, from, &open));
         }
@@ -63,7 +63,7 @@ impl Leasing {
         if self.is_stopping {
             return shared.refuse_with(from, &open, RefusalReason::Leaving, Some(self.records(now)));
         }
-        if open.is_repeat && !is_off(Rule::E1) {
+        if open.is_repeat && !is_planted(Bug::LeasesForRepeat) {
             return self.withdraw_repeat(shared, from, &open);
         }
         self.lease_or_enqueue(shared, from, open);
@@ -73,7 +73,7 @@ impl Leasing {
     /// `age_ms` says, so only the client can tell whether the records reach back to its first OPEN.
     fn withdraw_repeat(&mut self, shared: &mut Shared, from: Peer, open: &Open) {
         let has_ended = matches!(self.ended_hits.get(open.hit), Some(Outcome::Ended(_)));
-        if !has_ended && !is_off(Rule::N4) {
+        if !has_ended && !is_planted(Bug::MovesOnTooEarly) {
             // The first OPEN may still arrive.
             let withdrawn = Outcome::Withdrawn(open.attempt);
             self.ended_hits
@@ -93,7 +93,7 @@ impl Leasing {
     fn may_have_run(&self, now: Moment, first_open_at: Moment) -> bool {
         let forgotten_until = self.ended_hits.forgotten_until();
         let is_forgotten = first_open_at < now && forgotten_until > Moment::ZERO && first_open_at <= forgotten_until;
-        (is_forgotten || first_open_at < self.recovery.complete_since()) && !is_off(Rule::O4)
+        (is_forgotten || first_open_at < self.recovery.complete_since()) && !is_planted(Bug::IgnoresPredecessor)
     }
 
     /// Call this when dropping an OPEN without leasing a slot. Unless it is the original, that one may still be in
@@ -101,7 +101,7 @@ impl Leasing {
     /// slot (rule N4).
     pub(in crate::broker) fn bar_earlier_attempts(&mut self, shared: &Shared, open: &Open) {
         // Refused clients must not evict the records of Hits that really ended.
-        if open.is_original() || self.ended_hits.len() >= ENDED_KEYS_MAX / 2 || is_off(Rule::N4) {
+        if open.is_original() || self.ended_hits.len() >= ENDED_KEYS_MAX / 2 || is_planted(Bug::MovesOnTooEarly) {
             return;
         }
         let is_news = |known| matches!(known, Outcome::Withdrawn(attempt) if attempt < open.attempt);
@@ -128,7 +128,7 @@ impl Leasing {
             at,
             ttl,
         });
-        if is_off(Rule::L16) {
+        if is_planted(Bug::RecordsAfterSending) {
             self.forward_open(shared, open);
             shared.actions.push(record);
         } else {
@@ -195,7 +195,8 @@ impl Leasing {
                 term,
                 owner,
                 reminders: lease.reminders(),
-                needs_program: worker.is_some_and(|worker| !worker.lacks_program()) && !is_off(Rule::Q4),
+                needs_program: worker.is_some_and(|worker| !worker.lacks_program())
+                    && !is_planted(Bug::UsesWorkerWithoutProgram),
                 ..open
             };
             shared.send(slot, Message::Open(open));

@@ -12,7 +12,7 @@ use crate::broker::recovery::EarlierState;
 use crate::broker::registry::{SlotKey, slots_of};
 use crate::protocol::limits::TTL;
 use crate::protocol::message::{Closed, ClosedReason, LastHit};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{Attach, HitKey, Moment, WorkerInstance};
 use crate::state::WorkerState;
 
@@ -112,7 +112,7 @@ impl Leasing {
             match last.filter(|last| last.key == hit) {
                 // The client resumes the Hit in this slot.
                 Some(last) if last.over.is_none() => continue,
-                Some(_) if !is_off(Rule::E4) => {}
+                Some(_) if !is_planted(Bug::RevokesServedLease) => {}
                 _ if lease.was_served => {
                     let end = End::with_unknown_requests(ClosedReason::Done);
                     self.ended_hits.insert_end(shared.now, lease.ttl, hit, end);
@@ -133,8 +133,8 @@ impl Leasing {
             Some(lease) if lease.slot() == slot => true,
             Some(_) => return,
             // A state file still shows a start if the server then turned out to be dead, so even such a Hit can move.
-            None if self.recovery.is_leased_elsewhere(slot, hit) && !is_off(Rule::E3) => return,
-            None => last.started > 0 || self.recovery.holds_lease(slot, hit) || is_off(Rule::E3),
+            None if self.recovery.is_leased_elsewhere(slot, hit) && !is_planted(Bug::BelievesAnySlot) => return,
+            None => last.started > 0 || self.recovery.holds_lease(slot, hit) || is_planted(Bug::BelievesAnySlot),
         };
         if is_proof {
             self.ended_hits
@@ -248,7 +248,7 @@ impl Leasing {
                 }
                 _ => End::with_unknown_requests(reason_for_end(has_left)),
             };
-            if end.has_run_nothing() && !lease.was_served() && !is_off(Rule::O3) {
+            if end.has_run_nothing() && !lease.was_served() && !is_planted(Bug::LosesUnstartedHit) {
                 if let Some(pending) = lease.into_unanswered() {
                     self.lease_again(shared, pending);
                 }

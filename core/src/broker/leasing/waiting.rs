@@ -14,7 +14,7 @@ use crate::protocol::ids::Side;
 use crate::protocol::limits::{LEADS_PER_INTERVAL, WAITING_PER_BROKER_MAX};
 use crate::protocol::mesh::{PoolNews, Room, Want};
 use crate::protocol::message::{Hint, Message, Open, Placement, Records, RefusalReason, Released};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::time::{earliest, milliseconds};
 use crate::protocol::{HitKey, Moment, Peer, WorkerInstance};
 
@@ -26,7 +26,7 @@ impl Leasing {
             return shared.refuse(from, &open, RefusalReason::Busy);
         }
         self.wants.on_client(&open.pool);
-        if !is_off(Rule::HoldsBesideOthers) {
+        if !is_planted(Bug::HoldsBesideOthers) {
             self.permits.recall(shared, &open.pool, open.listener);
         }
         if let Some(slot) = self.take_for_new_client(shared, &open) {
@@ -44,7 +44,7 @@ impl Leasing {
     /// Takes an idle slot for a client that is not in the queue. During a recall there is none, because the callers in
     /// a listener's backlog came first.
     fn take_for_new_client(&self, shared: &mut Shared, open: &Open) -> Option<SlotKey> {
-        if is_off(Rule::DoubleLease) {
+        if is_planted(Bug::DoubleLease) {
             shared.registry.any_slot(&open.pool)
         } else if self.permits.is_recalled(&open.pool) || shared.excludes(open) {
             None
@@ -173,7 +173,7 @@ impl Leasing {
     /// Handles a slot of this pool becoming idle. If the slot is not leased, it offers itself to `listener`, unless
     /// that is 0.
     pub(in crate::broker) fn on_capacity(&mut self, shared: &mut Shared, pool: &str, listener: u64) {
-        if !is_off(Rule::HoldsBesideRoom) {
+        if !is_planted(Bug::HoldsBesideRoom) {
             self.permits.recall(shared, pool, listener);
         }
         self.serve_queue(shared, pool);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Pool, RegisteredWorker, Registry};
 use crate::protocol::message::{ServerState, Setback};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{Moment, WorkerId};
 
 /// Which workers' slots a client may be given.
@@ -26,13 +26,13 @@ pub(in crate::broker) struct BrokenWorker {
 impl RegisteredWorker {
     /// Whether the worker steps back.
     pub(super) fn is_failing(&self) -> bool {
-        self.processes.test_hit_pause_ms.is_some() && !is_off(Rule::Q6)
+        self.processes.test_hit_pause_ms.is_some() && !is_planted(Bug::NeverStepsBack)
     }
 
     /// Whether it steps back for a cause that bad input does not explain: exit code 126 or 127, or a full disk.
     fn is_broken(&self) -> bool {
         let has_cause = self.processes.cannot_run_code.is_some() || self.processes.setback == Some(Setback::NoSpace);
-        self.is_failing() && has_cause && !is_off(Rule::SettlesForBroken)
+        self.is_failing() && has_cause && !is_planted(Bug::SettlesForBroken)
     }
 
     pub(super) fn is_among(&self, now: Moment, among: Among) -> bool {

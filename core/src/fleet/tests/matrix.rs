@@ -202,9 +202,9 @@ fn only_the_documented_cells_are_unsafe_and_a_good_release_repairs_all() {
 #[cfg(debug_assertions)]
 #[test]
 fn the_matrix_notices_if_the_first_success_passes_a_trial() {
-    use crate::protocol::mutation::{Rule, switch_off};
+    use crate::protocol::mutation::{Bug, plant};
 
-    switch_off(Some(Rule::FirstSuccessPasses));
+    plant(Some(Bug::FirstSuccessPasses));
     let is_noticed = [1, 2, REQUESTS].map(|request| {
         let cell = Cell {
             release: Release::Crashes(request),
@@ -212,6 +212,6 @@ fn the_matrix_notices_if_the_first_success_passes_a_trial() {
         };
         std::panic::catch_unwind(|| check(cell)).is_err()
     });
-    switch_off(None);
+    plant(None);
     assert_eq!(is_noticed, [false, true, true]);
 }

@@ -9,7 +9,7 @@ use crate::protocol::limits::{
     CALLER_BYTES_MAX, PASSED_WITHIN, REPEATABLE_BYTES_MAX, SERVED_REPLY_BYTES_MAX, WINDOW_BYTES,
 };
 use crate::protocol::message::{Close, CloseReason, ClosedReason, Data, KeepAlive, Left, Occupied, Open, Reattach};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::stream::{Receiver, Sender, Violation};
 use crate::protocol::time::earliest;
 use crate::protocol::{Attach, Attempt, Message, Moment, Peer, TraceId};
@@ -119,7 +119,7 @@ impl Hit {
                 self.on_holder(now, message, out);
                 Ok(())
             }
-            _ if self.is_attached(attach) || is_off(Rule::O8) => {
+            _ if self.is_attached(attach) || is_planted(Bug::AcceptsOldAttach) => {
                 let result = self.on_client(now, route, message, out);
                 result.map(|()| self.judge_caller(now, registration.interval, out))
             }
@@ -158,7 +158,9 @@ impl Hit {
                 self.replies.on_ack(now, *ack, false)?;
                 match reason {
                     CloseReason::Done | CloseReason::Abandoned => self.end_for_client(out),
-                    CloseReason::Detached if is_off(Rule::H1) => self.end(ClosedReason::Done, String::new(), out),
+                    CloseReason::Detached if is_planted(Bug::EndsOnDetach) => {
+                        self.end(ClosedReason::Done, String::new(), out)
+                    }
                     CloseReason::Detached => self.detach(out),
                     CloseReason::CancelRequest => {
                         if let Phase::Running(request) = &mut self.phase
@@ -259,7 +261,9 @@ impl Hit {
             };
             self.change_route(now, None, &open)?;
         } else if reattach.attach > self.opened.attach
-            && (client.has_left || now.since(client.last_message_at) >= silence_limit || is_off(Rule::H4))
+            && (client.has_left
+                || now.since(client.last_message_at) >= silence_limit
+                || is_planted(Bug::TakesOverBusyHit))
         {
             out.push(Action::Record(Step::Attached(reattach.attach)));
             self.detach(out);
@@ -390,7 +394,7 @@ impl Hit {
     /// that process left the Hit to other clients.
     pub fn on_process_ended(&mut self, out: &mut Vec<Action>) {
         let is_its_client = self.opened.client == 0 && !self.client.has_left;
-        if (self.has_holder() && !is_off(Rule::H3)) || is_its_client {
+        if (self.has_holder() && !is_planted(Bug::OutlivesHolder)) || is_its_client {
             self.end(ClosedReason::HolderGone, String::new(), out);
         }
     }
@@ -410,7 +414,7 @@ impl Hit {
             return;
         }
         let pause = now.since(self.checked_at);
-        if pause > registration.interval * 2 && !is_off(Rule::A3) {
+        if pause > registration.interval * 2 && !is_planted(Bug::BlamesOthersForPause) {
             let postponed = self.client.heartbeat_due_at.map(|at| at + pause);
             let due_at = postponed.unwrap_or(now + registration.silence_limit());
             self.client.heartbeat_due_at = Some(due_at);
@@ -426,7 +430,7 @@ impl Hit {
 
     /// When the Hit ends unless a message arrives from its holder, or from its client if there is no holder.
     fn expires_at(&self) -> Option<Moment> {
-        let is_held = self.has_holder() && !is_off(Rule::IdleHold);
+        let is_held = self.has_holder() && !is_planted(Bug::IdleHold);
         let silent_since = if is_held {
             self.holder_heard_at?
         } else {

@@ -9,7 +9,7 @@ use super::Hit;
 use crate::protocol::Moment;
 use crate::protocol::limits::SLOW_CALLER_INTERVALS_MIN;
 use crate::protocol::message::{ClosedReason, Stall};
-use crate::protocol::mutation::{Rule, is_off};
+use crate::protocol::mutation::{Bug, is_planted};
 use crate::slot::Action;
 
 /// The state of a caller whose latest request failed at its deadline, until the caller has dealt with that.
@@ -45,7 +45,7 @@ impl Hit {
     /// What the caller still has to do about its latest request.
     fn stall(&self) -> Option<Stall> {
         // A listener acknowledges a reply when it arrives, but renews the credit only when the caller reads it.
-        let is_read = self.replies.is_all_read() || (is_off(Rule::AckedIsRead) && self.replies.is_all_acked());
+        let is_read = self.replies.is_all_read() || (is_planted(Bug::AckedIsRead) && self.replies.is_all_acked());
         if self.requests.next().0 <= self.answered {
             Some(Stall::Request)
         } else {
@@ -57,7 +57,7 @@ impl Hit {
     /// what the caller has done.
     pub(super) fn judge_caller(&mut self, now: Moment, interval: Duration, out: &mut Vec<Action>) {
         let Some(overdue) = self.client.overdue else { return };
-        if self.is_over() || self.too_slow().is_some() || is_off(Rule::D1) {
+        if self.is_over() || self.too_slow().is_some() || is_planted(Bug::EndlessStall) {
             return;
         }
         let Some(stall) = self.stall() else {
@@ -68,7 +68,7 @@ impl Hit {
             Overdue::Delivering { grace } if self.replies.is_all_acked() => {
                 grace.max(interval * SLOW_CALLER_INTERVALS_MIN)
             }
-            Overdue::Counting { left, heard_at } if is_off(Rule::SilenceCounts) => {
+            Overdue::Counting { left, heard_at } if is_planted(Bug::SilenceCounts) => {
                 left.saturating_sub(now.since(heard_at))
             }
             // The listener reports every interval. A longer gap means that it, the route or this slot was stuck.

@@ -4,7 +4,7 @@
 use super::*;
 use crate::protocol::mesh::{News, PoolNews};
 use crate::protocol::message::{Demand, Setback};
-use crate::protocol::mutation::{Rule, switch_off};
+use crate::protocol::mutation::{Bug, plant};
 use crate::protocol::route::Route;
 use crate::session::{self, Hosts, Session};
 
@@ -379,31 +379,31 @@ fn a_long_interval_does_not_delay_the_end_of_a_hold() {
 #[cfg(debug_assertions)]
 #[test]
 fn each_missing_rule_is_noticed() {
-    let tests: [(Rule, fn()); 6] = [
+    let tests: [(Bug, fn()); 6] = [
         (
-            Rule::SettlesForBroken,
+            Bug::SettlesForBroken,
             a_short_wait_gets_a_broken_worker_only_if_none_is_healthy,
         ),
         (
-            Rule::FeedsFailing,
+            Bug::FeedsFailing,
             a_client_waits_an_interval_for_a_healthy_worker_on_any_host,
         ),
         (
-            Rule::HoldOutlastsWait,
+            Bug::HoldOutlastsWait,
             a_client_gets_the_failing_slot_before_its_wait_ends,
         ),
         (
-            Rule::RestartedHold,
+            Bug::RestartedHold,
             a_guest_is_held_as_long_as_others_although_it_repeats_open,
         ),
-        (Rule::UnsentUrgent, a_short_wait_ends_with_one_visit_to_a_failing_host),
-        (Rule::SentAgain, a_short_wait_ends_with_one_visit_to_a_failing_host),
+        (Bug::UnsentUrgent, a_short_wait_ends_with_one_visit_to_a_failing_host),
+        (Bug::SentAgain, a_short_wait_ends_with_one_visit_to_a_failing_host),
     ];
-    for (rule, test) in tests {
-        switch_off(Some(rule));
+    for (bug, test) in tests {
+        plant(Some(bug));
         let result = std::panic::catch_unwind(test);
-        switch_off(None);
-        assert!(result.is_err(), "no test notices {rule:?}");
+        plant(None);
+        assert!(result.is_err(), "no test notices {bug:?}");
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::other_hosts::{open, refused};
 use crate::protocol::limits::WAIT;
 use crate::protocol::message::{Closed, ClosedReason, Message, Placement, RefusalReason};
-use crate::protocol::mutation::{Rule, switch_off};
+use crate::protocol::mutation::{Bug, plant};
 use crate::protocol::{Attach, Moment};
 use crate::session::tests::{Bench, INTERVAL, TTL, config, key};
 use crate::session::{Config, Hosts, Leave, Lost, Outcome, Session, describe};
@@ -81,9 +81,9 @@ fn a_client_waits_for_a_slow_host_before_it_sends_its_request() {
     };
     assert!(is_served());
     if cfg!(debug_assertions) {
-        switch_off(Some(Rule::LeavesSlowHost));
+        plant(Some(Bug::LeavesSlowHost));
         assert!(!is_served());
-        switch_off(None);
+        plant(None);
     }
 }
 
