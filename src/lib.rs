@@ -35,6 +35,8 @@ pub mod os;
 
 pub mod term;
 
+mod sync;
+
 #[cfg(test)]
 fn main() -> std::process::ExitCode {
     harness::main()

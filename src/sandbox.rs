@@ -15,7 +15,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Once, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Once, OnceLock, Weak};
 
 use rustix::fs::{Access, access};
 use tracing::warn;
@@ -29,6 +29,7 @@ use crate::os::confinement::{Confinement, Grant, Guards, PathGrant};
 use crate::os::spawn::{FIRST_OTHER_FD, KEEPER_VARIABLE};
 use crate::os::{path_of, remove_tree, signals, start_dir};
 use crate::runtime::{RuntimePath, TemporaryBase, with_space};
+use crate::sync;
 
 /// A sandbox inherits these variables, and each variable that begins with `LC_`.
 const VARIABLES: [&str; 3] = ["PATH", "LANG", "TZ"];
@@ -216,14 +217,14 @@ impl Sandbox {
 
     /// Returns a function that removes the private directories that are left over, including those of dead workers.
     pub fn sweep(&self) -> impl FnOnce() + Send + use<> {
-        let base = Arc::clone(&self.base.lock().unwrap_or_else(PoisonError::into_inner));
+        let base = Arc::clone(&sync::lock(&self.base));
         move || base.sweep_sandboxes()
     }
 
     /// Removes all private directories, as dropping the sandbox would. A crash report's thread may still hold it when
     /// the worker exits.
     pub fn remove_directories(&self) {
-        let base = self.base.lock().unwrap_or_else(PoisonError::into_inner);
+        let base = sync::lock(&self.base);
         if base.is_in_place() {
             // If this fails, the next worker cleans up.
             let _ = remove_tree(base.path());
@@ -232,7 +233,7 @@ impl Sandbox {
 
     /// The current base. If a cleaner has removed it, this creates another one.
     fn base(&self) -> io::Result<Arc<TemporaryBase>> {
-        let mut base = self.base.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut base = sync::lock(&self.base);
         if !base.is_in_place() {
             *base = Arc::new(TemporaryBase::for_sandboxes_again(&self.parent)?);
         }

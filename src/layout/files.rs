@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use rustix::fs::{MemfdFlags, memfd_create};
 use zhit_core::text;
 
 use super::LAYOUT_BYTES_MAX;
 use crate::os::config_places;
+use crate::sync;
 use crate::term::Stdin;
 
 /// zhit's directory within the configuration directory of a user or a machine.
@@ -145,7 +146,7 @@ pub(super) fn directory_of(path: &Path) -> Option<&Path> {
 }
 
 fn streams() -> MutexGuard<'static, BTreeMap<PathBuf, String>> {
-    STREAMS.lock().unwrap_or_else(PoisonError::into_inner)
+    sync::lock(&STREAMS)
 }
 
 /// Reads at most one byte more than the size limit for a layout. Also returns whether the source can be read only once.

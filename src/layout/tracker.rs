@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tracing::{info, warn};
@@ -12,6 +12,7 @@ use zhit_core::text::one_line;
 
 use super::{Layout, PlaceInCluster, parse_stored, read_file};
 use crate::os::signals;
+use crate::sync;
 
 /// How many times per interval the thread checks the file.
 const LOOKS_PER_INTERVAL: u32 = 4;
@@ -89,7 +90,7 @@ impl Tracker {
         let text = self.watch.as_ref().and_then(|watch| read_file(&watch.file, "").ok());
         let options = read().inspect_err(|cause| self.refuse(cause))?;
         if let Some(watch) = &self.watch {
-            *lock(&watch.seen) = Seen::new(text);
+            *sync::lock(&watch.seen) = Seen::new(text);
         }
         self.need_restart(String::new());
         Ok(options)
@@ -115,7 +116,10 @@ impl Tracker {
     /// The state, for the broker.
     pub fn state(&self) -> LayoutState {
         LayoutState {
-            is_outdated: self.watch.as_ref().is_some_and(|watch| lock(&watch.seen).has_changed),
+            is_outdated: self
+                .watch
+                .as_ref()
+                .is_some_and(|watch| sync::lock(&watch.seen).has_changed),
             knows_layout_only: true,
             ..self.state.clone()
         }
@@ -156,10 +160,6 @@ impl Watch {
     }
 }
 
-fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
-    seen.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// If the file's stamp has changed, compares the file with what the process read. Comments and other clusters are
 /// ignored.
 fn look(file: &Path, cluster: &str, seen: &Mutex<Seen>) {
@@ -167,14 +167,14 @@ fn look(file: &Path, cluster: &str, seen: &Mutex<Seen>) {
         |_| Stamp::default(),
         |found| (found.ino(), found.size(), found.ctime(), found.ctime_nsec()),
     );
-    let read = match &*lock(seen) {
+    let read = match &*sync::lock(seen) {
         seen if seen.stamp == Some(stamp) => return,
         seen => seen.read.clone(),
     };
     let parse = |text: &Option<String>| -> Option<Layout> { parse_stored("", text.as_ref()?).ok()?.0.remove(cluster) };
     let now = read_file(file, "").ok();
     let has_changed = now != read && parse(&now) != parse(&read);
-    let mut seen = lock(seen);
+    let mut seen = sync::lock(seen);
     // The process may have reloaded in the meantime.
     if seen.read == read {
         seen.has_changed = has_changed;
@@ -203,7 +203,7 @@ mod tests {
         ] {
             std::fs::write(&file, &text).unwrap();
             look(&file, "a", &seen);
-            assert_eq!(lock(&seen).has_changed, is_change, "{text}");
+            assert_eq!(sync::lock(&seen).has_changed, is_change, "{text}");
         }
     }
 }

@@ -2,7 +2,7 @@
 //! thread answers it.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 use std::thread::JoinHandle;
 
 use tracing::warn;
@@ -13,6 +13,7 @@ use super::poll::Polled;
 use super::{AnySocket, Context, Interest, NetError, Poll};
 use crate::net::keys::KeyPair;
 use crate::os::{Waker, clock, flood, signals};
+use crate::sync;
 
 /// The endpoint for ZAP requests, as specified by RFC 27.
 const ENDPOINT: &str = "inproc://zeromq.zap.01";
@@ -39,14 +40,11 @@ impl Keyring {
     }
 
     pub(super) fn admits(&self, key: PublicKey) -> bool {
-        self.admitted
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains(&key)
+        sync::ignore_poison(self.admitted.read()).contains(&key)
     }
 
     pub(super) fn admit_only(&self, keys: BTreeSet<PublicKey>) {
-        *self.admitted.write().unwrap_or_else(PoisonError::into_inner) = keys;
+        *sync::ignore_poison(self.admitted.write()) = keys;
     }
 }
 

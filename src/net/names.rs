@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs as _};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 use zhit_core::protocol::Moment;
@@ -14,6 +14,7 @@ use zhit_core::unreachable::UnreachableCause;
 use super::dial;
 use super::srv::{self, Listed};
 use crate::os::{clock, signals};
+use crate::sync;
 
 /// How long a result is used before the name server is asked again.
 const REFRESH_AFTER: Duration = Duration::from_secs(2);
@@ -93,7 +94,7 @@ impl<T: Clone + Send> Lookups<T> {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, LookupState<T>>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.all)
     }
 
     /// Returns the cached result without waiting, and starts a lookup if it is stale.
@@ -124,7 +125,7 @@ impl<T: Clone + Send> Lookups<T> {
         let is_running =
             |all: &mut BTreeMap<String, LookupState<T>>| all.get(name).is_some_and(|known| known.is_running);
         let waited = self.ended.wait_timeout_while(self.all(), timeout, is_running);
-        let (all, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let (all, _) = sync::ignore_poison(waited);
         all.get(name).map_or(known, LookupState::result)
     }
 

@@ -14,7 +14,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{LazyLock, Mutex, MutexGuard};
 use std::time::Duration;
 use std::{fmt, fs, iter};
 
@@ -29,6 +29,7 @@ use super::clock;
 use super::clock::pause;
 use super::confinement::is_confined;
 use super::process::{Signalled, Stat, is_running, number, signal_process, start_ticks};
+use crate::sync;
 
 /// The variable that marks all processes of a handler.
 const OWNER: &str = "ZHIT_OWNER";
@@ -85,7 +86,7 @@ fn reap(pid: u32, started: u64) {
 /// The leaders that this process has adopted from a template. They do not count as orphans.
 pub fn copies() -> MutexGuard<'static, BTreeSet<u32>> {
     static COPIES: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
-    COPIES.lock().unwrap_or_else(PoisonError::into_inner)
+    sync::lock(&COPIES)
 }
 
 /// The adopted processes, except the [`copies`]. The kernel makes them children of the main thread, which starts no
@@ -334,7 +335,7 @@ pub fn belongs_to_worker(pid: u32, worker_pid: u32, worker_started: u64) -> bool
 /// The leaders of all handlers and servers of this process that have not been reaped.
 pub fn leaders() -> MutexGuard<'static, BTreeSet<u32>> {
     static LEADERS: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());
-    LEADERS.lock().unwrap_or_else(PoisonError::into_inner)
+    sync::lock(&LEADERS)
 }
 
 /// Whether `leader` is the only possible ancestor of this orphan. That is the case if the orphan is older than all

@@ -1,10 +1,12 @@
 //! Rate-limits log lines that other processes can trigger. Otherwise any process that can connect could fill the disk.
 
 use std::fmt::Display;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use tracing::warn;
 use zhit_core::protocol::Moment;
+
+use crate::sync;
 
 /// The maximum number of such lines per second.
 const LINES_MAX: u64 = 5;
@@ -62,19 +64,19 @@ pub fn warn_dropped(now: Moment, at: impl Display, why: impl Display) {
 /// Whether a log line triggered by another process may be written. Call this once per line.
 pub fn may_log_line(now: Moment) -> bool {
     log_omitted(now);
-    LIMIT.lock().unwrap_or_else(PoisonError::into_inner).admit()
+    sync::lock(&LIMIT).admit()
 }
 
 /// Like [`may_log_line`], for a line about a client that got no slot or lost it.
 pub fn may_log_client(now: Moment) -> bool {
     log_omitted(now);
-    CLIENT_LIMIT.lock().unwrap_or_else(PoisonError::into_inner).admit()
+    sync::lock(&CLIENT_LIMIT).admit()
 }
 
 /// Logs how many lines were omitted. Loops call this on every iteration, so that the count appears even if no further
 /// line follows.
 pub fn log_omitted(now: Moment) {
-    let pass = |limit: &Mutex<Limit>| limit.lock().unwrap_or_else(PoisonError::into_inner).pass(now);
+    let pass = |limit: &Mutex<Limit>| sync::lock(limit).pass(now);
     let omitted = pass(&LIMIT) + pass(&CLIENT_LIMIT);
     if omitted > 0 {
         warn!("omitted {omitted} similar log lines");

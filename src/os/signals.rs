@@ -11,7 +11,7 @@ use std::fs::File;
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ use signal_hook::low_level::siginfo::{Cause, Origin};
 use zhit_core::protocol::Moment;
 
 use crate::os::{Waker, clock};
+use crate::sync;
 
 /// Signal handlers are installed only after this delay. Most clients have exited by then, and avoid the cost.
 const HANDLE_AFTER: Duration = Duration::from_millis(3);
@@ -121,7 +122,7 @@ impl Requests {
 
 impl Stop {
     fn requests(&self) -> MutexGuard<'_, Requests> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.0)
     }
 
     /// 0: keep running. 1: accept no new work, finish the current work, and deregister. 2: stop immediately.

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, fcntl};
@@ -20,6 +20,7 @@ use zhit_core::protocol::WorkerId;
 use super::dir::{RuntimeDir, RuntimePath};
 use super::files::{self, PlacedFile};
 use super::{RuntimeError, services, with_space};
+use crate::sync;
 
 const LOCK: &str = "host.lock";
 
@@ -85,7 +86,7 @@ impl HostLock {
 
     fn open_with(dir: &RuntimeDir, flags: OFlags) -> Result<Option<Self>, RuntimeError> {
         let path = dir.path().join(LOCK);
-        let mut opened = OPENED.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut opened = sync::lock(&OPENED);
         // Opening the file again, and closing that descriptor, would release all locks.
         let is_here = |file: &&&LockFile| file.place.path() == path && file.place.is_in_place();
         if let Some(known) = opened.iter().find(is_here) {
@@ -113,7 +114,7 @@ impl HostLock {
     /// Whether it is certain that no process has a role. Unlike [`find`](Self::find), this keeps no descriptor, so it
     /// suits any number of other hosts' directories.
     pub(super) fn is_unused(dir: &RuntimeDir) -> bool {
-        let opened = OPENED.lock().unwrap_or_else(PoisonError::into_inner);
+        let opened = sync::lock(&OPENED);
         // Rule L1. Compare files instead of paths, because a copy of this host's directory may contain a hard link.
         let id = Self::path_in(dir).symlink_metadata().ok().as_ref().map(files::id);
         if let Some(known) = opened.iter().find(|file| Some(file.place.id()) == id) {
@@ -126,7 +127,7 @@ impl HostLock {
     }
 
     fn own_bytes(self) -> MutexGuard<'static, BTreeSet<u32>> {
-        self.0.own_bytes.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.0.own_bytes)
     }
 
     /// Whether the path still leads to this file. If not, other processes do not see the roles of this process.

@@ -9,7 +9,7 @@ use std::io::{self, IsTerminal as _};
 use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, Once, PoisonError};
+use std::sync::{Mutex, Once};
 use std::time::Duration;
 
 use nix::fcntl::{FcntlArg, fcntl};
@@ -22,6 +22,7 @@ use super::dir::{RuntimeDir, RuntimePath};
 use super::lock::{expects_broker, range};
 use super::{RuntimeError, dir, files};
 use crate::os::{check_access, clock};
+use crate::sync;
 use crate::term::shell;
 
 const BASE: &str = "/run/zhit";
@@ -75,12 +76,12 @@ pub fn announce_start() {
     let own = RuntimePath::new(None, "default", "localhost").ok();
     let file = own.and_then(|own| open_start(&own, OFlags::CREATE));
     let lock = FcntlArg::F_OFD_SETLK(&range(libc::F_RDLCK, 0, 0));
-    *START.lock().unwrap_or_else(PoisonError::into_inner) = file.filter(|file| fcntl(file, lock).is_ok());
+    *sync::lock(&START) = file.filter(|file| fcntl(file, lock).is_ok());
 }
 
 /// Withdraws the announcement, because this process now holds its role.
 pub(super) fn has_started() {
-    START.lock().unwrap_or_else(PoisonError::into_inner).take();
+    sync::lock(&START).take();
 }
 
 fn open_start(own: &RuntimePath, flags: OFlags) -> Option<File> {

@@ -5,10 +5,11 @@ use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use super::FailedRemovals;
 use super::files::{LockedDir, TRIES};
+use crate::sync;
 
 /// The directory of this process.
 #[derive(Debug)]
@@ -48,7 +49,7 @@ impl WorkerDir {
     }
 
     fn locks(&self) -> MutexGuard<'_, Locks> {
-        self.locks.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.locks)
     }
 
     /// Its path. No other worker uses the same name.

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
@@ -17,6 +17,7 @@ use zhit_core::protocol::Moment;
 
 use super::stream::Stream;
 use crate::os::{Waker, clock, signals};
+use crate::sync;
 
 /// The maximum size of one read. Large bodies soon fill a socket, after which the owner forwards them in larger pieces.
 const PIECE_BYTES: usize = 16 * 1024;
@@ -121,7 +122,7 @@ impl Drop for Pumping {
 
 impl Pump {
     fn pairs(&self) -> MutexGuard<'_, Pairs> {
-        self.pairs.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.pairs)
     }
 
     /// Removes the pair's streams from epoll.

@@ -10,11 +10,12 @@
 
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 
 use rustix::net::{SocketAddrUnix, getpeername};
 
 use crate::os::Waker;
+use crate::sync;
 
 const NAME: &[u8] = b"zhit-stop-";
 
@@ -32,10 +33,7 @@ pub fn enable() {
 /// Wakes this thread after each stop.
 pub fn register(waker: &Waker) {
     if let Some(wakers) = WAKERS.get() {
-        wakers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(waker.clone());
+        sync::lock(wakers).push(waker.clone());
     }
 }
 
@@ -43,11 +41,7 @@ pub fn register(waker: &Waker) {
 pub fn announce() -> bool {
     let Some(wakers) = WAKERS.get() else { return false };
     COUNT.fetch_add(1, Ordering::Release);
-    wakers
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .iter()
-        .for_each(Waker::wake);
+    sync::lock(wakers).iter().for_each(Waker::wake);
     true
 }
 

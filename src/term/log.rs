@@ -5,7 +5,7 @@ mod queue;
 
 use std::io::{self, Write};
 use std::os::fd::AsFd;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use self::queue::{Author, Queue};
 use super::stdio::{Output, UnqueuedStderr};
+use crate::sync;
 
 /// The log target for a server's output. These lines appear at every log level, because they can explain a crash.
 pub const SERVER_OUTPUT: &str = "server";
@@ -94,7 +95,7 @@ pub fn takes_at_once(stream: impl AsFd) -> bool {
 }
 
 fn lock() -> MutexGuard<'static, State> {
-    STATE.lock().unwrap_or_else(PoisonError::into_inner)
+    sync::lock(&STATE)
 }
 
 fn add(author: Author, text: &[u8]) {

@@ -5,7 +5,7 @@
 //! Only [`Bar::tick`] draws. All other output to the same terminal must go through [`Bar::with_hidden`].
 
 use std::io::{self, Write as _};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle, WeakProgressBar};
@@ -16,6 +16,7 @@ use zhit_core::text::{Choice, human, one_line};
 use super::log;
 use super::stdio::Output;
 use super::style::{Screen, is_dumb, note};
+use crate::sync;
 
 /// The bar appears after this time.
 const APPEARS_AFTER: Duration = Duration::from_secs(1);
@@ -371,13 +372,13 @@ fn new_bar(label: &str, target: ProgressDrawTarget) -> ProgressBar {
         .with_style(style(HIDDEN))
         .with_prefix(one_line(label).into_owned())
         .with_finish(ProgressFinish::AndClear);
-    *CURRENT_BAR.lock().unwrap_or_else(PoisonError::into_inner) = Some(bar.downgrade());
+    *sync::lock(&CURRENT_BAR) = Some(bar.downgrade());
     bar
 }
 
 /// Hides the bar, if there is one, until its next tick.
 pub(super) fn hide_current_bar() {
-    let current = CURRENT_BAR.lock().unwrap_or_else(PoisonError::into_inner);
+    let current = sync::lock(&CURRENT_BAR);
     if let Some(bar) = current.as_ref().and_then(WeakProgressBar::upgrade) {
         hide(&bar);
     }

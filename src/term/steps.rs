@@ -4,11 +4,12 @@
 //! stderr goes through the queue of the [`log`], which also keeps the lines in order.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use super::log::{self, AT_ONCE_BYTES_MAX};
 use super::progress;
 use super::style::Screen;
+use crate::sync;
 
 static ARE_SHOWN: AtomicBool = AtomicBool::new(false);
 
@@ -84,5 +85,5 @@ pub fn has_unwritten_messages() -> bool {
 }
 
 fn last_line() -> MutexGuard<'static, LastLine> {
-    LAST_LINE.lock().unwrap_or_else(PoisonError::into_inner)
+    sync::lock(&LAST_LINE)
 }

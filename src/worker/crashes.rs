@@ -22,7 +22,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -40,6 +40,7 @@ use crate::os::spawn::SpawnOptions;
 use crate::os::{Archive, ArchiveLimits, Waker, clock, signals};
 use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
 use crate::sockets::keep_tail;
+use crate::sync;
 use crate::term::shell;
 use crate::worker::handler::{Exit, MemoryExcess};
 use crate::worker::journal::recorder::Recorder;
@@ -193,14 +194,14 @@ impl CrashReports {
     /// exiting worker calls this because clients have already been given the paths.
     pub(in crate::worker) fn wait_for_heads(&self, longest: Duration) -> bool {
         let (count, changed) = &self.headless;
-        let count = count.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = sync::lock(count);
         let waited = changed.wait_timeout_while(count, longest, |count| *count > 0);
-        *waited.unwrap_or_else(PoisonError::into_inner).0 == 0
+        *sync::ignore_poison(waited).0 == 0
     }
 
     fn count_headless(&self, change: isize) {
         let (count, changed) = &self.headless;
-        let mut count = count.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut count = sync::lock(count);
         *count = count.saturating_add_signed(change);
         changed.notify_all();
     }

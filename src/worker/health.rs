@@ -1,7 +1,7 @@
 //! Shares a worker's [`Health`] between its threads, checks its free space, and announces the changes.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use rustix::fs::{Mode, OFlags, open, statvfs};
@@ -13,6 +13,7 @@ use zhit_core::protocol::Moment;
 
 use crate::os::flood::may_log_line;
 use crate::os::{Waker, clock};
+use crate::sync;
 
 /// A file system with less available space than this may be full.
 const LOW_SPACE_BYTES: u64 = 1 << 20;
@@ -40,7 +41,7 @@ impl SharedHealth {
     }
 
     fn lock(&self) -> MutexGuard<'_, Health> {
-        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.health)
     }
 
     /// Asks a question. All threads share the lock, so `ask` must not block.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use zhit_core::health::{Event, HandlerFacts, Health, Report};
@@ -21,6 +21,7 @@ use crate::net::Context;
 use crate::os::{clock, start_ticks};
 use crate::runtime::Presence;
 use crate::sandbox::Sandbox;
+use crate::sync;
 
 /// An order from the control thread to all slots. Each order includes the ones before it.
 #[derive(Clone, Copy, Debug)]
@@ -222,7 +223,7 @@ impl WorkerShared {
 
     /// The options for the next Hit.
     pub(super) fn reloadable(&self) -> Arc<Generation> {
-        Arc::clone(&self.reloadable.read().unwrap_or_else(PoisonError::into_inner))
+        sync::ignore_poison(self.reloadable.read()).clone()
     }
 
     /// Whether no reload has replaced these options.
@@ -232,6 +233,6 @@ impl WorkerShared {
 
     /// Sets the options for the next Hits.
     pub(super) fn set_reloadable(&self, new_options: Generation) {
-        *self.reloadable.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new_options);
+        *sync::ignore_poison(self.reloadable.write()) = Arc::new(new_options);
     }
 }

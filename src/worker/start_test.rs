@@ -1,12 +1,13 @@
 //! Shares a reload's [`StartTest`] between the control thread and the slots, and logs its result.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tracing::{error, info};
 use zhit_core::health::{Availability, StartTest};
 use zhit_core::protocol::Moment;
 
 use crate::layout::{Ends, Handler};
+use crate::sync;
 
 #[derive(Debug)]
 pub(super) struct SharedStartTest(Mutex<StartTest>);
@@ -26,7 +27,7 @@ impl SharedStartTest {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, StartTest> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.0)
     }
 
     /// Records a slot's availability. Returns the candidate's reporter if this slot must start it now.

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::vec;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use zhit_core::protocol::{Moment, Status};
 use super::conversation::{Conversation, Step};
 use super::printing::Stream;
 use crate::os::{Waker, signals};
+use crate::sync;
 
 /// The thread waits for the client's output once it is this many chunks ahead.
 const EVENTS_AHEAD_MAX: usize = 2;
@@ -46,7 +47,7 @@ impl Converter {
 
     /// Waits for the thread, so call it only after [`Event::Done`].
     pub(super) fn conversation(&self) -> MutexGuard<'_, Conversation> {
-        lock(&self.conversation)
+        sync::lock(&self.conversation)
     }
 
     /// Starts on the next part of a reply, after the previous part's [`Event::Done`].
@@ -83,10 +84,6 @@ impl Converter {
     }
 }
 
-fn lock(conversation: &Mutex<Conversation>) -> MutexGuard<'_, Conversation> {
-    conversation.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn convert(
     conversation: &Mutex<Conversation>,
     now: Moment,
@@ -94,7 +91,7 @@ fn convert(
     end: Option<Status>,
     mut report: impl FnMut(Event),
 ) {
-    let mut conversation = lock(conversation);
+    let mut conversation = sync::lock(conversation);
     let read = conversation.on_bytes(bytes).and_then(|()| {
         if let Some(status) = end {
             report(Event::Step(conversation.on_end(now, status)?));

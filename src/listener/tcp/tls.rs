@@ -8,7 +8,7 @@ mod any_certificate;
 mod current;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +22,7 @@ pub(super) use self::current::explain;
 use crate::listener::guest::KnownGuest;
 use crate::listener::options::TlsFiles;
 use crate::os::watched::WatchedFiles;
+use crate::sync;
 
 /// How often to repeat the warning that the changed files cannot be used.
 const WARN_EVERY: Duration = Duration::from_secs(60);
@@ -49,11 +50,11 @@ impl GuestList {
             )
         };
         let guests = guests.map(|guests| Arc::new(guests.iter().map(entry).collect()));
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = guests;
+        *sync::lock(&self.0) = guests;
     }
 
     fn get(&self) -> Option<Arc<Guests>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        sync::lock(&self.0).clone()
     }
 }
 
@@ -64,11 +65,11 @@ pub(super) struct Expiry(Arc<Mutex<Option<u64>>>);
 
 impl Expiry {
     fn set(&self, expires_at: Option<u64>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = expires_at;
+        *sync::lock(&self.0) = expires_at;
     }
 
     pub(super) fn get(&self) -> Option<u64> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *sync::lock(&self.0)
     }
 }
 

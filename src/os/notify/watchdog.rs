@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::marker::PhantomData;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use tracing::warn;
 use zhit_core::protocol::Moment;
 
 use crate::os::{clock, signals};
+use crate::sync;
 
 /// The watchdog's timeout in microseconds, and the process that it is meant for (`sd_watchdog_enabled(3)`).
 const TIMEOUT_VARIABLE: &str = "WATCHDOG_USEC";
@@ -85,7 +86,7 @@ fn timeout() -> Option<Duration> {
 
 /// Whether there is a watched loop, and none is more than `slack` behind.
 fn makes_progress(now: Moment, slack: Duration) -> bool {
-    let loops = LOOPS.lock().unwrap_or_else(PoisonError::into_inner);
+    let loops = sync::lock(&LOOPS);
     let running = loops.iter().filter_map(Weak::upgrade);
     let earliest = running.map(|due_at| due_at.load(Ordering::Relaxed)).min();
     earliest.is_some_and(|due_at| now.since(Moment::from_micros(due_at)) <= slack)
@@ -111,7 +112,7 @@ impl WatchedLoop {
     /// Watches the calling thread.
     pub fn of_this_thread() -> Self {
         let due_at = Arc::new(AtomicU64::new(clock::now().as_micros()));
-        let mut loops = LOOPS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loops = sync::lock(&LOOPS);
         loops.push(Arc::downgrade(&due_at));
         DUE_AT.set(Some(due_at));
         Self(PhantomData)

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use crate::os::remove_tree;
+use crate::sync;
 
 /// The maximum number of directories to remember. A handler whose files can never be removed adds one with each Hit.
 /// Any others stay until the worker exits.
@@ -17,7 +18,7 @@ pub struct FailedRemovals(Mutex<BTreeSet<PathBuf>>);
 
 impl FailedRemovals {
     fn paths(&self) -> MutexGuard<'_, BTreeSet<PathBuf>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.0)
     }
 
     /// Removes a directory with its contents, and remembers it if that fails.

@@ -2,7 +2,7 @@
 //!
 //! A single thread measures all of them, so requests pay nothing and the worker's other work cannot delay a kill.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -14,6 +14,7 @@ use zhit_core::text::human::size;
 use crate::os::family::Family;
 use crate::os::memory::{Meter, Usage, can_add_up, keep_peak};
 use crate::os::{clock, resident_bytes, signal_process, signals, start_ticks};
+use crate::sync;
 use crate::worker::python_pool;
 
 /// The assumed worst-case allocation rate, which requires several threads and huge pages. The guard measures again
@@ -85,7 +86,7 @@ fn schedule() -> MutexGuard<'static, Schedule> {
         has_thread: false,
         kills: (0, None),
     });
-    SCHEDULE.lock().unwrap_or_else(PoisonError::into_inner)
+    sync::lock(&SCHEDULE)
 }
 
 /// How many kills the limit has caused in this process, and when the last one happened.
@@ -131,7 +132,7 @@ impl MemoryGuard {
 
     /// Records that the process became a template, so its children no longer add to its peak.
     pub fn on_template(&self) {
-        self.meter.lock().unwrap_or_else(PoisonError::into_inner).is_template = true;
+        sync::lock(&self.meter).is_template = true;
     }
 
     fn roots(&self) -> Vec<u32> {
@@ -141,7 +142,7 @@ impl MemoryGuard {
     /// Measures the processes, and kills them if they exceed the limit. Otherwise returns how many more bytes they may
     /// use.
     pub fn look(&self) -> Option<u64> {
-        let mut meter = self.meter.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut meter = sync::lock(&self.meter);
         let (bytes, processes) = match meter.measure(&self.roots(), self.limit) {
             Usage::Within(bytes) => return self.excess().is_none().then_some(self.limit - bytes),
             Usage::Exceeded(bytes, processes) => (bytes, processes),

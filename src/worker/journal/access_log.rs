@@ -10,7 +10,7 @@ mod target;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use humantime::format_rfc3339_millis;
@@ -25,6 +25,7 @@ use self::target::Target;
 use super::background::{Background, Queue};
 use crate::os::{clock, program_name, user_name, user_of};
 use crate::runtime::RuntimeDir;
+use crate::sync;
 use crate::worker::options::FixedOptions;
 use crate::worker::python_pool;
 
@@ -153,7 +154,7 @@ impl AccessLog {
         if pid == 0 {
             return ClientProcess::default();
         }
-        let mut processes = self.processes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut processes = sync::lock(&self.processes);
         if let Some((_, known)) = processes.get(&pid).filter(|(at, _)| now.since(*at) < PROCESS_MAX_AGE) {
             return known.clone();
         }

@@ -3,12 +3,13 @@
 
 use std::io;
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 use zhit_core::protocol::limits::LINGER;
 
 use crate::os::signals;
+use crate::sync;
 
 /// A thread with a queue of jobs.
 pub(in crate::worker) struct Background<J> {
@@ -71,7 +72,7 @@ impl<J> Drop for Background<J> {
         self.queue.lock().is_closed = true;
         self.queue.changed.notify_one();
         // A disk that hangs must not keep the worker alive.
-        let ended = self.ended.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let ended = sync::ignore_poison(self.ended.get_mut());
         let _ = ended.recv_timeout(LINGER);
     }
 }
@@ -107,7 +108,7 @@ impl<J> Default for Queue<J> {
 
 impl<J> Queue<J> {
     fn lock(&self) -> MutexGuard<'_, JobQueue<J>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.waiting)
     }
 
     /// Marks the previous batch as done and returns the next, or `None` once there will be no more. Waits up to
@@ -118,12 +119,12 @@ impl<J> Queue<J> {
         waiting.bytes -= std::mem::take(&mut waiting.taken);
         let is_empty = |waiting: &mut JobQueue<J>| waiting.jobs.is_empty() && !waiting.is_closed;
         let waited = self.changed.wait_timeout_while(waiting, longest, is_empty);
-        let (mut waiting, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let (mut waiting, _) = sync::ignore_poison(waited);
         if !waiting.jobs.is_empty() && !collect.is_zero() {
             let waited = self
                 .changed
                 .wait_timeout_while(waiting, collect, |waiting| !waiting.is_closed);
-            (waiting, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            (waiting, _) = sync::ignore_poison(waited);
         }
         waiting.taken = waiting.bytes;
         let jobs = std::mem::take(&mut waiting.jobs);

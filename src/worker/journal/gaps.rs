@@ -1,9 +1,10 @@
 //! Tracks which recordings cannot be replayed, so that reports do not offer them.
 
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
+use crate::sync;
 use crate::worker::python_pool::is_python_pool;
 
 /// A report names only recent Hits, so older gaps are forgotten.
@@ -47,7 +48,7 @@ pub(in crate::worker) struct Gaps {
 impl Gaps {
     /// Notes the first gap in a recording. `None` means that the request that was arriving is now complete.
     pub(super) fn set(&self, name: &str, gap: Option<Gap>) {
-        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = sync::lock(&self.all);
         all.retain(|(known, gap)| *gap != Gap::Arriving || known != name);
         if let Some(gap) = gap
             && find(&all, name).is_none()
@@ -60,11 +61,11 @@ impl Gaps {
 
     /// The gap in a recording, if any. Waits up to `longest` for a request that is still arriving.
     pub(in crate::worker) fn of(&self, name: &str, longest: Duration) -> Option<Gap> {
-        let all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = sync::lock(&self.all);
         let waited = self
             .changed
             .wait_timeout_while(all, longest, |all| find(all, name) == Some(Gap::Arriving));
-        find(&waited.unwrap_or_else(PoisonError::into_inner).0, name)
+        find(&sync::ignore_poison(waited).0, name)
     }
 }
 

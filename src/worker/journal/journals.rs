@@ -1,11 +1,12 @@
 //! The destinations that all of a worker's journals share.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use zhit_core::protocol::message::Work;
 
 use super::access_log::AccessLog;
 use super::recorder::Recorder;
+use crate::sync;
 use crate::worker::health::SharedHealth;
 use crate::worker::options::FixedOptions;
 
@@ -33,6 +34,6 @@ impl Journals {
 
     /// Locks the totals of all slots. All slots share this lock, so hold it only long enough to add a few numbers.
     pub(in crate::worker) fn work(&self) -> MutexGuard<'_, Work> {
-        self.work.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.work)
     }
 }

@@ -3,13 +3,14 @@
 //! Slots check here before they end anything, and share each result. A check takes milliseconds, so never ask while
 //! holding the lock on the servers' state.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use zhit_core::protocol::{Moment, SlotId};
 
 use crate::os::{Debugged, Stat, family, thread_named};
+use crate::sync;
 
 /// How long the result of a check is reused, so that the cost does not grow with the number of slots.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -50,7 +51,7 @@ impl Debugger {
     }
 
     fn checks(&self) -> MutexGuard<'_, DebuggerChecks> {
-        self.checks.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.checks)
     }
 
     /// The server works.

@@ -7,7 +7,7 @@
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use rustix::net::Shutdown;
@@ -15,6 +15,7 @@ use zhit_core::protocol::Moment;
 
 use super::dial;
 use super::socket::{RefusalToken, ServerSocket};
+use crate::sync;
 
 pub(crate) struct Endpoint {
     path: PathBuf,
@@ -63,7 +64,7 @@ impl Endpoint {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Listening>> {
-        self.listening.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.listening)
     }
 
     /// Creates the socket, and returns a first connection for the accept test.

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use zhit_core::protocol::{Moment, Status};
 
 use super::debugger::Debugger;
 use crate::os::{clock, start_ticks};
 use crate::runtime::state::ServedHit;
+use crate::sync;
 use crate::worker::handler::MemoryGuard;
 use crate::worker::server::hit::loan::LoanMemory;
 
@@ -72,15 +73,15 @@ impl ProcessInfo {
     }
 
     pub(crate) fn slots(&self) -> MutexGuard<'_, BTreeSet<u32>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.slots)
     }
 
     pub(crate) fn left(&self) -> MutexGuard<'_, Vec<(u32, ServedHit)>> {
-        self.left.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.left)
     }
 
     pub(crate) fn read_until(&self) -> MutexGuard<'_, Option<Moment>> {
-        self.read_until.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.read_until)
     }
 
     /// Whether zhit's own debugger is reading the process's stacks. The process must not be terminated until that is

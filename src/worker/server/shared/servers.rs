@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use zhit_core::protocol::{Moment, WorkerId};
 
@@ -11,6 +11,7 @@ use super::socket::RefusalToken;
 use super::state::State;
 use crate::os::{Waker, clock};
 use crate::sandbox::Sandbox;
+use crate::sync;
 use crate::worker::crashes::CrashReports;
 use crate::worker::{FixedOptions, Foreground};
 
@@ -123,6 +124,6 @@ impl Servers {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.state)
     }
 }

@@ -1,10 +1,12 @@
 //! Measures how long a server has been silent. One slow call proves nothing, so the clock starts only when a second Hit
 //! sends a request. A Hit is left out while the server waits for its caller.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use zhit_core::protocol::Moment;
+
+use crate::sync;
 
 /// The maximum number of unanswered Hits to remember. Two are enough evidence; the others stand in for Hits whose
 /// callers turn out to be slow.
@@ -37,7 +39,7 @@ impl Silence {
     }
 
     fn lock(&self) -> MutexGuard<'_, Unanswered> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        sync::lock(&self.0)
     }
 }
 

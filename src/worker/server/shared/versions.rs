@@ -1,7 +1,7 @@
 //! The operations that affect all servers: a new handler, changed files, demand from the broker, and shutdown.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use zhit_core::fleet::{Fleet, Policy, Preload, Shrinking};
@@ -11,6 +11,7 @@ use super::servers::Servers;
 use super::state::{LogLine, State};
 use super::task::Task;
 use crate::layout::{Handler, Server, ServerSettings};
+use crate::sync;
 use crate::term::log;
 use crate::worker::python_pool;
 
@@ -77,7 +78,7 @@ impl Servers {
             return;
         }
         // Other slots must wait until the fleet knows about the change, because their own check will not find it again.
-        let mut files = files.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut files = sync::lock(files);
         let Some(change) = files.take_change() else { return };
         let pause = if change.is_incomplete {
             MISSING_SETTLED_AFTER
