@@ -33,6 +33,7 @@ mod random;
 mod role_thread;
 pub mod signals;
 pub mod spawn;
+mod status;
 #[expect(unsafe_code, reason = "no safe wrapper reads TCP_INFO")]
 pub mod tcp;
 mod tree;

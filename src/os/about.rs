@@ -5,6 +5,8 @@ use std::os::unix::fs::MetadataExt as _;
 
 use zhit_core::protocol::limits::NAME_BYTES_MAX;
 
+use super::status::Status;
+
 /// The name of the program that a process runs, or an empty string if it is unknown.
 pub fn program_name(pid: u32) -> String {
     let name = fs::read(format!("/proc/{pid}/comm")).unwrap_or_default();
@@ -13,9 +15,8 @@ pub fn program_name(pid: u32) -> String {
 
 /// A process's id as the process itself sees it. This differs from `pid` if it runs in a container nested in this one.
 pub fn number_in_its_container(pid: u32) -> u32 {
-    let status = fs::read(format!("/proc/{pid}/status")).unwrap_or_default();
-    let status = String::from_utf8_lossy(&status);
-    let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
+    let status = Status::of(pid).unwrap_or_default();
+    let numbers = status.field("NSpid");
     let innermost = numbers.and_then(|numbers| numbers.split_whitespace().last());
     innermost.and_then(|number| number.parse().ok()).unwrap_or(pid)
 }
@@ -79,8 +80,7 @@ pub(super) fn with_descendants(roots: Vec<u32>, processes_max: usize, threads_ma
 
 /// Whether the kernel is writing this process's core file, which SIGKILL would truncate.
 pub fn is_dumping_core(pid: u32) -> bool {
-    let status = fs::read(format!("/proc/{pid}/status")).unwrap_or_default();
-    String::from_utf8_lossy(&status).contains("\nCoreDumping:\t1")
+    Status::of(pid).is_some_and(|status| status.field("CoreDumping") == Some("1"))
 }
 
 #[cfg(test)]

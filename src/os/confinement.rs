@@ -30,6 +30,7 @@ use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabiliti
 
 use self::filter::Filter;
 use self::filter_options::FilterOptions;
+use super::status::Status;
 
 /// The flag of `landlock_create_ruleset(2)` that asks for the version.
 const ASK_VERSION: libc::c_uint = 1;
@@ -196,11 +197,10 @@ pub(super) fn is_confined(pid: u32) -> bool {
 
 /// The number of system call filters on a process; `None` if its status cannot be read.
 fn count_filters(pid: u32) -> Option<u32> {
-    let status = std::fs::read(format!("/proc/{pid}/status")).ok()?;
-    let status = String::from_utf8_lossy(&status);
+    let status = Status::of(pid)?;
     // Every kernel that supports Landlock reports this line.
-    let count = status.lines().find_map(|line| line.strip_prefix("Seccomp_filters:"));
-    count.map_or(Some(0), |count| count.trim().parse().ok())
+    let count = status.field("Seccomp_filters");
+    count.map_or(Some(0), |count| count.parse().ok())
 }
 
 /// The mark of a sandbox is a hard limit of 0 file locks: Linux ignores this limit, children inherit it, and no process

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::confinement::is_confined;
+use super::status::Status;
 
 /// A stopped thread counts as held by a debugger if it has not run for this long. Tools such as strace stop threads
 /// only for microseconds.
@@ -28,7 +29,7 @@ impl Debugged {
         let look = || -> Vec<Traced> {
             let threads = processes.iter().flat_map(|pid| threads(*pid));
             // A thread may have ended meanwhile.
-            let statuses = threads.filter_map(|thread| fs::read(thread.join("status")).ok());
+            let statuses = threads.filter_map(Status::in_dir);
             statuses.filter_map(|status| Traced::parse(&status)).collect()
         };
         let before = look();
@@ -56,28 +57,24 @@ impl Debugged {
 /// A thread to which a debugger is attached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Traced {
-    thread: Vec<u8>,
+    thread: String,
     is_stopped: bool,
     /// The count of voluntary context switches, which changes if the thread runs between two checks.
-    pauses: Vec<u8>,
+    pauses: String,
 }
 
 impl Traced {
-    /// Parses a thread's `status` file (proc(5)). The thread's name may contain arbitrary bytes.
-    fn parse(status: &[u8]) -> Option<Self> {
-        let value = |key: &[u8]| {
-            let mut lines = status.split(|byte| *byte == b'\n');
-            lines.find_map(|line| line.strip_prefix(key)).map(<[u8]>::trim_ascii)
-        };
-        let tracer: u32 = str::from_utf8(value(b"TracerPid:")?).ok()?.parse().ok()?;
+    /// `None` if no debugger is attached to the thread.
+    fn parse(status: &Status) -> Option<Self> {
+        let tracer: u32 = status.field("TracerPid")?.parse().ok()?;
         // A sandboxed server could trace itself to suspend its deadlines.
         if tracer == 0 || is_confined(tracer) {
             return None;
         }
         Some(Self {
-            thread: value(b"Pid:")?.to_owned(),
-            is_stopped: value(b"State:")?.starts_with(b"t"),
-            pauses: value(b"voluntary_ctxt_switches:").unwrap_or_default().to_owned(),
+            thread: status.field("Pid")?.to_owned(),
+            is_stopped: status.field("State")?.starts_with('t'),
+            pauses: status.field("voluntary_ctxt_switches").unwrap_or_default().to_owned(),
         })
     }
 }
@@ -104,7 +101,7 @@ mod tests {
             "Name:\ta\\n\nUmask:\t0022\nState:\t{state}\nTgid:\t7\nPid:\t7\nPPid:\t1\nTracerPid:\t{tracer}\n\
              voluntary_ctxt_switches:\t{pauses}\nnonvoluntary_ctxt_switches:\t3\n"
         );
-        Traced::parse(text.as_bytes()).into_iter().collect()
+        Traced::parse(&Status::parse(text.as_bytes())).into_iter().collect()
     }
 
     #[test]
@@ -116,7 +113,7 @@ mod tests {
         // SIGSTOP, without and with a debugger.
         assert_eq!(twice(&traced("T (stopped)", 0, 5)), Debugged::No);
         assert_eq!(twice(&traced("T (stopped)", 42, 5)), Debugged::Attached);
-        assert_eq!(Traced::parse(b""), None, "the thread has ended");
+        assert_eq!(Traced::parse(&Status::default()), None, "the thread has ended");
     }
 
     /// strace stops each thread at each system call.

@@ -76,13 +76,13 @@ struct Counters {
 impl Counters {
     fn of(pid: u32) -> Option<Self> {
         let status = read(pid, "status");
-        let swapped_bytes = bytes_of(&status, "VmSwap:").unwrap_or(0);
-        let anonymous_bytes = bytes_of(&status, "RssAnon:")? + swapped_bytes;
+        let swapped_bytes = bytes_of(&status, "VmSwap").unwrap_or(0);
+        let anonymous_bytes = bytes_of(&status, "RssAnon")? + swapped_bytes;
         Some(Self {
-            bytes: anonymous_bytes + bytes_of(&status, "RssShmem:")?,
+            bytes: anonymous_bytes + bytes_of(&status, "RssShmem")?,
             anonymous_bytes,
-            file_bytes: bytes_of(&status, "RssFile:")?,
-            peak_bytes: bytes_of(&status, "VmHWM:").unwrap_or(0) + swapped_bytes,
+            file_bytes: bytes_of(&status, "RssFile")?,
+            peak_bytes: bytes_of(&status, "VmHWM").unwrap_or(0) + swapped_bytes,
         })
     }
 
@@ -260,8 +260,8 @@ fn exact_sum(pids: impl Iterator<Item = u32>) -> u64 {
 fn exact_share(pid: u32) -> Option<u64> {
     let totals = read(pid, "smaps_rollup");
     let of = |name| bytes_of(&totals, name);
-    let anonymous = of("Pss_Anon:")?.saturating_sub(of("LazyFree:")?) + of("SwapPss:")?;
-    Some(match of("Pss_Shmem:")? {
+    let anonymous = of("Pss_Anon")?.saturating_sub(of("LazyFree")?) + of("SwapPss")?;
+    Some(match of("Pss_Shmem")? {
         // So little shared memory does not justify a second walk through all pages.
         small @ ..0x10_0000 => anonymous + small,
         // Mapped files in a tmpfs are shared memory, too.
@@ -276,7 +276,7 @@ fn without_files(smaps: &str) -> u64 {
     for line in smaps.lines() {
         if line.starts_with(|first: char| first.is_ascii_uppercase()) {
             if counts {
-                sum += bytes_of(line, "Pss:").unwrap_or(0);
+                sum += bytes_of(line, "Pss").unwrap_or(0);
             }
         } else {
             counts = line.ends_with(" (deleted)") || line.contains(" [anon_shmem:");
@@ -315,7 +315,7 @@ fn read_of_thread(pid: u32, thread: u32, file: &str) -> Option<String> {
 
 /// The value of a line such as `RssAnon: 12 kB`.
 fn bytes_of(text: &str, name: &str) -> Option<u64> {
-    let value = text.lines().find_map(|line| line.strip_prefix(name))?;
+    let value = super::status::field(text, name)?;
     Some(value.strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
 }
 
@@ -328,11 +328,11 @@ pub fn can_measure() -> bool {
 /// Whether this kernel reports each process's share of its pages, as Linux does from 5.3 on. Otherwise only the largest
 /// process counts.
 pub fn can_add_up() -> bool {
-    bytes_of(&read(std::process::id(), "smaps_rollup"), "Pss_Anon:").is_some()
+    bytes_of(&read(std::process::id(), "smaps_rollup"), "Pss_Anon").is_some()
 }
 
 /// The memory of this machine, or the limit of this process's control group if that is lower.
 pub fn available_bytes() -> Option<u64> {
-    let total = bytes_of(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")?;
+    let total = bytes_of(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal")?;
     Some(total.min(super::cgroup::memory_max().unwrap_or(u64::MAX)))
 }

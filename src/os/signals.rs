@@ -23,6 +23,7 @@ use signal_hook::iterator::{Handle, SignalsInfo};
 use signal_hook::low_level::siginfo::{Cause, Origin};
 use zhit_core::protocol::Moment;
 
+use super::status::Status;
 use crate::os::{Waker, clock};
 use crate::sync;
 
@@ -346,9 +347,7 @@ fn handled_signals(hangup: Hangup) -> Vec<i32> {
 
 /// The signals that were ignored at the start. Signal n is bit n - 1 (proc(5)).
 fn ignored_at_start() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
-    u64::from_str_radix(ignored.trim(), 16).ok()
+    Status::in_dir("/proc/self")?.mask("SigIgn")?.try_into().ok()
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use rustix::process::Signal;
 use zhit_core::protocol::Moment;
 
 use crate::os::family::{group_of, outlives_handler, started_by};
+use crate::os::status::Status;
 use crate::os::{clock, is_running, signal_process, start_ticks};
 
 /// How long a command has to stop its programs itself. Signalling them at once would break a trap that still needs one,
@@ -117,19 +118,9 @@ fn pipe_at(pid: u32, fd: u8) -> Option<PathBuf> {
 }
 
 fn ignores_hangup(pid: u32) -> bool {
-    is_in_mask(pid, "SigIgn:", Signal::HUP)
+    Status::of(pid).is_some_and(|status| status.has_signal("SigIgn", Signal::HUP))
 }
 
 fn handles_term(pid: u32) -> bool {
-    is_in_mask(pid, "SigCgt:", Signal::TERM)
-}
-
-/// Whether the signal is set in the line with this label in the process's `status`.
-fn is_in_mask(pid: u32, label: &str, signal: Signal) -> bool {
-    // The program's name comes first, and need not be UTF-8.
-    let status = fs::read(format!("/proc/{pid}/status")).unwrap_or_default();
-    let status = String::from_utf8_lossy(&status);
-    let mask = status.lines().find_map(|line| line.strip_prefix(label));
-    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & 1 << (signal.as_raw() - 1) != 0)
+    Status::of(pid).is_some_and(|status| status.has_signal("SigCgt", Signal::TERM))
 }
