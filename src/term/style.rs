@@ -3,29 +3,13 @@
 use std::fmt::Display;
 use std::io::Write;
 
-use console::{Term, measure_text_width, strip_ansi_codes};
+use console::{Term, strip_ansi_codes};
 use zhit_core::text::escape::Escaper;
 use zhit_core::text::without_secrets;
 
 use super::stdio::Output;
 use super::table::Piece;
-use super::wrap::INDENT;
-
-/// The programs that error messages suggest running.
-const COMMANDS: [&str; 12] = [
-    "zhit",
-    "sudo",
-    "chmod",
-    "chgrp",
-    "chown",
-    "kill",
-    "sed",
-    "iconv",
-    "openssl",
-    "systemctl",
-    "ulimit",
-    "mkdir",
-];
+use super::wrap::wrap_message;
 
 /// Properties of an output stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -145,7 +129,7 @@ pub fn error(text: &dyn Display) {
     let screen = Screen::stderr();
     let line = message(screen, Paint::Bad, &text.to_string());
     match screen.columns {
-        Some(columns) => print_message(between_words(&String::from_utf8_lossy(&line), columns).as_bytes()),
+        Some(columns) => print_message(wrap_message(&String::from_utf8_lossy(&line), columns).as_bytes()),
         None => print_message(&line),
     }
 }
@@ -155,7 +139,7 @@ pub fn error(text: &dyn Display) {
 pub fn usage_error(text: &str, columns: usize) {
     let lines = text.split_inclusive('\n').enumerate().map(|(index, line)| {
         if index == 0 || strip_ansi_codes(line).starts_with("  tip: ") {
-            between_words(line, columns)
+            wrap_message(line, columns)
         } else {
             line.to_owned()
         }
@@ -172,48 +156,6 @@ fn print_message(line: &[u8]) {
     // A single write, so that lines of several processes do not mix. If it fails, there is no other place for the
     // message.
     let _ = Output::Stderr.write_all(line);
-}
-
-/// Wraps the first line of a message. Any further lines are excerpts or lists, whose layout matters. A word that is too
-/// long is left to the terminal, so that a path can still be copied.
-fn between_words(message: &str, columns: usize) -> String {
-    let (first, rest) = message.split_at(message.find('\n').unwrap_or(message.len()));
-    let (margin, words) = first.split_at(first.len() - first.trim_start_matches(' ').len());
-    let mut wrapped = margin.to_owned();
-    let mut used = margin.len();
-    for (index, word) in unbreakable_parts(words).into_iter().enumerate() {
-        let width = measure_text_width(word);
-        let separator = match index {
-            0 => "",
-            _ if used + 1 + width <= columns => " ",
-            _ => {
-                wrapped.extend(["\n", margin]);
-                used = margin.len();
-                INDENT
-            }
-        };
-        wrapped.extend([separator, word]);
-        used += separator.len() + width;
-    }
-    wrapped + rest
-}
-
-/// Splits a line into words, but keeps each command whole, because half of a pasted command would run on its own.
-fn unbreakable_parts(line: &str) -> Vec<&str> {
-    let (mut parts, mut start, mut end) = (Vec::new(), 0, 0);
-    let mut is_command = false;
-    for word in line.split(' ') {
-        let name = word.trim_start_matches(['(', '`']);
-        is_command |= COMMANDS.contains(&name) || (name.starts_with("ZHIT_") && name.contains('='));
-        is_command &= !word.ends_with([',', ';', ')', '`']);
-        end += word.len();
-        if !is_command || end == line.len() {
-            parts.push(&line[start..end]);
-            start = end + 1;
-        }
-        end += 1;
-    }
-    parts
 }
 
 fn message(screen: Screen, paint: Paint, text: &str) -> Vec<u8> {
@@ -248,24 +190,6 @@ mod tests {
         assert!(colour(false, &[("CLICOLOR_FORCE", "1")]));
         assert!(!colour(false, &[("CLICOLOR_FORCE", "0")]));
         assert!(!colour(false, &[("CLICOLOR_FORCE", "1"), ("NO_COLOR", "1")]));
-    }
-
-    #[test]
-    fn an_error_wraps_between_words_but_keeps_paths_and_further_lines_whole() {
-        let text = "\x1b[1mzhit:\x1b[0m cannot open the file /a/path/that/is/too/long: 世界 is gone\n  1 | an excerpt that stays whole\n";
-        assert_eq!(
-            between_words(text, 17),
-            "\x1b[1mzhit:\x1b[0m cannot open\n  the file\n  /a/path/that/is/too/long:\n  世界 is gone\n  1 | an excerpt that stays whole\n"
-        );
-    }
-
-    #[test]
-    fn a_command_in_an_error_stays_on_one_line() {
-        let text = "zhit: start one (zhit worker --pool a -- CMD) or run: sed -i 's/a/b/' FILE\n";
-        assert_eq!(
-            between_words(text, 17),
-            "zhit: start one\n  (zhit worker --pool a -- CMD)\n  or run:\n  sed -i 's/a/b/' FILE\n"
-        );
     }
 
     #[test]
