@@ -1,6 +1,8 @@
 """Shows the jobs of `Executor.map` to a `submit` that the application has patched in, as tqdm does to advance its progress bar.
 
-The patched function can observe a job but not change it. Needed by: programs written for 0.6.0, whose `map` never called it."""
+The patched function can observe a job but not change it. Needed by: programs written for 0.6.0, whose `map` never called it.
+
+Frozen (python/README.md): add no further cases. The exact way is `concurrent.futures.Executor.map(executor, ...)`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Copies a call's changes back into its `BytesIO` and `StringIO` arguments. The server side is in _serve/files.py."""
+"""Copies a call's changes back into its `BytesIO` and `StringIO` arguments. The server side is in _serve/files.py.
+
+Frozen (python/README.md): add no further cases. The exact way is to return the value, or to use `Into`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Warns once per class about copied results that refer to an object in the server."""
+"""Warns once per class about copied results that refer to an object in the server.
+
+Frozen (python/README.md): add no further cases. The exact way is to return plain values, or a handle."""
 
 from __future__ import annotations
 

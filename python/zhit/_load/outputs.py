@@ -1,6 +1,8 @@
 """Protects a script's files while a server reruns the opening statements, which the caller has already run.
 
-Without this, `out = open("results.csv", "w")` would truncate the results every time a server starts."""
+Without this, `out = open("results.csv", "w")` would truncate the results every time a server starts.
+
+Frozen (python/README.md): add no further cases. The exact way is a module, or a main guard."""
 
 from __future__ import annotations
 

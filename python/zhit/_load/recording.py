@@ -1,4 +1,6 @@
-"""Records the modules, arguments and environment variables that a server reads. The keeper uses them to decide who may share it."""
+"""Records the modules, arguments and environment variables that a server reads. The keeper uses them to decide who may share it.
+
+Frozen (python/README.md): add no further cases. The exact way is to name the pool with `pool=`."""
 
 from __future__ import annotations
 

@@ -2,7 +2,9 @@
 
 The server runs the script as `__main__`, so its classes have the same names on both sides, but a main guard evaluates to false. A script
 without a guard runs up to the first statement that uses a pool, and after that only its definitions run. Globals keep the values they had
-at the line that the caller was executing, and outputs.py protects the script's files."""
+at the line that the caller was executing, and outputs.py protects the script's files.
+
+Frozen (python/README.md): add no further cases. The exact way is a module, or a main guard."""
 
 from __future__ import annotations
 

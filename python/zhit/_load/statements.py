@@ -1,4 +1,6 @@
-"""Infers the effects of a script's top-level statements from their syntax."""
+"""Infers the effects of a script's top-level statements from their syntax.
+
+Frozen (python/README.md): add no further cases. The exact way is a module, or a main guard."""
 
 from __future__ import annotations
 

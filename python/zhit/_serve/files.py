@@ -1,4 +1,6 @@
-"""Reports to the caller what a call did to its `BytesIO` and `StringIO` arguments. See _caller/files.py for the receiving side."""
+"""Reports to the caller what a call did to its `BytesIO` and `StringIO` arguments. See _caller/files.py for the receiving side.
+
+Frozen (python/README.md): add no further cases. The exact way is to return the value, or to use `Into`."""
 
 from __future__ import annotations
 

@@ -1,7 +1,9 @@
 """Uses cloudpickle to copy a class that servers cannot import: one defined in a notebook, in a function, or under a main guard.
 
 Each class and function in the copy gets a key, and later pickles refer to it by that key, so results arrive as instances of the caller's
-own class. Sending a copy back would overwrite that class's methods and freeze their globals."""
+own class. Sending a copy back would overwrite that class's methods and freeze their globals.
+
+Frozen (python/README.md): add no further cases. The exact way is a module, or `import_script=True`."""
 
 from __future__ import annotations
 

@@ -1,7 +1,9 @@
 """Copies what Python evaluates only on demand: annotations since 3.14, and the values of aliases and type parameters since 3.12.
 
 The caller evaluates what it can without resolving a lazy import, and sends the values. The rest is left for the server to evaluate on
-demand, so a job that never looks at an annotation cannot fail because of it."""
+demand, so a job that never looks at an annotation cannot fail because of it.
+
+Frozen (python/README.md): add no further cases. The exact way is a module, or `import_script=True`."""
 
 from __future__ import annotations
 

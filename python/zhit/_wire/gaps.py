@@ -1,4 +1,6 @@
-"""Adds what cloudpickle leaves out when it copies a function or an enumeration."""
+"""Adds what cloudpickle leaves out when it copies a function or an enumeration.
+
+Frozen (python/README.md): add no further cases. The exact way is a module, or `import_script=True`."""
 
 from __future__ import annotations
 

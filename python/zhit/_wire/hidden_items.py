@@ -1,6 +1,8 @@
 """Removes from a container's shape any values that its own text hides, such as the password in a SQLAlchemy URL.
 
-Otherwise they would leak: once a caller's filter copies or changes the container, it prints as a plain dict, list or tuple."""
+Otherwise they would leak: once a caller's filter copies or changes the container, it prints as a plain dict, list or tuple.
+
+Frozen (python/README.md): add no further cases. The exact way is to add the filter in `setup`."""
 
 from __future__ import annotations
 

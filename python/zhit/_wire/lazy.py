@@ -1,4 +1,6 @@
-"""Supports the lazy imports of Python 3.15. Until its first use, such a global holds a placeholder."""
+"""Supports the lazy imports of Python 3.15. Until its first use, such a global holds a placeholder.
+
+Frozen (python/README.md): add no further cases. The exact way is a plain import."""
 
 from __future__ import annotations
 

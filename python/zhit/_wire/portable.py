@@ -1,6 +1,8 @@
 """Functions that rebuild parts of a copy in the server. Their code travels inside the pickle, so the server's release doesn't matter.
 
-They run without this module's globals, and must import whatever they need."""
+They run without this module's globals, and must import whatever they need.
+
+Frozen (python/README.md): add no further cases. The exact way is a module, or `import_script=True`."""
 
 from __future__ import annotations
 

@@ -1,7 +1,9 @@
 """Sends a function or class argument that the server cannot import: a lambda, or a definition from the script or a notebook.
 
 In the server, all copies from one module share their globals, as they do in the caller. A value that the server assigns to a global stays
-until the caller rebinds that name."""
+until the caller rebinds that name.
+
+Frozen (python/README.md): add no further cases. The exact way is a module, or `import_script=True`."""
 
 from __future__ import annotations
 

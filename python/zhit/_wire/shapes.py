@@ -1,7 +1,9 @@
 """Sends a log record's arguments as JSON, so that the caller's filters can find secrets in them.
 
 Lists and JSON scalars represent themselves. Any other value becomes an object of *forms*, with its content under the name of its built-in
-type. Unless it is exactly of that type, the object also holds the results of `str`, `repr`, `int` and `float` that the message may need."""
+type. Unless it is exactly of that type, the object also holds the results of `str`, `repr`, `int` and `float` that the message may need.
+
+Frozen (python/README.md): add no further cases. The exact way is to add the filter in `setup`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Finds copies that refer to server objects, as a sheet refers to its workbook. They look live, but changes to them stay in the caller."""
+"""Finds copies that refer to server objects, as a sheet refers to its workbook. They look live, but changes to them stay in the caller.
+
+Frozen (python/README.md): add no further cases. The exact way is to return plain values, or a handle."""
 
 from __future__ import annotations
 

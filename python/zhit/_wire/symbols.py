@@ -1,6 +1,8 @@
 """Copies *symbols*: sentinels, type variables, aliases and new types. pickle sends them by name, but a server lacks the script's names.
 
-Programs compare symbols by identity. So a global one gets a key, under which the server keeps its first copy and sends it back."""
+Programs compare symbols by identity. So a global one gets a key, under which the server keeps its first copy and sends it back.
+
+Frozen (python/README.md): add no further cases. The exact way is a module, or `import_script=True`."""
 
 from __future__ import annotations
 
