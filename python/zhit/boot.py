@@ -9,7 +9,7 @@ import os
 import socket
 import sys
 from collections.abc import Callable
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from zhit import _standard, server
 from zhit._keeper.peers import INHERITED, REPORT_BYTES, Peer
@@ -62,8 +62,13 @@ def main() -> None:
 
     works = functools.cache(lambda: recorder.report({"works": True})) if is_sandboxed else None
 
+    def arguments() -> tuple[Any, ...]:
+        return setup_arguments.load(plan["setup_args"]) if plan["setup_args"] else setup_arguments.load_file(keeper.files[0])
+
     def in_copy() -> None:
-        recorder.move_to(_join(keeper_socket)[0])
+        nonlocal keeper
+        keeper = _join(keeper_socket)[0]
+        recorder.move_to(keeper)
         ending.handle_signals()
         if is_sandboxed:
             refusals.on_copy()
@@ -79,12 +84,12 @@ def main() -> None:
             sqlite_directory = template.SqliteDirectory()
         # The template disconnects, because the keeper signals every connected process.
         serve = functools.partial(template.serve, control, keeper.close, in_copy)
-    arguments, preloads = functools.partial(setup_arguments.load, plan["setup_args"]), "preload" in plan["recipe"]
+    preloads = "preload" in plan["recipe"]
     hosting.serve_class(load, arguments, plan["key"], report, ending, serve=serve, before_input=works, preloads=preloads)
 
 
 def _join(keeper_socket: str) -> tuple[Peer[ToServer, FromServer], ToServer]:
-    """Connects to the keeper, and returns the connection and the plan."""
+    """Connects to the keeper, and returns the connection and the plan. A file with large arguments stays in the connection's `files`."""
     keeper: Peer[ToServer, FromServer] = Peer(_inherited() if keeper_socket == INHERITED else socket.socket(socket.AF_UNIX))
     if keeper_socket != INHERITED:
         keeper.socket.setblocking(True)  # The template may have called `setdefaulttimeout`.
@@ -93,7 +98,11 @@ def _join(keeper_socket: str) -> tuple[Peer[ToServer, FromServer], ToServer]:
         pass
     if not lines:
         sys.exit("cannot serve: the pool has ended")
-    while keeper.files:
+    if has_file := not lines[0]["setup_args"]:
+        if not keeper.files:
+            sys.exit("cannot serve: the pool's keeper is from an older release and has dropped the arguments; start the pool again")
+        os.set_inheritable(keeper.files[0], False)
+    if len(keeper.files) > has_file:
         os.dup2(stdout := keeper.files.pop(), 1)
         os.close(stdout)
     return keeper, lines[0]

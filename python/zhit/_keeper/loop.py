@@ -40,6 +40,7 @@ class User(Peer["FromUser", "ToUser"]):
     def __init__(self, connection: socket.socket) -> None:
         super().__init__(connection)
         self.plan: Plan | None = None
+        self.postponed: Join | None = None  # Its request to join, while the keeper waits for its large arguments.
         self.rules = Rules.parse("")
         self._errors: set[str] = set()  # The names of the warnings already sent to this user as errors.
         self.is_spare = False  # Whether the user deleted its Pool and created another for the same class.
@@ -76,6 +77,7 @@ class Keeper:
         self._failure: FailedStart | None = None
         self._skipped: int | None = None  # The first line of the script that a server skipped.
         self._stdout: int | None = None  # If set, the servers' stdout goes here instead of to `_output`.
+        self._arguments: int | None = None  # The file with the plan's `setup_args`, if they are large.
         self._users_checked_at = 0.0
         self._user_socket = user_socket
         self._accept_at(user_socket, self._on_user)
@@ -224,7 +226,7 @@ class Keeper:
     def _on_server(self, connection: socket.socket) -> None:
         assert self._basis
         server = (SandboxedServer if "sandbox" in self._basis.plan else Server)(connection)
-        server.greet(self._basis.plan, self._key, self._stdout)
+        server.greet(self._basis.plan, self._key, self._arguments, self._stdout)
         connection.setblocking(False)
         self._servers.append(server)
         self._watch(connection, self._read_servers)
@@ -289,8 +291,13 @@ class Keeper:
         for line in lines or ():
             if user not in self._users:
                 self._on_late_line(user, line)
+            elif "plan" in line and not (self._basis or line["plan"]["setup_args"]):
+                user.postponed = line
+                user.tell({"wants_arguments": True})
             elif "plan" in line:
                 self._on_plan(user, line)
+            elif "arguments" in line and user.postponed:
+                self._on_arguments(user, user.postponed, line["arguments"])
             elif "stdout" in line and user.files:
                 file = user.files.pop(0)
                 if self._basis or self._stdout is not None:
@@ -318,6 +325,16 @@ class Keeper:
             self._on(Event.ABORTED)
         elif "interrupt_calls" in line and user in self._last_users:
             self._perform([Action.INTERRUPT])
+
+    def _on_arguments(self, user: User, join: Join, text: str) -> None:
+        user.postponed, join["plan"]["setup_args"] = None, text
+        if not text:
+            file = user.files.pop()
+            if self._basis:  # Another user was faster.
+                os.close(file)
+            else:
+                self._arguments = file
+        self._on_plan(user, join)
 
     def _on_plan(self, user: User, line: Join) -> None:
         user.plan = line["plan"]
@@ -411,7 +428,7 @@ class Keeper:
 
     def _direct_output(self) -> None:
         for user in (*self._users, *self._last_users):
-            if user.files:
+            if user.files and not user.postponed:
                 self._output.send_to(user.files[0], user.rules.ignored)
                 return
         self._output.send_to(None)

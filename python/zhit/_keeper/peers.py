@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import array
+import errno
 import json
 import os
 import socket
@@ -11,6 +12,7 @@ from typing import Generic, TypeVar
 
 LINE_BYTES = 1 << 28  # The maximum line length. It is large because a plan may contain a pickled class.
 PIECE_BYTES = 1 << 16
+LINE_FILES = 2  # The most descriptors that accompany one line.
 SEND_SECONDS = 5  # How long the keeper waits for a peer to read a line.
 USER_SOCKET, SERVER_SOCKET = "door", "servers"  # The socket names in a pool's folder.
 REPORT_BYTES = 4 << 20  # The most that a sandboxed server may send to the keeper over its lifetime.
@@ -29,10 +31,12 @@ class Peer(Generic[In, Out]):
         self.received = 0  # The total, in bytes.
         self._input = bytearray()
 
-    def send(self, line: Out, file: int | None = None) -> None:
+    def send(self, line: Out, *files: int | None) -> None:
         data = json.dumps(line).encode() + b"\n"
-        if file is not None:
-            rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [file]))]
+        if len(data) > LINE_BYTES:  # The other end would hang up without saying why.
+            raise OSError(errno.EMSGSIZE, f"it takes {len(data)} bytes, and the limit is {LINE_BYTES} (LINE_BYTES)")
+        if given := [file for file in files if file is not None]:
+            rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", given))]
             data = data[self.socket.sendmsg([data[:1]], rights, socket.MSG_NOSIGNAL) :]
         self.socket.sendall(data, socket.MSG_NOSIGNAL)
 
@@ -42,7 +46,7 @@ class Peer(Generic[In, Out]):
     def receive(self, takes_file: bool = False) -> list[In] | None:
         """Reads from the socket once. Returns the complete lines, or None if the connection is closed."""
         try:
-            data, files = socket.recv_fds(self.socket, PIECE_BYTES, 1)[:2] if takes_file else (self.socket.recv(PIECE_BYTES), [])
+            data, files = socket.recv_fds(self.socket, PIECE_BYTES, LINE_FILES)[:2] if takes_file else (self.socket.recv(PIECE_BYTES), [])
         except ConnectionError:
             return None
         self.files += files

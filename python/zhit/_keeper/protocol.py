@@ -104,7 +104,7 @@ class Plan(_Later, Settings, _Named):
     recipe: Recipe
     origin: str | None  # The recipe's identity.
     django: dict[str, dict[str, str]] | None  # During Django tests, the databases by alias.
-    setup_args: str  # A message in base64.
+    setup_args: str  # A message in base64. Empty if it is large: see `WantsArguments`.
     flags: list[str]  # Flags for `zhit serve`.
     watch: list[str]
     is_isolated: bool
@@ -176,7 +176,14 @@ class Stdout(TypedDict):
     stdout: Literal[True]
 
 
-FromUser = Union[Join, Stdout, Terminate, Close, Interrupted, InterruptCalls, Forks, Spare]
+@final
+class Arguments(TypedDict):
+    """Answers `WantsArguments`. The text replaces the plan's `setup_args`. If it is empty, the line carries a file with the message."""
+
+    arguments: str
+
+
+FromUser = Union[Join, Arguments, Stdout, Terminate, Close, Interrupted, InterruptCalls, Forks, Spare]
 
 
 # From the keeper to a user. If the keeper closes the connection without answering, the user retries.
@@ -214,6 +221,13 @@ class Warned(TypedDict):
 
     warned: str  # The warning's name.
     text: str
+
+
+@final
+class WantsArguments(TypedDict):
+    """Asks for large `setup_args`. Only the user that starts the pool must send them: those of the others are equal."""
+
+    wants_arguments: Literal[True]
 
 
 class _Outdated(TypedDict, total=False):
@@ -257,7 +271,7 @@ class StartEnded(_Late):
 
 FailedStart = Union[StartRaised, StartEnded]
 Answer = Union[Serving, Mismatch, Blocked, StartRaised, StartEnded]
-ToUser = Union[Serving, Mismatch, Blocked, StartRaised, StartEnded, Warned]
+ToUser = Union[Serving, Mismatch, Blocked, StartRaised, StartEnded, Warned, WantsArguments]
 
 
 # Between the keeper and a server
@@ -268,7 +282,9 @@ class _Follows(TypedDict, total=False):
 
 
 class ToServer(_Follows, _Advises):
-    """The only message sent to a server. Outside a sandbox, it contains the whole `Plan` and carries the descriptor from `Stdout`."""
+    """The only message sent to a server. Outside a sandbox, it contains the whole `Plan`.
+
+    It carries the file from `Arguments` if `setup_args` is empty, and then, outside a sandbox, the descriptor from `Stdout`."""
 
     recipe: Recipe
     django: dict[str, dict[str, str]] | None

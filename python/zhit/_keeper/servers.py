@@ -25,8 +25,8 @@ class Server(Peer["FromServer", "ToServer"]):
         self.pid = pid_of(connection)
         self.teardowns = 0  # The number of threads currently running `teardown`.
 
-    def greet(self, plan: Plan, key: str, stdout: int | None) -> None:
-        self.send(cast("ToServer", {**plan, "key": key, "follows_teardown": True}), stdout)
+    def greet(self, plan: Plan, key: str, arguments: int | None, stdout: int | None) -> None:
+        self.send(cast("ToServer", {**plan, "key": key, "follows_teardown": True}), arguments, stdout)
 
     def send_signal(self, number: int) -> None:
         """Signals the server and, as a terminal would, its subprocesses."""
@@ -44,10 +44,12 @@ class SandboxedServer(Server):
         super().__init__(connection)
         self.pid = 0
         self._greeting: ToServer | None = None  # Held back until the first byte arrives.
+        self._arguments: int | None = None  # The file that accompanies the greeting.
         self._is_starting = True  # True until it fails or reads its first request. Untrusted input cannot compromise it before then.
 
-    def greet(self, plan: Plan, key: str, stdout: int | None) -> None:
-        """Withholds the environment, arguments, databases and descriptors. During Django tests, the server refuses all database access."""
+    def greet(self, plan: Plan, key: str, arguments: int | None, stdout: int | None) -> None:
+        """Withholds the environment, command line, databases and stdout. During Django tests, the server refuses all database access."""
+        self._arguments = arguments
         self._greeting = {
             "recipe": plan["recipe"],
             "django": None if plan["django"] is None else {},
@@ -75,7 +77,7 @@ class SandboxedServer(Server):
         ancillary = self.socket.recvmsg(1, socket.CMSG_SPACE(_CREDENTIALS.size))[1]
         self.pid, self._greeting = _CREDENTIALS.unpack({kind: data for _, kind, data in ancillary}[socket.SCM_CREDENTIALS])[0], None
         self.socket.settimeout(SEND_SECONDS)
-        self.send(greeting)
+        self.send(greeting, self._arguments)
         self.socket.setblocking(False)
         return []
 

@@ -163,7 +163,7 @@ class Launcher(PerProcess):
                     if error.errno not in (errno.EMFILE, errno.ENFILE):
                         raise
                     raise Busy(f"cannot join the pool of {self._name}: {error}") from error
-                membership = Membership(family, plan, _leave_outdated, self.lends_stdout, self._planner.origin)
+                membership = Membership(family, plan, _leave_outdated, self.lends_stdout, self._planner)
                 self._finalizer = weakref.finalize(self, _abandon, membership, self._pid, self._planner.origin.is_copied)
                 self._finalizer.atexit = False
                 try:

@@ -27,7 +27,6 @@ from zhit._keeper.peers import PIECE_BYTES, USER_SOCKET, Peer
 from zhit._keeper.service import KILLED_BY_SIGSYS
 from zhit._launch import orphans, plan
 from zhit._load import greenlets, script
-from zhit._load.origins import Origin
 from zhit._warning import note_if_error, rules, warn
 from zhit._wire import failures
 from zhit._wire.messages import unpack
@@ -37,6 +36,7 @@ if TYPE_CHECKING:
     from zhit._keeper.protocol import Answer, FailedStart, FromUser, Mismatch, Plan, Serves, ToUser
 
 JOIN_SECONDS = 60  # How long a process tries to reach or start a keeper.
+DROPS = 10  # How many keepers may hang up without an answer. One that is just ending does so, but rarely several in a row.
 END_SECONDS = 30  # Time for a pool to stop, on top of `grace`: open Hits finish, zhit kills the rest, and the last output arrives.
 INTERRUPT_SECONDS = life.INTERRUPT_SECONDS + life.CUT_SECONDS + 1  # The time for a pool to stop after Ctrl-C.
 RETRY_SECONDS = 0.01  # The retry delay while another process is starting a keeper.
@@ -78,8 +78,10 @@ _warnings: set[str] = set()  # Warnings that were already printed, since a view 
 class Membership:
     """`served` resolves once one server is up. `ready` resolves once all are up, or one of them has failed."""
 
-    def __init__(self, family: str, details: Plan, on_outdated: Callable[[str], None], lends_stdout: bool, origin: Origin) -> None:
-        self._lends_stdout, self._load, self._guard = lends_stdout, origin.load, origin.guard
+    def __init__(self, family: str, details: Plan, on_outdated: Callable[[str], None], lends_stdout: bool, planner: plan.Planner) -> None:
+        self._lends_stdout, self._load, self._guard = lends_stdout, planner.origin.load, planner.origin.guard
+        self._arguments = planner.arguments
+        self._drops = 0
         self.family, self._plan, self._on_outdated = family, details, on_outdated
         self.name = details["recipe"]["name"]
         self.django = details["django"]
@@ -121,6 +123,11 @@ class Membership:
             end = time.monotonic() + left  # A keeper answers only once its pool has started, so don't count that time.
             if answer is True:
                 return
+            if self._drops >= DROPS:
+                raise RuntimeError(
+                    f"cannot start the pool of {self.name}: {DROPS} keeper processes in a row ended or hung up without an answer (DROPS); "
+                    "check whether the system kills them, for example for lack of memory"
+                )
             if answer:
                 why = answer["other"] or why
                 if answer.get("is_outdated"):
@@ -138,11 +145,15 @@ class Membership:
         peer.socket.settimeout(None)
         with contextlib.suppress(FileNotFoundError, ConnectionError):
             peer.socket.connect(os.path.join(folder, USER_SOCKET))
+            self._drops += 1  # Until it answers.
             if self._lends_stdout and _is_standard(1):
                 peer.send({"stdout": True}, 1)
-            peer.send({"plan": self._plan, "why": why}, 2 if _is_standard(2) else None)
+            self._send(peer, {"plan": self._plan, "why": why}, 2 if _is_standard(2) else None)
             while (self._awaits_end or not self.is_over) and (lines := peer.receive()) is not None:
-                for line in _without_warnings(lines):
+                if {"wants_arguments": True} in lines:
+                    self._send_arguments(peer)
+                for line in _answers(lines):
+                    self._drops = 0
                     if self._is_last(line):
                         return line if "other" in line else True
         self._disconnect()
@@ -150,6 +161,29 @@ class Membership:
             return False
         self._fail(lambda: Busy(f"cannot start the pool of {self.name}: it ended in the meantime"))
         return True
+
+    def _send_arguments(self, peer: Peer[ToUser, FromUser]) -> None:
+        with forks.lock:
+            try:
+                file = self._arguments.new_file()
+            except OSError:  # `ulimit -f` also limits files in memory.
+                self._send(peer, {"arguments": self._arguments.text()})
+                return
+            try:
+                peer.send({"arguments": ""}, file)
+            finally:
+                os.close(file)
+
+    def _send(self, peer: Peer[ToUser, FromUser], line: FromUser, file: int | None = None) -> None:
+        try:
+            peer.send(line, file)
+        except OSError as error:
+            if error.errno != errno.EMSGSIZE:
+                raise
+            what, fix = ("the copy of its class", "pass the data in setup_args")
+            if "arguments" in line:
+                what, fix = "the text that replaces a file for its arguments", "raise the limit of ulimit -f, or load the data in setup"
+            raise ValueError(f"cannot start the pool of {self.name}: {what} is too large: {error.strerror}; {fix}") from None
 
     def _is_last(self, line: Answer) -> bool:
         if isinstance(skipped := line.get("skipped"), int) and (source := self._plan["recipe"].get("script")):
@@ -275,7 +309,7 @@ class Membership:
         if peer := self.peer:
             with contextlib.suppress(OSError):
                 while (lines := peer.receive()) is not None:
-                    _without_warnings(lines)
+                    _answers(lines)
 
     def close(self) -> None:
         """Leaves the pool without waiting for it to stop."""
@@ -322,13 +356,13 @@ def close_and_wait(memberships: list[Membership], is_interrupted: bool) -> None:
             membership.close()
 
 
-def _without_warnings(lines: list[ToUser]) -> list[Answer]:
-    """Records the warnings, which the keeper prints itself, and returns the remaining lines."""
+def _answers(lines: list[ToUser]) -> list[Answer]:
+    """Records the warnings, which the keeper prints itself, and returns the lines that describe the pool."""
     answers: list[Answer] = []
     for line in lines:
         if "warned" in line:
             note_if_error(line["warned"], line["text"])
-        else:
+        elif "wants_arguments" not in line:
             answers.append(line)
     return answers
 

@@ -56,7 +56,9 @@ class Planner:
     ) -> None:
         self.origin, self._rights = origin, rights
         self._flags, self._watch, self._isolated, self._name = flags, watch, isolated, name
-        self._setup_args, self._fingerprint = setup_arguments.pack(setup_args, self.origin.sender), fingerprints.of(setup_args)
+        self.arguments = setup_arguments.Snapshot(setup_args, origin.sender)
+        is_private = origin.is_executor and name is None  # Its first argument is random, so the others cannot make it equal to any pool.
+        self._fingerprint = fingerprints.of(setup_args[0] if is_private else setup_args)
         self._replay_words = _replay_words(origin, setup_args)
         if origin.preload is not None:
             self._replay_words += ["--preload", *(f"--import={module}" for module in origin.preload)]
@@ -75,7 +77,7 @@ class Planner:
             "recipe": recipe,
             "origin": recipe["identity"],
             "django": origins.django_settings(),
-            "setup_args": self._setup_args,
+            "setup_args": "" if self.arguments.is_large else self.arguments.text(),
             "flags": self._flags,
             "watch": self._watch,
             "is_isolated": is_isolated,

@@ -1,6 +1,6 @@
 """Computes a fingerprint that is the same for equal values in every process. A pickle would not be, since set order varies by process.
 
-Each object is visited once, however many others refer to it. Different values never share a fingerprint. Equal values may get different
+Each object except short rows and scalars is visited once, however many others refer to it. Different values never share a fingerprint. Equal values may get different
 ones if a set inside a cycle has members that differ only in deeply nested parts. The only consequence is that the processes do not share
 servers."""
 
@@ -15,6 +15,7 @@ from typing import Any
 
 DEPTH = 100_000  # Anything nested deeper gets a random fingerprint, which makes the pool private to one process.
 ROUNDS = 8  # How many references deep to look when ordering the members of a set inside a cycle. One attribute access takes three.
+SHORT_TEXT, SHORT_ROW = 100, 16  # Up to these lengths, hashing a repeated value again is cheaper than remembering every value.
 
 
 def of(value: Any) -> str:
@@ -57,7 +58,9 @@ def _explore(value: Any) -> tuple[_Node, list[_Node]]:
     def visit(item: Any) -> _Node:
         if not (node := nodes.get(id(item))):
             node = nodes[id(item)] = _Node(item)
-            if (words := _words_of(item) if len(path) < DEPTH else [os.urandom(8).hex()]) is None:
+            if len(path) < DEPTH and (text := _text_of_table(item)):
+                node.finish(text)
+            elif (words := _words_of(item) if len(path) < DEPTH else [os.urandom(8).hex()]) is None:
                 path.append((node, iter(_parts_of(item))))
             else:
                 node.finish(_hash([node.kind, *words]))
@@ -89,6 +92,35 @@ def _outline(root: _Node) -> Iterator[str]:
                 numbers[part] = len(queue)
                 queue.append(part)
             yield part.text if part.is_done else str(numbers[part])
+
+
+def _text_of_table(value: Any) -> str | None:
+    """A shortcut that needs no nodes, for the usual large values: containers of scalars or of short rows. The result is the same."""
+    if (kind := type(value)) not in (list, tuple, set, frozenset, dict):
+        return None
+    texts = []
+    for item in value.items() if kind is dict else value:
+        if not (text := _text_of_row(item, 2)):
+            return None
+        texts.append(text)
+    return _hash([kind.__qualname__, *(sorted(texts) if kind in (set, frozenset) else texts)])
+
+
+def _text_of_row(value: Any, levels: int) -> str | None:
+    kind = type(value)
+    if kind is int:
+        words = f"int {value:#x}"
+    elif kind is float or (kind is str and len(value) <= SHORT_TEXT) or kind is bool or value is None:
+        words = f"{kind.__qualname__} {value!a}"
+    elif levels and (kind is tuple or kind is list) and len(value) <= SHORT_ROW:
+        words = kind.__qualname__
+        for item in value:
+            if not (text := _text_of_row(item, levels - 1)):
+                return None
+            words += " " + text
+    else:
+        return None
+    return hashlib.sha256(words.encode()).hexdigest()
 
 
 def _words_of(value: Any) -> list[str] | None:
