@@ -757,6 +757,8 @@ impl Session {
         let silence_max = self.config.silence_max();
         let silent = self.silence.length(now);
         match &self.phase {
+            // A process that has fallen behind still asks once. Otherwise it would blame a broker that it never tried.
+            Phase::Asking(asking) if asking.wait.is_untried() => {}
             Phase::Asking(asking) if asking.waits_until(&self.config).is_some_and(|until| until <= now) => {
                 self.stop_waiting(now);
             }

@@ -122,6 +122,7 @@ impl Session {
         let Phase::Asking(asking) = &mut self.phase else {
             return None;
         };
+        asking.wait.on_asked();
         // A broker that has just reached a limit would probably drop the request.
         let is_ready = is_first && may_use_broker && !asking.wait.why().is_limit_reached();
         let Exchange { requests, replies, .. } = &mut self.exchange;

@@ -444,6 +444,22 @@ fn a_held_caller_joins_the_queue_with_its_first_open() {
 }
 
 #[test]
+fn a_caller_asks_the_broker_even_if_its_listener_is_late() {
+    let wait = Duration::from_secs(2);
+    let config = Config {
+        wait: Some(wait),
+        ..Config::default()
+    };
+    let mut session = Session::open(Moment::ZERO, HitKey::from_bytes([1; 16]), config);
+    let (late, mut out) = (Moment::ZERO + 2 * wait, Outbox::new());
+    session.on_backlog();
+    session.on_tick(late, &mut out);
+    assert!(matches!(&out[..], [(_, Message::Open(_))]), "{out:?}");
+    assert_eq!(session.outcome(), None);
+    assert!(session.next_deadline().is_some_and(|at| at <= late), "its wait is over");
+}
+
+#[test]
 fn every_cell_of_the_table_is_true() {
     let mut table = Table::new("client", &STATES);
     for (name, event) in events() {

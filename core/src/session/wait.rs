@@ -21,6 +21,8 @@ pub(super) struct Wait {
     began_at: Moment,
     last_hope_at: Moment,
     why: NoSlot,
+    /// Whether the client has tried to reach a broker.
+    has_asked: bool,
     /// Whether the client has been in the queue of a broker or a listener.
     was_queued: bool,
     /// Whether the pool has no running server and one is waking up.
@@ -49,6 +51,11 @@ impl Wait {
         &self.why
     }
 
+    /// Whether the client has neither asked for a slot nor had one.
+    pub(super) fn is_untried(&self) -> bool {
+        !self.has_asked && self.why == NoSlot::Unknown
+    }
+
     pub(super) const fn was_queued(&self) -> bool {
         self.was_queued
     }
@@ -72,6 +79,11 @@ impl Wait {
         } else {
             WAIT
         }
+    }
+
+    /// The client sends OPEN or ATTACH, which may not find a route.
+    pub(super) const fn on_asked(&mut self) {
+        self.has_asked = true;
     }
 
     /// A broker has queued or refused the client, or a slot has said that another client has the Hit. This gives hope

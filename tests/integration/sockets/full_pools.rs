@@ -1,5 +1,7 @@
 //! When a pool is full, callers wait in their listener and take slots as the slots offer themselves (rule O7).
 
+use std::time::{Duration, Instant};
+
 use rustix::process::Signal;
 use support::host::{AMPLE, eventually, wait_until_asleep};
 use support::site::{Client, SocketHost, listen, server, text};
@@ -38,6 +40,26 @@ fn fill(site: &SocketHost, count: usize) -> Vec<Client> {
 /// Reads the callers' replies in order. With a single slot, this blocks if any caller overtakes an earlier one.
 fn finish_in_order(callers: impl IntoIterator<Item = Client>) {
     callers.into_iter().for_each(|mut caller| _ = text(caller.reply()));
+}
+
+/// The caller's wait ends while it is still in the listener, so it has never asked the broker.
+#[test(wide("real time"))]
+fn a_caller_hears_that_the_pool_is_full_even_if_its_listener_is_late() {
+    const WAIT: Duration = Duration::from_secs(2);
+    let mut site = SocketHost::new(1, &[], &PATIENT);
+    let callers = fill(&site, 2);
+    let mut late = site.connect();
+    late.choose("wait=2s");
+    late.send(b"t");
+    wait_for_waiting(&site, 3);
+    site.listener.signal(Signal::STOP);
+    let stopped_at = Instant::now();
+    eventually("the end of the wait", || (stopped_at.elapsed() > WAIT).then_some(()));
+    site.listener.signal(Signal::CONT);
+    let over = late.over();
+    assert!(over.code == 5 && over.text.contains("1 of 1 are leased"), "{over:?}");
+    finish_in_order(callers);
+    site.stop();
 }
 
 fn place_with_slot(callers: &[Client]) -> usize {
