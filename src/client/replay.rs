@@ -16,6 +16,44 @@ use crate::sockets::recording::{Body, RecordedHit, Reply};
 /// How many bytes of each reply a message shows, starting at the first difference.
 const SHOWN_BYTES: usize = 60;
 
+/// What happened this time to a request that crashed or hung the recorded server, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Retry {
+    /// It ran, and got a reply.
+    Answered,
+    /// It raised an error that may come from a repair, but with which a server also rejects invalid arguments.
+    MaybeRejected,
+    /// The handler did not start, or did not accept it.
+    NotRun,
+    Hung,
+    Crashed,
+}
+
+impl Retry {
+    /// `raised` is the class of the error, if the request was a call.
+    fn of(status: Status, raised: Option<&str>) -> Self {
+        match (status, raised) {
+            (Status::Signal(_), _) => Self::Crashed,
+            (Status::NotStarted | Status::Refused, _) => Self::NotRun,
+            _ if status.cannot_run_code().is_some() => Self::NotRun,
+            _ if is_unfinished(status.code()) => Self::Hung,
+            // A server raises these errors itself (docs/calls.md), the first one for a method that it lacks.
+            (_, Some("AttributeError")) => Self::NotRun,
+            (_, Some("TypeError" | "ValueError")) => Self::MaybeRejected,
+            _ => Self::Answered,
+        }
+    }
+
+    const fn describe(self) -> &'static str {
+        match self {
+            Self::Answered | Self::MaybeRejected => "it got a reply this time, but none was recorded",
+            Self::NotRun => "the handler did not run it",
+            Self::Hung => "it timed out, as it did in the record",
+            Self::Crashed => "it crashed the program",
+        }
+    }
+}
+
 /// A recorded Hit, and how the replies so far compare with it.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
@@ -23,10 +61,8 @@ pub(super) struct Replay {
     /// The number of complete replies, and how many of them differ.
     replies: usize,
     different: u64,
-    /// Set if a request that crashed or hung the recorded server now gets a reply.
-    is_repaired: bool,
-    /// Set if a request reached its deadline, as it did in the record.
-    still_hangs: bool,
+    /// The worst result among the requests that crashed or hung the recorded server.
+    retry: Option<Retry>,
     /// How many requests the file contains, and how many were sent.
     recorded: usize,
     sent: usize,
@@ -84,35 +120,34 @@ impl Replay {
             self.reply.push(&piece.bytes);
         }
         let status = piece.end?;
-        let call = self.method.take().map(|method| (method, self.read_answer(status)));
-        let how = match (self.is_unfinished(), is_unfinished(status.code())) {
-            (true, true) => {
-                self.still_hangs = true;
-                Some("it timed out, as it did in the record".to_owned())
-            }
-            (true, false) => {
-                self.is_repaired = true;
-                Some("it got a reply this time, but none was recorded".to_owned())
-            }
-            (false, _) => {
-                let how = self.describe(status);
-                self.different += u64::from(how.is_some());
-                how
-            }
+        let method = self.method.take();
+        let raised = if method.is_some() { self.read_answer() } else { None };
+        let how = if self.is_unfinished() {
+            let retry = Retry::of(status, raised.as_deref());
+            self.retry = self.retry.max(Some(retry));
+            Some(retry.describe().to_owned())
+        } else {
+            let how = self.describe(status);
+            self.different += u64::from(how.is_some());
+            how
+        };
+        let outcome = match raised {
+            Some(error) if status.is_ok() => format!("raised {error}"),
+            _ => status.to_string(),
         };
         let number = self.replies + 1;
         self.replies = number;
         self.reply = Body::default();
-        match (call, how) {
-            (Some((method, outcome)), Some(how)) => Some(format!("request {number}, {method}: {outcome}; {how}")),
-            (Some((method, outcome)), None) => Some(format!("request {number}, {method}: {outcome}")),
+        match (method, how) {
+            (Some(method), Some(how)) => Some(format!("request {number}, {method}: {outcome}; {how}")),
+            (Some(method), None) => Some(format!("request {number}, {method}: {outcome}")),
             (None, how) => how.map(|how| format!("request {number}: {how}")),
         }
     }
 
-    /// Learns the handles in a call's reply, and normalises both replies for comparison. Returns a description of the
-    /// outcome.
-    fn read_answer(&mut self, status: Status) -> String {
+    /// Learns the handles in a call's reply, and normalises both replies for comparison. Returns the class of the
+    /// error, if the call raised one.
+    fn read_answer(&mut self) -> Option<String> {
         let new = Answer::of(&self.reply);
         if let Some((_, Some(Reply::Answer(recorded)))) = self.record.requests.get_mut(self.replies) {
             let old = Answer::of(recorded);
@@ -120,11 +155,7 @@ impl Replay {
             *recorded = old.body;
             self.reply = new.body;
         }
-        match new.raised {
-            _ if !status.is_ok() => status.to_string(),
-            Some(error) => format!("raised {error}"),
-            None => "ok".to_owned(),
-        }
+        new.raised
     }
 
     /// Whether the server crashed or hung during the recorded request.
@@ -164,19 +195,30 @@ impl Replay {
     /// A summary of the whole comparison, and the exit code.
     pub(super) fn result(&self) -> (String, Exit) {
         let all = count(self.replies as u64, "request");
-        let (which, exit) = match self.different {
-            _ if self.still_hangs => ("the server still hangs".to_owned(), Exit::HandlerFailed),
-            0 if self.record.is_cut => {
+        let (which, exit) = match (self.retry, self.different) {
+            (Some(Retry::Crashed), _) => ("the program still crashes".to_owned(), Exit::HandlerFailed),
+            (Some(Retry::Hung), _) => ("the server still hangs".to_owned(), Exit::HandlerFailed),
+            (Some(Retry::NotRun), _) => {
+                let text =
+                    "the request that crashed or hung did not run, so this proves nothing; check the pool's handler";
+                (text.to_owned(), Exit::HandlerFailed)
+            }
+            (_, 0) if self.record.is_cut => {
                 let text = "all replies are as recorded, but the record lacks the rest of the Hit";
                 (text.to_owned(), Exit::HandlerFailed)
             }
-            0 if self.is_repaired => {
+            (Some(Retry::MaybeRejected), 0) => {
+                let text = "the call that crashed or hung now raises an error, and all other replies are as recorded; \
+                            check that the error comes from your fix, because a server also raises it for invalid arguments";
+                (text.to_owned(), Exit::Success)
+            }
+            (Some(Retry::Answered), 0) => {
                 let text = "the server no longer crashes or hangs, and all other replies are as recorded";
                 (text.to_owned(), Exit::Success)
             }
-            0 => ("all replies are as recorded".to_owned(), Exit::Success),
-            1 => ("1 reply differs".to_owned(), Exit::HandlerFailed),
-            more => (format!("{more} replies differ"), Exit::HandlerFailed),
+            (None, 0) => ("all replies are as recorded".to_owned(), Exit::Success),
+            (_, 1) => ("1 reply differs".to_owned(), Exit::HandlerFailed),
+            (_, more) => (format!("{more} replies differ"), Exit::HandlerFailed),
         };
         (format!("replayed {all}: {which}"), exit)
     }
@@ -263,12 +305,22 @@ mod tests {
             (None, Status::Ok, "no longer crashes", Exit::Success),
             (None, Status::Exit(1), "no longer crashes", Exit::Success),
             (None, Status::Deadline, "still hangs", Exit::HandlerFailed),
+            (None, Status::Signal(11), "still crashes", Exit::HandlerFailed),
+            (None, Status::NotStarted, "did not run", Exit::HandlerFailed),
+            (None, Status::Refused, "did not run", Exit::HandlerFailed),
+            (late(), Status::Exit(127), "did not run", Exit::HandlerFailed),
             (late(), Status::Ok, "no longer crashes or hangs", Exit::Success),
             (late(), Status::Deadline, "still hangs", Exit::HandlerFailed),
         ] {
             let (text, result, found) = replay(recorded, &[], status);
             assert!(text.is_some() && result.contains(expected) && found == exit, "{result}");
         }
+    }
+
+    #[test]
+    fn an_error_that_the_server_raises_itself_is_no_proof_of_a_repair() {
+        let retries = ["AttributeError", "TypeError", "PdfError"].map(|class| Retry::of(Status::Ok, Some(class)));
+        assert_eq!(retries, [Retry::NotRun, Retry::MaybeRejected, Retry::Answered]);
     }
 
     #[test]
