@@ -11,6 +11,7 @@ mod client;
 mod complete;
 mod completions;
 mod convert;
+pub mod failed_start;
 mod find;
 mod flags;
 mod host_flag;
@@ -109,8 +110,11 @@ pub fn parse() -> Command {
         stdin_is_terminal: std::io::stdin().is_terminal(),
         is_reload: false,
     };
-    convert::parse(words, context).unwrap_or_else(|error| {
+    convert::parse(words.clone(), context).unwrap_or_else(|error| {
         print_clap_message(&error);
+        if error.use_stderr() {
+            failed_start::on_usage_error(&words);
+        }
         if has_exit_status_flag && error.use_stderr() {
             std::process::exit(crate::client::exit_status::OWN_FAILURE.code().into());
         }

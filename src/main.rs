@@ -2,14 +2,16 @@
 
 use std::process::ExitCode;
 
-use zhit::cli::{self, roles};
+use zhit::cli::{self, failed_start, roles};
 use zhit::os::signals;
 use zhit::os::signals::Unfinished;
 use zhit::term;
 use zhit_core::Exit;
 
 fn main() -> ExitCode {
-    let exit = match roles::run(cli::parse()) {
+    let command = cli::parse();
+    let callers = failed_start::callers_of(&command);
+    let exit = match roles::run(command) {
         Ok(exit) => exit,
         // The command's thread did not stop in time; it ends with the process.
         Err(Unfinished::Signalled(signal)) => Exit::of_signal(signal),
@@ -18,6 +20,12 @@ fn main() -> ExitCode {
             Exit::Usage
         }
     };
+    // A signal during the start means a stop or a restart, which is no failure.
+    if let Some(callers) = callers
+        && !matches!(exit, Exit::Success | Exit::Signal(_))
+    {
+        failed_start::refuse(callers);
+    }
     if let Exit::Signal(signal) = exit {
         term::log::flush(term::log::HURRIED_FLUSH_MAX);
         signals::end_by_signal(signal);

@@ -4,10 +4,11 @@
 //! [`Stream`] does non-blocking reads and writes. [`Listening`] is the socket that clients connect to, and [`Acceptor`]
 //! accepts them. [`Caller`] connects a client to its Hit, and [`handover`] passes the client's connection to the slot.
 //! [`pump`] forwards the bytes of busy connections. [`recording`] reads and writes files that contain a Hit's frames.
-//! [`stops`] lets a Python pool stop a job.
+//! [`stops`] lets a Python pool stop a job. [`failed_start`] refuses the callers of a service that cannot start.
 
 mod accepting;
 mod caller;
+pub mod failed_start;
 pub mod handover;
 mod leaving;
 mod listen;

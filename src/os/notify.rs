@@ -21,6 +21,7 @@ static READY: AtomicBool = AtomicBool::new(false);
 /// Reports that this process is ready to serve. Repeated calls send nothing.
 pub fn ready() {
     super::role_thread::report_ready();
+    super::spawn::on_ready();
     if !READY.swap(true, Ordering::AcqRel) {
         notify(b"READY=1\n");
     }
@@ -37,6 +38,7 @@ pub fn continued_by(pid: u32) {
 
 /// Records that the service manager already regards this process as ready, because its predecessor reported that.
 pub fn continues() {
+    super::spawn::on_ready();
     READY.store(true, Ordering::Release);
 }
 

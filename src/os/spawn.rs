@@ -11,7 +11,7 @@ use std::os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, IntoRawFd as _, Owne
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::Once;
+use std::sync::{Mutex, Once};
 
 use nix::libc;
 use rustix::fs::{Mode, OFlags, RawDir};
@@ -28,6 +28,7 @@ use super::exec::{Image, add_listen_pid};
 use super::{MappedWords, signals, vfork};
 use crate::os::Stat;
 use crate::os::descriptors::{limit_for_slots, original_limit};
+use crate::sync;
 
 /// The handler's file descriptor for control lines.
 const CONTROL_FD: libc::c_int = 3;
@@ -315,6 +316,9 @@ pub struct InheritedSocket {
     pub socket: OwnedFd,
 }
 
+/// Copies of the inherited sockets, which outlive a start that fails.
+static COPIES: Mutex<Vec<InheritedSocket>> = Mutex::new(Vec::new());
+
 /// The sockets that a service manager, or an earlier process of this program, has passed to this process. Further calls
 /// return none.
 pub fn inherited_sockets() -> Vec<InheritedSocket> {
@@ -343,8 +347,25 @@ pub fn inherited_sockets() -> Vec<InheritedSocket> {
                 sockets.push(InheritedSocket { name, socket });
             }
         }
+        let copy = |InheritedSocket { name, socket }: &InheritedSocket| {
+            let (name, socket) = (name.clone(), socket.try_clone().ok()?);
+            Some(InheritedSocket { name, socket })
+        };
+        *sync::lock(&COPIES) = sockets.iter().filter_map(copy).collect();
     });
     sockets
+}
+
+/// The [inherited sockets](inherited_sockets), even if they were taken and closed since, or none if this process has
+/// been ready.
+pub fn sockets_unless_ready() -> Vec<InheritedSocket> {
+    drop(inherited_sockets());
+    std::mem::take(&mut sync::lock(&COPIES))
+}
+
+/// Closes the copies, which would otherwise keep a socket open after this process has stopped accepting on it.
+pub(super) fn on_ready() {
+    sync::lock(&COPIES).clear();
 }
 
 /// Keeps descriptor 3 permanently in use. Otherwise the pipe that reports a failed exec could be given this number, and

@@ -135,7 +135,7 @@ impl Listening {
     /// Whether the listening address has changed, so that the predecessor's socket is not at `path` or, if there is no
     /// path, not on `port`. Port 0 matches any port.
     pub fn has_moved(inherited: &[InheritedSocket], path: Option<&Path>, port: u16) -> bool {
-        inherited.iter().any(|InheritedSocket { name, socket }| {
+        inherited.iter().any(|inherited @ InheritedSocket { name, socket }| {
             let address = getsockname(socket);
             let is_there = match path {
                 Some(path) if name.starts_with(CREATED) => {
@@ -146,7 +146,7 @@ impl Listening {
                     .and_then(SocketAddr::try_from)
                     .is_ok_and(|at| port == 0 || port == at.port()),
             };
-            (name.starts_with(CREATED) || name == OF_SERVICE_MANAGER) && !is_there
+            is_from_predecessor(inherited) && !is_there
         })
     }
 
@@ -278,6 +278,11 @@ impl Drop for Listening {
             self.file.iter().for_each(PlacedFile::remove);
         }
     }
+}
+
+/// Whether an earlier process of this listener passed the socket on, and still serves it.
+pub(super) fn is_from_predecessor(inherited: &InheritedSocket) -> bool {
+    inherited.name.starts_with(CREATED) || inherited.name == OF_SERVICE_MANAGER
 }
 
 /// The file of a socket with this [name](Listening::inherited_name), if an earlier process has created it.

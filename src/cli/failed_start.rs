@@ -1,0 +1,39 @@
+//! Decides whether a command that has failed must [refuse](crate::sockets::failed_start) the callers of its socket.
+
+use std::ffi::OsString;
+
+use zhit_core::protocol::SocketFraming;
+use zhit_core::text::human::count;
+
+use super::Command;
+use crate::sockets::failed_start::{Callers, refuse_queued};
+
+/// The callers of a command that listens on a socket. Pass them to [`refuse`] if the command fails.
+pub fn callers_of(command: &Command) -> Option<Callers> {
+    let options = match command {
+        Command::Serve(options) => &options.listen,
+        Command::Listen(options) => options,
+        _ => return None,
+    };
+    let is_plain = options.framing == SocketFraming::Zhit && options.tls.is_none();
+    Some(if is_plain { Callers::Framed } else { Callers::Foreign })
+}
+
+/// Call this if the command line or its layout is invalid.
+pub(super) fn on_usage_error(words: &[OsString]) {
+    // `zhit client --listen` is the old spelling of `zhit listen`.
+    let is_listening = |word: &str| matches!(word, "serve" | "listen" | "--listen") || word.starts_with("--listen=");
+    let own_words = words.iter().skip(1).take_while(|word| *word != "--");
+    if own_words.filter_map(|word| word.to_str()).any(is_listening) {
+        refuse(Callers::Unknown);
+    }
+}
+
+/// Refuses the callers that are waiting for this process, unless it has been ready.
+pub fn refuse(callers: Callers) {
+    let refused = refuse_queued(callers);
+    if refused > 0 {
+        let refused = count(refused, "waiting caller");
+        crate::term::note(&format_args!("refused {refused}, because the service cannot start"));
+    }
+}
