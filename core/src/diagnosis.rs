@@ -181,9 +181,10 @@ pub fn diagnose(fleet: &Fleet, facts: &Facts, symptom: Symptom) -> Remedy {
         Symptom::Exited(status) if fleet.is_only_attempt(facts.id) => Remedy::if_news(
             Event::Failed,
             FAILED,
-            format!("the server exited during startup ({status})"),
+            format!("the server exited during startup ({})", status.as_exit()),
         ),
         Symptom::Exited(status) => {
+            let status = status.as_exit();
             let mut text =
                 format!("the server exited soon after its start ({status}); its output is in the worker's log");
             let is_second = position.serves_without(facts.id) || fleet.has_fallback(facts.id);

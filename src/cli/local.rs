@@ -107,7 +107,7 @@ fn run_in(
     let client_result = run_client();
     // If the broker or the worker failed, its error is the cause of the client's error.
     let worker_result = worker.end();
-    if let Some(warning) = worker::exit_wait_warning()
+    if let Some(warning) = worker::exit_warning()
         && super::log::shows_warnings()
     {
         crate::term::note(&format_args!("client: {warning}"));

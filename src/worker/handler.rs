@@ -25,7 +25,7 @@ mod start;
 mod tests;
 
 pub use self::coprocess::{Coprocess, Reason, SlotFacts};
-pub use self::exit_wait::exit_wait_warning;
+pub use self::exit_wait::exit_warning;
 pub use self::guard::{MemoryExcess, MemoryGuard, memory_kills};
 pub use self::leader::{Exit, GroupLeader};
 pub use self::notes::{cannot_start, cause_of_sigsys, name_of, start_error};

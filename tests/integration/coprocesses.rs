@@ -316,6 +316,6 @@ fn all_processes_of_a_killed_worker_end() {
 fn surplus_lines_after_the_last_reply_cause_a_warning() {
     let host = host_with_framing(1, &[], "lines", "while read -r line; do seq 3; done");
     let ended = host.patient_client(&["a"]).run().code(0).wrote("1\n");
-    ended.says("wrote \"2 3\" after its reply").says("--request-end");
+    ended.says("wrote \"2\\n3\" after its reply").says("--request-end");
     host.stop();
 }

@@ -60,7 +60,7 @@ fn a_prompt_after_the_mark_kills_the_program() {
     ended
         .code(1)
         .wrote("")
-        .says("wrote \">\" without a request")
+        .says("wrote \"> \" without a request")
         .says("prompt");
 }
 

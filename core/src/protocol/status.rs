@@ -130,6 +130,15 @@ impl Status {
         }
     }
 
+    /// The status of a process whose exit nobody wanted. Even a clean exit is then no success, so it reads "exit 0".
+    #[must_use]
+    pub const fn as_exit(self) -> Self {
+        match self {
+            Self::Ok => Self::Exit(0),
+            other => other,
+        }
+    }
+
     /// Whether the handler succeeded.
     pub const fn is_ok(self) -> bool {
         matches!(self, Self::Ok)

@@ -129,7 +129,8 @@ fn of_lifecycle() -> Vec<Setting> {
             .details(
                 "zhit closes the program's stdin when it is no longer needed, and sends SIGTERM this long afterwards. Use 0 for a program \
                  that ignores the end of its input, such as exiftool, or longer for one that saves its work. A worker that is shutting \
-                 down waits no longer than --grace.",
+                 down waits no longer than --grace. Except with --local, a client may return before the program has exited. If the \
+                 program then fails, only the worker's log shows its status and stderr, so save important work within a request.",
             ),
     ]
 }

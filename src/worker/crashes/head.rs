@@ -35,7 +35,7 @@ pub(crate) fn signal_name(status: Status) -> Option<&'static str> {
 pub(crate) fn describe_end(status: Status) -> String {
     match signal_name(status) {
         Some(name) => format!("has ended ({status}): {name}"),
-        None => format!("has ended ({status})"),
+        None => format!("has ended ({})", status.as_exit()),
     }
 }
 

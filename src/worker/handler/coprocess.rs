@@ -14,6 +14,7 @@
 //! | `printed` | remembers the output of those requests for errors and the log |
 //! | `start_up` | limits the start-up, and spares a program that is still starting |
 //! | `ending` | interrupts and stops the process, and reports the end of a request |
+//! | `late_failure` | logs a process that fails after its last reply |
 //! | `remarks` | holds zhit's hints and warnings until the reply has room for them |
 //! | `unused` | watches a process that has no Hit |
 //! | `history` | decides whether a process may serve another Hit. Pure |
@@ -21,6 +22,7 @@
 mod ending;
 mod hidden;
 mod history;
+mod late_failure;
 mod printed;
 mod remarks;
 mod request;
@@ -39,6 +41,7 @@ use zhit_core::slot::Reply;
 use self::hidden::{HiddenRequests, Purpose};
 use self::history::History;
 pub use self::history::{Reason, SlotFacts};
+use self::late_failure::LateFailure;
 use self::remarks::Remarks;
 use super::process::HandlerProcess;
 use super::running::{RequestContext, RunningHandler, TurnResult};
@@ -71,6 +74,7 @@ pub struct Coprocess {
     history: History,
     /// Whether the process has written to stderr since it received its last request.
     has_stderr: bool,
+    late_failure: LateFailure,
     /// Hints and warnings for the client that are waiting for room.
     remarks: Remarks,
     /// Bytes of the request that were taken since the last turn.
@@ -118,6 +122,13 @@ enum Phase {
         summary: String,
         has_request: bool,
     },
+}
+
+impl Phase {
+    /// Whether no client is waiting for the process, so that its output and its exit are part of no reply.
+    const fn lacks_request(&self) -> bool {
+        matches!(self, Self::Idle | Self::Reusable | Self::Retiring { .. })
+    }
 }
 
 /// A request that has not been written to the co-process yet.
@@ -191,6 +202,7 @@ impl Coprocess {
             hidden,
             history: History::default(),
             has_stderr: false,
+            late_failure: LateFailure::default(),
             remarks: Remarks::default(),
             taken: 0,
             start_limit_at: None,
@@ -238,6 +250,9 @@ impl Coprocess {
                 continue;
             }
             self.hidden.on_stderr(&bytes);
+            if self.hidden.is_empty() && self.phase.lacks_request() {
+                self.late_failure.on_stderr(&bytes);
+            }
             if is_between_requests {
                 self.history.on_stray_output("stderr", &bytes);
             }

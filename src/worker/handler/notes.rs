@@ -12,7 +12,7 @@ use nix::errno::Errno;
 use nix::sys::signal::Signal;
 use rustix::fs::{Access, StatVfsMountFlags, access, statvfs};
 use zhit_core::protocol::Status;
-use zhit_core::text::shortened;
+use zhit_core::text::{quoted, shortened};
 
 use crate::layout::Handler;
 use crate::os::{closed_directory, path_in, search_path};
@@ -47,10 +47,14 @@ fn shorten(text: &str) -> String {
     shortened(text).replace(char::is_control, " ")
 }
 
-/// The start of a program's output, in quotes.
+/// The start of a program's output, in quotes. White space stays visible, because a trailing space or a carriage return
+/// may be all that keeps a line from matching. Only the newline at the end of a line is omitted.
 pub(super) fn excerpt(bytes: &[u8]) -> String {
-    let start = &bytes[..bytes.len().min(EXCERPT_BYTES_MAX)];
-    format!("\"{}\"", shorten(String::from_utf8_lossy(start).trim_end()))
+    let text = match bytes {
+        [text @ .., b'\n'] if !text.is_empty() => text,
+        _ => bytes,
+    };
+    quoted(&String::from_utf8_lossy(&text[..text.len().min(EXCERPT_BYTES_MAX)]))
 }
 
 /// Whether the program is on a file system that forbids execution; `false` if that cannot be determined.
@@ -256,6 +260,20 @@ pub(super) fn end_note(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_excerpt_shows_white_space() {
+        for (output, expected) in [
+            ("END\n", r#""END""#),
+            ("END \n", r#""END ""#),
+            ("\tEND\r\n", r#""\tEND\r""#),
+            ("a\nb\n", r#""a\nb""#),
+            ("a\\nb", r#""a\\nb""#),
+            ("\n", r#""\n""#),
+        ] {
+            assert_eq!(excerpt(output.as_bytes()), expected);
+        }
+    }
 
     #[test]
     fn a_script_from_windows_is_recognised_by_its_first_line() {

@@ -166,6 +166,9 @@ impl Coprocess {
         };
         if close_at.take_if(|at| *at <= now).is_some() {
             self.process.stdin.close();
+            if self.process.is_running() {
+                self.late_failure.on_end_of_input();
+            }
         }
         if now < *stop_at {
             return;
@@ -174,10 +177,10 @@ impl Coprocess {
         self.process.stop(now, Status::Cancelled, self.process.grace);
     }
 
-    /// Call this before stopping a process that was asked to exit. Warns once, unless the user set `--exit-wait`.
+    /// Call this before stopping a process that was asked to exit. Its work may be lost, so this logs a warning.
     pub(super) fn explain_exit_wait(&self) {
-        if self.lifecycle.exit_wait.is_none() && self.process.is_running() && !self.process.is_stopping() {
-            exit_wait::warn_once(&self.process.name);
+        if self.process.is_running() && !self.process.is_stopping() {
+            exit_wait::warn_of_stop(&self.process.name, self.lifecycle.exit_wait);
         }
     }
 
@@ -203,6 +206,9 @@ impl Coprocess {
                 next: NextHandler::New,
             });
         }
+        if let Some(exit) = exit {
+            self.log_late_failure(exit);
+        }
         let phase = std::mem::replace(&mut self.phase, Phase::Idle);
         let why = exit.map(|exit| self.describe_exit(exit));
         let (reply, why) = match (phase, exit) {
@@ -225,8 +231,19 @@ impl Coprocess {
         Some(End { reply, next })
     }
 
+    /// Logs a failure that is part of no reply. A program that zhit stopped, or that failed to start, is reported
+    /// elsewhere.
+    fn log_late_failure(&mut self, exit: Exit) {
+        let has_failed = !exit.status.is_ok() && !self.process.is_stopping() && !self.has_exited_at_start;
+        let is_unheard = self.phase.lacks_request() || matches!(self.phase, Phase::ReadingRest(..));
+        if has_failed && is_unheard {
+            let how = self.describe_exit(exit);
+            self.late_failure.on_failure(&how);
+        }
+    }
+
     pub(super) fn describe_exit(&self, exit: Exit) -> String {
-        let ended = || format!("{} ended ({})", self.process.name, exit.status);
+        let ended = || format!("{} ended ({})", self.process.name, exit.status.as_exit());
         self.process.memory_note(exit).unwrap_or_else(ended)
     }
 

@@ -67,11 +67,11 @@ struct HiddenRequest {
 }
 
 impl HiddenRequest {
-    /// The last line that the program printed, in quotes.
-    fn last_line(&self) -> Option<String> {
+    /// The end of what the program printed.
+    fn output(&self) -> OutputTail {
         let mut printed = self.printed.clone();
         printed.push(self.sent.held());
-        printed.last_line()
+        printed
     }
 
     /// Describes how this request failed, if it has failed so far. The status is checked only for requests that the
@@ -206,7 +206,7 @@ impl HiddenRequests {
             self.0.pop_front();
         }
         if let Some(exit) = process.exit() {
-            let ended = || format!("ended ({})", exit.status);
+            let ended = || format!("ended ({})", exit.status.as_exit());
             return self.fail(&process.name, process.excess(exit).unwrap_or_else(ended).into(), false);
         }
         if self.give_up_at().is_some_and(|at| at <= now) {
@@ -241,7 +241,7 @@ impl HiddenRequests {
         let Fault { text, summary } = fault;
         let summary = format!("{name} {}", summary.unwrap_or(&text));
         let mut cause = format!("{name} {text}");
-        if let Some(line) = current.last_line() {
+        if let Some(line) = current.output().last_line() {
             cause = format!("{cause}; its last output was {line}");
         }
         current.stdout.push(current.sent.held());
@@ -278,7 +278,11 @@ impl HiddenRequests {
             }
             _ => return None,
         };
-        Some(match current.last_line() {
+        let output = current.output();
+        Some(match output.last_line() {
+            Some(line) if output.lacks_newline() => {
+                format!("{name} {what}; instead, its last output was {line}, without a newline")
+            }
             Some(line) => format!("{name} {what}; instead, its last output was {line}"),
             None => format!("{name} {what}; if {name} buffers its output, start it with stdbuf -oL"),
         })

@@ -1,4 +1,4 @@
-//! Remembers the latest output of a hidden request, for errors and for the log.
+//! Remembers the latest output that reaches no client, for errors and for the log.
 
 use tracing::warn;
 
@@ -26,11 +26,23 @@ impl OutputTail {
         lines.find(|line| !line.trim_ascii().is_empty()).map(excerpt)
     }
 
-    /// Logs the output on one line, after this introduction. Logs nothing if the output is blank.
-    pub(super) fn log(&self, introduction: &str) {
+    /// Whether the last line that is not blank is unfinished.
+    pub(super) fn lacks_newline(&self) -> bool {
+        !self.0[self.0.trim_ascii_end().len()..].contains(&b'\n')
+    }
+
+    /// The output on one line, in quotes; `None` if it is blank.
+    pub(super) fn quoted(&self) -> Option<String> {
         let text = String::from_utf8_lossy(self.0.trim_ascii());
-        if !text.is_empty() && may_log_line(clock::now()) {
-            warn!("{introduction}: {text:?}");
+        (!text.is_empty()).then(|| format!("{text:?}"))
+    }
+
+    /// Logs the output after this introduction. Logs nothing if the output is blank.
+    pub(super) fn log(&self, introduction: &str) {
+        if let Some(text) = self.quoted()
+            && may_log_line(clock::now())
+        {
+            warn!("{introduction}: {text}");
         }
     }
 }

@@ -85,6 +85,7 @@ impl Coprocess {
         let is_written = self.hidden.is_empty() && sent.write(&mut self.process);
         if is_written {
             self.has_stderr = false;
+            self.late_failure.on_request();
             self.history.on_request();
         }
         is_written

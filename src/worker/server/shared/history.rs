@@ -13,6 +13,9 @@ use crate::worker::crashes::{Ending, signal_name};
 /// The cause recorded for a process that exceeded `--kill-memory`.
 const MEMORY: &str = "memory";
 
+/// This many servers in a row must last only one Hit before the log blames the limit, and not an unusual request.
+const SHORT_LIVES_MIN: u32 = 3;
+
 /// Describes the last time a handler was killed for exceeding `--kill-memory`. Such a kill produces no report.
 pub(super) fn memory_kill(ago: Duration) -> Crash {
     Crash {
@@ -27,11 +30,24 @@ pub(super) struct History {
     totals: ServerHistory,
     /// The time of the last crash or hang.
     last_at: Moment,
+    /// How many servers in a row have outgrown `--max-memory` in their first Hit.
+    short_lives: u32,
 }
 
 impl History {
     pub(super) const fn on_start(&mut self) {
         self.totals.starts += 1;
+    }
+
+    /// Records that a server has outgrown `--max-memory` after this many Hits. Returns whether every Hit seems to do
+    /// that.
+    pub(super) const fn on_outgrown(&mut self, hits: u64) -> bool {
+        self.short_lives = if hits == 1 {
+            self.short_lives.saturating_add(1)
+        } else {
+            0
+        };
+        self.short_lives >= SHORT_LIVES_MIN
     }
 
     /// Records a hang. Each process is counted once.
@@ -56,7 +72,7 @@ impl History {
             self.set_last(now, MEMORY.to_owned(), report);
         } else if report.is_some() || (ending == Ending::No && !status.is_ok()) {
             self.totals.crashes += 1;
-            let how = signal_name(status).map_or_else(|| status.to_string(), str::to_owned);
+            let how = signal_name(status).map_or_else(|| status.as_exit().to_string(), str::to_owned);
             self.set_last(now, how, report);
         }
     }
@@ -96,6 +112,7 @@ mod tests {
             (Status::Signal(6), Ending::Asked, report, Some("SIGABRT")),
             (Status::Signal(9), Ending::No, None, Some("SIGKILL")),
             (Status::Exit(3), Ending::No, None, Some("exit 3")),
+            (Status::Ok, Ending::No, report, Some("exit 0")),
             (Status::Ok, Ending::No, None, None),
             (Status::Signal(15), Ending::Asked, None, None),
             (Status::Signal(9), Ending::Killed, None, None),
@@ -106,6 +123,13 @@ mod tests {
             assert_eq!(crashes, u64::from(how.is_some()), "{status}");
             assert_eq!(last.map(|last| last.how).as_deref(), how);
         }
+    }
+
+    #[test]
+    fn a_few_large_hits_do_not_show_that_the_memory_limit_is_too_low() {
+        let mut history = History::default();
+        let verdicts = [1, 1, 40, 1, 1, 1].map(|hits| history.on_outgrown(hits));
+        assert_eq!(verdicts, [false, false, false, false, false, true]);
     }
 
     #[test]

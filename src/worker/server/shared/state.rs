@@ -82,6 +82,7 @@ pub(super) enum Advice {
     SlowWake,
     OldHeader,
     SharedSandbox,
+    OneHitEach,
 }
 
 /// The parts of the state that the control thread waits for or passes on to the broker. The thread must be woken when

@@ -7,13 +7,15 @@ use zhit_core::diagnosis::{Facts, Level, Symptom, diagnose};
 use zhit_core::dialogue::with_report;
 use zhit_core::fleet::{Event, ServerId};
 use zhit_core::protocol::message::ServerState;
+use zhit_core::text::human::size;
 
 use super::diagnosis::{Diagnosis, Trouble};
 use super::entry::Entry;
-use super::state::{LogLine, State};
+use super::state::{Advice, LogLine, State};
 use super::task::Task;
 use crate::layout::ServerAddress;
 use crate::sandbox::explain;
+use crate::worker::python_pool;
 use crate::worker::server::loan::LoanMemory;
 
 impl State {
@@ -78,6 +80,9 @@ impl State {
         if is_news && is_hang && !diagnosis.is_rejection {
             self.history.on_hang(self.now, diagnosis.process.as_deref(), report);
         }
+        if is_news && verdict.event == Some(Event::WornOut) {
+            self.on_outgrown(id);
+        }
         let message = if is_news { verdict.if_news } else { verdict.otherwise };
         let Some((level, text)) = message else { return };
         let text = with_report(text, report);
@@ -86,6 +91,22 @@ impl State {
             Level::Info => self.log(LogLine::Info(text)),
             Level::Warning => self.log(LogLine::Warning(text)),
             Level::Repeated => self.log(LogLine::Repeated(text)),
+        }
+    }
+
+    /// Warns if `--max-memory` replaces a server after every Hit. Each replacement is routine, but together they make
+    /// every caller wait for a start.
+    fn on_outgrown(&mut self, id: ServerId) {
+        let Some(entry) = self.entries.get(&id) else { return };
+        let limit = entry.server.server_settings().max_memory.unwrap_or_default();
+        // A server that is too large from the start has its own warning.
+        if self.history.on_outgrown(entry.claims) && self.oversize.is_none() {
+            let name = python_pool::wording("--max-memory", "max_memory");
+            let text = format!(
+                "each server exceeds {name} ({}) in its first Hit, so zhit starts a new one after every Hit; raise the limit",
+                size(limit)
+            );
+            self.advise_once(Advice::OneHitEach, text);
         }
     }
 
