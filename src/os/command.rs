@@ -1,6 +1,10 @@
 //! Runs the command of `client --hold` or `listen` alongside zhit.
 
 mod descendants;
+mod pipelines;
+mod pipes;
+mod program;
+mod selection;
 
 use std::ffi::OsString;
 use std::io;
@@ -24,14 +28,23 @@ const NOT_STARTED: u8 = 126;
 /// Exit code if the kernel does not report one.
 const LOST_EXIT: u8 = 255;
 
+/// How firmly a command has been asked to exit.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Running,
+    /// It got SIGINT, which it may survive.
+    Interrupted,
+    Terminated,
+    Killed,
+}
+
 /// A running command. Its descriptor becomes readable when it ends.
 pub(crate) struct Command {
     child: Child,
     /// Becomes readable when the command ends.
     end: OwnedFd,
-    /// The strongest signal sent so far: 1 for SIGINT, which the command may survive; 2 for a terminating signal; 3 for
-    /// SIGKILL.
-    last_stage: u8,
+    /// The strongest signal sent so far.
+    last_stage: Stage,
     /// Set from [`end`](Self::end) until they have been stopped, too.
     descendants: Option<Descendants>,
 }
@@ -67,7 +80,7 @@ impl Command {
             Ok(end) => Ok(Self {
                 child,
                 end,
-                last_stage: 0,
+                last_stage: Stage::Running,
                 descendants: None,
             }),
             Err(error) => {
@@ -81,10 +94,10 @@ impl Command {
 
     /// Asks the command to exit. [`turn`](Self::turn) later stops the programs that it leaves running.
     pub(crate) fn end(&mut self) {
-        if self.last_stage < 2 && matches!(self.child.try_wait(), Ok(None)) {
+        if self.last_stage < Stage::Terminated && matches!(self.child.try_wait(), Ok(None)) {
             self.descendants = Some(Descendants::of(self.child.id()));
         }
-        self.signal_once(2, Signal::TERM);
+        self.signal_once(Stage::Terminated, Signal::TERM);
     }
 
     /// Sends SIGHUP to the command, which makes many programs reload their configuration.
@@ -98,17 +111,18 @@ impl Command {
         let stage = stop.stage();
         match (stage, stop.signal()) {
             (0, _) => {}
-            (1, number) if number == Signal::INT.as_raw() => self.signal_once(1, Signal::INT),
-            (1, number) => self.signal_once(2, Signal::from_named_raw(number).unwrap_or(Signal::TERM)),
-            (_, _) => self.signal_once(3, Signal::KILL),
+            (1, number) if number == Signal::INT.as_raw() => self.signal_once(Stage::Interrupted, Signal::INT),
+            (1, number) => self.signal_once(
+                Stage::Terminated,
+                Signal::from_named_raw(number).unwrap_or(Signal::TERM),
+            ),
+            (_, _) => self.signal_once(Stage::Killed, Signal::KILL),
         }
         let exit = self.child.try_wait().ok().flatten().map(exit_of);
-        let is_over = exit.is_some() || self.last_stage == 3;
-        if let Some(descendants) = self.descendants.take_if(|descendants| is_over || descendants.is_due()) {
-            if self.last_stage < 3 {
-                descendants.wait_for_clean_ups(|| stop.stage() > stage);
-            }
-            descendants.stop();
+        let is_killed = self.last_stage == Stage::Killed;
+        let is_over = exit.is_some() || is_killed;
+        if let Some(descendants) = self.descendants.take_if(|descendants| is_over || descendants.turn()) {
+            descendants.stop(|| is_killed || stop.stage() > stage);
         }
         // A command in another process group, such as timeout(1), does not receive keyboard signals itself. We use nix
         // here because, in a container, the group may have no id in this namespace, and rustix does not handle that
@@ -120,7 +134,7 @@ impl Command {
     }
 
     /// Sends a signal, unless one has already been sent for this stage or a later one.
-    fn signal_once(&mut self, stage: u8, signal: Signal) {
+    fn signal_once(&mut self, stage: Stage, signal: Signal) {
         if self.last_stage < stage {
             self.last_stage = stage;
             self.signal(signal);

@@ -151,3 +151,105 @@ fn a_normal_exit_and_a_forwarded_signal_leave_the_scripts_programs_alone() {
     holder.end_by(Signal::TERM);
     assert_spared(second);
 }
+
+/// Writes a row, and never finishes.
+const EXPORT: &str = "sh -c 'echo row; exec sleep 1000'";
+
+/// Writes the script `load`, which saves its pid after the first row, and commits at the end of its input.
+fn write_loader(host: &Host, prelude: &str) {
+    let load = "read -r row; echo $$ >$ROOM/loader; while read -r row; do :; done; echo >$ROOM/committed";
+    std::fs::write(host.room().join("load"), [prelude, load].join("\n")).unwrap();
+}
+
+/// Ends the Hit of a script while its loader runs. Returns whether the loader has committed.
+fn commits(script: &str, loaders_prelude: &str) -> bool {
+    let host = Host::serving(1, &[]);
+    write_loader(&host, loaders_prelude);
+    let holder = hold(&host, &format!("echo $ZHIT_HIT >$ROOM/hit; {script}"));
+    let loader = pid_of(&host, "loader");
+    host.client(&["--close", &host.wait_for_file("hit")]).run().code(0);
+    holder.wait();
+    wait_for_end(loader);
+    host.room().join("committed").exists()
+}
+
+#[test]
+fn a_loader_under_timeout_is_stopped_with_its_writer() {
+    for script in [
+        format!("{EXPORT} | timeout 1000 sh $ROOM/load; :"),
+        format!("{EXPORT} | timeout 1000 cat | timeout 1000 sh $ROOM/load; :"),
+        "exec 3> >(timeout 1000 sh $ROOM/load); echo row >&3; sleep 1000 3>&-; :".to_owned(),
+    ] {
+        assert!(!commits(&script, ""), "{script}");
+    }
+}
+
+/// The trap gives the loader ample time to see an end of input.
+#[test(wide("real time"))]
+fn a_loader_sees_no_end_of_input_when_a_trap_stops_its_writer() {
+    let trap = "trap 'kill $(jobs -p); sleep 0.5; exit' TERM";
+    for script in [
+        format!("{trap}; {EXPORT} | sh $ROOM/load & wait"),
+        format!("{trap}; mkfifo $ROOM/fifo; sh $ROOM/load <$ROOM/fifo & disown; {EXPORT} >$ROOM/fifo & wait"),
+    ] {
+        assert!(!commits(&script, ""), "{script}");
+    }
+}
+
+/// The reference states these limits. They also show that the loader of these tests can commit.
+#[test(wide("real time"))]
+fn a_loader_that_escapes_or_outlasts_the_signal_sees_the_end_of_its_input() {
+    for (wrapper, prelude) in [("setsid", ""), ("nohup", ""), ("ZHIT_KEEP=1", ""), ("", "trap '' TERM")] {
+        let script = format!("{EXPORT} | {wrapper} sh $ROOM/load; :");
+        assert!(commits(&script, prelude), "{wrapper}{prelude}");
+    }
+}
+
+#[test]
+fn a_loader_whose_input_is_complete_finishes_before_the_trap() {
+    let mut host = Host::serving(1, &[]);
+    write_loader(&host, "echo >$ROOM/started; until [ -e $ROOM/go ]; do sleep 0.02; done");
+    let mut holder = hold(&host, "trap exit TERM; exec < <(echo row); wait $!; sh $ROOM/load; :");
+    host.wait_for_file("started");
+    host.take_worker().end_by(Signal::KILL);
+    holder.wait_for_stderr("the Hit was lost");
+    host.make_file("go");
+    holder.wait().code(6);
+    assert!(host.room().join("committed").exists());
+}
+
+/// Its clean-up writes a line only after a delay, in which a signal would end its readers.
+const CAREFUL_JOB: &str = "trap 'sleep 0.3; echo cleaned; echo >$ROOM/cleaned; exit' TERM; \
+                           until [ -e $ROOM/log ]; do sleep 0.02; done; \
+                           echo >$ROOM/started; while :; do sleep 0.02; done";
+
+#[test]
+fn a_clean_up_keeps_its_readers_and_its_last_line_is_logged() {
+    for readers in ["tee $ROOM/log", "sed -u s/x/y/ | timeout 1000 tee $ROOM/log"] {
+        let mut host = Host::serving(1, &[]);
+        std::fs::write(host.room().join("job"), CAREFUL_JOB).unwrap();
+        let holder = hold(&host, &format!("sh $ROOM/job 2>/dev/null | {readers}; :"));
+        host.wait_for_file("started");
+        host.take_worker().end_by(Signal::KILL);
+        holder.wait().code(6).wrote("cleaned\n");
+        assert!(host.room().join("cleaned").exists(), "{readers}");
+    }
+}
+
+#[test]
+fn a_loader_that_starts_during_its_writers_clean_up_is_stopped_too() {
+    let mut host = Host::serving(1, &[]);
+    write_loader(&host, "");
+    let job = "trap 'echo row; echo >$ROOM/stopping; until [ -s $ROOM/loader ]; do sleep 0.02; done; exit' TERM; \
+               echo >$ROOM/started; while :; do sleep 0.02; done";
+    std::fs::write(host.room().join("job"), job).unwrap();
+    let script = "sh $ROOM/job | sh -c 'echo >$ROOM/waits; \
+                  until [ -e $ROOM/stopping ]; do sleep 0.02; done; sh $ROOM/load; :'; :";
+    let holder = hold(&host, script);
+    host.wait_for_file("started");
+    host.wait_for_file("waits");
+    host.take_worker().end_by(Signal::KILL);
+    holder.wait().code(6);
+    wait_for_end(pid_of(&host, "loader"));
+    assert!(!host.room().join("committed").exists());
+}

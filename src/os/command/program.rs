@@ -1,0 +1,56 @@
+//! One process that a held command has started.
+
+use std::collections::BTreeSet;
+
+use rustix::process::Signal;
+
+use super::pipes::{Pipe, outputs_of, pipe_at};
+use crate::os::status::Status;
+use crate::os::{Stat, is_running, signal_process};
+
+/// A process and its pipes, as they were when it was examined.
+#[derive(Clone, Debug)]
+pub(super) struct Program {
+    pub(super) pid: u32,
+    pub(super) started: u64,
+    pub(super) parent: u32,
+    /// Its stdin, if that is a pipe.
+    pub(super) input: Option<Pipe>,
+    pub(super) outputs: BTreeSet<Pipe>,
+    pub(super) handles_term: bool,
+}
+
+impl Program {
+    /// `None` if the process is gone.
+    pub(super) fn of(pid: u32) -> Option<Self> {
+        let stat = Stat::of(pid)?;
+        Some(Self {
+            pid,
+            started: stat.start_ticks,
+            parent: stat.parent,
+            input: pipe_at(pid, 0),
+            outputs: outputs_of(pid),
+            handles_term: handles_term(pid),
+        })
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        is_running(self.pid, self.started)
+    }
+
+    pub(super) fn reads_any_of(&self, pipes: &BTreeSet<Pipe>) -> bool {
+        self.input.as_ref().is_some_and(|input| pipes.contains(input))
+    }
+
+    pub(super) fn terminate(&self) {
+        signal_process(self.pid, self.started, Signal::TERM);
+    }
+}
+
+pub(super) fn ignores_hangup(pid: u32) -> bool {
+    Status::of(pid).is_some_and(|status| status.has_signal("SigIgn", Signal::HUP))
+}
+
+pub(super) fn handles_term(pid: u32) -> bool {
+    Status::of(pid).is_some_and(|status| status.has_signal("SigCgt", Signal::TERM))
+}

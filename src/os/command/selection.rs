@@ -1,0 +1,74 @@
+//! Decides which of a held command's descendants do its work, and which are meant to outlive it.
+
+use std::collections::BTreeSet;
+
+use super::pipes::{Pipe, outputs_of, pipe_at};
+use super::program::{Program, ignores_hangup};
+use crate::os::Stat;
+use crate::os::family::{group_of, outlives_handler, started_by};
+
+/// What the choice depends on. It is collected early, because an exited process no longer shows its pipes.
+pub(super) struct Selection {
+    /// If so, all its descendants inherit that, and ignoring SIGHUP says nothing about them.
+    command_ignores_hangup: bool,
+    /// The command's stdout and stderr.
+    command_outputs: BTreeSet<Pipe>,
+    /// The other pipes that the command or a chosen process writes to. Stopping the writer cuts them short.
+    cut: BTreeSet<Pipe>,
+}
+
+impl Selection {
+    pub(super) fn of(command: u32) -> Self {
+        let command_outputs = [1, 2].into_iter().filter_map(|fd| pipe_at(command, fd)).collect();
+        Self {
+            command_ignores_hangup: ignores_hangup(command),
+            cut: &outputs_of(command) - &command_outputs,
+            command_outputs,
+        }
+    }
+
+    /// Chooses the processes to stop. Parents come first, because a script would go on with its next step if its
+    /// program ended before it did.
+    pub(super) fn choose(&mut self, pids: impl IntoIterator<Item = u32>) -> Vec<Program> {
+        let pids: BTreeSet<_> = pids.into_iter().filter(|pid| !self.is_daemon(*pid)).collect();
+        let mut others: Vec<_> = pids.into_iter().filter_map(Program::of).collect();
+        let mut chosen = Vec::new();
+        // A process in another group, as under timeout(1), normally escapes. But it must not mistake the end of its
+        // writer for the end of its data, and the same then applies to its own readers.
+        loop {
+            let is_chosen = |program: &mut Program| is_in_our_group(program.pid) || program.reads_any_of(&self.cut);
+            let next: Vec<_> = others.extract_if(.., is_chosen).collect();
+            if next.is_empty() {
+                break;
+            }
+            for program in &next {
+                self.cut.extend(&program.outputs - &self.command_outputs);
+            }
+            chosen.extend(next);
+        }
+        chosen.sort_by_key(|program| (program.started, program.pid));
+        chosen
+    }
+
+    /// The processes that read the command's output, as after `exec > >(tee log)`, and their descendants.
+    pub(super) fn loggers_among(&self, programs: &[Program]) -> BTreeSet<u32> {
+        let readers = programs
+            .iter()
+            .filter(|program| program.reads_any_of(&self.command_outputs));
+        readers
+            .flat_map(|reader| started_by(reader.pid).into_iter().chain([reader.pid]))
+            .collect()
+    }
+
+    /// Whether the process has left this session, has `ZHIT_KEEP`, or runs under nohup(1).
+    pub(super) fn is_daemon(&self, pid: u32) -> bool {
+        let session_of = |pid| Stat::of(pid).map(|stat| stat.session);
+        session_of(pid) != session_of(std::process::id())
+            || outlives_handler(pid)
+            || (!self.command_ignores_hangup && ignores_hangup(pid))
+    }
+}
+
+pub(super) fn is_in_our_group(pid: u32) -> bool {
+    group_of(pid) == group_of(std::process::id())
+}
