@@ -22,7 +22,7 @@ use super::files::{self, PlacedFile};
 use super::{RuntimeError, services, with_space};
 use crate::sync;
 
-const LOCK: &str = "host.lock";
+pub(super) const LOCK: &str = "host.lock";
 
 /// Highest number of a worker. The longest socket path has room for five digits (`dir.rs`).
 pub(super) const WORKERS_MAX: u32 = 65_535;

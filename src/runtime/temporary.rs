@@ -1,7 +1,8 @@
 //! The temporary runtime directory of `zhit client --local`, and the parent of a worker's sandbox directories.
 //!
 //! A process that is killed leaves its directory behind. The next one removes it, unless it is still in use: its owner
-//! holds a lock on it, or the handlers' processes have a `$ZHIT_DIR` in it.
+//! holds a lock on it, or the handlers' processes have a `$ZHIT_DIR` in it. A script may have chosen such a name for
+//! its own files, so a directory that does not look like zhit's also stays while a process has the pid in its name.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -15,6 +16,7 @@ use rustix::process::geteuid;
 use super::FailedRemovals;
 use super::dir::shows_all_locks;
 use super::files::{LockedDir, PlacedFile};
+use super::lock::LOCK;
 use crate::os::{family, remove_tree};
 
 /// The prefix of each directory's name, which is followed by the owner's pid.
@@ -122,16 +124,37 @@ fn has_reliable_locks(parent: &Path) -> bool {
 }
 
 fn remove_unused(parent: &Path, prefix: &str) {
-    // A pid proves little: it may be from another container, or another process may have it by now. It is asked only
-    // where the owner's lock might be invisible.
-    let asks_pid = !has_reliable_locks(parent);
-    let may_live = |pid: u32| asks_pid && pid != std::process::id() && family::is_alive(pid);
+    let trusts_locks = has_reliable_locks(parent);
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+        let path = entry.path();
+        // A pid proves little: it may be from another container, or another process may have it by now. So it counts
+        // only where the owner's lock might be invisible, or where the owner may be a script that takes no lock.
+        let may_be_in_use = |pid: u32| {
+            pid != std::process::id() && family::is_alive(pid) && !(trusts_locks && has_our_files(&path, prefix))
+        };
         if let Some(name) = entry.file_name().to_str()
-            && owner(name, prefix).is_some_and(|pid| !may_live(pid))
+            && owner(name, prefix).is_some_and(|pid| !may_be_in_use(pid))
         {
-            remove_if_unused(&entry.path(), name);
+            remove_if_unused(&path, name);
         }
+    }
+}
+
+/// Whether zhit has evidently used this directory: it has `CLUSTER/HOST/host.lock`, or only numbered sandboxes.
+fn has_our_files(base: &Path, prefix: &str) -> bool {
+    let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
+    if prefix == SANDBOX_PREFIX {
+        let is_sandbox = |entry: fs::DirEntry| {
+            let is_number = entry
+                .file_name()
+                .to_str()
+                .is_some_and(|name| name.parse::<u64>().is_ok());
+            is_number && entry.file_type().is_ok_and(|kind| kind.is_dir())
+        };
+        entries(base).next().is_some() && entries(base).all(is_sandbox)
+    } else {
+        let mut hosts = entries(base).flat_map(|cluster| entries(&cluster.path()));
+        hosts.any(|host| host.path().join(LOCK).exists())
     }
 }
 
@@ -213,7 +236,8 @@ mod tests {
         }
         let mut living = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
         let with_reused_pid = format!("{PREFIX}{}", living.id());
-        fs::create_dir(at(&with_reused_pid)).unwrap();
+        fs::create_dir_all(at(&with_reused_pid).join("c/h")).unwrap();
+        fs::write(at(&with_reused_pid).join("c/h").join(LOCK), "").unwrap();
 
         let base = TemporaryBase::make(parent.path()).unwrap();
         assert_eq!(base.path(), at(&format!("{PREFIX}{}", std::process::id())));
@@ -229,6 +253,30 @@ mod tests {
         assert_eq!(names(parent.path()).len(), left.len() - 1);
         living.kill().unwrap();
         living.wait().unwrap();
+    }
+
+    #[test]
+    fn a_directory_without_our_files_stays_while_its_pid_lives() {
+        for (prefix, folders, stays) in [
+            (PREFIX, &[][..], true),
+            (PREFIX, &["results/2026"], true),
+            (SANDBOX_PREFIX, &[], true),
+            (SANDBOX_PREFIX, &["1", "results"], true),
+            (SANDBOX_PREFIX, &["1", "2/upload"], false),
+        ] {
+            let parent = tempfile::tempdir().unwrap();
+            let mut script = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
+            let dir = parent.path().join(format!("{prefix}{}", script.id()));
+            fs::create_dir(&dir).unwrap();
+            for folder in folders {
+                fs::create_dir_all(dir.join(folder)).unwrap();
+            }
+            remove_unused(parent.path(), prefix);
+            assert_eq!(dir.exists(), stays, "{prefix} {folders:?}");
+            script.wait().unwrap();
+            remove_unused(parent.path(), prefix);
+            assert!(!dir.exists(), "{prefix} {folders:?}");
+        }
     }
 
     #[test]
