@@ -12,6 +12,7 @@
 //! Only a broker knows the slots, so no caller is refused on the strength of the backlog alone: if the backlog grows
 //! beyond the limit, its callers ask the broker. That also puts the refused caller in the access log.
 
+mod invariants;
 mod served;
 mod waiting;
 
@@ -301,6 +302,26 @@ impl<K: Copy + Ord> WaitLimit<K> {
         })
     }
 
+    /// Decides about the earliest caller that is in a queue but has not been admitted.
+    ///
+    /// The pool has `max` *places*, plus one for each *unleased* slot, which has no Hit according to its broker. Every
+    /// *admitted* caller takes a place until it has a slot, even while it is *under way* to one that may still decline.
+    /// The broker's count can be stale: if this listener has more callers at this host's slots than the broker has
+    /// leased, the surplus is *overbooked*, and takes places too. A caller without a place is refused, but first *held*
+    /// for [`ROOM_WITHIN`] if a message that is on its way could free one.
+    ///
+    /// For example, take one host with two slots, and `max` = 1. Callers A and B have the slots, and C is judged:
+    ///
+    /// | situation | places | admitted | overbooked | verdict on C |
+    /// |---|---|---|---|---|
+    /// | nobody else waits | 1 | 0 | 0 | admit |
+    /// | W waits in the queue | 1 | 1 | 0 | refuse now |
+    /// | W waits, and B's server has crashed, so its slot is unleased | 2 | 1 | 0 | admit |
+    /// | W waits, and the broker has not heard that B took the slot's offer | 2 | 1 | 1 | hold: B may have just ended |
+    /// | W is under way to B's slot, because B has ended | 1 | 1 | 0 | hold: admit if W gets the slot, refuse if W returns |
+    ///
+    /// If a hold ends without news, the slot counts as frozen, and the next callers are refused immediately
+    /// ([`on_judged`](Self::on_judged)). With several hosts, a caller is also held while another one may offer room.
     fn judge(&self, waiting: &Waiting<K>, id: K, caller: &Caller, max: usize) -> Verdict {
         let (may_find_room, recovered_at) = match &caller.standing {
             Standing::InBacklog if waiting.len() <= max || is_planted(Bug::UnlimitedBacklog) => return Verdict::Admit,

@@ -6,7 +6,7 @@ use crate::protocol::mutation::is_any_planted;
 impl Machine {
     /// Recomputes the indexes and counters of the registry, the leases and the queue. Only tests call this.
     ///
-    /// It does nothing while a rule is switched off, because a mutation test must fail on a broken promise.
+    /// It does nothing while a bug is planted, because a mutation test must fail on a broken promise.
     ///
     /// # Panics
     ///

@@ -9,7 +9,7 @@ use crate::protocol::mutation::is_any_planted;
 impl Session {
     /// Checks that the phase, the numbers and the slot's last OPENED agree. Only tests call this.
     ///
-    /// It does nothing while a rule is switched off, because a mutation test must fail on a broken promise.
+    /// It does nothing while a bug is planted, because a mutation test must fail on a broken promise.
     ///
     /// # Panics
     ///

@@ -7,7 +7,7 @@ impl Slot {
     /// Asserts the rules between the fields of the slot, its registration and its Hit. They hold after every event,
     /// even before the next [`flush`](Self::flush). Only tests call this, but millions of times, so it must stay cheap.
     ///
-    /// It does nothing while a rule is switched off, because a mutation test must fail on a broken promise.
+    /// It does nothing while a bug is planted, because a mutation test must fail on a broken promise.
     ///
     /// # Panics
     ///

@@ -43,4 +43,33 @@ impl<K: Copy + Ord> Served<K> {
     pub(super) fn passed_to(&self, pool: &str) -> usize {
         self.counts.get(pool).copied().unwrap_or(0)
     }
+
+    pub(super) fn contains(&self, id: K) -> bool {
+        self.admitted.contains(&id) || self.passed.contains_key(&id)
+    }
+
+    pub(super) fn check_invariants(&self) {
+        let mut counts = BTreeMap::new();
+        for pool in self.passed.values() {
+            *counts.entry(pool.clone()).or_default() += 1;
+        }
+        assert_eq!(self.counts, counts, "the passed callers are miscounted");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::corruption::{Corruption, assert_noticed};
+
+    #[test]
+    fn corruption_is_noticed() {
+        let with_caller = || {
+            let mut served = Served::new();
+            served.add(1, Some("web"), false);
+            served
+        };
+        let corruptions: &[Corruption<Served<u8>>] = &[("miscounted", |served| served.passed.clear())];
+        assert_noticed(with_caller, Served::check_invariants, corruptions);
+    }
 }

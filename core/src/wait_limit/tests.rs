@@ -1,4 +1,5 @@
 use super::*;
+use crate::corruption::{Corruption, assert_noticed};
 
 const NOW: Moment = Moment::from_micros(60_000_000);
 const POOL: &str = "web";
@@ -46,6 +47,7 @@ fn limit_of(max: u32) -> WaitLimit<u8> {
 
 /// Carries out the refusals that are due, and returns their callers.
 fn refused(limit: &mut WaitLimit<u8>, now: Moment) -> Vec<u8> {
+    limit.check_invariants();
     let refuse = || match limit.next(now)? {
         Decision::Refuse(caller) => {
             limit.remove(caller);
@@ -53,7 +55,9 @@ fn refused(limit: &mut WaitLimit<u8>, now: Moment) -> Vec<u8> {
         }
         Decision::Recall(pool) => panic!("recalled {pool}"),
     };
-    std::iter::from_fn(refuse).collect()
+    let callers = std::iter::from_fn(refuse).collect();
+    limit.check_invariants();
+    callers
 }
 
 /// Gives callers this standing. Returns those that are refused immediately.
@@ -278,4 +282,83 @@ fn only_the_first_callers_beside_a_frozen_slot_are_held_before_they_are_refused(
         assert_eq!(refused_on_arrival(&mut limit, 5, &here(1, 1)), [5]);
         assert_eq!(refused_on_arrival(&mut limit, 6, &here(1, 0)), []);
     }
+}
+
+/// The rows of the table at `judge`.
+#[test]
+fn the_worked_example_is_right() {
+    let [a, b, w, c] = [1, 2, 3, 4];
+    let (admit, refuse, hold) = ([false, false], [true, false], [false, true]);
+    for (w_is, has_b_left, busy, expected) in [
+        (None, false, 2, admit),
+        (Some(Standing::InBacklog), false, 2, refuse),
+        (Some(Standing::InBacklog), true, 1, admit),
+        (Some(Standing::InBacklog), false, 1, hold),
+        (Some(ASKING), true, 2, hold),
+    ] {
+        let mut limit = limit_of(1);
+        limit.on_served(a, POOL, Service::Passed);
+        limit.on_served(b, POOL, Service::Passed);
+        if let Some(standing) = &w_is {
+            arrive(&mut limit, [w], &Standing::InBacklog);
+            arrive(&mut limit, [w], standing);
+        }
+        if has_b_left {
+            limit.remove(b);
+        }
+        let at_once = join(&mut limit, [c], &here(2, busy));
+        let later = refused(&mut limit, NOW + ROOM_WITHIN);
+        assert_eq!([at_once == [c], later == [c]], expected, "{w_is:?} {has_b_left} {busy}");
+    }
+}
+
+#[test]
+fn a_recall_does_not_restart_the_time_for_which_a_caller_is_held() {
+    let mut limit = limit_of(1);
+    assert_eq!(arrive(&mut limit, [1], &Standing::InBacklog), []);
+    assert_eq!(arrive(&mut limit, [1], &ASKING), []);
+    assert_eq!(join(&mut limit, [2], &here(1, 1)), []);
+    let (recalled_at, queued) = (NOW + ROOM_WITHIN / 2, limit.callers[&2].standing.clone());
+    limit.set(recalled_at, 2, POOL, ASKING);
+    limit.set(recalled_at, 2, POOL, queued);
+    assert_eq!(refused(&mut limit, recalled_at), []);
+    assert_eq!(refused(&mut limit, NOW + ROOM_WITHIN), [2]);
+}
+
+#[test]
+fn only_a_caller_that_asked_earlier_counts_as_having_a_lease() {
+    for (asking, expected) in [(2, vec![3]), (4, vec![])] {
+        let mut limit = limit_of(1);
+        limit.on_served(1, POOL, Service::Passed);
+        assert_eq!(arrive(&mut limit, [asking], &ASKING), []);
+        assert_eq!(join(&mut limit, [3], &here(1, 1)), []);
+        assert_eq!(refused(&mut limit, NOW + ROOM_WITHIN), expected);
+    }
+}
+
+#[test]
+fn a_caller_that_is_reported_as_served_twice_takes_one_slot() {
+    let mut limit = limit_of(1);
+    limit.on_served(1, POOL, Service::Passed);
+    limit.on_served(1, POOL, Service::Passed);
+    assert_eq!(join(&mut limit, [2], &here(1, 1)), []);
+    assert_eq!(refused(&mut limit, NOW + ROOM_WITHIN), []);
+}
+
+#[test]
+fn corruption_is_noticed() {
+    let with_caller = || {
+        let mut limit = limit_of(1);
+        join(&mut limit, [1], &here(1, 1));
+        limit
+    };
+    let corruptions: &[Corruption<WaitLimit<u8>>] = &[
+        ("without a limit", |limit| limit.max = None),
+        ("both waits and has a slot", |limit| limit.served.add(1, None, true)),
+        ("the counted pools", |limit| limit.pools.clear()),
+        ("the admitted callers", |limit| {
+            limit.callers.get_mut(&1).unwrap().is_admitted = false;
+        }),
+    ];
+    assert_noticed(with_caller, WaitLimit::check_invariants, corruptions);
 }

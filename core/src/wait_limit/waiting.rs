@@ -1,6 +1,7 @@
 //! Counts the callers that wait for one pool, and keeps what the brokers have told them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 
 use super::{Caller, Standing};
 use crate::protocol::Moment;
@@ -183,5 +184,92 @@ impl<K: Copy + Ord> Waiting<K> {
             None => self.under_way -= usize::from(caller.is_admitted),
         }
         self.queues.retain(|_, queue| queue.callers > 0);
+    }
+}
+
+impl<K: Copy + Ord + Debug> Waiting<K> {
+    /// Asserts that the counters and sets describe exactly these callers.
+    pub(super) fn check_invariants(&self, callers: &[(K, &Caller)]) {
+        let those = |is_one: fn(&Caller) -> bool| -> BTreeSet<K> {
+            let matching = callers.iter().filter(|(_, caller)| is_one(caller));
+            matching.map(|(id, _)| *id).collect()
+        };
+        let admitted = those(|caller| caller.is_admitted);
+        let in_queues = those(|caller| QueueId::of(&caller.standing).is_some());
+        let asking_here = those(|caller| caller.standing == Standing::Asking { is_here: true });
+        assert_eq!(self.callers, callers.len(), "the callers are miscounted");
+        assert_eq!(self.admitted, admitted.len(), "the admitted callers are miscounted");
+        assert_eq!(
+            self.under_way,
+            (&admitted - &in_queues).len(),
+            "the callers under way are miscounted"
+        );
+        assert_eq!(self.undecided, &in_queues - &admitted, "other callers are undecided");
+        assert_eq!(
+            self.asking_here,
+            &asking_here - &admitted,
+            "other callers are asking here"
+        );
+
+        let mut lengths = BTreeMap::new();
+        for queue in callers.iter().filter_map(|(_, caller)| QueueId::of(&caller.standing)) {
+            *lengths.entry(queue).or_default() += 1;
+        }
+        let counted: BTreeMap<_, _> = self
+            .queues
+            .iter()
+            .map(|(id, queue)| (id.clone(), queue.callers))
+            .collect();
+        assert_eq!(counted, lengths, "the queues are miscounted");
+        for answer in self.answers.values() {
+            let is_possible = answer.slots.is_none_or(|slots| answer.unleased <= slots);
+            assert!(is_possible, "more slots are unleased than exist: {answer:?}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::corruption::{Corruption, assert_noticed};
+
+    fn caller() -> Caller {
+        Caller {
+            pool: "web".to_owned(),
+            standing: Standing::InBacklog,
+            since: Moment::ZERO,
+            is_admitted: false,
+        }
+    }
+
+    #[test]
+    fn corruption_is_noticed() {
+        let with_caller = || {
+            let mut waiting = Waiting::default();
+            waiting.on_moved(Moment::ZERO, 1, None, &caller());
+            waiting
+        };
+        let corruptions: &[Corruption<Waiting<u8>>] = &[
+            ("the callers are", |waiting| waiting.callers += 1),
+            ("the admitted callers", |waiting| waiting.admitted += 1),
+            ("under way", |waiting| waiting.under_way += 1),
+            ("undecided", |waiting| waiting.undecided.clear()),
+            ("asking here", |waiting| _ = waiting.asking_here.insert(1)),
+            ("the queues", |waiting| waiting.queues.clear()),
+            ("than exist", |waiting| {
+                let answer = Answer {
+                    slots: Some(1),
+                    unleased: 2,
+                    wakes_servers: false,
+                    was_full: false,
+                };
+                waiting.on_answer(None, answer);
+            }),
+        ];
+        assert_noticed(
+            with_caller,
+            |waiting| waiting.check_invariants(&[(1, &caller())]),
+            corruptions,
+        );
     }
 }

@@ -116,6 +116,7 @@ impl World {
             }
         }
         let node = &self.listeners[listener];
+        node.wait_limit.check_invariants();
         if let Some(at) = earliest(node.backlog.next_deadline(), node.wait_limit.next_deadline()) {
             self.wake(Node::Listener(listener), at);
         }

@@ -209,6 +209,15 @@ fn a_worker_that_was_gone_before_its_turn_never_got_the_request() {
 }
 
 #[test]
+fn a_worker_that_confirmed_the_request_got_it_whatever_the_times_suggest() {
+    let mut bench = Bench::asking(config(), 1);
+    bench.receive(10, receipt(1));
+    bench.receive(500, testing::gone(1, Fate::Left, 900, Ran::Unknown));
+    let worker = &bench.coordinator.recipients()[0];
+    assert!(worker.verdict.is_some() && worker.may_have_request());
+}
+
+#[test]
 fn a_stopped_worker_or_handler_hangs_after_the_patience() {
     let mut bench = Bench::asking(config(), 3);
     bench.receive(10, receipt(1));

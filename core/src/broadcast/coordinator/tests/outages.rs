@@ -87,6 +87,16 @@ fn only_the_issuers_patience_ends_the_wait_for_a_worker_under_way() {
 }
 
 #[test]
+fn a_report_that_the_relay_has_not_repeated_is_not_quoted() {
+    let mut bench = rolling(60, None);
+    bench.lose_host(ALPHA, 300);
+    bench.hear_only(&[BETA, GAMMA], 300, 60_000);
+    let silence = "the broker of its host has been silent for 1m 0s";
+    let verdict = &bench.coordinator.recipients()[0].verdict;
+    assert_eq!(*verdict, Some(BroadcastVerdict::Unreachable(silence.to_owned())));
+}
+
+#[test]
 fn a_patience_that_would_outlast_the_deadline_ends_with_the_relays_report() {
     for (timeout, expected) in [(25, "ok lost runs waits"), (61, "ok runs waits waits")] {
         let mut bench = Bench::new(Config {

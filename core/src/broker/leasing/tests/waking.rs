@@ -82,6 +82,32 @@ fn one_caller_wakes_one_server_of_three_workers() {
     assert_eq!(bench.orders(), ["w1 wakes 2"]);
 }
 
+/// Rule Q7: a listener refuses nobody while servers wake, so the answer must neither hide a wake nor invent one.
+#[test]
+fn a_queued_caller_learns_whether_servers_can_wake() {
+    let broken = Demand {
+        wakeable: 0,
+        ..demand(0, 0, 0)
+    };
+    for (demand, wakes_servers) in [
+        (demand(0, 0, 0), true),
+        (demand(0, 2, 2), true),
+        (demand(2, 0, 0), false),
+        (broken, false),
+    ] {
+        let mut bench = Bench::sleeping(1);
+        bench.report(1, demand);
+        for key in 1..=3 {
+            bench.open("client", open(key, 1));
+        }
+        let last = bench.out.iter().rev().find_map(|action| match action {
+            Action::Send(_, Message::Placement(placement)) => placement.wakes_servers,
+            _ => None,
+        });
+        assert_eq!(last, Some(wakes_servers), "{demand:?}");
+    }
+}
+
 #[test]
 fn another_worker_wakes_if_the_first_one_cannot() {
     let mut bench = Bench::sleeping(2);
