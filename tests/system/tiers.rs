@@ -15,6 +15,7 @@ pub(crate) fn trials() -> Vec<Test> {
     vec![
         test(&[], a_missing_tool_is_only_reported_outside_ci),
         test(&[], a_missing_tool_fails_ci_unless_it_is_excused),
+        test(&[], a_release_check_refuses_a_machine_without_landlock_or_containers),
         test(&[], the_tiers_divide_all_tests_between_them),
     ]
 }
@@ -50,6 +51,25 @@ fn a_missing_tool_fails_ci_unless_it_is_excused() {
         let output = run_without_php(Some(list)).code(0).text();
         assert!(output.contains("1 ignored"), "{list}: {output}");
     }
+}
+
+/// Runs a copy of the script, with stand-ins for the probe and for the installation, which is its next step.
+fn a_release_check_refuses_a_machine_without_landlock_or_containers() {
+    let host = Host::new();
+    let script = r#"cd "$ROOM" && mkdir -p .ci tests/support && cp "$0/.ci/run" "$0/.ci/steps" .ci &&
+        printf '#!/bin/sh\necho "needs $1"; [ $1 != $LACKS ]\n' >tests/support/has &&
+        printf '#!/bin/sh\nexit 77\n' >.ci/install && printf '#!/bin/sh\n' >rustc &&
+        chmod +x tests/support/has .ci/install rustc && PATH=$ROOM:$PATH exec .ci/run "$1""#;
+    let run = |lacks: &str, stage| {
+        let start = host.run_program("sh", &["-c", script, env!("CARGO_MANIFEST_DIR"), stage]);
+        start.env("LACKS", lacks).run()
+    };
+    for need in ["landlock", "containers"] {
+        let error = format!("cannot check a release here: it needs {need}");
+        run(need, "release").code(1).says(&error);
+        run(need, "wide").code(77);
+    }
+    run("nothing", "release").code(77);
 }
 
 fn the_tiers_divide_all_tests_between_them() {
