@@ -570,6 +570,16 @@ fn describe(start: &World, steps: &[(usize, usize)]) -> Vec<String> {
     texts.collect()
 }
 
+/// The second client, which multiplies the states, stays away. The search still finds a bug.
+#[test]
+fn the_hit_of_a_lone_client_starts_once_although_its_broker_dies() {
+    let mut start = World::new(1, 0);
+    start.opens_sent[1] = OPENS[1];
+    assert_eq!(search(&start).1, None);
+    plant(Some(Bug::RecordsAfterSending));
+    assert!(search(&start).1.is_some());
+}
+
 #[test(wide("exhaustive searches"))]
 fn no_hit_starts_twice_in_a_small_search() {
     assert_no_hit_starts_twice(&World::new(1, 0));

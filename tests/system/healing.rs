@@ -9,7 +9,7 @@ use harness::Test;
 use support::rng::Rng;
 
 use self::site::{Site, Surroundings, Victim};
-use crate::named;
+use crate::{named, test};
 
 const NEEDS: [&str; 5] = ["containers", "landlock", "cc", "hostname", "mount"];
 
@@ -35,6 +35,13 @@ const RANDOM_ROUNDS: usize = 8;
 
 pub(crate) fn trials() -> Vec<Test> {
     let mut trials = causes::trials();
+    trials.push(
+        test(
+            &["landlock", "cc"],
+            a_plain_host_serves_again_after_everything_was_killed,
+        )
+        .default_tier(),
+    );
     for (seed, (place, surroundings)) in (1..).zip(SURROUNDINGS) {
         let name = |test: &str| format!("healing::{test}_{place}");
         trials.push(named(name("after_each_kill"), &NEEDS, move || {
@@ -46,6 +53,13 @@ pub(crate) fn trials() -> Vec<Test> {
         trials.push(random.release("larger storms"));
     }
     trials
+}
+
+fn a_plain_host_serves_again_after_everything_was_killed() {
+    let mut site = Site::start(Surroundings::PlainHost);
+    let callers = site.start_callers();
+    site.kill(Victim::Everything, callers);
+    site.assert_healed();
 }
 
 /// Files take most of a minute to go, so they are compared once, after the last kill.
