@@ -7,6 +7,7 @@ mod excuses;
 mod explore;
 mod faults;
 mod judge;
+mod leniency;
 #[cfg(debug_assertions)]
 mod mutations;
 mod network;
@@ -17,6 +18,7 @@ mod web;
 mod worker;
 mod world;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use explore::{Coverage, Search};
@@ -53,24 +55,38 @@ fn expect_no_failure(search: &Search) -> Coverage {
 }
 
 /// Searches all scenarios on two threads, or only the one that `ZHIT_SIM_SCENARIO` names.
-fn search_all(depth: usize) {
+fn search_all(depth: usize) -> BTreeMap<&'static str, Coverage> {
     let chosen = std::env::var("ZHIT_SIM_SCENARIO").ok();
     let mut scenarios = scenario::ALL.to_vec();
     scenarios.retain(|scenario| chosen.as_ref().is_none_or(|name| name == scenario.name));
     assert!(!scenarios.is_empty(), "cannot read ZHIT_SIM_SCENARIO: no such scenario");
     let next = AtomicUsize::new(0);
     let work = || {
+        let mut searched = BTreeMap::new();
         while let Some(&scenario) = scenarios.get(next.fetch_add(1, Ordering::Relaxed)) {
             let coverage = expect_no_failure(&Search::of_all_faults(scenario, depth));
-            println!("{}: {coverage:?}", scenario.name);
+            println!(
+                "{}: {:?} runs, {:?} left out",
+                scenario.name, coverage.runs, coverage.left_out
+            );
             let fits = coverage.runs.iter().all(|runs| *runs <= COMPLETE_RUNS_MAX);
             assert!(fits, "the scenario {} has outgrown the bound", scenario.name);
+            searched.insert(scenario.name, coverage);
         }
+        searched
     };
     std::thread::scope(|scope| {
-        scope.spawn(work);
-        work();
-    });
+        let other = scope.spawn(work);
+        let mut searched = work();
+        searched.extend(other.join().expect("the other thread has failed"));
+        searched
+    })
+}
+
+#[test]
+fn a_remote_hit_keeps_its_promises_after_any_fault() {
+    let coverage = expect_no_failure(&Search::of_all_faults(scenario::REMOTE, 1));
+    leniency::check(&BTreeMap::from([(scenario::REMOTE.name, coverage)]));
 }
 
 #[test(wide("many runs"))]
@@ -81,7 +97,7 @@ fn one_fault_breaks_no_promise() {
             .unwrap_or_else(|why| panic!("cannot read ZHIT_SIM_PLAN: {why}"));
         return replay(&plan);
     }
-    search_all(1);
+    leniency::check(&search_all(1));
 }
 
 /// One host has lost its worker, and the other has vanished when the client turns to it for a last attempt.

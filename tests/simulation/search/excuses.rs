@@ -1,8 +1,9 @@
 //! The only reasons for which the judges let a Hit fail, each with the sentence of the manual that allows it.
 //!
 //! A judge is a second manual. If a run fails without one of these excuses, either fix the product, or state the limit
-//! in the manual and quote it here.
+//! in the manual and quote it here. `leniency.rs` counts how often each one applies.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use zhit_core::protocol::limits::{INTERVAL, LIVENESS};
@@ -14,7 +15,7 @@ pub(super) const SILENCE_MAX: Duration = INTERVAL.saturating_mul(LIVENESS);
 
 macro_rules! excuses {
     ($($name:ident: $page:literal, $sentence:literal;)+) => {
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub(super) enum Excuse { $($name),+ }
 
         /// Each excuse, a page in `docs/`, and the sentence on that page.
@@ -46,11 +47,33 @@ excuses! {
     ListenerDied: "guarantees.md", "Connections already passed to a slot survive, but cannot move to another.";
 }
 
-/// The first excuse whose condition holds.
-pub(super) fn first_of<const N: usize>(candidates: [(Excuse, bool); N]) -> Option<Excuse> {
-    candidates
-        .into_iter()
-        .find_map(|(excuse, holds)| holds.then_some(excuse))
+/// The failures that an excuse accounts for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Covers {
+    /// The client got no slot.
+    Refusal,
+    /// Every other failure, which includes those below.
+    Loss,
+    MissedDeadline,
+    Unconfirmed,
+    NothingRan,
+}
+
+/// The excuses whose conditions hold in a run, whether or not its Hit has failed.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Excuses(pub(super) BTreeSet<(Excuse, Covers)>);
+
+impl Excuses {
+    /// Adds the candidates whose condition holds.
+    pub(super) fn add<const N: usize>(&mut self, covers: Covers, candidates: [(Excuse, bool); N]) {
+        let holding = candidates.into_iter().filter(|(_, holds)| *holds);
+        self.0.extend(holding.map(|(excuse, _)| (excuse, covers)));
+    }
+
+    pub(super) fn cover(&self, failure: Covers) -> bool {
+        let fits = |covers| covers == failure || (covers == Covers::Loss && failure != Covers::Refusal);
+        self.0.iter().any(|(_, covers)| fits(*covers))
+    }
 }
 
 /// The most that the faults of a run can have done. Each span includes the interval until the next heartbeat or repeat.

@@ -1,9 +1,10 @@
 //! Chooses the plans to run, and shrinks one that fails.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use support::rng::Rng;
 
+use super::excuses::{Covers, Excuse};
 use super::plan::{Fault, Plan, Strike};
 use super::scenario::Scenario;
 use super::world::{Detail, Transition, World};
@@ -23,6 +24,8 @@ pub(super) struct Coverage {
     pub(super) runs: Vec<usize>,
     /// Likewise, the plans that were left out of a sample.
     pub(super) left_out: Vec<usize>,
+    /// In how many runs the condition of each excuse held.
+    pub(super) excuses: BTreeMap<(Excuse, Covers), usize>,
 }
 
 /// A breadth-first search, which adds one fault at each level.
@@ -85,11 +88,14 @@ impl Search {
             };
             for plan in std::mem::take(&mut plans) {
                 harness::note_progress();
-                let situations = match World::run(&plan, detail) {
-                    Ok(situations) => situations,
+                let run = match World::run(&plan, detail) {
+                    Ok(run) => run,
                     Err(broken) => return Err(Box::new(Failure { plan, broken })),
                 };
-                for (after, situation) in situations.into_iter().enumerate() {
+                for excuse in run.excuses.0 {
+                    *coverage.excuses.entry(excuse).or_default() += 1;
+                }
+                for (after, situation) in run.situations.into_iter().enumerate() {
                     let is_aimed_at = self.aims.get(depth).is_none_or(|aim| *aim == situation.transition);
                     if is_aimed_at && (!self.prunes || seen.insert(situation)) {
                         plans.extend(next_faults.iter().map(|&fault| plan.with(Strike { fault, after })));

@@ -9,7 +9,7 @@ use zhit_core::session::{Lost, Outcome};
 use zhit_core::slot::CurrentHit;
 
 use super::client::{HIT, SUBJECT};
-use super::excuses::{Excuse, Harm, SILENCE_MAX, first_of};
+use super::excuses::{Covers, Excuse, Excuses, Harm, SILENCE_MAX};
 use super::network::START;
 use super::plan::Fault;
 use super::scenario::Cluster;
@@ -249,7 +249,7 @@ pub(super) fn on_exit(world: &mut World, index: usize) {
 }
 
 /// Checks what the clients have reported, once no message can start a request any more.
-pub(super) fn check_outcomes(world: &World) -> Verdict {
+pub(super) fn check_outcomes(world: &World) -> Result<Excuses, BrokenPromise> {
     for (index, client) in world.clients.iter().enumerate() {
         let outcome = client.session.outcome().unwrap();
         let admitted = match outcome {
@@ -265,12 +265,17 @@ pub(super) fn check_outcomes(world: &World) -> Verdict {
     }
     let client = world.subject();
     let outcome = client.session.outcome().unwrap();
+    let mut excuses = excuses_for_refusal(world);
+    add_excuses_for_loss(world, &mut excuses);
     let is_explained = match outcome {
         Outcome::Done => client.runs.len() == usize::from(world.scenario.requests),
-        Outcome::NoSlot(_) | Outcome::NoBroker => excuse_for_refusal(world).is_some(),
-        _ => excuse_for_loss(world, outcome).is_some(),
+        Outcome::NoSlot(_) | Outcome::NoBroker => excuses.cover(Covers::Refusal),
+        Outcome::Deadline => excuses.cover(Covers::MissedDeadline),
+        Outcome::Lost(Lost::Unconfirmed) => excuses.cover(Covers::Unconfirmed),
+        _ => excuses.cover(Covers::Loss),
     };
-    require(is_explained, NO_NEEDLESS_LOSS, || format!("{outcome:?}"))
+    require(is_explained, NO_NEEDLESS_LOSS, || format!("{outcome:?}"))?;
+    Ok(excuses)
 }
 
 /// Whether the client has waited for as long as it wanted to, and the faults or other Hits can have taken that long.
@@ -280,11 +285,13 @@ fn has_wait_ended(world: &World, harm: &Harm) -> bool {
     world.scenario.wait.is_some_and(|wait| waited.min(delay) >= wait)
 }
 
-pub(super) fn excuse_for_refusal(world: &World) -> Option<Excuse> {
+pub(super) fn excuses_for_refusal(world: &World) -> Excuses {
     let World { judge, scenario, .. } = world;
     let harm = Harm::of(&judge.faults);
+    let mut excuses = Excuses::default();
     if scenario.wait.is_some() {
-        return has_wait_ended(world, &harm).then_some(Excuse::WaitEnded);
+        excuses.add(Covers::Refusal, [(Excuse::WaitEnded, has_wait_ended(world, &harm))]);
+        return excuses;
     }
     // Whoever has taken over the address of the client's only host refuses it forever.
     let has_one_host = scenario.cluster == Cluster::Pinned || world.subject().key.is_some() || harm.lost_hosts > 1;
@@ -307,14 +314,16 @@ pub(super) fn excuse_for_refusal(world: &World) -> Option<Excuse> {
     };
     let hidden_for = harm.broker_silence + harm.worker_pauses + harm.recoveries + stale_for;
     let has_missed_worker = judge.news == News::NoWorker && !harm.worker_absence.is_zero() && hidden_for >= WAIT;
-    first_of([
+    let candidates = [
         (Excuse::NothingFound, has_found_nothing),
         (Excuse::WorkerUnnoticed, has_missed_worker),
         (
             Excuse::BrokerSilent,
             silence >= TTL && judge.has_seen_long_silence(&harm),
         ),
-    ])
+    ];
+    excuses.add(Covers::Refusal, candidates);
+    excuses
 }
 
 /// Whether a new broker can have lacked the proof that nothing ran. Once a request has started, its slot keeps the
@@ -332,25 +341,28 @@ pub(super) fn is_worker_unaccounted(world: &World, harm: &Harm, unreported: Dura
     !harm.worker_pauses.is_zero() && (without_word + INTERVAL).min(unreported) >= TTL
 }
 
-fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
+fn add_excuses_for_loss(world: &World, excuses: &mut Excuses) {
     let World { judge, scenario, .. } = world;
     let harm = Harm::of(&judge.faults);
     let has_run_nothing = world.subject().session.ledger().maybe == 0;
     if judge.request == Request::WithClient && !has_run_nothing {
         // A client that has only waited, for however long, knows that nothing ran.
-        return None;
+        return;
     }
     let separation = harm.client_pauses + harm.broker_silence;
     let stall = separation + harm.worker_pauses;
     // A client that withdraws its OPEN gives the broker two silence limits to answer.
-    let has_given_up_withdrawal = matches!(outcome, Outcome::Lost(Lost::Unconfirmed))
-        && scenario.wait.is_some_and(|wait| stall >= wait + SILENCE_MAX * 2);
+    let has_given_up_withdrawal = scenario.wait.is_some_and(|wait| stall >= wait + SILENCE_MAX * 2);
     // Rule O5: this time runs from the first OPEN, whatever the broker says meanwhile.
-    let is_open_unanswered = matches!(
-        (outcome, judge.request),
-        (Outcome::Lost(Lost::Unconfirmed), Request::InOpen(_))
-    ) && separation.min(judge.ended_at.since(world.subject().starts_at)) >= TTL;
-    let is_late = *outcome == Outcome::Deadline && scenario.timeout.is_some_and(|timeout| stall >= timeout);
+    let is_open_unanswered = matches!(judge.request, Request::InOpen(_))
+        && separation.min(judge.ended_at.since(world.subject().starts_at)) >= TTL;
+    let unconfirmed = [
+        (Excuse::OpenUnanswered, is_open_unanswered),
+        (Excuse::WithdrawalUnconfirmed, has_given_up_withdrawal),
+    ];
+    excuses.add(Covers::Unconfirmed, unconfirmed);
+    let is_late = scenario.timeout.is_some_and(|timeout| stall >= timeout);
+    excuses.add(Covers::MissedDeadline, [(Excuse::Deadline, is_late)]);
     // The client's own pauses count only while its first OPEN may have run (rules A3 and O5).
     let unheard = match judge.request {
         Request::InOpen(_) => separation,
@@ -360,7 +372,7 @@ fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
     // Rule N6: after a ttl at a paused worker, the client depends on the one message that reports the move.
     let has_missed_move =
         judge.was_revoked && harm.worker_pauses >= TTL && (harm.has_new_broker || harm.has_reconnected);
-    first_of([
+    let candidates = [
         (Excuse::HandlerDied, judge.has_lost_handler),
         (Excuse::HostLost, harm.lost_hosts > 0),
         (Excuse::RecordsOverwritten, lacks_record(world, &harm)),
@@ -368,15 +380,13 @@ fn excuse_for_loss(world: &World, outcome: &Outcome) -> Option<Excuse> {
             Excuse::TtlPassed,
             separation >= TTL && judge.has_seen_long_silence(&harm),
         ),
-        (Excuse::Deadline, is_late),
         // Rule O3: a Hit whose slot ends gets another one only within the client's wait.
         (Excuse::WaitEnded, has_run_nothing && has_wait_ended(world, &harm)),
-        (Excuse::OpenUnanswered, is_open_unanswered),
-        (Excuse::WithdrawalUnconfirmed, has_given_up_withdrawal),
         (
             Excuse::WorkerUnaccounted,
             is_worker_unaccounted(world, &harm, unreported),
         ),
         (Excuse::MoveMissed, has_missed_move),
-    ])
+    ];
+    excuses.add(Covers::Loss, candidates);
 }

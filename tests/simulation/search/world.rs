@@ -9,6 +9,7 @@ use zhit_core::protocol::{HitKey, Message, Moment};
 
 use super::broker::{self, HOST_NAMES, Host};
 use super::client::{self, Client, HIT, SUBJECT};
+use super::excuses::Excuses;
 use super::faults;
 use super::judge::{self, Judge};
 use super::network::{Delivery, Event, Network, Node, START};
@@ -71,6 +72,14 @@ pub(super) enum Detail {
     Trace,
 }
 
+/// A run that has kept all promises.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Run {
+    /// Those after the last fault, if the [`Detail`] asks for them.
+    pub(super) situations: Vec<Situation>,
+    pub(super) excuses: Excuses,
+}
+
 pub(super) struct World {
     pub(super) scenario: Scenario,
     pub(super) net: Network,
@@ -91,8 +100,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Returns the situations after the last fault, if `detail` asks for them.
-    pub(super) fn run(plan: &Plan, detail: Detail) -> Result<Vec<Situation>, BrokenPromise> {
+    pub(super) fn run(plan: &Plan, detail: Detail) -> Result<Run, BrokenPromise> {
         let mut world = Self::new(plan, detail);
         let mut steps = 0;
         while !world.is_at_rest() {
@@ -110,12 +118,13 @@ impl World {
         for host in &world.hosts {
             host.machine.as_ref().unwrap().check_invariants();
         }
-        if world.has_listener() {
-            web::judge::check_answer(&world)?;
+        let excuses = if world.has_listener() {
+            web::judge::check_answer(&world)?
         } else {
-            judge::check_outcomes(&world)?;
-        }
-        Ok(world.situations)
+            judge::check_outcomes(&world)?
+        };
+        let situations = world.situations;
+        Ok(Run { situations, excuses })
     }
 
     fn new(plan: &Plan, detail: Detail) -> Self {

@@ -5,10 +5,10 @@ use std::time::Duration;
 use zhit_core::protocol::limits::{FIRST_REQUEST_SILENCE_MAX, TTL};
 
 use super::caller::Answer;
-use crate::search::excuses::{Excuse, Harm, first_of};
-use crate::search::judge::{NEVER_RAN, NO_NEEDLESS_LOSS, excuse_for_refusal, is_worker_unaccounted, lacks_record};
+use crate::search::excuses::{Covers, Excuse, Excuses, Harm};
+use crate::search::judge::{NEVER_RAN, NO_NEEDLESS_LOSS, excuses_for_refusal, is_worker_unaccounted, lacks_record};
 use crate::search::world::World;
-use crate::seeds::{Verdict, require};
+use crate::seeds::{BrokenPromise, require};
 
 #[derive(Default)]
 pub(super) struct Evidence {
@@ -53,7 +53,10 @@ pub(super) fn on_worker_lost(world: &mut World, worker: usize) {
     evidence.has_lost_holder |= evidence.begun_in_slot == Some(worker);
 }
 
-fn excuse_for_loss(world: &World, harm: &Harm) -> Option<Excuse> {
+fn add_excuses_for_loss(world: &World, harm: &Harm, excuses: &mut Excuses) {
+    // The slot has stopped waiting for a paused listener, and cannot hand the connection back to a dead one.
+    let is_stranded = world.web.listener.is_dead && !harm.client_pauses.is_zero();
+    excuses.add(Covers::NothingRan, [(Excuse::ListenerDied, is_stranded)]);
     let evidence = &world.web.evidence;
     let cannot_move = world.web.listener.is_dead && evidence.may_need_move;
     // Only a relayed request depends on the listener and the broker.
@@ -69,20 +72,21 @@ fn excuse_for_loss(world: &World, harm: &Harm) -> Option<Excuse> {
         && evidence.begun_in_server.is_some()
         && world.subject().runs.is_empty()
         && harm.server_pauses >= FIRST_REQUEST_SILENCE_MAX;
-    let excuse = first_of([
+    let candidates = [
         (Excuse::HandlerDied, evidence.has_lost_holder),
         (Excuse::ListenerDied, cannot_move),
         (Excuse::Deadline, is_late),
         (Excuse::SlowRequest, has_slept_in_read),
-    ]);
-    if excuse.is_some() || !evidence.was_relayed {
-        return excuse;
+    ];
+    excuses.add(Covers::Loss, candidates);
+    if !evidence.was_relayed {
+        return;
     }
     // The slot has died after it answered the listener, but before it answered the broker (rule O3).
     let has_second_fault = harm.has_new_broker || harm.lost_workers > 1 || !(separation + harm.worker_pauses).is_zero();
     let has_missed_move = evidence.revoked_leases > 0 && harm.lost_workers > 0 && has_second_fault;
     let unreported = harm.broker_silence + harm.unregistered_for;
-    first_of([
+    let candidates = [
         (Excuse::RecordsOverwritten, lacks_record(world, harm)),
         (Excuse::TtlPassed, separation >= TTL),
         (
@@ -90,23 +94,27 @@ fn excuse_for_loss(world: &World, harm: &Harm) -> Option<Excuse> {
             is_worker_unaccounted(world, harm, unreported),
         ),
         (Excuse::MoveMissed, has_missed_move),
-    ])
+    ];
+    excuses.add(Covers::Loss, candidates);
 }
 
 /// Call this once nothing can start the request any more.
-pub(in crate::search) fn check_answer(world: &World) -> Verdict {
+pub(in crate::search) fn check_answer(world: &World) -> Result<Excuses, BrokenPromise> {
     let answer = world.web.answer.unwrap();
     let has_run = !world.subject().runs.is_empty();
     let admits_run = matches!(answer, Answer::Reply | Answer::MayHaveRun);
     require(admits_run || !has_run, NEVER_RAN, || format!("{answer:?}"))?;
-    let harm = Harm::of(&world.judge.faults);
-    let excuse = match answer {
-        Answer::Reply => return require(has_run, NO_NEEDLESS_LOSS, || "a reply without a run".to_owned()),
-        Answer::Busy => excuse_for_refusal(world),
-        // The slot has stopped waiting for a paused listener, and cannot hand the connection back to a dead one.
-        Answer::NothingRan if world.web.listener.is_dead && !harm.client_pauses.is_zero() => Some(Excuse::ListenerDied),
-        Answer::NothingRan | Answer::MayHaveRun => excuse_for_loss(world, &harm),
-        Answer::NoRequest => None,
+    let mut excuses = excuses_for_refusal(world);
+    add_excuses_for_loss(world, &Harm::of(&world.judge.faults), &mut excuses);
+    let is_explained = match answer {
+        Answer::Reply => has_run,
+        Answer::Busy => excuses.cover(Covers::Refusal),
+        Answer::NothingRan => excuses.cover(Covers::NothingRan),
+        Answer::MayHaveRun => excuses.cover(Covers::Loss),
+        Answer::NoRequest => false,
     };
-    require(excuse.is_some(), NO_NEEDLESS_LOSS, || format!("{answer:?}"))
+    require(is_explained, NO_NEEDLESS_LOSS, || {
+        format!("{answer:?}; has run: {has_run}")
+    })?;
+    Ok(excuses)
 }

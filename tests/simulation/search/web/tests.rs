@@ -11,7 +11,9 @@ use crate::search::world::{Detail, Transition, World};
 
 /// Expects these transitions, in this order, in the run without faults.
 fn expect_route(scenario: Scenario, route: &[Transition]) {
-    let situations = World::run(&Plan::without_faults(scenario), Detail::Situations).unwrap();
+    let situations = World::run(&Plan::without_faults(scenario), Detail::Situations)
+        .unwrap()
+        .situations;
     let mut rest = situations.iter();
     for step in route {
         let is_reached = rest.any(|situation| situation.transition == *step);
