@@ -23,6 +23,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent / "support/python"))
 from support import LIBRARIES, ROOT, Site, cache, equal
 
 RELEASES = {
+    "0.15.0": "eb2af701",
     "0.14.0": "fd691bf0",
     "0.13.0": "04009ba6",
     "0.12.0": "65af77db",
