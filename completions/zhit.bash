@@ -164,7 +164,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__broadcast)
-            opts="-v -S -N -q -h -V --cluster --host --key --layout --verbose --pool --all --to --except --dry-run --expect --strict --stream --cancel --batch --batch-wait --in-order --stop-after --skip-unreachable --allow-none --timeout --fold --no-names --quiet --format --json --progress --joblog --interval --liveness --patience --help --version"
+            opts="-v -S -N -q -h -V --cluster --host --key --layout --verbose --call --methods --pool --all --to --except --dry-run --expect --strict --stream --cancel --batch --batch-wait --in-order --stop-after --skip-unreachable --allow-none --timeout --fold --no-names --quiet --format --json --progress --joblog --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -183,6 +183,10 @@ _zhit() {
                     return 0
                     ;;
                 --layout)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --call)
                     COMPREPLY=()
                     return 0
                     ;;

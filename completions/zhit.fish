@@ -198,6 +198,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l cluster -d 'Name
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l host -d 'Name of this machine in the cluster, not of a target [default: $ZHIT_HOST, the layout\'s entry for this machine, or the hostname]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l key -d 'Secret key file for connections to other hosts [default: $ZHIT_KEY, ~/.config/zhit/key or /etc/zhit/key]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l layout -d 'File that describes the cluster' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l call -d 'Call a method in every server, with name=TEXT, name:=JSON or name@FILE' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l pool -d 'Pool whose workers to ask [default: the layout\'s, or default]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l to -d 'Ask only these workers, such as \'alpha/*\', \'alpha/w[1-8,12],beta\' or @TAG' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l except -d 'Leave out these workers, written as for --to' -r
@@ -218,6 +219,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l interval -d 'Tim
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -s v -l verbose -d 'Show each step on stderr'
+complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l methods -d 'List the methods that --call can reach'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l all -d 'Ask the workers of all pools'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l dry-run -d 'List the workers that would be asked, and run nothing'
 complete -c zhit -n "__fish_zhit_using_subcommand broadcast" -l strict -d 'Count a worker without --on-broadcast or --broadcast-to-server as failed'

@@ -48,7 +48,7 @@ pub use leftovers::{
 pub use lock::{HostLock, Role, RoleLock, broker_of, expects_broker, has_workers};
 pub use log::HostLog;
 pub use presence::{Presence, Workers};
-pub use running::{START_WORKER, advice_without_broker, other_brokers, rivals, running_clusters};
+pub use running::{START_WORKER, advice_for_broadcast, advice_without_broker, other_brokers, rivals, running_clusters};
 pub use services::announce_start;
 pub use temporary::TemporaryBase;
 pub use worker_dir::WorkerDir;
@@ -103,7 +103,21 @@ pub enum RuntimeError {
     },
 }
 
+/// No listener's socket can broadcast, so a refused broadcast needs its own advice.
+const BROADCAST_FROM_WEB_SERVERS: &str = "a web application should instead call a method that asks all servers";
+
 impl RuntimeError {
+    /// The message for `zhit broadcast`, if the usual one gives advice that would not help there.
+    pub fn for_broadcast(&self) -> Option<String> {
+        let Self::NotOurs(path, owner) = self else { return None };
+        Some(format!(
+            "the runtime directory {} belongs to uid {owner}, not to you (uid {}); broadcast as that user, for example with sudo; \
+             {BROADCAST_FROM_WEB_SERVERS}",
+            path.display(),
+            rustix::process::geteuid().as_raw()
+        ))
+    }
+
     /// Adds the operation and the path to a system error.
     pub(crate) fn io<E: Into<io::Error>>(doing: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(E) -> Self {
         let path = path.into();

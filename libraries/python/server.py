@@ -2069,11 +2069,14 @@ def frame(kind: bytes, payload: bytes | memoryview) -> bytes:
 
 
 def program() -> str:
-    """Returns the path of the program `zhit`. If the Python package has not installed it, searches the PATH."""
+    """Returns the path of the program `zhit`. If the Python package has not installed it, searches the PATH, and then
+    takes that of this server's worker."""
     import shutil
 
     folders = [sysconfig.get_path("scripts"), sysconfig.get_path("scripts", f"{os.name}_user"), os.environ.get("PATH", os.defpath)]
     path = shutil.which("zhit", path=os.pathsep.join(folders))
+    if not path and (of_worker := os.environ.get("ZHIT_PROGRAM")):
+        path = shutil.which(of_worker)
     if not path:
         raise FileNotFoundError("cannot find the program zhit: install it, or add its folder to the PATH")
     return path

@@ -31,6 +31,20 @@ impl Choice for ReportFormat {
     ];
 }
 
+/// What the request is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Question {
+    /// Text for the workers' commands or servers.
+    Plain,
+    /// A call of a method in every server (`--call`).
+    Call {
+        /// The spellings to suggest after a `TypeError`, such as `sides:=6`.
+        as_json: Vec<String>,
+    },
+    /// Asks for the methods that a call can reach (`--methods`).
+    Methods,
+}
+
 /// The options of `zhit broadcast`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
@@ -43,6 +57,10 @@ pub struct BroadcastOptions {
     pub config: Config,
     /// The request, or `None` to read it from stdin.
     pub request: Option<Vec<u8>>,
+    /// What the request is.
+    pub question: Question,
+    /// Whether it is a failure to miss a host that the layout lacks. A script may use a partial layout on purpose.
+    pub needs_all_hosts: bool,
     /// Addresses of the brokers of other hosts, by host.
     pub others: OtherBrokers,
     /// This host and all hosts of the layout, whether or not the broadcast selects them.

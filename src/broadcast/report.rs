@@ -2,19 +2,25 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::time::Duration;
 
+use bytes::Bytes;
+use serde::Serialize;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use zhit_core::Exit;
 use zhit_core::broadcast::coordinator::Coordinator;
 use zhit_core::broadcast::member::{BroadcastVerdict, Recipient, VerdictCounts};
-use zhit_core::protocol::message::{Channel, FailedServer, WorkState};
+use zhit_core::protocol::message::{Channel, FailedServer};
 use zhit_core::protocol::{Moment, Status};
 use zhit_core::text::human::count;
 use zhit_core::text::{Escaper, NEWLINE_HINT, one_line};
 
-use super::ReportFormat;
+use super::calls::{self, Servers};
 use super::unfinished::never_asked;
-use crate::term::{NameFolder, Output, Paint, Screen, json};
+use super::unknown_hosts::Omission;
+use super::{Question, ReportFormat};
+use crate::term::{Format, NameFolder, Output, Paint, Screen, json};
 
 /// Text that is ready to be printed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,11 +31,20 @@ pub(super) struct ReportText {
     pub(super) err: String,
 }
 
+/// How a broadcast ended, beyond the results of its workers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ending<'a> {
+    /// Whether the exit code is not 0.
+    pub(super) has_failed: bool,
+    pub(super) omitted: &'a [Omission],
+}
+
 /// Turns results into text, according to the options.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(super) struct Report<'a> {
     pub(super) format: ReportFormat,
+    pub(super) question: &'a Question,
     /// Whether to print identical replies and failures once, at the end.
     pub(super) folded: bool,
     /// Whether to list the workers instead of their results.
@@ -47,14 +62,9 @@ impl Report<'_> {
     /// Appends the output for a worker whose result is now known.
     pub(super) fn settled(&self, now: Moment, recipient: &Recipient, text: &mut ReportText) {
         match self.format {
-            ReportFormat::Jsonl => text.out.extend(json::line(&object(now, recipient)).into_bytes()),
+            ReportFormat::Jsonl => text.out.extend(json::line(&self.member(now, recipient)).into_bytes()),
             ReportFormat::Text if !self.folded && !self.is_dry_run => {
-                add_lines(
-                    self.out,
-                    &self.prefix(recipient, Output::Stdout),
-                    &recipient.reply,
-                    &mut text.out,
-                );
+                self.add_reply(recipient, &mut text.out);
                 text.err += &warning(&recipient.name(), &recipient.warning);
                 if let Some(failure) = self.failure(recipient).filter(|_| !self.is_held_back(recipient)) {
                     let _ = writeln!(text.err, "{} {failure}", recipient.name());
@@ -64,8 +74,24 @@ impl Report<'_> {
         }
     }
 
-    /// Appends the output that is printed when the broadcast finishes. `has_failed` means a non-zero exit code.
-    pub(super) fn closed(&self, now: Moment, all: &Coordinator, has_failed: bool, text: &mut ReportText) {
+    /// Appends a worker's reply, or for a call the value of each of its servers.
+    fn add_reply(&self, recipient: &Recipient, out: &mut Vec<u8>) {
+        let mut add = |name: &str, reply| add_lines(self.out, &self.prefix(name, Output::Stdout), reply, out);
+        match &Servers::of(recipient, self.question, Format::Text) {
+            Some(servers) => servers.values().for_each(|(name, value)| add(&name, value)),
+            None => add(&recipient.name(), &recipient.reply),
+        }
+    }
+
+    fn member(&self, now: Moment, recipient: &Recipient) -> Member {
+        Member {
+            worker: object(now, recipient),
+            servers: Servers::of(recipient, self.question, Format::Json).map(|servers| servers.objects()),
+        }
+    }
+
+    /// Appends the output that is printed when the broadcast finishes.
+    pub(super) fn closed(&self, now: Moment, all: &Coordinator, ending: Ending<'_>, text: &mut ReportText) {
         let recipients = all.recipients();
         let counts = all.counts();
         let took = now.since(all.began_at());
@@ -73,31 +99,35 @@ impl Report<'_> {
         let outstanding = recipients.iter().filter(|recipient| recipient.verdict.is_none());
         match self.format {
             ReportFormat::Json => {
-                let whole = json!({
-                    "kind": "broadcast",
-                    "id": all.config().id.to_string(),
-                    "elapsed_ms": json::millis(took),
-                    "books": counts,
-                    "without_command": without_command,
-                    "members": recipients.iter().map(|recipient| object(now, recipient)).collect::<Vec<_>>(),
-                });
+                let whole = Whole {
+                    books: json!(counts),
+                    elapsed_ms: json::millis(took),
+                    id: all.config().id.to_string(),
+                    kind: "broadcast",
+                    members: recipients.iter().map(|recipient| self.member(now, recipient)).collect(),
+                    omitted: ending.omitted,
+                    without_command,
+                };
                 text.out.extend(json::line(&whole).into_bytes());
             }
             ReportFormat::Text if self.is_dry_run => self.list(all, &mut text.out),
             ReportFormat::Text if self.folded => self.groups(recipients, &mut text.out),
             ReportFormat::Jsonl => {
                 for recipient in outstanding.clone() {
-                    text.out.extend(json::line(&object(now, recipient)).into_bytes());
+                    text.out.extend(json::line(&self.member(now, recipient)).into_bytes());
                 }
             }
             ReportFormat::Text => {}
         }
-        let unreported = recipients.iter().filter(|one| self.is_named_at_end(one, has_failed));
+        let unreported = recipients
+            .iter()
+            .filter(|one| self.is_named_at_end(one, ending.has_failed));
         text.err += &self.folded_failures(unreported);
         if self.folded || self.format != ReportFormat::Text {
             text.err += &folded_warnings(recipients, self.folder);
         }
         text.err += &self.newline_hint(recipients);
+        text.err.extend(calls::hint(recipients, self.question));
         let waiting: Vec<String> = outstanding.map(Recipient::name).collect();
         if !waiting.is_empty() {
             let _ = writeln!(text.err, "outstanding: {}", self.folder.fold(&waiting));
@@ -110,6 +140,11 @@ impl Report<'_> {
             }
             return;
         }
+        self.add_totals(took, all, without_command, &mut text.err);
+    }
+
+    fn add_totals(&self, took: Duration, all: &Coordinator, without_command: usize, err: &mut String) {
+        let (recipients, counts) = (all.recipients(), all.counts());
         let hundredths = took.as_millis() / 10;
         let (seconds, hundredths) = (hundredths / 100, hundredths % 100);
         let asleep = recipients
@@ -118,29 +153,27 @@ impl Report<'_> {
             .map(u64::from)
             .sum();
         if asleep > 0 && !self.is_quiet {
-            let _ = writeln!(text.err, "{} asleep, and not asked", count(asleep, "server"));
+            let _ = writeln!(err, "{} asleep, and not asked", count(asleep, "server"));
         }
-        if without_command > 0 {
+        if without_command > 0 && *self.question == Question::Plain {
             let workers = count(without_command as u64, "worker");
             let advice = if all.config().is_strict {
                 ""
             } else {
                 "; to count that as a failure, use --strict"
             };
-            let _ = writeln!(
-                text.err,
-                "{workers} had no command, and did not run the request{advice}"
-            );
+            let _ = writeln!(err, "{workers} had no command, and did not run the request{advice}");
         }
         if !self.is_quiet || counts.ok < all.counts_without_excused().expected || all.timed_out() {
-            let _ = writeln!(text.err, "{} in {seconds}.{hundredths:02}s", self.balance(counts));
+            err.extend(calls::total(recipients, self.question));
+            let _ = writeln!(err, "{} in {seconds}.{hundredths:02}s", self.balance(counts));
         }
     }
 
-    /// The text before each line that a worker wrote to this stream.
-    fn prefix(&self, recipient: &Recipient, output: Output) -> String {
+    /// The text before each line that a worker or server wrote to this stream.
+    fn prefix(&self, name: &str, output: Output) -> String {
         if self.shows_names || output == Output::Stderr {
-            format!("{}: ", recipient.name())
+            format!("{name}: ")
         } else {
             String::new()
         }
@@ -155,7 +188,7 @@ impl Report<'_> {
         let name = recipient.name();
         let mut out = Vec::new();
         if self.format == ReportFormat::Text {
-            add_lines(screen, &self.prefix(recipient, output), lines, &mut out);
+            add_lines(screen, &self.prefix(&name, output), lines, &mut out);
             return (output, out);
         }
         for text in String::from_utf8_lossy(lines).split_terminator('\n') {
@@ -165,10 +198,10 @@ impl Report<'_> {
         (Output::Stdout, out)
     }
 
-    /// Whether plain text leaves this verdict for the end, where skipped workers share one line, and where it is known
-    /// whether an excused host may explain a failure.
+    /// Whether plain text leaves this verdict for the end, where skipped workers and identical exceptions share one
+    /// line, and where it is known whether an excused host may explain a failure.
     fn is_held_back(&self, recipient: &Recipient) -> bool {
-        is_skipped(recipient) || (self.is_quiet && recipient.is_excused)
+        is_skipped(recipient) || *self.question != Question::Plain || (self.is_quiet && recipient.is_excused)
     }
 
     /// Whether stderr names this recipient at the end, unless it has succeeded.
@@ -189,9 +222,23 @@ impl Report<'_> {
             return None;
         }
         let (word, evidence) = describe(recipient.verdict.as_ref());
+        Some(self.verdict(word, &evidence))
+    }
+
+    fn verdict(&self, word: &str, evidence: &str) -> String {
         let colon = if evidence.is_empty() { "" } else { ": " };
-        let word = self.err.paint(Paint::Bad, word);
-        Some(format!("{word}{colon}{}", one_line(&evidence)))
+        format!("{}{colon}{}", self.err.paint(Paint::Bad, word), one_line(evidence))
+    }
+
+    /// The names and failures to print for a worker. A call names its servers, if they are to blame.
+    fn failures(&self, recipient: &Recipient) -> Vec<(String, String)> {
+        let servers = Servers::of(recipient, self.question, Format::Text);
+        let of_servers = servers.map(|servers| servers.folded_failures()).unwrap_or_default();
+        if of_servers.is_empty() {
+            return Vec::from_iter(self.failure(recipient).map(|failure| (recipient.name(), failure)));
+        }
+        let describe = |(name, (word, evidence))| (name, self.verdict(word, evidence));
+        of_servers.into_iter().map(describe).collect()
     }
 
     /// Formats a single hint about all workers that may not have seen the request. Those that succeeded count only on a
@@ -214,14 +261,11 @@ impl Report<'_> {
     fn folded_failures<'m>(&self, recipients: impl Iterator<Item = &'m Recipient>) -> String {
         let mut order = Vec::new();
         let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for recipient in recipients {
-            let Some(failure) = self.failure(recipient) else {
-                continue;
-            };
+        for (name, failure) in recipients.flat_map(|recipient| self.failures(recipient)) {
             if !groups.contains_key(&failure) {
                 order.push(failure.clone());
             }
-            groups.entry(failure).or_default().push(recipient.name());
+            groups.entry(failure).or_default().push(name);
         }
         let mut lines = String::new();
         for failure in order {
@@ -252,15 +296,21 @@ impl Report<'_> {
     /// Prints each distinct reply once, below the names of its workers. Replies that differ in status are listed
     /// separately.
     fn groups(&self, recipients: &[Recipient], out: &mut Vec<u8>) {
-        let mut groups: BTreeMap<(String, &[u8]), Vec<String>> = BTreeMap::new();
+        let mut groups: BTreeMap<(String, Bytes), Vec<String>> = BTreeMap::new();
         for recipient in recipients {
+            if let Some(servers) = Servers::of(recipient, self.question, Format::Text) {
+                for (name, value) in servers.folded_values() {
+                    groups.entry((String::new(), value.into())).or_default().push(name);
+                }
+                continue;
+            }
             let status = match &recipient.verdict {
                 Some(BroadcastVerdict::Ok) => String::new(),
                 Some(BroadcastVerdict::Failed(status, _)) => format!(" [{status}]"),
                 _ => continue,
             };
             groups
-                .entry((status, &recipient.reply))
+                .entry((status, recipient.reply.clone()))
                 .or_default()
                 .push(recipient.name());
         }
@@ -271,7 +321,7 @@ impl Report<'_> {
             let head = format!("{} ({}){status}", self.folder.fold(&names), names.len());
             out.extend_from_slice(self.out.paint(Paint::Strong, &head).as_bytes());
             out.push(b'\n');
-            add_lines(self.out, "  ", reply, out);
+            add_lines(self.out, "  ", &reply, out);
         }
     }
 
@@ -412,7 +462,29 @@ pub(super) fn joblog(now: Moment, began: u64, all: &Coordinator, request: &str) 
     text
 }
 
-/// The JSON object of a worker. Programs read it: add keys, but never change one.
+/// The JSON object of the whole broadcast. Programs read it and the objects in it: add keys, but never change one.
+#[derive(Serialize)]
+struct Whole<'a> {
+    books: Value,
+    elapsed_ms: f64,
+    id: String,
+    kind: &'static str,
+    members: Vec<Member>,
+    omitted: &'a [Omission],
+    without_command: usize,
+}
+
+/// The JSON object of a worker.
+#[derive(Serialize)]
+struct Member {
+    #[serde(flatten)]
+    worker: Value,
+    /// Only for a call.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    servers: Option<Vec<Box<RawValue>>>,
+}
+
+/// The keys that every worker has.
 fn object(now: Moment, recipient: &Recipient) -> Value {
     let (verdict, evidence) = describe(recipient.verdict.as_ref());
     let mut object = json!({
@@ -442,12 +514,7 @@ fn object(now: Moment, recipient: &Recipient) -> Value {
 }
 
 fn server_object(server: &FailedServer) -> Value {
-    let verdict = match server.state {
-        WorkState::Stalled => "hung",
-        WorkState::Held => "held",
-        _ => "failed",
-    };
-    json!({ "pid": server.pid, "verdict": verdict, "evidence": server.note })
+    json!({ "pid": server.pid, "verdict": calls::verdict(server), "evidence": server.note })
 }
 
 #[cfg(test)]

@@ -18,15 +18,17 @@ use zhit_core::relay::{Presence, RelayStep, RelayWatch};
 use zhit_core::text::human::count;
 
 use super::backlog::Backlog;
-use super::report::{self, Report, ReportText};
+use super::judge::Judge;
+use super::report::{self, Ending, Report, ReportText};
 use super::steps::{BroadcastSteps, log_verdict};
 use super::unfinished::{Blockers, awaited, countdown, still_running, unread_output};
+use super::unknown_hosts::UnknownHosts;
 use super::{BroadcastOptions, ReportFormat, doubts, omitted};
 use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE, HOSTS_EXPLAINED_MAX};
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
 use crate::os::signals::Stop;
 use crate::os::{Waker, clock};
-use crate::runtime::{RuntimePath, advice_without_broker, broker_of, expects_broker};
+use crate::runtime::{RuntimePath, advice_for_broadcast, broker_of, expects_broker};
 use crate::term::exit::{ExitError, Failure};
 use crate::term::{Bar, NameFolder, Output, Screen, Stdin, error, fold, note, shell};
 
@@ -160,6 +162,7 @@ struct BroadcastLoop<'a> {
     steps: BroadcastSteps,
     /// Why stdout cannot be written any more. With a job log, the broadcast continues.
     stdout_failure: Option<Failure>,
+    judge: Judge,
     coordinator: Coordinator,
     report: Report<'a>,
     bar: Bar,
@@ -205,6 +208,7 @@ impl<'a> BroadcastLoop<'a> {
             stdout_failure: None,
             report: Report {
                 format: options.format,
+                question: &options.question,
                 folded: options.fold,
                 shows_names: options.shows_names,
                 is_quiet: options.is_quiet,
@@ -214,6 +218,7 @@ impl<'a> BroadcastLoop<'a> {
                 err: Screen::stderr(),
             },
             bar: Bar::new(options.progress, "broadcast", now),
+            judge: Judge::new(&options.question, &config),
             coordinator: Coordinator::new(now, config),
             brokers: brokers.with_refusal(options.place.no_key()),
             relay: RelayWatch::new(now, silence_max),
@@ -298,7 +303,12 @@ impl<'a> BroadcastLoop<'a> {
             self.relay.on_message(now);
             let (coordinator, actions) = (&mut self.coordinator, &mut self.actions);
             match (self.places.get(host.as_str()), received) {
-                (Some(index), Ok(message)) => coordinator.on_message(now, *index, message, actions),
+                (Some(index), Ok(mut message)) => {
+                    if let Message::Answer(answer) = &mut message {
+                        self.judge.on_answer(*index, answer);
+                    }
+                    coordinator.on_message(now, *index, message, actions);
+                }
                 (Some(index), Err(why)) => {
                     let why = explain_outside(self.options, &host).unwrap_or(why);
                     coordinator.on_host_unreachable(now, *index, why, actions);
@@ -354,7 +364,7 @@ impl<'a> BroadcastLoop<'a> {
                 shell::zhit()
             )
         } else {
-            advice_without_broker(self.home)
+            advice_for_broadcast(self.home)
         };
         let mut why = format!("no broker reached at {}{others}: {advice}", socket.display());
         for cause in self.brokers.explain_unreachable_hosts() {
@@ -473,9 +483,11 @@ impl<'a> BroadcastLoop<'a> {
     fn close(&mut self) -> Result<Exit, Failure> {
         self.bar.finish();
         let folder = self.report.folder;
+        let place = &self.options.place;
+        let unknown_hosts = self.unknown_hosts()?;
         if !self.is_pointless() {
             let notes = omitted::notes(&self.coordinator, folder, self.options.is_quiet).into_iter();
-            let notes = notes.chain(self.unknown_hosts());
+            let notes = notes.chain(unknown_hosts.note(place, self.home));
             notes.for_each(|text| note(&format_args!("broadcast: {text}")));
         } else if self.options.config.mode == Mode::Stream
             && let Some(text) = still_running(&self.coordinator, folder)
@@ -484,10 +496,13 @@ impl<'a> BroadcastLoop<'a> {
         }
         self.pending.err.extend(unread_output(&self.coordinator, folder));
         self.pending.err.extend(still_running(&self.coordinator, folder));
-        let (exit, complaint) = self.conclude();
-        let has_failed = exit != Exit::Success || self.stop.stage() > 0;
+        let (exit, complaint) = self.conclude(&unknown_hosts);
+        let ending = Ending {
+            has_failed: exit != Exit::Success || self.stop.stage() > 0,
+            omitted: &unknown_hosts.omissions(place, self.home),
+        };
         self.report
-            .closed(clock::now(), &self.coordinator, has_failed, &mut self.pending);
+            .closed(clock::now(), &self.coordinator, ending, &mut self.pending);
         self.print_pending();
         match self.stdout_failure.take() {
             Some(failure) if self.options.joblog.is_none() => Err(failure),
@@ -504,15 +519,13 @@ impl<'a> BroadcastLoop<'a> {
         }
     }
 
-    /// Returns a note about any hosts that the broker knows but this command does not.
-    fn unknown_hosts(&self) -> Option<String> {
-        let (broker, hosts) = self.brokers.hosts_of_broker()?;
-        let targets = &self.options.config.targets;
-        let is_missing = |host: &&String| targets.may_match_host(host) && !self.places.contains_key(host.as_str());
-        let missing: Vec<String> = hosts.iter().filter(is_missing).cloned().collect();
-        let index = &self.options.place;
-        (!missing.is_empty() && !self.coordinator.is_pool_private())
-            .then(|| index.explain_unknown_hosts(&fold(&missing), broker, self.home))
+    /// The hosts that the broker knows but this command does not. A mere note is not worth waiting for them.
+    fn unknown_hosts(&mut self) -> Result<UnknownHosts, Failure> {
+        let mut hosts = UnknownHosts::of(&self.coordinator, &self.brokers);
+        if self.options.needs_all_hosts || self.options.format == ReportFormat::Json {
+            hosts.drop_idle(&self.coordinator, &mut self.brokers, self.stop)?;
+        }
+        Ok(hosts)
     }
 
     fn has_timed_out_listing(&self) -> bool {
@@ -521,7 +534,7 @@ impl<'a> BroadcastLoop<'a> {
     }
 
     /// Returns the exit code, and an error if there were no workers to ask, or too few.
-    fn conclude(&self) -> (Exit, Option<String>) {
+    fn conclude(&self, unknown_hosts: &UnknownHosts) -> (Exit, Option<String>) {
         let all = &self.coordinator;
         let expected = all.counts_without_excused().expected;
         if self.has_timed_out_listing() {
@@ -543,7 +556,9 @@ impl<'a> BroadcastLoop<'a> {
             );
             (Exit::Incomplete, Some(why))
         } else {
+            let has_missed_hosts = self.options.needs_all_hosts && !unknown_hosts.is_empty();
             match report::exit(all, self.options.largest_code) {
+                _ if has_missed_hosts && !all.timed_out() => (Exit::Incomplete, None),
                 Exit::Success if all.unlisted() > 0 => (Exit::Incomplete, None),
                 exit => (exit, None),
             }

@@ -5,22 +5,34 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
 use zhit_core::broadcast::target::{Glob, Tagged, Targets, split_list};
 use zhit_core::broadcast::{Batch, Mode, coordinator};
 use zhit_core::protocol::Timing;
 use zhit_core::protocol::ids::BroadcastId;
+use zhit_core::protocol::limits::BROADCAST_BYTES_MAX;
 use zhit_core::text::{one_line, quoted};
 
+use super::find::Location;
 use super::flags::{JsonArgs, TimingArgs};
 use super::host_flag::time_to_cancel;
 use super::hosts::{is_guest, is_outside, local_socket, other_hosts, unknown_host};
 use super::settings::default_pool;
-use super::texts;
 use super::values::{batch, choice, pool_or_socket};
-use crate::broadcast::{BroadcastOptions, ReportFormat};
-use crate::layout::{AtLeastOne, BROADCAST_VARIABLE, Kind as _, Layout, PlaceInCluster, Span, SpanOrZero, names};
-use crate::term::{Progress, Screen, shell};
+use super::{PlaceArgs, call, texts};
+use crate::broadcast::{BroadcastOptions, Question, ReportFormat};
+use crate::client::call::everywhere;
+use crate::layout::{
+    AtLeastOne, BROADCAST_VARIABLE, Kind as _, Layout, OwnPool, PlaceInCluster, Span, SpanOrZero, names,
+};
+use crate::term::{Format, Progress, Screen, shell};
+
+pub(super) const ONE_REQUEST: &str = "a broadcast has only one REQUEST; quote a request of several words, as in \
+                                      'restart nginx', or call a method with --call METHOD";
+
+/// The flags that rule out a call.
+const NO_CALL: [&str; 2] = ["stream", "cancel"];
 
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
@@ -30,15 +42,31 @@ pub(super) struct BroadcastArgs {
     ///
     /// If the workers' command uses the shell's read, which needs that newline, start them with --add-newline.
     #[arg(value_name = "REQUEST")]
-    pub(super) request: Option<OsString>,
+    pub(super) request: Vec<OsString>,
+    /// Call a method in every server, with name=TEXT, name:=JSON or name@FILE
+    ///
+    /// Each REQUEST is an argument, as with zhit client --call. zhit prints the value of each server process, and each
+    /// distinct error once. A worker fails if one of its servers raises an exception, or if it lacks
+    /// --broadcast-to-server. The exit code is 3 if the layout lacks a host that may serve the pool.
+    ///
+    /// A worker with --on-broadcast fails without running its command. However, if the worker or its broker runs zhit
+    /// 0.15.0 or older, the command runs first, with the call in Base64 as its request.
+    #[arg(long, value_name = "METHOD", conflicts_with_all = NO_CALL)]
+    call: Option<String>,
+    /// List the methods that --call can reach
+    #[arg(long, conflicts_with_all = ["request", "call", "no_names"], conflicts_with_all = NO_CALL)]
+    methods: bool,
+    /// Like --call, but the request is a call in Base64. Needed by: `zhit::ask_all` in zhit.hpp.
+    #[arg(long, hide = true, conflicts_with_all = ["call", "methods"], conflicts_with_all = NO_CALL)]
+    encoded_call: bool,
     /// Pool whose workers to ask [default: the layout's, or default]
     ///
     /// A NAME with a slash, such as ./app.sock, means the private pool of the zhit serve at that socket.
     #[arg(long, value_name = "NAME", value_parser = pool_or_socket, conflicts_with = "all")]
-    pool: Option<String>,
+    pub(super) pool: Option<String>,
     /// Ask the workers of all pools
     #[arg(long)]
-    all: bool,
+    pub(super) all: bool,
     /// Ask only these workers, such as 'alpha/*', 'alpha/w[1-8,12],beta' or @TAG
     ///
     /// Separate patterns with commas or white space, or repeat the flag. @TAG selects the hosts and pools with this tag
@@ -66,7 +94,7 @@ pub(super) struct BroadcastArgs {
     /// Count a worker without --on-broadcast or --broadcast-to-server as failed
     ///
     /// By default such a worker returns statistics and counts as ok. The request "stats" and an empty request are
-    /// exempt.
+    /// exempt. With --all, this flag also fails a worker whose servers reject the request.
     #[arg(long, conflicts_with = "cancel")]
     strict: bool,
     /// Print lines as they are written, with no output limit; Ctrl-C then cancels the broadcast
@@ -180,6 +208,85 @@ fn format(args: &BroadcastArgs) -> Result<ReportFormat, &'static str> {
     }
 }
 
+/// Returns what is asked, and the request unless it comes from stdin.
+fn question(args: &BroadcastArgs, format: ReportFormat) -> Result<(Question, Option<Vec<u8>>), String> {
+    if args.methods {
+        let format = if format == ReportFormat::Text {
+            Format::Text
+        } else {
+            Format::Json
+        };
+        return Ok((Question::Methods, Some(everywhere::list_request(format))));
+    }
+    if let Some(method) = &args.call {
+        let arguments = call::arguments("broadcast", &args.request)?;
+        if arguments.has_stream {
+            return Err("cannot stream stdin to all servers: send it as bytes with name@/dev/stdin".to_owned());
+        }
+        let as_json = arguments.as_json.clone();
+        let request = everywhere::call_request(method, arguments);
+        if request.len() > BROADCAST_BYTES_MAX {
+            let kib_max = (BROADCAST_BYTES_MAX / 4 * 3) >> 10;
+            return Err(format!(
+                "cannot send the call: its arguments are larger than {kib_max} KiB; pass the name of a file instead"
+            ));
+        }
+        return Ok((Question::Call { as_json }, Some(request)));
+    }
+    let request = match args.request.as_slice() {
+        [] => None,
+        [request] => Some(request.clone().into_vec()),
+        [_, second, ..] => {
+            let second = quoted(&second.to_string_lossy());
+            return Err(format!("unexpected argument {second}: {ONE_REQUEST}"));
+        }
+    };
+    if args.encoded_call {
+        return Ok((Question::Call { as_json: Vec::new() }, request));
+    }
+    Ok((Question::Plain, request))
+}
+
+/// If a server is asking its own pool, points `place` at the server's cluster and returns true. A cluster or layout
+/// that the server has chosen itself takes precedence.
+pub(super) fn choose_own_cluster(args: &mut BroadcastArgs, place: &mut PlaceArgs, typed: TypedFiles) -> bool {
+    let Some(own) = OwnPool::from_env() else { return false };
+    if args.all || place.cluster.is_some() || typed.layout || (args.pool.is_none() && args.cancel.is_some()) {
+        return false;
+    }
+    let pool = args.pool.clone().unwrap_or_else(|| {
+        let usual = Location::find(place, false).map(|location| location.layout);
+        default_pool(&usual.unwrap_or_default())
+    });
+    if pool != own.pool {
+        return false;
+    }
+    args.pool = Some(pool);
+    place.layout = own.layout();
+    if !typed.key {
+        place.key = own.key().or(place.key.take());
+    }
+    place.cluster = Some(own.cluster);
+    true
+}
+
+/// Which files the command line names, as opposed to a variable.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TypedFiles {
+    layout: bool,
+    key: bool,
+}
+
+impl TypedFiles {
+    pub(super) fn of(matches: &ArgMatches) -> Self {
+        let is_typed = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
+        Self {
+            layout: is_typed("layout"),
+            key: is_typed("key"),
+        }
+    }
+}
+
 pub(super) fn options(
     place: PlaceInCluster,
     args: BroadcastArgs,
@@ -194,12 +301,14 @@ pub(super) fn options(
         ));
     }
     let mode = mode(&args)?;
-    if args.request.is_none() && mode.sends_request() && stdin_is_terminal {
+    let format = format(&args)?;
+    let (question, request) = question(&args, format)?;
+    let is_call = question != Question::Plain;
+    if request.is_none() && mode.sends_request() && stdin_is_terminal {
         let text =
             "there is no REQUEST, and stdin is a terminal: add a REQUEST, or redirect stdin from a file or a pipe";
         return Err(text.to_owned());
     }
-    let format = format(&args)?;
     let all = args.all || (mode == Mode::Cancel && args.pool.is_none());
     let socket = local_socket(args.pool.as_deref(), [], &place)?;
     let pool = args.pool.unwrap_or_else(|| default_pool(layout));
@@ -240,18 +349,21 @@ pub(super) fn options(
             stop_after: args.stop_after,
             skips_unreachable: args.skip_unreachable,
             expect: args.expect,
-            is_strict: args.strict,
+            is_strict: args.strict || is_call,
+            is_call,
             mode,
             id: args.cancel.unwrap_or_default(),
             ..coordinator::Config::default()
         },
-        request: args.request.map(OsString::into_vec),
+        request,
+        question,
+        needs_all_hosts: is_call,
         place,
         time_to_cancel: None,
         allow_none: args.allow_none,
         unlisted_pool,
         largest_code: args.largest,
-        fold: args.fold,
+        fold: args.fold || (args.methods && format == ReportFormat::Text),
         shows_names: !args.no_names,
         is_quiet: args.quiet,
         format,

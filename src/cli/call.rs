@@ -29,6 +29,8 @@ pub(super) struct CallArgs {
     ///
     /// Text prints with a final newline, bytes print exactly, null prints nothing, and other values print as one line
     /// of JSON. A generator prints each item. An exception goes to stderr, and the exit code is 1.
+    ///
+    /// To call a method that answers broadcasts, in every server, use zhit broadcast --call.
     #[arg(long, value_name = "METHOD", conflicts_with_all = NO_CALL)]
     call: Option<String>,
     /// Pass an argument to a Python class's constructor, in a Hit's first command; repeatable
@@ -74,18 +76,13 @@ impl CallArgs {
                         run both calls under zhit client --hold, or with the same --hit"
                 .to_owned());
         }
-        let constructor = Arguments::parse(&self.new, &read)?;
+        let constructor = arguments("client", &self.new)?;
         if constructor.has_stream {
             return Err("cannot stream stdin to a constructor: only methods take streams; send it as bytes with name@/dev/stdin".to_owned());
         }
-        let arguments = Arguments::parse(words, &read)?;
+        let arguments = arguments("client", words)?;
         if constructor.reads_stdin && arguments.reads_stdin {
             return Err("cannot read stdin for both --new and the method: pass one of them as name@FILE".to_owned());
-        }
-        for word in self.new.iter().chain(words) {
-            if let Some(warning) = Arguments::file_warning(word, |path| path.exists() && !path.is_dir()) {
-                note(&format_args!("client: {warning}"));
-            }
         }
         let download = |path: PathBuf| {
             if path.as_os_str() == "-" {
@@ -104,6 +101,17 @@ impl CallArgs {
             closes: owns_hit || self.last,
         }))
     }
+}
+
+/// Parses a call's arguments, and warns in the name of `command` about those that may be meant as files.
+pub(super) fn arguments(command: &str, words: &[OsString]) -> Result<Arguments, String> {
+    let arguments = Arguments::parse(words, &read)?;
+    for word in words {
+        if let Some(warning) = Arguments::file_warning(word, |path| path.exists() && !path.is_dir()) {
+            note(&format_args!("{command}: {warning}"));
+        }
+    }
+    Ok(arguments)
 }
 
 fn read(path: &Path, mib_max: usize) -> io::Result<Vec<u8>> {

@@ -87,7 +87,8 @@ fn parse_words(words: Vec<OsString>, context: ParseContext) -> Result<ParsedComm
         crate::term::note(&warning);
     }
     let explicit = ExplicitFlags::new(&zhit, &matches);
-    let cli = Cli::from_arg_matches_mut(&mut matches)?;
+    let typed_files = broadcast::TypedFiles::of(&matches);
+    let mut cli = Cli::from_arg_matches_mut(&mut matches)?;
     let lacks_program = match &cli.role {
         CommandArgs::Serve(args) => args.cmd.is_empty(),
         CommandArgs::Worker(args) => args.cmd.is_empty(),
@@ -104,7 +105,14 @@ fn parse_words(words: Vec<OsString>, context: ParseContext) -> Result<ParsedComm
         ));
     }
     let verbose = cli.verbose;
+    let is_from_server = match &mut cli.role {
+        CommandArgs::Broadcast(args) => broadcast::choose_own_cluster(args, &mut cli.place, typed_files),
+        _ => false,
+    };
     let (mut command, layout) = convert(cli, context).map_err(|text| usage_error(&text))?;
+    if let Command::Broadcast(options) = &mut command {
+        options.needs_all_hosts |= is_from_server;
+    }
     let mut warnings = ignored::warnings(&explicit, &command, &layout);
     if explicit.has("host")
         && let Some(hint) = host_flag::hint(&command, &layout)

@@ -157,7 +157,7 @@ fn tip(words: &[OsString]) -> Option<String> {
         return Some(format!("put -- before the command: {}", join(&corrected)));
     }
     let tip = match Cli::try_parse_from(before).ok().map(|cli| cli.role) {
-        Some(CommandArgs::Client(_)) if is_call => CALL_TIP,
+        Some(CommandArgs::Client(_) | CommandArgs::Broadcast(_)) if is_call => CALL_TIP,
         _ if is_long_flag && name == "--config" => "zhit's configuration file is the layout: use --layout FILE",
         _ if is_long_flag && name == "--threads" && has_slots => "a worker's threads are called slots: use --slots N",
         Some(CommandArgs::Broker(_)) if name == "stop" => "to stop the broker, run zhit broker --stop",
@@ -172,9 +172,7 @@ fn tip(words: &[OsString]) -> Option<String> {
         }
         _ if is_long_flag => return commands_with(name),
         None if words[at - 1] == "--to" => "--to does not exclude workers; use --except",
-        Some(CommandArgs::Broadcast(args)) if args.request.is_some() => {
-            "a broadcast has only one REQUEST; quote a request of several words, as in 'restart nginx'"
-        }
+        Some(CommandArgs::Broadcast(args)) if !args.request.is_empty() => super::broadcast::ONE_REQUEST,
         Some(CommandArgs::Client(_) | CommandArgs::Broadcast(_)) => {
             "to send a request that begins with a dash, put it last, after --"
         }

@@ -94,7 +94,7 @@ pub fn run(command: Command) -> Result<Exit, Unfinished> {
             Command::Worker(options) => worker(&options, &stop),
             Command::Client(options, settings) => client(*options, &settings, &stop),
             Command::Listen(options) => listen(&options, &stop),
-            Command::Broadcast(options) => broadcast(options, &stop),
+            Command::Broadcast(options) => broadcast(options, &stop).map_err(explain_broadcast_failure),
             Command::Inspect(task, options) => inspect(&task, options, &stop),
             Command::Manage(operation, options) => manage(&operation, options, &stop),
             Command::Hops(options) => hops(options, &stop),
@@ -216,6 +216,24 @@ fn broadcast(mut options: BroadcastOptions, stop: &Stop) -> Result<Exit, Failure
         options.config.targets.pool = Some(pool);
     }
     broadcast::run(options, &context, &home, stop)
+}
+
+fn explain_broadcast_failure(failure: Failure) -> Failure {
+    if std::env::var_os("ZHIT_SANDBOX").is_some() {
+        let exit = failure
+            .downcast_ref::<ExitError>()
+            .map_or(Exit::Usage, |ended| ended.exit);
+        return ExitError::with(
+            exit,
+            format!("cannot broadcast from a sandbox, which reaches no broker: {failure}"),
+        );
+    }
+    let of_runtime = match failure.downcast_ref() {
+        Some(net::NetError::Runtime(error)) => Some(error),
+        _ => failure.downcast_ref(),
+    };
+    let reworded = of_runtime.and_then(RuntimeError::for_broadcast);
+    reworded.map_or(failure, Failure::from)
 }
 
 fn inspect(task: &Task, mut options: PingOptions, stop: &Stop) -> Result<Exit, Failure> {

@@ -144,6 +144,8 @@ zhit client --close 1933f5b764407117
 broadcast
 Run each worker's --on-broadcast, with this request on its stdin
 zhit broadcast clear-cache
+Call a method in every server process of a pool
+zhit broadcast --pool maps --call drop_cache prefix=tiles/
 List the workers that a broadcast would ask, and run nothing
 zhit broadcast --dry-run
 Run --on-broadcast on four workers at a time; stop after two failures

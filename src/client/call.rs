@@ -10,6 +10,7 @@ mod converter;
 mod data;
 mod destination;
 mod document;
+pub mod everywhere;
 mod floats;
 mod integers;
 mod json;

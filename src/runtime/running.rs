@@ -11,6 +11,7 @@ use nix::unistd::{Uid, User};
 use rustix::process::geteuid;
 use zhit_core::protocol::ids::is_name;
 
+use super::BROADCAST_FROM_WEB_SERVERS;
 use super::dir::{BROKER_SOCKET, RuntimePath};
 use super::lock::expects_broker;
 use super::services::how_to_join;
@@ -105,10 +106,11 @@ impl RunningHost {
         })
     }
 
-    /// Tells the current user how to reach this host instead of `place`.
-    fn how_to_use(&self, place: &RuntimePath) -> String {
-        if let Some(advice) = how_to_join(&self.base) {
-            return advice;
+    /// Tells the current user how to reach this host instead of `place`. A web server should not join the operators'
+    /// group, so `for_web_servers` says what it can do instead.
+    fn how_to_use(&self, place: &RuntimePath, for_web_servers: &str) -> String {
+        if let Some(step) = how_to_join(&self.base) {
+            return format!("{step} (this makes you an operator; {for_web_servers})");
         }
         let mut is_group_user = false;
         let mut layout = None;
@@ -195,6 +197,12 @@ fn owner(base: &Path) -> Option<DirectoryOwner> {
 /// For a command that found no broker at `place`, explains how to use the brokers that run here under another runtime
 /// directory, user, cluster or host name. Returns `None` if there are none, or the sockets cannot be listed.
 pub fn other_brokers(place: &RuntimePath) -> Option<String> {
+    let for_web_servers = "a web server needs only a socket, which the services' user creates with: \
+                           zhit listen PATH --mode 660 --group GROUP";
+    describe_other_brokers(place, for_web_servers)
+}
+
+fn describe_other_brokers(place: &RuntimePath, for_web_servers: &str) -> Option<String> {
     let mut usable = Vec::new();
     let mut hidden = Vec::new();
     for (running, socket) in RunningHost::all().ok()? {
@@ -213,7 +221,9 @@ pub fn other_brokers(place: &RuntimePath) -> Option<String> {
     // List the requested cluster first.
     usable.sort_by_key(|(other, _)| other.cluster != place.cluster());
     let shown = usable.iter().take(SHOWN_MAX);
-    let commands: Vec<String> = shown.map(|(other, _)| other.how_to_use(place)).collect();
+    let commands: Vec<String> = shown
+        .map(|(other, _)| other.how_to_use(place, for_web_servers))
+        .collect();
     let advice = "set ZHIT_RUNTIME_DIR to a RuntimeDirectory= of this service, for both the service and this process";
     if commands.is_empty() {
         let base = hidden.first()?.base.display();
@@ -263,6 +273,11 @@ pub fn rivals(place: &RuntimePath) -> Option<String> {
 /// What to do if there is no broker at `place`.
 pub fn advice_without_broker(place: &RuntimePath) -> String {
     other_brokers(place).unwrap_or_else(|| START_WORKER.to_string())
+}
+
+/// Like [`advice_without_broker`], for a broadcast.
+pub fn advice_for_broadcast(place: &RuntimePath) -> String {
+    describe_other_brokers(place, BROADCAST_FROM_WEB_SERVERS).unwrap_or_else(|| START_WORKER.to_string())
 }
 
 #[cfg(test)]

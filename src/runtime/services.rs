@@ -168,17 +168,13 @@ pub(super) fn how_to_join(base: &Path) -> Option<String> {
 fn advice_to_join(group: &str, uid: u32, user: Option<String>) -> String {
     let group = shell::quote(group);
     let is_dynamic = DYNAMIC_USERS.contains(&uid);
-    let step = match user {
+    match user {
         Some(user) if !is_dynamic => format!(
             "sudo usermod -aG {group} {}, and log in again; for a systemd service, set SupplementaryGroups={group}",
             shell::quote(user)
         ),
         _ => format!("add SupplementaryGroups={group} to the unit of this service, and restart it"),
-    };
-    format!(
-        "{step} (this makes you an operator; a web server needs only a socket, which the services' user creates with: \
-         zhit listen PATH --mode 660 --group GROUP)"
-    )
+    }
 }
 
 #[cfg(test)]

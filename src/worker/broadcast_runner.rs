@@ -30,6 +30,9 @@ use crate::sockets::keep_tail;
 /// How many bytes from the end of a handler's stderr the answer includes.
 const STDERR_SHOWN_BYTES: usize = 1000;
 
+const NOT_FOR_COMMANDS: &str = "it answers with --on-broadcast, which cannot take a call, so nothing ran; start it with \
+                                --broadcast-to-server instead";
+
 const SIGKILL: u8 = 9;
 
 /// Answers broadcasts by running the `--on-broadcast` program or asking the worker's servers. If neither is configured,
@@ -105,6 +108,16 @@ impl BroadcastRunner {
                 ..Answer::default()
             });
         }
+        if ask.is_call && self.has_command() {
+            return Some(Answer {
+                id,
+                status: Some(Status::Refused),
+                note: NOT_FOR_COMMANDS.to_owned(),
+                is_from_command: true,
+                asleep,
+                ..Answer::default()
+            });
+        }
         file.begin_broadcast(id);
         fault::at(Point::BroadcastBegun);
         let slot = SlotId {
@@ -140,7 +153,7 @@ impl BroadcastRunner {
             id,
             handler,
             reply: Vec::new(),
-            is_streamed: ask.pull.is_some() && matches!(worker.fixed.settings.on_broadcast(), OnBroadcast::Command(_)),
+            is_streamed: ask.pull.is_some() && self.has_command(),
             reply_max: ask
                 .reply_max
                 .map_or(BROADCAST_BYTES_MAX, |max| BROADCAST_BYTES_MAX.min(max as usize)),
@@ -154,6 +167,10 @@ impl BroadcastRunner {
             last_grace_until: None,
         });
         self.turn(now, limit)
+    }
+
+    fn has_command(&self) -> bool {
+        matches!(self.worker.fixed.settings.on_broadcast(), OnBroadcast::Command(_))
     }
 
     /// Advances the broadcast, and returns its answer once it has finished.
@@ -229,6 +246,7 @@ impl BroadcastRunner {
             failed_servers: Some(failed_servers),
             asleep: running.asleep,
             may_have_missed_request,
+            is_from_command: self.has_command(),
             body,
             ..Answer::default()
         }
@@ -236,8 +254,8 @@ impl BroadcastRunner {
 
     /// Sends the running command SIGTERM, because the worker's grace period has expired. Servers stop separately.
     pub(super) fn abandon(&mut self, now: Moment) {
-        if let Some(running) = &mut self.running
-            && let OnBroadcast::Command(_) = self.worker.fixed.settings.on_broadcast()
+        if self.has_command()
+            && let Some(running) = &mut self.running
         {
             running.handler.stop(now, Status::Cancelled, LAST_GRACE);
             running.last_grace_until = Some(now + LAST_GRACE);

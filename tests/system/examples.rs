@@ -97,6 +97,13 @@ const LIBRARY: &str = "echo 'class Words:
     PYTHONPATH=$(realpath examples/../python) zhit serve --listen app.sock -- python3 -m zhit.host words:Words &
     zhit client --pool ./app.sock --wait 1m --methods >/dev/null";
 
+/// A pool whose server answers broadcasts.
+const MAPS: &str = "echo 'class Maps:
+    @staticmethod
+    def drop_cache(prefix): return \"dropped \" + prefix' > maps.py
+    PYTHONPATH=$(realpath examples/../python) zhit worker --pool maps --broadcast-to-server --server -- python3 -m zhit.host maps:Maps &
+    zhit ping --pool maps --wait-ready 1m >/dev/null";
+
 /// Two hosts, of which only alpha runs.
 const GAMMA_IS_DOWN: &str =
     "echo '{cluster: default, insecure: true, hosts: {alpha: \"ADDRESS_1\", gamma: \"ADDRESS_2\"}}' > two.yaml
@@ -240,6 +247,11 @@ const CASES: &[Case] = &[
         "zhit worker --on-broadcast cat & zhit ping --wait-ready 20s >/dev/null",
         "alpha/w1: clear-cache",
     ),
+    ends(
+        "zhit broadcast --pool maps --call drop_cache prefix=tiles/",
+        MAPS,
+        ": dropped tiles/\n",
+    ),
     ends("zhit broadcast --dry-run", WEB, "alpha/w"),
     ends(
         "zhit broadcast --pool web --batch 4 --stop-after 2 reload",
@@ -367,9 +379,10 @@ pub(crate) fn trials() -> Vec<Test> {
 /// Returns the programs that an example needs but that may not be installed.
 fn needs(line: &str) -> Vec<&'static str> {
     let has_listener = line.starts_with("zhit serve") || line.starts_with("zhit listen") || line.contains(".sock");
+    let has_server = has_listener || line.contains("--call");
     ["python3", "jq", "sqlite3"]
         .into_iter()
-        .filter(|program| line.contains(program) || (has_listener && *program == "python3"))
+        .filter(|program| line.contains(program) || (has_server && *program == "python3"))
         .collect()
 }
 

@@ -35,6 +35,7 @@ const TOO_OLD: &str =
 
 /// Settings of a broadcast.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct Config {
     /// Id of the broadcast.
     pub id: BroadcastId,
@@ -64,6 +65,8 @@ pub struct Config {
     pub skips_unreachable: bool,
     /// Whether a worker without a command for broadcasts counts as failed.
     pub is_strict: bool,
+    /// Whether the request calls a method, and so must not reach a worker's command.
+    pub is_call: bool,
     /// What to ask of the workers.
     pub mode: Mode,
 }

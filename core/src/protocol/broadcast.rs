@@ -105,6 +105,9 @@ pub struct Ask {
     pub start_before: Option<u64>,
     /// Asks for the output while the request runs.
     pub pull: Option<Pull>,
+    /// Whether the request calls a method, so that a worker must not give it to a command. Releases up to 0.15.0 drop
+    /// this field.
+    pub is_call: bool,
     /// The request.
     pub body: Bytes,
 }
@@ -232,6 +235,10 @@ pub struct Answer {
     /// Whether the worker sent statistics instead of running the request. Read it with [`Answer::lacks_command`].
     #[cbor(n(12), skip_if = "fields::is_default")]
     pub is_without_command: bool,
+    /// Whether the reply is a command's output, which the issuer must not read as the answers of servers. Releases up
+    /// to 0.15.0 drop this field.
+    #[cbor(n(13), skip_if = "fields::is_default")]
+    pub is_from_command: bool,
     /// The reply.
     #[cbor(skip)]
     pub body: Bytes,

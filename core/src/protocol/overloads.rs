@@ -253,6 +253,8 @@ struct AskFields {
     pull: Option<Pull>,
     #[cbor(n(9), skip_if = "fields::is_default")]
     cancels: bool,
+    #[cbor(n(10), skip_if = "fields::is_default")]
+    is_call: bool,
 }
 
 pub(super) fn read_ask(head: &Head, header: &Bytes, second: Option<Bytes>) -> Result<Message, MessageError> {
@@ -271,6 +273,7 @@ pub(super) fn read_ask(head: &Head, header: &Bytes, second: Option<Bytes>) -> Re
         start_before,
         pull,
         cancels,
+        is_call,
     } = fields;
     if cancels {
         return Ok(Message::Cancel(Cancel { id, path, members }));
@@ -298,6 +301,7 @@ pub(super) fn read_ask(head: &Head, header: &Bytes, second: Option<Bytes>) -> Re
             start_within_ms,
             start_before,
             pull,
+            is_call,
             body,
         }),
     })
@@ -314,6 +318,7 @@ impl Overload for Ask {
             start_within_ms: self.start_within_ms,
             start_before: self.start_before,
             pull: self.pull,
+            is_call: self.is_call,
             ..AskFields::default()
         };
         codec::write(head, &fields, Some(&self.body))

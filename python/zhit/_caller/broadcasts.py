@@ -64,13 +64,17 @@ def ask_all(
     done = subprocess.run(command, input=request, env={**os.environ, **variables} if variables else None, capture_output=True, check=False)
     problem = done.stderr.decode(errors="replace").strip().rpartition("\n")[2] or f"zhit broadcast exited with {done.returncode}"
     try:
-        workers = json.loads(done.stdout)["members"]
+        report = json.loads(done.stdout)
     except ValueError:
         kind: type[Error] = Lost if done.returncode < 0 else Busy
         raise kind(f"cannot ask the servers of the pool {pool_name}: {problem}") from None
-    if not workers:
+    workers, omitted = report["members"], report.get("omitted", ())
+    if not workers and not omitted:
         raise Busy(f"cannot ask the servers of the pool {pool_name}: no worker serves it; `zhit ping` lists the pools")
     answers: Answers[T] = Answers()
+    for host in omitted:
+        if host["what"] == "host":
+            answers.failed[host["name"]] = Lost(host["why"])
     for worker in workers:
         _add_replies(answers, worker, decode)
         _add_problems(answers, worker)

@@ -607,6 +607,8 @@ def call_classmethod(cls: Target, source: bytes, key: str | None = None) -> byte
             _check_key(request.pop("key"), key)
             form = _MARKERS if "markers" in request else _PICKLE
         request = _checked(decode(request, buffers, load=None if form == _JSON else pickles.load))
+        if request.get("do") == "list":
+            return to_base64(_list_classmethods(cls, request))
         classes.check_classmethod(cls, name := _required(request, "method"))
         value = _invoke(getattr(cls, name), request.get("args", ()), request.get("kwargs", {}))
         return to_base64(_pack_result({}, value, refuse_async, form, _METHOD_HAS_RUN))
@@ -616,6 +618,13 @@ def call_classmethod(cls: Target, source: bytes, key: str | None = None) -> byte
         _exit_if_child(error)
         refusals.explain(error)
         return to_base64(pack_error(breakpoints.explained(error), may_pickle=form == _PICKLE))
+
+
+def _list_classmethods(cls: Target, request: Request) -> Packed:
+    reply: Reply = {"value": classes.broadcast_signatures(cls)}
+    if isinstance(cls, type) and "types" in request.get("accept", ()):
+        reply["types"] = Encoder().encode(annotated.describe(cls))
+    return pack(reply)
 
 
 def _takes_plain_arrays(request: Request) -> bool:
@@ -635,7 +644,7 @@ def _from_base64(request: bytes) -> bytes:
     try:
         return binascii.a2b_base64(request)
     except ValueError:
-        raise ValueError("cannot read the broadcast: it is not Base64; use Pool.ask_all") from None
+        raise ValueError("cannot read the broadcast: it is not Base64; use Pool.ask_all or zhit broadcast --call") from None
 
 
 def _checked(request: Request) -> Request:

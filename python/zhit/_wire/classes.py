@@ -251,6 +251,14 @@ def signatures(cls: type) -> list[str]:
     return own + [f"{kind.__name__}.{_signature(kind, name)}" for kind in getattr(cls, "handles", ()) for name in public_methods(kind)]
 
 
+def broadcast_signatures(cls: Target) -> list[str]:
+    """Returns the signature of each method that a broadcast may call."""
+    if not isinstance(cls, type):
+        return []
+    names = [name for name in public_methods(cls) if name not in hooks_of(cls)]
+    return [_signature(cls, name) for name in names if isinstance(_member(cls, name), (classmethod, staticmethod))]
+
+
 def public_methods(cls: type) -> list[str]:
     return [name for name in dir(cls) if not name.startswith("_") and is_method(cls, name)]
 

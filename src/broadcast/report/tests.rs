@@ -33,6 +33,7 @@ fn answer_all(coordinator: &mut Coordinator, recipients: u32, answers: &[Option<
 fn report(format: ReportFormat, folded: bool, out: Screen) -> Report<'static> {
     Report {
         format,
+        question: &Question::Plain,
         folded,
         is_dry_run: false,
         shows_names: true,
@@ -52,7 +53,8 @@ fn settled(report: Report<'_>, recipient: &Recipient) -> ReportText {
 fn closed(report: Report<'_>, coordinator: &Coordinator) -> (String, String) {
     let mut text = ReportText::default();
     let has_failed = exit(coordinator, false) != Exit::Success;
-    report.closed(at(1845), coordinator, has_failed, &mut text);
+    let omitted = &[];
+    report.closed(at(1845), coordinator, Ending { has_failed, omitted }, &mut text);
     (String::from_utf8(text.out).unwrap(), text.err)
 }
 

@@ -44,7 +44,7 @@ pub struct Arguments {
     buffers: Vec<Bytes>,
     buffer_bytes: usize,
     /// The `:=` spelling of each text argument that looks like a number or a boolean.
-    pub(super) as_json: Vec<String>,
+    pub as_json: Vec<String>,
     /// Whether an argument is `@-`.
     pub has_stream: bool,
     /// Whether an argument reads the file `-` or `/dev/stdin`.

@@ -27,6 +27,15 @@ impl Json {
         Self::Object(fields.into_iter().map(|(key, value)| (key.into(), value)).collect())
     }
 
+    /// The text that this object has under `key`.
+    pub(super) fn text_at(&self, key: &str) -> Option<&[u8]> {
+        let Self::Object(fields) = self else { return None };
+        match fields.iter().find(|(name, _)| name == key)? {
+            (_, Self::Text(text)) => Some(text),
+            _ => None,
+        }
+    }
+
     /// The value on one line, with a line feed.
     pub(super) fn line(&self) -> Bytes {
         let mut out = Vec::new();

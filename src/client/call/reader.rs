@@ -64,6 +64,14 @@ impl Reader {
         }
     }
 
+    /// How many bytes of buffers must still follow a complete line.
+    pub(super) const fn missing_buffer_bytes(&self) -> usize {
+        match self {
+            Self::Buffers { total, bytes, .. } => *total - bytes.len(),
+            Self::Line(_) | Self::Piece { .. } => 0,
+        }
+    }
+
     /// Whether `input` completes a line, which must then be parsed.
     pub(super) fn parses(&self, input: &[u8]) -> bool {
         matches!(self, Self::Line(_)) && line_of(input).ends_with(b"\n")

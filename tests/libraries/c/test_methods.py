@@ -176,16 +176,16 @@ def test_a_call_that_outlives_its_hit_ends_the_server(site, program):
 
 
 def test_broadcasts_reach_only_their_own_table_as_json_or_base64(site, program):
-    def broadcast(request: str) -> str:
-        return site.run("zhit", "broadcast", request)
+    def broadcast(request: str, code: int = 0) -> str:
+        return site.run("zhit", "broadcast", request, code=code)
 
     site.worker("--slots", "2", "--broadcast-to-server", "--server", "--", program)
     for word in (b"a", b"ab", b"abc"):  # Each length has another padding.
         output = broadcast(base64.b64encode(b'{"method":"context","args":["%b"]}\n' % word).decode())
         reply = base64.b64decode(re.findall(r"\d+ (ey\S+)", output)[0], validate=True)
         assert reply == b'{"value":["shared",{"$":"bytes","v":0}],"buffers":[%d]}\n%b' % (len(word), word)
-    assert "the table `broadcasts` has no such method" in broadcast('{"method":"make","args":["a"]}')
-    assert "word must be text" in broadcast('{"method":"context","args":[1]}')
+    assert "the table `broadcasts` has no such method" in broadcast('{"method":"make","args":["a"]}', code=1)
+    assert "word must be text" in broadcast('{"method":"context","args":[1]}', code=1)
 
 
 def test_neither_a_disconnect_nor_a_deadline_makes_a_cut_stream_look_whole(site, program):

@@ -240,6 +240,7 @@ impl Coordinator {
                 body: self.config.body.clone(),
                 start_within_ms: if self.is_cancelling { Some(0) } else { left_ms },
                 pull: self.first_pull(),
+                is_call: self.config.is_call,
                 ..Ask::default()
             };
             out.push(Action::Send(host, Message::Ask(ask)));

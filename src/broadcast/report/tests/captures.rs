@@ -5,7 +5,7 @@ use zhit_core::broadcast::testing::{answer, at, condition, config, gone, receipt
 use zhit_core::protocol::Message;
 use zhit_core::protocol::message::{Fate, Ran};
 
-use super::super::{Coordinator, Report, ReportFormat, ReportText, Screen, Status};
+use super::super::{Coordinator, Ending, Report, ReportFormat, ReportText, Screen, Status};
 use crate::broadcast::unfinished::still_running;
 
 const MANUAL: &str = include_str!("../../../../man/source/output/broadcast.txt");
@@ -56,8 +56,15 @@ impl Terminal {
         self.pending
             .err
             .extend(still_running(&self.coordinator, self.report.folder));
-        self.report
-            .closed(at(millis), &self.coordinator, true, &mut self.pending);
+        self.report.closed(
+            at(millis),
+            &self.coordinator,
+            Ending {
+                has_failed: true,
+                omitted: &[],
+            },
+            &mut self.pending,
+        );
         self.print();
         let mut parts = MANUAL.split("\n\n").map(str::trim_end);
         assert!(parts.any(|part| part.ends_with(self.text.trim_end())), "{}", self.text);

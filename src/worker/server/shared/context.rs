@@ -15,6 +15,8 @@ pub(crate) struct Context {
     pub(crate) worker: WorkerId,
     pub(crate) pool: String,
     pub(crate) host: String,
+    /// The value of [`OWN_POOL_VARIABLE`](crate::layout::OWN_POOL_VARIABLE).
+    pub(crate) own_pool: String,
     pub(crate) slots: u32,
     /// The number of positions in the fleet.
     pub(crate) processes: u32,

@@ -9,6 +9,7 @@ use zhit_core::protocol::{Moment, WorkerId};
 use super::context::Context;
 use super::socket::RefusalToken;
 use super::state::State;
+use crate::layout::OwnPool;
 use crate::os::{Waker, clock};
 use crate::sandbox::Sandbox;
 use crate::sync;
@@ -50,6 +51,7 @@ impl Servers {
             worker,
             pool: options.pool.clone(),
             host: options.place.host.clone(),
+            own_pool: OwnPool::describe(&options.pool, &options.place),
             slots: options.slots,
             processes: options.processes(),
             timing: options.timing,

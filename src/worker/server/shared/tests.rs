@@ -110,6 +110,7 @@ impl World {
             worker: WorkerId(1),
             pool: "pool".to_owned(),
             host: "host".to_owned(),
+            own_pool: String::new(),
             slots: SLOTS,
             processes: server_settings.processes.map_or(1, PoolSize::here),
             timing: Timing::default(),

@@ -13,7 +13,7 @@ use super::accept_test::READY_VARIABLE;
 use super::channel::{Channel, Loading};
 use super::output::ServerOutput;
 use super::start_output::StartOutput;
-use crate::layout::Handler;
+use crate::layout::{Handler, OWN_POOL_VARIABLE};
 use crate::os::spawn::{LENDING_VARIABLE, SpawnOptions, TEMPLATE_VARIABLE};
 use crate::os::{MappedWords, WatchedProcess, family, start_dir};
 use crate::sandbox::{Home, Role, SandboxEntry};
@@ -116,6 +116,13 @@ pub(super) fn command_of(
     {
         // Python would use stale bytecode if a file were edited twice within a second without changing size.
         command.env("PYTHONDONTWRITEBYTECODE", "1");
+    }
+    if context.sandbox.is_none() {
+        // This path reaches the worker's own release, even after an upgrade has replaced the file.
+        let program = format!("/proc/{}/exe", std::process::id());
+        command
+            .env(OWN_POOL_VARIABLE, &context.own_pool)
+            .env("ZHIT_PROGRAM", program);
     }
     if resources.has_frames {
         command.env(READY_VARIABLE, "1");

@@ -151,6 +151,7 @@ fn ask(body: Bytes) -> Ask {
             received: [10, 3],
             room: 512,
         }),
+        is_call: true,
     }
 }
 

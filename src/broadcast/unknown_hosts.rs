@@ -1,0 +1,121 @@
+//! The hosts that the broker's layout lists, but this command's layout lacks. A broadcast never runs there, because the
+//! user did not choose that layout.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use zhit_core::broadcast::coordinator::{CHECK_EVERY, Config, Coordinator};
+use zhit_core::protocol::message::{Roll, Roster};
+use zhit_core::protocol::{Message, Moment};
+
+use crate::layout::PlaceInCluster;
+use crate::net::broker_client::BrokerClient;
+use crate::net::{NetError, Sent};
+use crate::os::clock;
+use crate::os::signals::Stop;
+use crate::runtime::RuntimePath;
+use crate::term::fold;
+
+/// An element of `omitted` in the final JSON object.
+#[derive(Debug, Serialize)]
+pub(super) struct Omission {
+    what: &'static str,
+    name: String,
+    why: String,
+}
+
+/// The unknown hosts that may have a worker for this broadcast.
+#[derive(Debug, Default)]
+pub(super) struct UnknownHosts {
+    /// The host of the broker that listed them.
+    broker: String,
+    names: BTreeSet<String>,
+}
+
+impl UnknownHosts {
+    /// The hosts that `--to` and `--except` would have selected.
+    pub(super) fn of(all: &Coordinator, brokers: &BrokerClient) -> Self {
+        let Some((broker, hosts)) = brokers.hosts_of_broker().filter(|_| !all.is_pool_private()) else {
+            return Self::default();
+        };
+        let config = all.config();
+        let known: BTreeSet<&String> = config.hosts.iter().collect();
+        let is_unknown = |host: &&String| config.targets.may_match_host(host) && !known.contains(host);
+        Self {
+            broker: broker.to_owned(),
+            names: hosts.iter().filter(is_unknown).cloned().collect(),
+        }
+    }
+
+    /// Asks each host for its workers, and drops those that have none for this broadcast. A pool that lives on one host
+    /// needs no layout. A host that does not answer in time stays, because only its answer proves that.
+    ///
+    /// The broker's own news of other hosts would not do, because it hides the pools of a drained host.
+    pub(super) fn drop_idle(
+        &mut self,
+        all: &Coordinator,
+        brokers: &mut BrokerClient,
+        stop: &Stop,
+    ) -> Result<(), NetError> {
+        let config = all.config();
+        let roll = Message::Roll(Roll {
+            id: config.id,
+            pool: config.targets.pool.clone(),
+        });
+        let give_up_at = give_up_at(clock::now(), all);
+        let mut pending = self.names.clone();
+        while !pending.is_empty() && clock::now() < give_up_at && stop.stage() == 0 {
+            for host in &pending {
+                let (Sent::Done | Sent::NoRoute) = brokers.send_to_host(host, &roll)?;
+            }
+            let until = give_up_at.min(clock::now() + CHECK_EVERY);
+            while !pending.is_empty()
+                && clock::now() < until
+                && let Some((host, received)) = brokers.wait_for_any_host(until)?
+            {
+                match received {
+                    Ok(Message::Roster(roster)) if roster.id == config.id => {
+                        if pending.remove(&host) && !has_target(&roster, &host, config) {
+                            self.names.remove(&host);
+                        }
+                    }
+                    Ok(_) => {}
+                    Err(_) => _ = pending.remove(&host),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.names.is_empty()
+    }
+
+    /// One note for all hosts.
+    pub(super) fn note(&self, place: &PlaceInCluster, home: &RuntimePath) -> Option<String> {
+        let names: Vec<String> = self.names.iter().cloned().collect();
+        (!names.is_empty()).then(|| place.explain_unknown_hosts(&fold(&names), &self.broker, home))
+    }
+
+    pub(super) fn omissions(&self, place: &PlaceInCluster, home: &RuntimePath) -> Vec<Omission> {
+        let omission = |name: &String| Omission {
+            what: "host",
+            name: name.clone(),
+            why: place.explain_unknown_hosts(name, &self.broker, home),
+        };
+        self.names.iter().map(omission).collect()
+    }
+}
+
+/// The end of the patience, or of the broadcast's timeout if that is sooner.
+fn give_up_at(now: Moment, all: &Coordinator) -> Moment {
+    let config = all.config();
+    let deadline = config.timeout.map(|timeout| all.began_at() + timeout);
+    deadline.into_iter().fold(now + config.patience, Moment::min)
+}
+
+fn has_target(roster: &Roster, host: &str, config: &Config) -> bool {
+    let is_cut = roster.total as usize > roster.members.len();
+    let mut workers = roster.members.iter();
+    is_cut || workers.any(|listed| config.targets.matches(host, listed.member.worker, &listed.pool))
+}
