@@ -2805,6 +2805,7 @@ struct zhitm_service_ {
     zhit_type generator_type;
     zhitm_spares_ spares;
     int is_checked;
+    void (*around_broadcast)(zhit_call *call); /* set only by zhit.hpp */
     zhitm_arena_ arena;
     uint64_t last_handle ZHIT_ATTRIBUTE_(aligned(8)); /* shared, so one Hit's handles are invalid in another */
 };
@@ -5821,8 +5822,10 @@ static inline void zhit_run(zhit_call *call) {
 }
 
 static inline void zhitm_run_around_(zhit_call *call) {
-    if (call->page->service->user.around && !call->page->is_broadcast) {
-        call->page->service->user.around(call);
+    const zhitm_service_ *service = call->page->service;
+    void (*around)(zhit_call *) = call->page->is_broadcast ? service->around_broadcast : service->user.around;
+    if (around) {
+        around(call);
     } else {
         zhit_run(call);
     }
@@ -5937,6 +5940,18 @@ static inline void zhitm_announce_(zhit_call *call) {
                       (size_t)(method - methods->signatures), methods->count);
 }
 
+/** Advice for a call that names a function of the wrong table. */
+static inline const char *zhitm_where_else_(const zhitm_page_ *page, const char *name) {
+    if (!page->is_broadcast) {
+        int is_broadcast = zhitm_find_method_(&page->service->broadcasts, NULL, name) != NULL;
+        return is_broadcast ? " for one Hit; it answers broadcasts, so use zhit broadcast --call" : "";
+    }
+    if (zhitm_find_method_(&page->service->methods, NULL, name)) {
+        return "; add it there, or in C++ with server.broadcast, or call it in one server with zhit client --call";
+    }
+    return "; zhit broadcast --methods lists them";
+}
+
 /** Looks up the requested method and its object, if any. Returns whether there is a method to run. */
 static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
     zhitm_name_ name;
@@ -5957,8 +5972,8 @@ static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
     call->signature = zhitm_resolve_method_(call->page->service->bases, zhitm_table_of_(call->page), owner, name);
     if (!call->signature) {
         const char *table = call->page->is_broadcast ? "the table `broadcasts`" : "the server";
-        return ZHITM_REFUSE_(call, "AttributeError", "cannot call %s: %s has no such method", name,
-                             owner ? owner->name : table);
+        return ZHITM_REFUSE_(call, "AttributeError", "cannot call %s: %s has no such method%s", name,
+                             owner ? owner->name : table, owner ? "" : zhitm_where_else_(call->page, name));
     }
     zhitm_announce_(call);
     return 1;
@@ -6107,17 +6122,23 @@ static inline int zhitm_decode_base64_(zhitm_buffer_ *to, const char *text, size
     return at + strspn(at, "=\r\n") == text + length;
 }
 
+/** Encodes the first three bytes, or as many as there are. */
+static inline void zhitm_encode_base64_(char digits[4], const char *bytes, size_t length) {
+    char group[3] = {0};
+    size_t count = zhit_min_(length, sizeof group);
+    memcpy(group, bytes, count);
+    uint64_t bits = zhit_get_number_(group, 3);
+    memset(digits, '=', 4);
+    for (size_t i = 0; i <= count; i++) {
+        digits[i] = ZHITM_BASE64_[bits >> (18 - 6 * i) & 63];
+    }
+}
+
 static inline void zhitm_write_base64_(zhit_hit *hit, const char *bytes, size_t length) {
     for (size_t done = 0; done < length; done += 3) {
-        char group[3] = {0};
-        char digits[] = "====";
-        size_t count = zhit_min_(length - done, sizeof group);
-        memcpy(group, bytes + done, count);
-        uint64_t bits = zhit_get_number_(group, 3);
-        for (size_t i = 0; i <= count; i++) {
-            digits[i] = ZHITM_BASE64_[bits >> (18 - 6 * i) & 63];
-        }
-        zhit_write(hit, digits, 4);
+        char digits[4];
+        zhitm_encode_base64_(digits, bytes + done, length - done);
+        zhit_write(hit, digits, sizeof digits);
     }
 }
 
@@ -6127,7 +6148,7 @@ static inline const char *zhitm_decode_broadcast_(zhitm_buffer_ *line, const cha
         zhitm_add_(line, text, length);
         zhitm_add_plain_(line, memchr(text, '\n', length) ? "" : "\n");
     } else if (!zhitm_decode_base64_(line, text, length)) {
-        return "cannot read the broadcast: write a call, such as {\"method\":\"count\"}";
+        return "cannot read the broadcast: this server has methods, so use zhit broadcast --call METHOD";
     }
     return line->room == ZHITM_HAS_ROOM_ ? NULL : "cannot read the broadcast: it exceeds ZHIT_LINE_MAX, or the memory";
 }

@@ -7,7 +7,7 @@ import fixtures
 import pytest
 from support import LIBRARIES, ROOT, eventually
 
-EXAMPLES = [("dice", "cpp"), ("counter", "c"), ("notes", "cpp")]
+EXAMPLES = [("dice", "cpp"), ("counter", "c"), ("notes", "cpp"), ("maps", "cpp")]
 HEADERS = ["zhit.h", "zhit_methods.h", "zhit.hpp"]
 
 
@@ -31,6 +31,6 @@ def test_a_server_answers_the_dotnet_code_that_follows_it(site, name, language):
     compiles, _, serves = script.partition("\n")
     shutil.copy(fixtures.by_script(compiles, files) / name, site.folder)
     site.run("bash", "-euc", serves)
-    program = fixtures.dotnet_page("using System;\nusing System.Threading.Tasks;\n" + page)
+    program = fixtures.dotnet_page("using System;\nusing System.Collections.Generic;\nusing System.Threading.Tasks;\n" + page)
     eventually("the socket exists", (site.folder / f"{name}.sock").exists)
     assert site.run(*program) == page.rpartition("// ")[2].splitlines(keepends=True)[0]

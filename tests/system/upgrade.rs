@@ -11,7 +11,7 @@ use support::cluster::{Cluster, addresses};
 use support::host::{Host, Process, eventually};
 use support::site::{Client, SocketHost, compile, server, text};
 
-use crate::{path_of, prepared, release};
+use crate::{needs, path_of, prepared, python, release};
 
 /// The binary of this release.
 const NEW: &str = env!("CARGO_BIN_EXE_zhit");
@@ -55,6 +55,14 @@ pub(crate) fn trials() -> Vec<Test> {
             |sources| servers_of_0_2_0_get_no_loans(&sources),
         ),
         upgrade(an_old_worker_serves_with_the_new_header),
+        prepared(
+            "upgrade::servers_of_old_workers_ask_each_other",
+            || {
+                ["python3", "c++", "dotnet"].into_iter().try_for_each(needs::check)?;
+                release::previous_program().map_err(str::to_owned)
+            },
+            servers_of_old_workers_ask_each_other,
+        ),
         upgrade(listeners_pass_tcp_clients_to_workers_of_the_other_release),
     ]
 }
@@ -67,6 +75,13 @@ fn upgrade<F: FnOnce(&str) + Send + 'static>(run: F) -> Test {
         || release::previous_program().map_err(str::to_owned),
         run,
     )
+}
+
+fn servers_of_old_workers_ask_each_other(old: &str) {
+    let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/features/asking/test_whole_job.py");
+    let mut pytest = python::command();
+    pytest.args(["-m", "pytest", "-v", cases]).env("ZHIT_OF_WORKERS", old);
+    assert!(pytest.status().expect("python3 starts").success());
 }
 
 /// Four requests, one per line: two small ones and two of a few MB.

@@ -78,6 +78,8 @@
 
 #include "builders.hpp"
 
+#include "ask_all.hpp"
+
 #include "server.hpp"
 
 #endif /* ZHIT_HPP */

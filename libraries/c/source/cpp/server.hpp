@@ -3,12 +3,22 @@ namespace zhit {
 /** A process has one server. Register its classes and functions in any order, and then call `serve`. */
 class server {
   public:
-    /** For `around`, `setup`, `broadcasts`, `exit_after_lost_ms` and so on. `serve` sets the other tables. */
+    /** For `around`, `setup`, `exit_after_lost_ms` and so on. `serve` sets the other tables. */
     zhit_methods options{};
 
     /** `text` names the function and its parameters, such as "add(a, b = 1)". */
     template <class F, class... Options> server &function(const std::string &text, F callable, Options...) {
         bindings.push_back(detail::bind<void, Options...>(text, detail::passed_shape<void, F>(), std::move(callable)));
+        return *this;
+    }
+
+    /**
+     * A function that zhit::ask_all and `zhit broadcast --call` run once in every process. It runs on its own thread,
+     * during other calls and without `around`, so lock any shared data.
+     */
+    template <class F, class... Options> server &broadcast(const std::string &text, F callable, Options...) {
+        broadcasts.push_back(
+            detail::bind<void, Options...>(text, detail::passed_shape<void, F>(), std::move(callable)));
         return *this;
     }
 
@@ -64,7 +74,7 @@ class server {
     /** Like zhit_serve_methods. If a binding is invalid, it prints the reason and returns 1. */
     int serve(const char *address = nullptr) {
         detail::tables tables;
-        if (!tables.fill(options, classes, bindings, exceptions)) {
+        if (!tables.fill(options, classes, bindings, broadcasts, exceptions)) {
             return 1;
         }
         serving = this;
@@ -73,13 +83,23 @@ class server {
 #ifndef _WIN32
         zhit_own_copy_()->flush = flush_streams;
 #endif
-        return zhit_serve_methods(&served, address);
+        zhitm_service_ service;
+        int code = 1;
+        if (zhitm_init_service_(&service, &served)) {
+            service.around_broadcast = around_broadcast;
+            detail::own_service = &service;
+            code = zhitm_serve_(&service, address);
+            detail::own_service = nullptr;
+        }
+        zhitm_free_arena_(&service.arena);
+        return code;
     }
 
   private:
     static inline const server *serving = nullptr;
     std::vector<const detail::registration *> classes;
     std::vector<detail::binding> bindings;
+    std::vector<detail::binding> broadcasts;
     std::vector<detail::named_exception> exceptions; /* each before its bases */
 
     void enter(detail::registration &entry, const std::string &name, detail::registration::kind_t kind) {
@@ -102,16 +122,32 @@ class server {
         flush(std::cout, std::clog, std::wcout, std::wclog);
     }
 
+    struct during_call {
+        explicit during_call(zhit_call *call) {
+            detail::running_call = call;
+        }
+        during_call(const during_call &) = delete;
+        during_call &operator=(const during_call &) = delete;
+        ~during_call() {
+            detail::running_call = nullptr;
+        }
+    };
+
     /** The user's `around` sees the library's exceptions first. */
     static void around(zhit_call *call) {
-        struct during_call {
-            ~during_call() {
-                detail::running_call = nullptr;
-            }
-        } guard;
-        detail::running_call = call;
+        during_call guard(call);
+        name_exceptions(call, serving->options.around ? serving->options.around : zhit_run);
+    }
+
+    /** A row of `options.broadcasts` raises the same errors as in a server of zhit_methods.h. */
+    static void around_broadcast(zhit_call *call) {
+        during_call guard(call);
+        zhit_method_of(call)->run == detail::run_binding ? name_exceptions(call, zhit_run) : zhit_run(call);
+    }
+
+    static void name_exceptions(zhit_call *call, void (*run)(zhit_call *)) {
         try {
-            serving->options.around ? serving->options.around(call) : zhit_run(call);
+            run(call);
         } catch (const error &raised) {
             zhit_raise(call, raised.name.c_str(), "%s", raised.what());
         } catch (...) {

@@ -26,12 +26,18 @@ struct binding {
     erased function;
 };
 
-/** The bindings that this process serves, and their rows. */
-inline const binding *served_bindings = nullptr;
-inline const zhit_method *served_methods = nullptr;
+/** Bindings that this process serves, and their rows in the same order. */
+struct served_table {
+    const binding *bindings;
+    const zhit_method *rows;
+};
+
+inline served_table served_methods{};
+inline served_table served_broadcasts{};
 
 inline const binding &binding_of(zhit_call *call) {
-    return served_bindings[zhit_method_of(call) - served_methods];
+    const served_table &table = call->page->is_broadcast ? served_broadcasts : served_methods;
+    return table.bindings[zhit_method_of(call) - table.rows];
 }
 
 [[noreturn]] inline void refuse_names(const binding_facts &facts) {

@@ -36,23 +36,25 @@ class tables {
 
     /** On failure, it prints the reasons and returns false. */
     bool fill(zhit_methods &options, const std::vector<const registration *> &classes,
-              const std::vector<binding> &bindings, const std::vector<named_exception> &exceptions) {
+              const std::vector<binding> &bindings, const std::vector<binding> &broadcasts,
+              const std::vector<named_exception> &exceptions) {
         size_t base_count = 0;
         for (const registration *entry : classes) {
             base_count += entry->bases.size();
         }
-        auto *methods = rows<zhit_method>(bindings.size());
         auto *errors = rows<const char *>(exceptions.size());
         options.size = sizeof options;
         options.types = next_type = rows<zhit_type>(classes.size());
         options.records = next_record = rows<const char *>(classes.size());
         options.enums = next_enum = rows<zhit_enumeration>(classes.size());
         options.bases = next_base = rows<zhit_base>(base_count);
-        options.methods = served_methods = methods;
         options.errors = errors;
-        served_bindings = bindings.data();
-        for (const binding &bound : bindings) { /* first, because they mark the records that the server returns */
-            attempt(bound.text, [&] { *methods++ = {keep(signature_of(bound)), run_binding}; });
+        /* These come first, because they mark the records that the server returns. */
+        served_methods = table_of(bindings, nullptr);
+        options.methods = served_methods.rows;
+        if (!broadcasts.empty()) {
+            served_broadcasts = table_of(broadcasts, options.broadcasts);
+            options.broadcasts = served_broadcasts.rows;
         }
         for (const registration *entry : classes) {
             attempt(entry->name, [&] { add(*entry); });
@@ -87,6 +89,23 @@ class tables {
         } catch (const std::invalid_argument &problem) {
             is_valid = zhitm_refuse_row_(row.c_str(), problem.what(), "") != 0;
         }
+    }
+
+    /** The rows of the bindings, followed by those of `given`, which the user wrote in C and may be null. */
+    served_table table_of(const std::vector<binding> &bindings, const zhit_method *given) {
+        size_t given_count = 0;
+        while (given && given[given_count].signature) {
+            given_count++;
+        }
+        auto *first = rows<zhit_method>(bindings.size() + given_count);
+        zhit_method *next = first;
+        for (const binding &bound : bindings) {
+            attempt(bound.text, [&] { *next++ = {keep(signature_of(bound)), run_binding}; });
+        }
+        for (size_t i = 0; i < given_count; i++) {
+            *next++ = given[i];
+        }
+        return {bindings.data(), first};
     }
 
     void add(const registration &entry) {

@@ -20,17 +20,23 @@ static inline int zhitm_decode_base64_(zhitm_buffer_ *to, const char *text, size
     return at + strspn(at, "=\r\n") == text + length;
 }
 
+/** Encodes the first three bytes, or as many as there are. */
+static inline void zhitm_encode_base64_(char digits[4], const char *bytes, size_t length) {
+    char group[3] = {0};
+    size_t count = zhit_min_(length, sizeof group);
+    memcpy(group, bytes, count);
+    uint64_t bits = zhit_get_number_(group, 3);
+    memset(digits, '=', 4);
+    for (size_t i = 0; i <= count; i++) {
+        digits[i] = ZHITM_BASE64_[bits >> (18 - 6 * i) & 63];
+    }
+}
+
 static inline void zhitm_write_base64_(zhit_hit *hit, const char *bytes, size_t length) {
     for (size_t done = 0; done < length; done += 3) {
-        char group[3] = {0};
-        char digits[] = "====";
-        size_t count = zhit_min_(length - done, sizeof group);
-        memcpy(group, bytes + done, count);
-        uint64_t bits = zhit_get_number_(group, 3);
-        for (size_t i = 0; i <= count; i++) {
-            digits[i] = ZHITM_BASE64_[bits >> (18 - 6 * i) & 63];
-        }
-        zhit_write(hit, digits, 4);
+        char digits[4];
+        zhitm_encode_base64_(digits, bytes + done, length - done);
+        zhit_write(hit, digits, sizeof digits);
     }
 }
 
@@ -40,7 +46,7 @@ static inline const char *zhitm_decode_broadcast_(zhitm_buffer_ *line, const cha
         zhitm_add_(line, text, length);
         zhitm_add_plain_(line, memchr(text, '\n', length) ? "" : "\n");
     } else if (!zhitm_decode_base64_(line, text, length)) {
-        return "cannot read the broadcast: write a call, such as {\"method\":\"count\"}";
+        return "cannot read the broadcast: this server has methods, so use zhit broadcast --call METHOD";
     }
     return line->room == ZHITM_HAS_ROOM_ ? NULL : "cannot read the broadcast: it exceeds ZHIT_LINE_MAX, or the memory";
 }

@@ -59,6 +59,18 @@ static inline void zhitm_announce_(zhit_call *call) {
                       (size_t)(method - methods->signatures), methods->count);
 }
 
+/** Advice for a call that names a function of the wrong table. */
+static inline const char *zhitm_where_else_(const zhitm_page_ *page, const char *name) {
+    if (!page->is_broadcast) {
+        int is_broadcast = zhitm_find_method_(&page->service->broadcasts, NULL, name) != NULL;
+        return is_broadcast ? " for one Hit; it answers broadcasts, so use zhit broadcast --call" : "";
+    }
+    if (zhitm_find_method_(&page->service->methods, NULL, name)) {
+        return "; add it there, or in C++ with server.broadcast, or call it in one server with zhit client --call";
+    }
+    return "; zhit broadcast --methods lists them";
+}
+
 /** Looks up the requested method and its object, if any. Returns whether there is a method to run. */
 static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
     zhitm_name_ name;
@@ -79,8 +91,8 @@ static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
     call->signature = zhitm_resolve_method_(call->page->service->bases, zhitm_table_of_(call->page), owner, name);
     if (!call->signature) {
         const char *table = call->page->is_broadcast ? "the table `broadcasts`" : "the server";
-        return ZHITM_REFUSE_(call, "AttributeError", "cannot call %s: %s has no such method", name,
-                             owner ? owner->name : table);
+        return ZHITM_REFUSE_(call, "AttributeError", "cannot call %s: %s has no such method%s", name,
+                             owner ? owner->name : table, owner ? "" : zhitm_where_else_(call->page, name));
     }
     zhitm_announce_(call);
     return 1;

@@ -8,8 +8,10 @@ static inline void zhit_run(zhit_call *call) {
 }
 
 static inline void zhitm_run_around_(zhit_call *call) {
-    if (call->page->service->user.around && !call->page->is_broadcast) {
-        call->page->service->user.around(call);
+    const zhitm_service_ *service = call->page->service;
+    void (*around)(zhit_call *) = call->page->is_broadcast ? service->around_broadcast : service->user.around;
+    if (around) {
+        around(call);
     } else {
         zhit_run(call);
     }

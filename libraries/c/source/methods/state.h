@@ -19,6 +19,7 @@ struct zhitm_service_ {
     zhit_type generator_type;
     zhitm_spares_ spares;
     int is_checked;
+    void (*around_broadcast)(zhit_call *call); /* set only by zhit.hpp */
     zhitm_arena_ arena;
     uint64_t last_handle ZHIT_ATTRIBUTE_(aligned(8)); /* shared, so one Hit's handles are invalid in another */
 };
