@@ -112,13 +112,13 @@ pub(super) struct BroadcastArgs {
     /// Wait this long before a finished worker's place is reused
     ///
     /// There is no wait after the last worker. The time counts towards --timeout.
-    #[arg(long, value_name = "TIME", value_parser = SpanOrZero::read, requires = "batch")]
+    #[arg(hide_short_help = true, long, value_name = "TIME", value_parser = SpanOrZero::read, requires = "batch")]
     batch_wait: Option<Duration>,
     /// Ask workers in the order of --to; requires --batch
     ///
     /// A worker belongs to the first pattern that matches it, and within a pattern, web2 comes before web10. Tags count
     /// as patterns, unless you also give names. Only --batch 1 makes one worker finish before the next begins.
-    #[arg(long, requires = "batch")]
+    #[arg(hide_short_help = true, long, requires = "batch")]
     in_order: bool,
     /// Skip the rest once N workers fail or don't answer
     ///
