@@ -16,12 +16,14 @@ use super::Question;
 use crate::client::call::everywhere::{AnswerStyle, ServerAnswer, is_encoded_call, read_answers};
 use crate::term::Format;
 
-const USE_CALL: &str = "to call a method, use --call METHOD";
+const USE_CALL: &str = "to call a method, use zhit broadcast --call METHOD";
 
 const NO_SERVERS: &str = "it does not pass broadcasts to its servers; start it with --broadcast-to-server";
 
 const NO_ANSWER: &str = "the request ran, but the reply is not from a server with methods; start the worker with \
                          --broadcast-to-server, and with a server that has methods";
+
+const ALL_ASLEEP: &str = "its servers are asleep, so they cannot list their methods; wake one with zhit client --methods";
 
 /// What an exception in a reply means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,7 +116,10 @@ impl Judge {
             is_listing: self.is_listing,
         };
         let servers = read_answers(&[&streamed.bytes[..], &answer.body].concat(), style);
-        if self.rule == Rule::RequireValues {
+        if self.is_listing && answer.body.is_empty() && answer.asleep > Some(0) && !answer.lacks_command() {
+            add_note(answer, ALL_ASLEEP.to_owned());
+            fail(answer, Status::Refused);
+        } else if self.rule == Rule::RequireValues {
             judge_call(answer, servers.as_deref());
         } else if let Some(exceptions) = exceptions(&servers.unwrap_or_default(), answer) {
             add_note(answer, format!("{exceptions}; {USE_CALL}"));
@@ -274,6 +279,8 @@ mod tests {
             asleep: Some(2),
             ..ok("")
         };
-        assert_eq!(judged(&mut judge, asleep).0, Status::Ok);
+        assert_eq!(judged(&mut judge, asleep.clone()).0, Status::Ok);
+        let mut listing = self::judge(&Question::Methods, "", Some("p"), true);
+        assert_eq!(judged(&mut listing, asleep), (Status::Refused, ALL_ASLEEP.into()));
     }
 }

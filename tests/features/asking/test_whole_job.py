@@ -94,4 +94,4 @@ def test_a_plain_request_that_every_server_rejects_fails(cluster):
         output, errors = cluster.broadcast(*flags, "reload", code=1)
         assert output.count("alpha/w1: ") == 2
         assert "alpha/w1 failed: exit 1: ValueError: " in errors
-        assert "use --call METHOD" in errors
+        assert "use zhit broadcast --call METHOD" in errors
