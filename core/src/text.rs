@@ -297,13 +297,16 @@ pub fn without_secrets(text: &str) -> String {
 /// Whether a word looks like a fragment of a secret key without its prefix. A public key's prefix is part of the same
 /// word.
 fn is_key_data(word: &str) -> bool {
-    let data = word.strip_prefix('1').unwrap_or(word).to_ascii_lowercase();
-    let distinct = KEY_ALPHABET.chars().filter(|c| data.contains(*c)).count();
-    (KEY_PART_CHARS_MIN..=KEY_CHARS).contains(&data.len())
-        && data.chars().all(|c| KEY_ALPHABET.contains(c))
+    let data = word.strip_prefix('1').unwrap_or(word);
+    // Every word of every log line comes here, and the length alone rules out nearly all of them.
+    if !(KEY_PART_CHARS_MIN..=KEY_CHARS).contains(&data.len()) {
+        return false;
+    }
+    let data = data.to_ascii_lowercase();
+    data.chars().all(|c| KEY_ALPHABET.contains(c))
         // Rule out text that is not random: long words, numbers and runs of one character.
         && data.contains(|c: char| c.is_ascii_digit())
-        && distinct > KEY_PART_CHARS_MIN / 3
+        && KEY_ALPHABET.chars().filter(|c| data.contains(*c)).count() > KEY_PART_CHARS_MIN / 3
         // Rule out trace and commit ids. Even among the shortest key fragments, only one in ten million is hexadecimal.
         && !data.chars().all(|c| c.is_ascii_hexdigit())
 }

@@ -152,14 +152,14 @@ impl Kind for PublicKey {
 /// The advice for an invalid size.
 const NO_SIZE: &str = "write a number of bytes, such as 1048576, 64KiB, 10MiB or 1GB";
 
-/// Parses a number of bytes, such as `1048576`, `64KiB` or `1GB`.
+/// Parses a number of bytes, such as `1048576`, `64KiB` or `1.5GB`. A part of a byte is dropped.
 ///
 /// # Errors
 /// If the text is not a size. The error describes the expected form.
 pub fn parse_bytes(text: &str) -> Result<u64, &'static str> {
-    let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
+    let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.').len();
     let (number, unit) = text.split_at(digits);
-    let factor = match unit.trim_start().to_ascii_lowercase().as_str() {
+    let factor: u64 = match unit.trim_start().to_ascii_lowercase().as_str() {
         "" | "b" => 1,
         "kb" => 1_000,
         "mb" => 1_000_000,
@@ -174,8 +174,19 @@ pub fn parse_bytes(text: &str) -> Result<u64, &'static str> {
         "g" if !number.is_empty() => return Err("G could mean GiB or GB; write one of these"),
         _ => return Err(NO_SIZE),
     };
-    let number: Option<u64> = number.parse().ok();
-    number.and_then(|number| number.checked_mul(factor)).ok_or(NO_SIZE)
+    let (whole, fraction) = match number.split_once('.') {
+        None => (number, ""),
+        // Without a unit, `1.000` is more likely a thousand bytes than one.
+        Some((_, fraction)) if factor == 1 || fraction.is_empty() || fraction.contains('.') => return Err(NO_SIZE),
+        Some(parts) => parts,
+    };
+    // From the last digit to the first, which is exact and cannot overflow.
+    let digits = fraction.bytes().rev().map(|digit| u64::from(digit - b'0'));
+    let part = digits.fold(0, |lower, digit| (digit * factor + lower) / 10);
+    let whole: Option<u64> = whole.parse().ok();
+    whole
+        .and_then(|whole| whole.checked_mul(factor)?.checked_add(part))
+        .ok_or(NO_SIZE)
 }
 
 /// The size limit for one request to a co-process.
@@ -223,5 +234,28 @@ impl<C: Choice> Kind for OneOf<C> {
     const EXPECTED: &'static str = "a single name";
     fn parse(text: &str) -> Result<C, String> {
         C::named(text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_size_may_have_a_fraction_as_zhit_prints_it() {
+        assert_eq!(parse_bytes(&zhit_core::text::human::size(3 << 29)), Ok(3 << 29));
+        for (text, bytes) in [
+            ("0.1GB", 100_000_000),
+            ("2.675kb", 2675),
+            ("0.3KiB", 307),
+            ("1.99999999999999999999999999999999TiB", (2 << 40) - 1),
+            ("64KiB", 65536),
+        ] {
+            assert_eq!(parse_bytes(text), Ok(bytes), "{text}");
+        }
+        for text in ["1.5", "1.000B", "1.GiB", ".5GiB", "1.2.3MB", "1,5GiB", "18446744.1TB"] {
+            assert_eq!(parse_bytes(text), Err(NO_SIZE), "{text}");
+        }
+        assert_eq!(parse_bytes("1.5G"), parse_bytes("1G"));
     }
 }
