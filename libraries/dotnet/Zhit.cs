@@ -117,6 +117,7 @@ public sealed class Zhit : System.IDisposable
     private volatile Connection _connection;
     private volatile string _abortReason;
     private long _asked;
+    private System.Collections.Generic.List<long> _hidden; // The numbers of the requests with IsHidden, or null.
     private System.Exception _over;
 
     /// <summary>Prepares a Hit. It connects and takes a slot at its first request.</summary>
@@ -706,13 +707,13 @@ public sealed class Zhit : System.IDisposable
     // Code with an `isAsync` flag serves both blocking and asynchronous calls. If it is false, methods block and return a completed task.
     private async System.Threading.Tasks.Task<byte[]> RunAsync(Transfer transfer)
     {
-        if (transfer.IsAsync)
+        if (transfer.HasTurn)
         {
-            await _turn.WaitAsync(transfer.Token).ConfigureAwait(false);
+            transfer.Token.ThrowIfCancellationRequested();
         }
         else
         {
-            _turn.Wait(transfer.Token);
+            await TakeTurnAsync(transfer.IsAsync, transfer.Token).ConfigureAwait(false);
         }
 
         var isOver = true;
@@ -722,6 +723,12 @@ public sealed class Zhit : System.IDisposable
             ThrowIfOver();
             _asked++;
             transfer.HasBegun = true;
+            if (transfer.IsHidden)
+            {
+                _hidden = _hidden ?? new System.Collections.Generic.List<long>();
+                _hidden.Add(_asked);
+            }
+
             var failure = await (transfer.Request.HasStream ? AskWithStreamAsync(transfer) : AskAnyListenerAsync(transfer)).ConfigureAwait(false);
             isOver = false;
             if (failure != null && failure.Code == Cancelled && transfer.Token.IsCancellationRequested)
@@ -747,19 +754,40 @@ public sealed class Zhit : System.IDisposable
             if (isOver) // A part of the reply may be unread, even after an exception such as ThreadAbortException.
             {
                 var mayHaveRun = _connection == null ? _asked - 1 : _asked;
-                _over = _over ?? new Lost(ConnectionFailed, "the last request was interrupted before the end of its reply", _asked - 1, mayHaveRun);
+                _over = _over ?? NewLost(ConnectionFailed, "the last request was interrupted before the end of its reply", _asked - 1, mayHaveRun);
                 Abort("the Hit is over");
             }
 
-            _turn.Release();
+            if (!transfer.HasTurn)
+            {
+                _turn.Release();
+            }
         }
+    }
+
+    private System.Threading.Tasks.Task TakeTurnAsync(bool isAsync, System.Threading.CancellationToken token)
+    {
+        if (isAsync)
+        {
+            return _turn.WaitAsync(token);
+        }
+
+        _turn.Wait(token);
+        return System.Threading.Tasks.Task.CompletedTask;
+    }
+
+    // Takes the numbers of requests as the listener counts them.
+    private Lost NewLost(int code, string reason, long answered, long mayHaveRun)
+    {
+        System.Func<long, long> visible = number => number - (_hidden == null ? 0 : _hidden.Count(one => one <= number));
+        return new Lost(code, reason, visible(answered), visible(mayHaveRun));
     }
 
     private void ThrowIfOver()
     {
         if (_over == null && _abortReason != null)
         {
-            _over = new Lost(ConnectionFailed, _abortReason, _asked, _asked);
+            _over = NewLost(ConnectionFailed, _abortReason, _asked, _asked);
         }
 
         if (_over != null)
@@ -894,9 +922,17 @@ public sealed class Zhit : System.IDisposable
     // Only a call through an interface has a binding.
     private async System.Threading.Tasks.Task<T> CallMethodAsync<T>(Lease target, string method, object[] arguments, bool isAsync, Binding binding = null)
     {
-        var request = new RequestWriter(this, "method", NotNull(method, "method"), target) { IsTyped = Target<T>.IsTyped, Binding = binding };
+        var request = new RequestWriter(this, "method", NotNull(method, "method"), target)
+        {
+            IsTyped = Target<T>.IsTyped, Binding = binding, MayBorrow = !isAsync,
+        };
         request.AddArguments(arguments);
-        request.FillGaps(request.NeedsCatalog ? await ListAsync(isAsync, request.Token).ConfigureAwait(false) : _catalog ?? Catalog.None);
+        var catalog = request.WantsCatalog ? KnownCatalog() : _catalog ?? Catalog.None;
+        if (catalog != null)
+        {
+            request.FillGaps(catalog); // Otherwise RunCallAsync does.
+        }
+
         if (_mustAskForExit)
         {
             request.AskForExit();
@@ -916,7 +952,7 @@ public sealed class Zhit : System.IDisposable
                 throw new System.InvalidCastException("cannot use Into for the result of " + method + ": it is bytes, not pieces; use Call<byte[]>");
             }
 
-            return Conversion.To<T>(value, "the result of ", method);
+            return Conversion.ToResult<T>(value, method);
         }
         catch
         {
@@ -927,7 +963,7 @@ public sealed class Zhit : System.IDisposable
 
     private async System.Threading.Tasks.Task OpenInstanceAsync(object[] arguments, bool isAsync)
     {
-        var request = new RequestWriter(this, "do", "open", null);
+        var request = new RequestWriter(this, "do", "open", null) { MayBorrow = !isAsync };
         request.AddArguments(arguments);
         request.FillGaps(Catalog.None); // Only a Python class takes arguments here.
         if (request.Source != null || request.Into != null)
@@ -963,9 +999,17 @@ public sealed class Zhit : System.IDisposable
         var released = _released.TakeAll();
         var reply = new ReplyReader(this, request.Into, request.IsTyped);
         Transfer transfer = null;
+        var hasTurn = false;
         try
         {
-            transfer = new Transfer(request.Finish(released), reply, request.Progress, isAsync, request.Token);
+            if (request.WantsCatalog) // Both requests share one turn, so that a later call cannot overtake this one.
+            {
+                await TakeTurnAsync(isAsync, request.Token).ConfigureAwait(false);
+                hasTurn = true;
+                request.FillGaps(KnownCatalog() ?? await ListWithinTurnAsync(isAsync, request.Token).ConfigureAwait(false));
+            }
+
+            transfer = new Transfer(request.Finish(released), reply, request.Progress, isAsync, request.Token) { HasTurn = hasTurn };
             await RunAsync(transfer).ConfigureAwait(false);
         }
         catch
@@ -976,6 +1020,13 @@ public sealed class Zhit : System.IDisposable
             }
 
             throw;
+        }
+        finally
+        {
+            if (hasTurn)
+            {
+                _turn.Release();
+            }
         }
 
         if (reply.IsSet("exit"))
@@ -1053,7 +1104,38 @@ public sealed class Zhit : System.IDisposable
     {
         var request = new RequestWriter(this, "do", "list", null) { Token = token };
         request.AcceptTypes(withAnnotations);
-        var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
+        return Remember(await ExchangeAsync(request, isAsync).ConfigureAwait(false));
+    }
+
+    // Asks for the signatures only to choose an encoding, so the caller must not notice: this releases no handles, and works without an answer.
+    private async System.Threading.Tasks.Task<Catalog> ListWithinTurnAsync(bool isAsync, System.Threading.CancellationToken token)
+    {
+        var request = new RequestWriter(this, "do", "list", null);
+        request.AcceptTypes(false);
+        var reply = new ReplyReader(this, null, false);
+        try
+        {
+            var transfer = new Transfer(request.Finish(System.Array.Empty<long>()), reply, null, isAsync, token) { HasTurn = true, IsHidden = true };
+            await RunAsync(transfer).ConfigureAwait(false);
+            reply.Finish();
+            return Remember(reply);
+        }
+        catch (Raised)
+        {
+            return _catalog = Catalog.None;
+        }
+        catch (Failed)
+        {
+            return Catalog.None;
+        }
+        catch (System.IO.InvalidDataException)
+        {
+            return Catalog.None;
+        }
+    }
+
+    private Catalog Remember(ReplyReader reply)
+    {
         var catalog = new Catalog(reply.Decode("value"), reply.Json("records"), reply.Json("types"));
         if (Catalogs.Count >= MaxKnownServers)
         {
@@ -2096,6 +2178,10 @@ public sealed class Zhit : System.IDisposable
     private sealed class JsonWriter
     {
         private const int FirstBytes = 128;
+        private const long MaxPlainInteger = (1L << 53) - 1;
+#if NET
+        private const int NumberBytes = 32; // Enough for any long or double.
+#endif
 
         private byte[] _bytes = new byte[FirstBytes];
         private int _count;
@@ -2131,21 +2217,55 @@ public sealed class Zhit : System.IDisposable
 
         public JsonWriter Integer(long number)
         {
+#if NET
+            System.Span<byte> text = stackalloc byte[NumberBytes];
+            int length;
+            System.Buffers.Text.Utf8Formatter.TryFormat(number, text, out length);
+            return Copy(text.Slice(0, length));
+#else
             return Raw(number.ToString(System.Globalization.CultureInfo.InvariantCulture));
+#endif
         }
 
-        public JsonWriter Finite(double number)
+        // This and the next two methods write a marker if JSON cannot hold the number.
+        public JsonWriter Signed(long number)
         {
+            return number >= -MaxPlainInteger && number <= MaxPlainInteger ? Integer(number)
+                : Hexadecimal(number < 0 ? "-" : "", unchecked((ulong)(number < 0 ? -number : number)));
+        }
+
+        public JsonWriter Unsigned(ulong number)
+        {
+            return number <= MaxPlainInteger ? Integer((long)number) : Hexadecimal("", number);
+        }
+
+        public JsonWriter Real(double number)
+        {
+            if (double.IsNaN(number) || double.IsInfinity(number))
+            {
+                return Begin("float").Text(double.IsNaN(number) ? "nan" : number > 0 ? "inf" : "-inf").Raw("}");
+            }
+
             if (number == 0)
             {
                 return Raw(System.BitConverter.DoubleToInt64Bits(number) < 0 ? "-0.0" : "0.0"); // .NET Framework omits this sign.
             }
 #if NET
-            var text = number.ToString("R", System.Globalization.CultureInfo.InvariantCulture);
+            System.Span<byte> text = stackalloc byte[NumberBytes];
+            int length;
+            System.Buffers.Text.Utf8Formatter.TryFormat(number, text, out length); // The shortest text that gives the same number.
+            text = text.Slice(0, length);
+            return Copy(text).Raw(text.IndexOfAny((byte)'.', (byte)'E') < 0 ? ".0" : "");
 #else
             var text = number.ToString("G17", System.Globalization.CultureInfo.InvariantCulture); // Here, "R" can lose the last bit.
-#endif
             return Raw(text).Raw(text.IndexOf('.') < 0 && text.IndexOf('E') < 0 ? ".0" : "");
+#endif
+        }
+
+        // Writes a marker up to its content.
+        public JsonWriter Begin(string kind)
+        {
+            return Raw("{\"$\":\"").Raw(kind).Raw("\",\"v\":");
         }
 
         public JsonWriter Text(string text)
@@ -2171,6 +2291,21 @@ public sealed class Zhit : System.IDisposable
             return Raw("\"");
         }
 
+        private JsonWriter Hexadecimal(string sign, ulong size)
+        {
+            return Begin("int").Text(sign + size.ToString("x", System.Globalization.CultureInfo.InvariantCulture)).Raw("}");
+        }
+
+#if NET
+        private JsonWriter Copy(System.ReadOnlySpan<byte> json)
+        {
+            Reserve(json.Length);
+            json.CopyTo(_bytes.AsSpan(_count));
+            _count += json.Length;
+            return this;
+        }
+#endif
+
         private void Utf8(string text, int start, int count)
         {
             Reserve(3L * count);
@@ -2195,26 +2330,28 @@ public sealed class Zhit : System.IDisposable
     // Turns the arguments of a call into a request.
     private sealed class RequestWriter
     {
-        private const long MaxPlainInteger = (1L << 53) - 1;
         private const int LongTextChars = 16384; // Longer text travels in a buffer.
 
         private static readonly string[] IntegerKinds = { "int", "int64", "int16", "uint8" };
 
         private readonly Zhit _hit;
         private readonly string _name;
+        private readonly bool _hasTarget;
         private JsonWriter _json = new JsonWriter();
-        private System.Collections.Generic.List<System.Array> _buffers;
+        private System.Collections.Generic.List<Payload> _buffers;
         private long _bufferBytes;
         private bool _hasToken;
         private int _position; // The 1-based position of the argument being written.
         private int _place; // That argument's index in `args`, if it is positional.
         private string _keyword; // That argument's name, if it has one.
+        private int _enumerators; // The lazy sequences around the current value. They may refill one buffer for each item, so it must be copied.
         private bool _acceptsTypes;
 
         public RequestWriter(Zhit hit, string key, string name, Lease target)
         {
             _hit = hit;
             _name = name;
+            _hasTarget = target != null;
             _json.Raw("{\"").Raw(key).Raw("\":").Text(name);
             if (target != null)
             {
@@ -2237,6 +2374,9 @@ public sealed class Zhit : System.IDisposable
 
         // Whether the whole result will be converted to declared types, which allows internal forms such as Table until then.
         public bool IsTyped { get; set; }
+
+        // Whether slices and lists may be sent without a copy. After starting an asynchronous call, a caller may refill them before it awaits.
+        public bool MayBorrow { get; set; }
 
         // Null unless the call comes from an interface.
         public Binding Binding { get; set; }
@@ -2315,7 +2455,7 @@ public sealed class Zhit : System.IDisposable
 
             if (_buffers != null)
             {
-                AddNumbers("buffers", _buffers.Select(buffer => (long)System.Buffer.ByteLength(buffer)));
+                AddNumbers("buffers", _buffers.Select(buffer => buffer.Bytes));
             }
 
             return new Outgoing(_json.Raw("}\n").Bytes, _buffers, Source, Source != null);
@@ -2434,10 +2574,10 @@ public sealed class Zhit : System.IDisposable
                     break;
                 case System.TypeCode.Single:
                 case System.TypeCode.Double:
-                    WriteDouble(System.Convert.ToDouble(value, culture));
+                    _json.Real(System.Convert.ToDouble(value, culture));
                     break;
                 case System.TypeCode.UInt64:
-                    WriteInteger(false, System.Convert.ToUInt64(value, culture));
+                    _json.Unsigned(System.Convert.ToUInt64(value, culture));
                     break;
                 case System.TypeCode.Decimal:
                     Begin("decimal").Text(System.Convert.ToString(value, culture)).Raw("}");
@@ -2449,13 +2589,13 @@ public sealed class Zhit : System.IDisposable
                     WriteObject(Unwrap(value), depth);
                     break;
                 default:
-                    var number = System.Convert.ToInt64(value, culture);
-                    WriteInteger(number < 0, unchecked((ulong)(number < 0 ? -number : number)));
+                    _json.Signed(System.Convert.ToInt64(value, culture));
                     break;
             }
         }
 
-        // Returns the handle behind an interface, or the items of a Memory<T> as an array. .NET Framework has that type only in a package.
+        // Returns the handle behind an interface, or the items of a Memory<T> as an array unless Payload takes it. .NET Framework has that type only in
+        // a package.
         private object Unwrap(object value)
         {
             var remote = Proxy.RemoteOf(value);
@@ -2464,28 +2604,21 @@ public sealed class Zhit : System.IDisposable
                 throw Refusal("it stands for the server, not for a handle");
             }
 
-            var isMemory = value is System.ValueType && Conversion.IsMemory(value.GetType());
+            var isMemory = value is System.ValueType && Conversion.IsMemory(value.GetType()) && Dtype.OfContainer(value.GetType()) == null;
             return remote != null ? remote.Handle : isMemory ? value.GetType().GetMethod("ToArray").Invoke(value, null) : value;
         }
 
         private void WriteObject(object value, int depth)
         {
             var type = value.GetType(); // For `is`, a uint[] would count as an int[].
-            if (type == typeof(byte[]))
+            var dtype = Dtype.OfContainer(type);
+            if (dtype != null)
             {
-                Begin("bytes").Integer(AddBuffer((System.Array)value, 1)).Raw("}");
+                WritePayload(dtype.Take(value, MayBorrow && _enumerators == 0), type, depth);
             }
             else if (type == typeof(Handle))
             {
                 Begin("handle").Integer(((Handle)value).Lease.NumberIn(_hit)).Raw("}");
-            }
-            else if (Dtype.OfArray(type) != null)
-            {
-                WriteNumbers((System.Array)value, Dtype.OfArray(type));
-            }
-            else if (Dtype.OfNumbers(type) != null)
-            {
-                WriteFurtherNumbers((System.Array)value, depth);
             }
             else if (type == typeof(Marker))
             {
@@ -2522,10 +2655,6 @@ public sealed class Zhit : System.IDisposable
             {
                 WriteDictionary(Conversion.PairsOf(value), depth);
             }
-            else if (value is System.ArraySegment<byte>)
-            {
-                Write(((System.ArraySegment<byte>)value).ToArray(), depth);
-            }
             else if (value is System.Array && ((System.Array)value).Rank > 1)
             {
                 throw Refusal("the array has several dimensions; use an array of arrays");
@@ -2554,35 +2683,11 @@ public sealed class Zhit : System.IDisposable
             }
         }
 
-        private void WriteInteger(bool isNegative, ulong size)
-        {
-            if (size <= MaxPlainInteger)
-            {
-                _json.Integer(isNegative ? -(long)size : (long)size);
-            }
-            else
-            {
-                Begin("int").Text((isNegative ? "-" : "") + size.ToString("x", System.Globalization.CultureInfo.InvariantCulture)).Raw("}");
-            }
-        }
-
-        private void WriteDouble(double number)
-        {
-            if (double.IsNaN(number) || double.IsInfinity(number))
-            {
-                Begin("float").Text(double.IsNaN(number) ? "nan" : number > 0 ? "inf" : "-inf").Raw("}");
-            }
-            else
-            {
-                _json.Finite(number);
-            }
-        }
-
         private void WriteText(string text)
         {
             if (text.Length > LongTextChars)
             {
-                Begin("str").Integer(AddBuffer(LooseUtf8.Encode(text), 1)).Raw("}");
+                Begin("str").Integer(AddBuffer(Dtype.Byte.Take(LooseUtf8.Encode(text), true))).Raw("}");
             }
             else
             {
@@ -2590,15 +2695,35 @@ public sealed class Zhit : System.IDisposable
             }
         }
 
-        private void WriteNumbers(System.Array numbers, Dtype dtype)
+        // A Memory<T> travels like a T[]. An ArraySegment<T> travels like a list, except for bytes.
+        private void WritePayload(Payload payload, System.Type type, int depth)
         {
-            Begin("ndarray").Integer(AddBuffer(numbers, dtype.Size));
-            _json.Raw(",\"dtype\":").Text(dtype.Name).Raw(",\"shape\":[").Integer(numbers.Length).Raw("]}");
+            var isList = !(type.IsArray || Conversion.IsMemory(type) || type == typeof(System.ArraySegment<byte>));
+            if (!isList && payload.Dtype == Dtype.Byte)
+            {
+                Begin("bytes").Integer(AddBuffer(payload)).Raw("}");
+            }
+            else if (!isList && payload.Dtype.IsAlwaysRaw)
+            {
+                WriteNumbers(payload);
+            }
+            else
+            {
+                WriteFurtherNumbers(payload, isList, depth);
+            }
+        }
+
+        private void WriteNumbers(Payload numbers)
+        {
+            Begin("ndarray").Integer(AddBuffer(numbers));
+            _json.Raw(",\"dtype\":").Text(numbers.Dtype.Name).Raw(",\"shape\":[").Integer(numbers.Count).Raw("]}");
         }
 
         private void WriteList(System.Collections.IEnumerable items, int depth)
         {
             CheckDepth(depth);
+            var isLazy = !(items is System.Collections.ICollection);
+            _enumerators += isLazy ? 1 : 0;
             _json.Raw("[");
             foreach (var item in items)
             {
@@ -2607,6 +2732,7 @@ public sealed class Zhit : System.IDisposable
             }
 
             _json.Raw("]");
+            _enumerators -= isLazy ? 1 : 0;
         }
 
         private void WriteDictionary(System.Collections.Generic.List<System.Collections.Generic.KeyValuePair<object, object>> pairs, int depth)
@@ -2666,7 +2792,7 @@ public sealed class Zhit : System.IDisposable
             Begin(marker.Kind);
             if (marker.Value is byte[])
             {
-                _json.Integer(AddBuffer((byte[])marker.Value, 1));
+                _json.Integer(AddBuffer(Dtype.Byte.Take(marker.Value, true)));
             }
             else if (marker.Value is string)
             {
@@ -2686,20 +2812,23 @@ public sealed class Zhit : System.IDisposable
             _json.Raw("}");
         }
 
-        // Writes a marker up to its content.
         private JsonWriter Begin(string kind)
         {
-            return _json.Raw("{\"$\":\"").Raw(kind).Raw("\",\"v\":");
+            return _json.Begin(kind);
         }
 
-        // Arrays such as float[] go to a C server as raw buffers, but to a Python class as lists. The JSON has placeholders (gaps) for them until the kind of
-        // server is known. Serialising the arguments a second time instead would run their enumerators twice.
+        // Some numbers go to a C server as raw buffers, but to a Python class as lists: arrays such as float[], and collections such as List<double>. The
+        // JSON has placeholders (gaps) for them until the server is known. Serialising the arguments a second time instead would run their enumerators twice.
         private const int FewItems = 4096; // Sending this many numbers as JSON is faster than asking for the signatures.
+        private const int ShortList = 32; // A collection up to this length is always JSON.
 
         private System.Collections.Generic.List<Gap> _gaps;
         private long _itemsInGaps;
 
-        public bool NeedsCatalog { get; private set; }
+        public bool WantsCatalog
+        {
+            get { return _gaps != null && _itemsInGaps > FewItems; }
+        }
 
         public void FillGaps(Catalog catalog)
         {
@@ -2708,11 +2837,10 @@ public sealed class Zhit : System.IDisposable
                 return;
             }
 
-            var draft = _json.Bytes.Array;
-            var length = _json.Bytes.Count;
+            var draft = _json.Bytes;
             try
             {
-                Rewrite(draft, length, catalog.IsNative);
+                Rewrite(draft, catalog, catalog.IsNative);
             }
             catch (System.ArgumentException)
             {
@@ -2721,39 +2849,69 @@ public sealed class Zhit : System.IDisposable
                     throw;
                 }
 
-                Rewrite(draft, length, true); // A Python class gets lists, unless they exceed MaxLineBytes.
+                Rewrite(draft, catalog, true); // A Python class gets arrays as lists, unless they exceed MaxLineBytes.
             }
+
+            _gaps = null;
         }
 
-        private void Rewrite(byte[] draft, int length, bool isRaw)
+        private void Rewrite(System.ArraySegment<byte> draft, Catalog catalog, bool areArraysRaw)
         {
             var start = 0;
+            var asked = default(Gap);
+            var isListRaw = false;
             _json = new JsonWriter();
             foreach (var gap in _gaps)
             {
-                _json.Copy(draft, start, gap.Offset - start);
+                _json.Copy(draft.Array, start, gap.Offset - start);
                 _position = gap.Argument;
                 start = gap.Offset + 1;
-                if (isRaw)
+                if (gap.IsList && (gap.Argument != asked.Argument || gap.Depth != asked.Depth)) // The rows of a matrix need only one answer.
                 {
-                    WriteNumbers(gap.Numbers, Dtype.OfNumbers(gap.Numbers.GetType()));
+                    asked = gap;
+                    isListRaw = DeclaresArray(catalog, gap);
+                }
+
+                if (gap.IsList ? isListRaw : areArraysRaw)
+                {
+                    WriteNumbers(gap.IsList ? gap.Numbers.WithNansOfJson() : gap.Numbers);
                 }
                 else
                 {
-                    WriteList(gap.Numbers, 0);
+                    gap.Numbers.WriteAsJson(_json);
                 }
             }
 
-            _json.Copy(draft, start, length - start);
+            _json.Copy(draft.Array, start, draft.Count - start);
         }
 
-        private void WriteFurtherNumbers(System.Array numbers, int depth)
+        // A call by name does not know the class of its handle, so all methods with this name must agree.
+        private bool DeclaresArray(Catalog catalog, Gap gap)
+        {
+            var methods = Binding != null && Binding.Catalog == catalog && Binding.Signature != null ? new System.Collections.Generic.List<Signature> { Binding.Signature }
+                : catalog.Methods.SelectMany(group => group).Where(one => one.Name == _name && (one.Owner.Length > 0) == _hasTarget).ToList();
+            return catalog.IsNative && catalog.HasExactTypes && methods.Count > 0 && methods.TrueForAll(method =>
+            {
+                var parameter = method.ParameterAt(gap.Place, gap.Keyword);
+                return parameter != null && parameter.Shape != null && catalog.TakesNumbersAsArray(parameter.Shape, gap.Depth, ShortList);
+            });
+        }
+
+        private void WriteFurtherNumbers(Payload numbers, bool isList, int depth)
         {
             CheckDepth(depth);
-            _itemsInGaps += numbers.Length;
-            NeedsCatalog = NeedsCatalog || (_itemsInGaps > FewItems && _hit.KnownCatalog() == null);
+            if (isList && numbers.Count <= ShortList)
+            {
+                numbers.WriteAsJson(_json);
+                return;
+            }
+
+            _itemsInGaps += numbers.Count;
             _gaps = _gaps ?? new System.Collections.Generic.List<Gap>();
-            _gaps.Add(new Gap { Offset = _json.Bytes.Count, Argument = _position, Numbers = numbers });
+            _gaps.Add(new Gap
+            {
+                Offset = _json.Bytes.Count, Argument = _position, Place = _place, Keyword = _keyword, Depth = depth, Numbers = numbers, IsList = isList,
+            });
             _json.Raw("?");
         }
 
@@ -2761,7 +2919,11 @@ public sealed class Zhit : System.IDisposable
         {
             public int Offset;
             public int Argument;
-            public System.Array Numbers;
+            public int Place;
+            public string Keyword;
+            public int Depth;
+            public Payload Numbers;
+            public bool IsList;
         }
 
         // Calls through an interface send an enum by name if the server expects an enum, because the two sides' numbers may differ. `Call` sends the number,
@@ -2795,8 +2957,7 @@ public sealed class Zhit : System.IDisposable
         private System.Collections.Generic.HashSet<string> KindsOfParameter()
         {
             var method = Binding != null && Binding.Catalog.IsNative && Binding.Catalog.Enums.Count > 0 ? Binding.Signature : null;
-            var parameter = method == null ? null
-                : _keyword == null ? method.Parameters.ElementAtOrDefault(_place) : method.Parameters.Find(one => one.Name == _keyword);
+            var parameter = method == null ? null : method.ParameterAt(_place, _keyword);
             return parameter == null || parameter.Shape == null ? null : parameter.KindsIn(Binding.Catalog);
         }
 
@@ -2832,11 +2993,11 @@ public sealed class Zhit : System.IDisposable
         }
 
         // Returns the index of the buffer.
-        private int AddBuffer(System.Array items, int itemBytes)
+        private int AddBuffer(Payload items)
         {
-            _buffers = _buffers ?? new System.Collections.Generic.List<System.Array>();
+            _buffers = _buffers ?? new System.Collections.Generic.List<Payload>();
             _buffers.Add(items);
-            _bufferBytes += items.LongLength * itemBytes;
+            _bufferBytes += items.Bytes;
             if (_bufferBytes > MaxBufferBytes || _buffers.Count > MaxBuffers)
             {
                 throw Refusal(
@@ -3288,7 +3449,8 @@ public sealed class Zhit : System.IDisposable
             }
 
             var next = _fullBuffers < _buffers.Length ? _buffers[_fullBuffers] : null;
-            Room = next != null && Block.Suits(next) ? new Block(next, _filledBytes, System.Buffer.ByteLength(next) - _filledBytes) : default(Block);
+            Room = next != null && Block.Suits(next, System.Buffer.ByteLength(next))
+                ? new Block(next, _filledBytes, System.Buffer.ByteLength(next) - _filledBytes) : default(Block);
         }
 
         // Throws if the reply is invalid, or has an error.
@@ -3724,31 +3886,71 @@ public sealed class Zhit : System.IDisposable
     }
 
     // A type of the items in the markers ndarray and npscalar.
-    private sealed class Dtype
+    private abstract class Dtype
     {
         public readonly string Name;
         public readonly int Size;
+        public readonly long Least; // All longs from this one to Most fit exactly.
+        public readonly long Most;
+
+        public static readonly Dtype Byte = new Dtype<byte>("|u1", 0, byte.MaxValue, (json, item) => json.Integer(item));
 
         private static readonly Dtype[] All =
         {
-            For<int>("<i4"), For<long>("<i8"), For<double>("<f8"), For<sbyte>("|i1"), For<short>("<i2"), For<float>("<f4"),
-            For<byte>("|u1"), For<ushort>("<u2"), For<uint>("<u4"), For<ulong>("<u8"), For<bool>("|b1"),
+            new Dtype<int>("<i4", int.MinValue, int.MaxValue, (json, item) => json.Integer(item)),
+            new Dtype<long>("<i8", long.MinValue, long.MaxValue, (json, item) => json.Signed(item)),
+            new Dtype<double>("<f8", -1L << 53, 1L << 53, (json, item) => json.Real(item), System.BitConverter.Int64BitsToDouble(0x7FF8L << 48)),
+            new Dtype<sbyte>("|i1", sbyte.MinValue, sbyte.MaxValue, (json, item) => json.Integer(item)),
+            new Dtype<short>("<i2", short.MinValue, short.MaxValue, (json, item) => json.Integer(item)),
+            new Dtype<float>("<f4", -1L << 24, 1L << 24, (json, item) => json.Real(item), (float)System.BitConverter.Int64BitsToDouble(0x7FF8L << 48)),
+            Byte,
+            new Dtype<ushort>("<u2", 0, ushort.MaxValue, (json, item) => json.Integer(item)),
+            new Dtype<uint>("<u4", 0, uint.MaxValue, (json, item) => json.Integer(item)),
+            new Dtype<ulong>("<u8", 0, long.MaxValue, (json, item) => json.Unsigned(item)),
+            new Dtype<bool>("|b1", 0, 0, null),
         };
 
-        private readonly System.Type _array;
-        private readonly System.Func<int, System.Array> _reserve;
+        private static readonly System.Collections.Concurrent.ConcurrentDictionary<System.Type, Dtype> Containers = new System.Collections.Concurrent.ConcurrentDictionary<System.Type, Dtype>();
 
-        private Dtype(string name, System.Type array, System.Func<int, System.Array> reserve)
+        private readonly System.Type _item;
+        private readonly System.Type _array;
+
+        protected Dtype(string name, System.Type item, System.Type array, long least, long most)
         {
             Name = name;
             Size = name[2] - '0';
+            Least = least;
+            Most = most;
+            _item = item;
             _array = array;
-            _reserve = reserve;
         }
 
+        // Whether even a Python class gets such arrays as ndarray markers.
+        public bool IsAlwaysRaw
+        {
+            get { return _item == typeof(int) || _item == typeof(long) || _item == typeof(double); }
+        }
+
+        public abstract System.Array Reserve(int count);
+
+        // Takes a value for which OfContainer has returned this.
+        public abstract Payload Take(object value, bool mayBorrow);
+
 #if NET
-        public System.Func<System.Array, System.Memory<byte>> View { get; private set; }
+        public abstract System.Memory<byte> View(System.Array items);
 #endif
+
+        // Returns null unless the type is a number.
+        public static Dtype OfItem(System.Type type)
+        {
+            return type.IsPrimitive && type != typeof(bool) ? System.Array.Find(All, dtype => dtype._item == type) : null;
+        }
+
+        // Returns null unless the type is an array, a slice or one of .NET's own collections, whose items can travel raw.
+        public static Dtype OfContainer(System.Type type)
+        {
+            return type.IsArray || type.IsGenericType ? Containers.GetOrAdd(type, FindContainer) : null;
+        }
 
         // Returns null for other names.
         public static Dtype Named(string name)
@@ -3762,14 +3964,14 @@ public sealed class Zhit : System.IDisposable
             var dtype = Named(Member(ndarray, "dtype") as string);
             var shape = Member(ndarray, "shape") as System.Collections.Generic.List<object>;
             var fits = dtype != null && shape != null && shape.Count == 1 && bytes % dtype.Size == 0;
-            return fits && (isTyped ? OfNumbers(dtype._array) : OfArray(dtype._array)) != null ? dtype._reserve((int)(bytes / dtype.Size)) : null;
+            return fits && (isTyped ? OfNumbers(dtype._array) : OfArray(dtype._array)) != null ? dtype.Reserve((int)(bytes / dtype.Size)) : null;
         }
 
         // Returns null unless arrays of this type travel as raw buffers.
         public static Dtype OfArray(System.Type type)
         {
-            var isRaw = System.BitConverter.IsLittleEndian && (type == typeof(int[]) || type == typeof(long[]) || type == typeof(double[]));
-            return isRaw ? System.Array.Find(All, dtype => dtype._array == type) : null;
+            var dtype = OfNumbers(type);
+            return dtype != null && dtype.IsAlwaysRaw ? dtype : null;
         }
 
         // Like OfArray, but includes types such as float[], which a Python class normally receives as lists.
@@ -3811,14 +4013,13 @@ public sealed class Zhit : System.IDisposable
             return dtype;
         }
 
-        private static Dtype For<T>(string name)
-            where T : struct
+        protected abstract bool IsIn(System.Type container);
+
+        private static Dtype FindContainer(System.Type type)
         {
-            var dtype = new Dtype(name, typeof(T[]), Uncleared<T>);
-#if NET
-            dtype.View = items => new BytesOf<T>((T[])items).Memory;
-#endif
-            return dtype;
+            var dtype = OfItem(type.IsArray ? type.GetElementType() : type.GetGenericArguments()[0]);
+            var isOwn = type.IsArray || (type.Namespace + ".").StartsWith("System.", System.StringComparison.Ordinal);
+            return dtype != null && isOwn && dtype.IsIn(type) && (System.BitConverter.IsLittleEndian || dtype == Byte) ? dtype : null;
         }
 
         private System.Array ItemsOf(Marker marker)
@@ -3833,9 +4034,435 @@ public sealed class Zhit : System.IDisposable
                 bytes = bytes.Select((unused, at) => bytes[at ^ (Size - 1)]).ToArray();
             }
 
-            var items = _reserve(bytes.Length / Size);
+            var items = Reserve(bytes.Length / Size);
             System.Buffer.BlockCopy(bytes, 0, items, 0, bytes.Length);
             return items;
+        }
+    }
+
+    private sealed class Dtype<T> : Dtype
+        where T : struct, System.IEquatable<T>
+    {
+        public readonly System.Action<JsonWriter, T> Write;
+        public readonly T? Nan; // The one that a server reads from JSON.
+
+        public Dtype(string name, long least, long most, System.Action<JsonWriter, T> write, T? nan = null)
+            : base(name, typeof(T), typeof(T[]), least, most)
+        {
+            Write = write;
+            Nan = nan;
+        }
+
+        public override System.Array Reserve(int count)
+        {
+            return Uncleared<T>(count);
+        }
+
+        public override Payload Take(object value, bool mayBorrow)
+        {
+            return new Payload<T>(this, value, mayBorrow);
+        }
+
+#if NET
+        public override System.Memory<byte> View(System.Array items)
+        {
+            return new BytesOf<T>((T[])items).Memory;
+        }
+#endif
+
+        protected override bool IsIn(System.Type container)
+        {
+#if NET
+            if (Conversion.IsMemory(container))
+            {
+                return true;
+            }
+#endif
+            return typeof(System.Collections.Generic.ICollection<T>).IsAssignableFrom(container);
+        }
+    }
+
+    // The bytes or numbers of one argument. They can become a buffer of the request, or an array in its JSON.
+    private abstract class Payload
+    {
+        public abstract Dtype Dtype { get; }
+
+        public abstract int Count { get; }
+
+        public long Bytes
+        {
+            get { return (long)Count * Dtype.Size; }
+        }
+
+        // The items as a part of an array. It is empty if they are elsewhere: in a List, or in native memory.
+        public abstract Block InArray { get; }
+
+        // All three numbers count bytes.
+        public abstract void CopyTo(int position, byte[] frame, int offset, int count);
+
+        public abstract void WriteAsJson(JsonWriter json);
+
+        // JSON has only one NaN, without a sign. That of .NET has one, so a C server would print it as -nan.
+        public abstract Payload WithNansOfJson();
+    }
+
+    private sealed class Payload<T> : Payload
+        where T : struct, System.IEquatable<T>
+    {
+        private readonly Dtype<T> _dtype;
+#if NET
+        private readonly System.ReadOnlyMemory<T> _items;
+#else
+        private readonly System.ArraySegment<T> _items;
+#endif
+
+        // `value` is an array, a slice or a collection. Only an array is never copied, as the README promises.
+        public Payload(Dtype<T> dtype, object value, bool mayBorrow)
+        {
+            _dtype = dtype;
+            if (value is T[])
+            {
+                _items = new System.ArraySegment<T>((T[])value);
+            }
+            else if (value is System.ArraySegment<T>)
+            {
+                var segment = (System.ArraySegment<T>)value;
+                var borrows = mayBorrow && segment.Array != null && IsAddressable(segment.Array);
+                _items = borrows ? segment : CopyOf(segment);
+            }
+#if NET
+            else if (value is System.Memory<T> || value is System.ReadOnlyMemory<T>)
+            {
+                var memory = value is System.Memory<T> ? (System.Memory<T>)value : (System.ReadOnlyMemory<T>)value;
+                _items = mayBorrow ? memory : memory.ToArray();
+            }
+            else if (mayBorrow && value.GetType() == typeof(System.Collections.Generic.List<T>))
+            {
+                _items = new ItemsOfList<T>((System.Collections.Generic.List<T>)value).Memory;
+            }
+#endif
+            else
+            {
+                _items = CopyOf((System.Collections.Generic.ICollection<T>)value);
+            }
+        }
+
+        public override Dtype Dtype
+        {
+            get { return _dtype; }
+        }
+
+        public override int Count
+        {
+#if NET
+            get { return _items.Length; }
+#else
+            get { return _items.Count; }
+#endif
+        }
+
+        public override Block InArray
+        {
+            get
+            {
+#if NET
+                System.ArraySegment<T> segment;
+                if (!System.Runtime.InteropServices.MemoryMarshal.TryGetArray(_items, out segment) || !IsAddressable(segment.Array))
+                {
+                    return default(Block);
+                }
+#else
+                var segment = _items;
+#endif
+                return new Block(segment.Array, segment.Offset * _dtype.Size, segment.Count * _dtype.Size);
+            }
+        }
+
+        public override void CopyTo(int position, byte[] frame, int offset, int count)
+        {
+#if NET
+            System.Runtime.InteropServices.MemoryMarshal.AsBytes(_items.Span).Slice(position, count).CopyTo(frame.AsSpan(offset));
+#else
+            System.Buffer.BlockCopy(_items.Array, (_items.Offset * _dtype.Size) + position, frame, offset, count);
+#endif
+        }
+
+        public override void WriteAsJson(JsonWriter json)
+        {
+            json.Raw("[");
+#if NET
+            foreach (var item in _items.Span)
+#else
+            foreach (var item in _items)
+#endif
+            {
+                _dtype.Write(json.Next(), item);
+            }
+
+            json.Raw("]");
+        }
+
+        public override Payload WithNansOfJson()
+        {
+#if NET
+            var hasNan = _dtype.Nan != null && _items.Span.IndexOf(_dtype.Nan.Value) >= 0;
+#else
+            var hasNan = _dtype.Nan != null && System.Array.IndexOf(_items.Array, _dtype.Nan.Value, _items.Offset, _items.Count) >= 0;
+#endif
+            if (!hasNan)
+            {
+                return this;
+            }
+
+            var nan = _dtype.Nan.Value;
+            var copy = _items.ToArray();
+            for (var i = 0; i < copy.Length; i++)
+            {
+                copy[i] = copy[i].Equals(nan) ? nan : copy[i];
+            }
+
+            return new Payload<T>(_dtype, copy, true);
+        }
+
+        private static System.ArraySegment<T> CopyOf(System.Collections.Generic.ICollection<T> items)
+        {
+            var copy = Uncleared<T>(items.Count);
+            if (copy.Length > 0)
+            {
+                items.CopyTo(copy, 0);
+            }
+
+            return new System.ArraySegment<T>(copy);
+        }
+
+        // A Block counts bytes in an int.
+        private bool IsAddressable(T[] array)
+        {
+            return array.LongLength * _dtype.Size <= int.MaxValue;
+        }
+    }
+
+#if NET
+    // A List shows its array only as a span, so a socket cannot use it in place.
+    private sealed class ItemsOfList<T> : System.Buffers.MemoryManager<T>
+    {
+        private readonly System.Collections.Generic.List<T> _list;
+
+        public ItemsOfList(System.Collections.Generic.List<T> list)
+        {
+            _list = list;
+        }
+
+        public override System.Span<T> GetSpan()
+        {
+            return System.Runtime.InteropServices.CollectionsMarshal.AsSpan(_list);
+        }
+
+        public override System.Buffers.MemoryHandle Pin(int elementIndex)
+        {
+            throw new System.NotSupportedException("cannot pin a list");
+        }
+
+        public override void Unpin()
+        {
+        }
+
+        protected override void Dispose(bool disposing)
+        {
+        }
+    }
+#endif
+
+    // Converts many numbers to another type without boxing them. This is common, because a C server widens uint16_t to int, for example, and Python
+    // has only one type of integer. Conversion remains the judge: whatever does not obviously fit is left to it, and it names the item.
+    private static class Recasting
+    {
+        private const int StepItems = 1024; // Integers pass through this many longs at a time, which stay in the processor's cache.
+
+        // Returns null if the items must be converted one by one.
+        public static System.Array To(System.Collections.IList items, System.Type itemType)
+        {
+            var dtype = Dtype.OfItem(itemType);
+            if (dtype == null || items.Count == 0)
+            {
+                return null;
+            }
+
+            if (items[0] is double || items[0] is float)
+            {
+                return itemType == typeof(double) ? ToDoubles(items) : itemType == typeof(float) ? (System.Array)ToFloats(ToDoubles(items)) : null;
+            }
+
+            var target = dtype.Reserve(items.Count);
+            var step = new long[System.Math.Min(StepItems, items.Count)];
+            for (var start = 0; start < items.Count; start += step.Length)
+            {
+                step = items.Count - start < step.Length ? new long[items.Count - start] : step;
+                if (!Read(items, start, step) || !AreWithin(step, dtype.Least, dtype.Most))
+                {
+                    return null;
+                }
+
+                Write(step, target, start);
+            }
+
+            return target;
+        }
+
+        private static double[] ToDoubles(System.Collections.IList items)
+        {
+            var floats = items as float[];
+            if (floats == null)
+            {
+                var list = items as System.Collections.Generic.List<object>;
+                return list != null && list.TrueForAll(item => item is double) ? list.Cast<double>().ToArray() : items as double[];
+            }
+
+            var doubles = Uncleared<double>(floats.Length);
+            for (var i = 0; i < floats.Length; i++)
+            {
+                doubles[i] = floats[i];
+            }
+
+            return doubles;
+        }
+
+        private static float[] ToFloats(double[] doubles)
+        {
+            var floats = doubles == null ? null : Uncleared<float>(doubles.Length);
+            for (var i = 0; floats != null && i < floats.Length; i++)
+            {
+                floats[i] = (float)doubles[i];
+                if (!doubles[i].Equals(floats[i]))
+                {
+                    return null;
+                }
+            }
+
+            return floats;
+        }
+
+        // Returns false unless the items are integers that a long holds. The loops are spelled out, because C# 5 has no generic arithmetic.
+        private static bool Read(System.Collections.IList items, int start, long[] to)
+        {
+            var type = items.GetType(); // For `is`, a uint[] would count as an int[].
+            if (type == typeof(long[]) || type == typeof(ulong[]))
+            {
+                var from = (long[])items;
+                for (var i = 0; i < to.Length; i++)
+                {
+                    to[i] = from[start + i];
+                }
+
+                return type == typeof(long[]) || AreWithin(to, 0, long.MaxValue);
+            }
+
+            if (type == typeof(int[]) || type == typeof(uint[]))
+            {
+                var from = (int[])items;
+                var mask = type == typeof(int[]) ? -1L : uint.MaxValue;
+                for (var i = 0; i < to.Length; i++)
+                {
+                    to[i] = from[start + i] & mask;
+                }
+            }
+            else if (type == typeof(short[]) || type == typeof(ushort[]))
+            {
+                var from = (short[])items;
+                var mask = type == typeof(short[]) ? -1L : ushort.MaxValue;
+                for (var i = 0; i < to.Length; i++)
+                {
+                    to[i] = from[start + i] & mask;
+                }
+            }
+            else if (type == typeof(sbyte[]) || type == typeof(byte[]))
+            {
+                var from = (sbyte[])items;
+                var mask = type == typeof(sbyte[]) ? -1L : byte.MaxValue;
+                for (var i = 0; i < to.Length; i++)
+                {
+                    to[i] = from[start + i] & mask;
+                }
+            }
+            else
+            {
+                return type == typeof(System.Collections.Generic.List<object>) && ReadBoxed((System.Collections.Generic.List<object>)items, start, to);
+            }
+
+            return true;
+        }
+
+        private static bool ReadBoxed(System.Collections.Generic.List<object> items, int start, long[] to)
+        {
+            for (var i = 0; i < to.Length; i++)
+            {
+                if (!(items[start + i] is long))
+                {
+                    return false;
+                }
+
+                to[i] = (long)items[start + i];
+            }
+
+            return true;
+        }
+
+        private static bool AreWithin(long[] numbers, long least, long most)
+        {
+            foreach (var number in numbers)
+            {
+                if (number < least || number > most)
+                {
+                    return false;
+                }
+            }
+
+            return true;
+        }
+
+        // Here, `is` ignores the sign on purpose: the bits are the same.
+        private static void Write(long[] from, System.Array target, int start)
+        {
+            if (target is long[])
+            {
+                var to = (long[])target;
+                for (var i = 0; i < from.Length; i++)
+                {
+                    to[start + i] = from[i];
+                }
+            }
+            else if (target is int[])
+            {
+                var to = (int[])target;
+                for (var i = 0; i < from.Length; i++)
+                {
+                    to[start + i] = unchecked((int)from[i]);
+                }
+            }
+            else if (target is short[])
+            {
+                var to = (short[])target;
+                for (var i = 0; i < from.Length; i++)
+                {
+                    to[start + i] = unchecked((short)from[i]);
+                }
+            }
+            else if (target is sbyte[])
+            {
+                var to = (sbyte[])target;
+                for (var i = 0; i < from.Length; i++)
+                {
+                    to[start + i] = unchecked((sbyte)from[i]);
+                }
+            }
+            else if (target is double[])
+            {
+                System.Array.ConvertAll(from, number => (double)number).CopyTo(target, start);
+            }
+            else
+            {
+                System.Array.ConvertAll(from, number => (float)number).CopyTo(target, start);
+            }
         }
     }
 
@@ -4064,6 +4691,16 @@ public sealed class Zhit : System.IDisposable
             }
         }
 
+        // Nobody else has a result's array, so a slice can wrap it without a copy.
+        public static T ToResult<T>(object value, string method)
+        {
+            var marker = value as Marker;
+            var target = value is System.Array || (marker != null && marker.Kind == "ndarray") ? Target.Of(typeof(T)) : null;
+            var items = target == null || !target.WrapsArray ? null : (marker == null ? value : Dtype.Unpack(marker)) as System.Array;
+            var fits = items != null && items.GetType().GetElementType() == target.ItemType;
+            return fits ? (T)target.Collect(items) : To<T>(value, "the result of ", method);
+        }
+
         // Returns null unless the value is a dictionary, or has fields.
         public static System.Collections.Generic.List<System.Collections.Generic.KeyValuePair<object, object>> PairsOf(object value)
         {
@@ -4282,7 +4919,12 @@ public sealed class Zhit : System.IDisposable
             var list = Target.Of(type);
             if (list.ItemType != null)
             {
-                return list.Collect(ToArray(items, list.ItemType));
+                if (items.GetType().GetElementType() != list.ItemType)
+                {
+                    return list.Collect(Recasting.To(items, list.ItemType) ?? ToArray(items, list.ItemType));
+                }
+
+                return list.Collect(list.WrapsArray || type.IsArray ? (System.Array)((System.Array)items).Clone() : (System.Array)items);
             }
 
             var tuple = TupleType.Of(type);
@@ -4297,11 +4939,6 @@ public sealed class Zhit : System.IDisposable
 
         private static System.Array ToArray(System.Collections.IList items, System.Type itemType)
         {
-            if (items.GetType().GetElementType() == itemType)
-            {
-                return (System.Array)((System.Array)items).Clone();
-            }
-
             var array = System.Array.CreateInstance(itemType, items.Count);
             for (var i = 0; i < items.Count; i++)
             {
@@ -4387,6 +5024,7 @@ public sealed class Zhit : System.IDisposable
         public readonly System.Type ItemType; // Null unless a list can become this type.
         public readonly System.Type Concrete; // The Dictionary that implements this type, or null.
         public readonly System.Type[] Arguments;
+        public readonly bool WrapsArray; // Whether Collect uses the array itself for a slice, where a list would copy it.
 
         private const int MaxTypes = 256; // Bounds IsTyped, because a recursive generic record can expand to endlessly many types.
 
@@ -4403,8 +5041,8 @@ public sealed class Zhit : System.IDisposable
             Plain = System.Nullable.GetUnderlyingType(type) ?? type;
             Arguments = type.IsGenericType ? type.GetGenericArguments() : System.Type.EmptyTypes;
             Concrete = Implement(type, typeof(System.Collections.Generic.Dictionary<,>));
-            var wrapsArray = type.IsGenericType && (Conversion.IsMemory(type) || type.GetGenericTypeDefinition() == typeof(System.ArraySegment<>));
-            var collection = wrapsArray ? type : Implement(type, typeof(System.Collections.Generic.List<>)) ?? Implement(type, typeof(System.Collections.Generic.HashSet<>));
+            WrapsArray = type.IsGenericType && (Conversion.IsMemory(type) || type.GetGenericTypeDefinition() == typeof(System.ArraySegment<>));
+            var collection = WrapsArray ? type : Implement(type, typeof(System.Collections.Generic.List<>)) ?? Implement(type, typeof(System.Collections.Generic.HashSet<>));
             if (collection != null)
             {
                 ItemType = Arguments[0];
@@ -5447,6 +6085,12 @@ public sealed class Zhit : System.IDisposable
             }
         }
 
+        // Finds a parameter by its name, or else by its index. Returns null if there is none.
+        public Parameter ParameterAt(int place, string keyword)
+        {
+            return keyword == null ? Parameters.ElementAtOrDefault(place) : Parameters.Find(one => one.Name == keyword);
+        }
+
         // Returns whether the lines differ only in their owners.
         public bool IsLike(Signature other)
         {
@@ -5521,6 +6165,16 @@ public sealed class Zhit : System.IDisposable
         public Shape Item
         {
             get { return Items[Items.Length - 1]; }
+        }
+
+        public Shape WithoutOption
+        {
+            get { return Kind == "?" ? Item.WithoutOption : this; }
+        }
+
+        public bool IsNumber
+        {
+            get { return Kind == "double" || Kind == "float" || Kind == "int" || Kind == "int64" || Kind == "int16" || Kind == "uint8"; }
         }
 
         private static System.Collections.Generic.IEnumerable<string> Split(string list)
@@ -5673,11 +6327,35 @@ public sealed class Zhit : System.IDisposable
         // Adds the kinds of a type and of all its parts.
         public void CollectKinds(Shape shape, System.Collections.Generic.HashSet<string> kinds)
         {
-            var record = kinds.Add(shape.Kind) ? Records.Find(one => one.Name == shape.Kind) : null;
-            foreach (var part in record == null ? shape.Items : record.Parameters.Select(field => field.Shape))
+            foreach (var part in kinds.Add(shape.Kind) ? PartsOf(shape) : shape.Items)
             {
                 CollectKinds(part, kinds);
             }
+        }
+
+        // Returns whether a list of more than `least` numbers, nested this deep in a parameter, can only be meant for a numeric array.
+        public bool TakesNumbersAsArray(Shape parameter, int depth, int least)
+        {
+            var shapes = new System.Collections.Generic.List<Shape> { parameter.WithoutOption };
+            for (var level = 0; level < depth; level++)
+            {
+                shapes = shapes.SelectMany(PartsOf).Select(part => part.WithoutOption).Distinct().ToList();
+            }
+
+            var lists = shapes.FindAll(shape => shape.Kind == "[]" || shape.Kind == "set<>" ? MayBeNumber(shape.Item.WithoutOption)
+                : shape.Items.Length > least || Enums.Exists(one => one.IsFlags && one.Name == shape.Kind));
+            return lists.Count > 0 && lists.TrueForAll(shape => shape.Kind == "[]" && shape.Item.IsNumber);
+        }
+
+        private bool MayBeNumber(Shape shape)
+        {
+            return shape.IsNumber || shape.Kind == "timedelta" || shape.Kind == "datetime" || Enums.Exists(one => one.Name == shape.Kind);
+        }
+
+        private System.Collections.Generic.IEnumerable<Shape> PartsOf(Shape shape)
+        {
+            var record = Records.Find(one => one.Name == shape.Kind);
+            return record == null ? shape.Items : record.Parameters.Select(field => field.Shape);
         }
 
         private static System.Collections.Generic.List<Signature> Parse(object list)
@@ -6738,12 +7416,12 @@ public sealed class Zhit : System.IDisposable
 
         // Whether to transfer an array in place. Copying a small one is cheaper than an extra system call, and the streams of .NET Framework accept only
         // byte[].
-        public static bool Suits(System.Array items)
+        public static bool Suits(System.Array items, int bytes)
         {
 #if NET
-            return System.Buffer.ByteLength(items) > PieceBytes;
+            return items != null && bytes > PieceBytes;
 #else
-            return items.GetType() == typeof(byte[]) && items.Length > PieceBytes;
+            return items != null && items.GetType() == typeof(byte[]) && bytes > PieceBytes;
 #endif
         }
 
@@ -6823,6 +7501,12 @@ public sealed class Zhit : System.IDisposable
 
         public bool HasBegun { get; set; }
 
+        // Whether the sender has taken the Hit's turn already, and releases it itself.
+        public bool HasTurn { get; set; }
+
+        // Whether the client sends this on its own. The numbers in Lost then omit it.
+        public bool IsHidden { get; set; }
+
         // The latest task that reads the request's stream, or null.
         public System.Threading.Tasks.Task Sender { get; set; }
 
@@ -6830,6 +7514,7 @@ public sealed class Zhit : System.IDisposable
         public void Abandon()
         {
             _isAbandoned = true;
+            Request.StopReading();
         }
 
         public void ThrowIfAbandoned()
@@ -6862,7 +7547,7 @@ public sealed class Zhit : System.IDisposable
 #endif
 
         private readonly System.ArraySegment<byte> _first;
-        private readonly System.Collections.Generic.List<System.Array> _buffers;
+        private readonly System.Collections.Generic.List<Payload> _buffers;
         private readonly System.IO.Stream _source;
         private readonly long _arrayBytes;
         private readonly System.Collections.Generic.List<byte[]> _kept; // The frames of a stream, for the next listener.
@@ -6875,14 +7560,15 @@ public sealed class Zhit : System.IDisposable
         private int _part; // 0 for the first bytes, and from 1 for the buffers.
         private int _position; // In this part.
         private volatile bool _isCutByCancel;
+        private bool _isOver; // Guarded by _buffers.
 
-        public Outgoing(System.ArraySegment<byte> first, System.Collections.Generic.List<System.Array> buffers, System.IO.Stream source, bool isCutByCancel)
+        public Outgoing(System.ArraySegment<byte> first, System.Collections.Generic.List<Payload> buffers, System.IO.Stream source, bool isCutByCancel)
         {
             _first = first;
             _buffers = buffers;
             _source = source;
             _isCutByCancel = isCutByCancel;
-            _arrayBytes = first.Count + (buffers == null ? 0 : buffers.Sum(buffer => (long)System.Buffer.ByteLength(buffer)));
+            _arrayBytes = first.Count + (buffers == null ? 0 : buffers.Sum(buffer => buffer.Bytes));
             _kept = source == null ? null : new System.Collections.Generic.List<byte[]>();
         }
 
@@ -6991,6 +7677,18 @@ public sealed class Zhit : System.IDisposable
             return frame;
         }
 
+        // An aborted call returns without waiting for its sender, and the caller may then free native memory. So the sender must not read it any more.
+        public void StopReading()
+        {
+            if (_buffers != null)
+            {
+                lock (_buffers)
+                {
+                    _isOver = true;
+                }
+            }
+        }
+
         public void ReleaseMemory()
         {
 #if NET
@@ -7014,22 +7712,40 @@ public sealed class Zhit : System.IDisposable
         // Returns how many bytes it has copied into the frame.
         private int TakeFromPart(int offset, int room)
         {
-            var part = _part == 0 ? _first.Array : _buffers[_part - 1];
-            var left = (_part == 0 ? _first.Count : System.Buffer.ByteLength(part)) - _position;
-            var isInPlace = !IsShort && Block.Suits(part);
+            var payload = _part == 0 ? null : _buffers[_part - 1];
+            var part = payload == null ? new Block(_first.Array, 0, _first.Count) : payload.InArray;
+            var left = (payload == null ? _first.Count : (int)payload.Bytes) - _position;
+            var isInPlace = !IsShort && Block.Suits(part.Items, part.Count);
             var count = System.Math.Min(left, isInPlace ? InPlaceBytes : room);
             if (isInPlace)
             {
-                _rest = new Block(part, _position, count);
+                _rest = new Block(part.Items, part.Offset + _position, count);
+            }
+            else if (part.Items != null || payload == null)
+            {
+                System.Buffer.BlockCopy(part.Items, part.Offset + _position, _frame, offset, count);
             }
             else
             {
-                System.Buffer.BlockCopy(part, _position, _frame, offset, count);
+                CopyBorrowed(payload, offset, count);
             }
 
             _position = count == left ? 0 : _position + count;
             _part += count == left ? 1 : 0;
             return isInPlace ? 0 : count;
+        }
+
+        private void CopyBorrowed(Payload payload, int offset, int count)
+        {
+            lock (_buffers)
+            {
+                if (_isOver)
+                {
+                    throw new System.OperationCanceledException();
+                }
+
+                payload.CopyTo(_position, _frame, offset, count);
+            }
         }
 
         private Block Seal(bool isLast, int filled)
@@ -7407,7 +8123,7 @@ public sealed class Zhit : System.IDisposable
             }
             else if (type == 'X')
             {
-                throw _hit._over = new Lost(code(), text(20), number(4), number(12));
+                throw _hit._over = _hit.NewLost(code(), text(20), number(4), number(12));
             }
 
             return type == 'F' ? new Failed(code(), text(4)) : null;
@@ -7439,7 +8155,7 @@ public sealed class Zhit : System.IDisposable
         private Lost Lose(string reason)
         {
             reason += _hasSent ? ": this request may have run" : ": this request did not run";
-            var lost = new Lost(ConnectionFailed, reason, _number - 1, _hasSent ? _number : _number - 1);
+            var lost = _hit.NewLost(ConnectionFailed, reason, _number - 1, _hasSent ? _number : _number - 1);
             _hit._over = lost;
             return lost;
         }

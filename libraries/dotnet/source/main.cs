@@ -124,6 +124,10 @@ public sealed class Zhit : IDisposable
 
     // #include "calls/Dtype.cs"
 
+    // #include "calls/Payload.cs"
+
+    // #include "calls/Recasting.cs"
+
     // #include "calls/TupleType.cs"
 
     // #include "calls/EnumType.cs"

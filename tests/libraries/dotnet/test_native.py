@@ -2,7 +2,7 @@
 
 import fixtures
 import pytest
-from common import tcp_listener
+from common import class_worker, tcp_listener
 
 pytestmark = pytest.mark.needs("dotnet", "c++")
 
@@ -39,3 +39,12 @@ def test_a_right_interface_calls_the_server_and_a_wrong_one_gets_a_list_of_diffe
 def test_columns_match_json_and_large_arrays_survive_frames_of_any_size(site, runtime):
     site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "c/records.cpp"))
     assert site.run(*fixtures.dotnet("Values", runtime), tcp_listener(site, "--wait", "30s")) == "done\n"
+
+
+@pytest.mark.parametrize("runtime", ["dotnet", pytest.param("mono", marks=[pytest.mark.release, pytest.mark.needs("mono")])])
+def test_numbers_travel_in_bulk_and_arrive_unchanged(site, runtime):
+    site.write("shows.py", "class Shows:\n    def show(self, value):\n        return repr(value)")
+    site.worker("--pool", "cpp", "--server", "--", fixtures.c(fixtures.TESTS / "c/large_values.cpp"))
+    class_worker(site, "shows:Shows", "--pool", "python")
+    addresses = [tcp_listener(site, "--pool", pool, "--wait", "30s") for pool in ("cpp", "python")]
+    assert site.run(*fixtures.dotnet("Numbers", runtime), *addresses) == "done\n"

@@ -17,6 +17,7 @@ private volatile bool _hasNativeObjects;
 private volatile Connection _connection;
 private volatile string _abortReason;
 private long _asked;
+private List<long> _hidden; // The numbers of the requests with IsHidden, or null.
 private Exception _over;
 
 /// <summary>Prepares a Hit. It connects and takes a slot at its first request.</summary>

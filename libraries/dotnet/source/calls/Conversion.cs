@@ -13,6 +13,16 @@ private static class Conversion
         }
     }
 
+    // Nobody else has a result's array, so a slice can wrap it without a copy.
+    public static T ToResult<T>(object value, string method)
+    {
+        var marker = value as Marker;
+        var target = value is Array || (marker != null && marker.Kind == "ndarray") ? Target.Of(typeof(T)) : null;
+        var items = target == null || !target.WrapsArray ? null : (marker == null ? value : Dtype.Unpack(marker)) as Array;
+        var fits = items != null && items.GetType().GetElementType() == target.ItemType;
+        return fits ? (T)target.Collect(items) : To<T>(value, "the result of ", method);
+    }
+
     // Returns null unless the value is a dictionary, or has fields.
     public static List<KeyValuePair<object, object>> PairsOf(object value)
     {
@@ -231,7 +241,12 @@ private static class Conversion
         var list = Target.Of(type);
         if (list.ItemType != null)
         {
-            return list.Collect(ToArray(items, list.ItemType));
+            if (items.GetType().GetElementType() != list.ItemType)
+            {
+                return list.Collect(Recasting.To(items, list.ItemType) ?? ToArray(items, list.ItemType));
+            }
+
+            return list.Collect(list.WrapsArray || type.IsArray ? (Array)((Array)items).Clone() : (Array)items);
         }
 
         var tuple = TupleType.Of(type);
@@ -246,11 +261,6 @@ private static class Conversion
 
     private static Array ToArray(IList items, Type itemType)
     {
-        if (items.GetType().GetElementType() == itemType)
-        {
-            return (Array)((Array)items).Clone();
-        }
-
         var array = Array.CreateInstance(itemType, items.Count);
         for (var i = 0; i < items.Count; i++)
         {

@@ -2,6 +2,10 @@
 private sealed class JsonWriter
 {
     private const int FirstBytes = 128;
+    private const long MaxPlainInteger = (1L << 53) - 1;
+#if NET
+    private const int NumberBytes = 32; // Enough for any long or double.
+#endif
 
     private byte[] _bytes = new byte[FirstBytes];
     private int _count;
@@ -37,21 +41,55 @@ private sealed class JsonWriter
 
     public JsonWriter Integer(long number)
     {
+#if NET
+        Span<byte> text = stackalloc byte[NumberBytes];
+        int length;
+        System.Buffers.Text.Utf8Formatter.TryFormat(number, text, out length);
+        return Copy(text.Slice(0, length));
+#else
         return Raw(number.ToString(CultureInfo.InvariantCulture));
+#endif
     }
 
-    public JsonWriter Finite(double number)
+    // This and the next two methods write a marker if JSON cannot hold the number.
+    public JsonWriter Signed(long number)
     {
+        return number >= -MaxPlainInteger && number <= MaxPlainInteger ? Integer(number)
+            : Hexadecimal(number < 0 ? "-" : "", unchecked((ulong)(number < 0 ? -number : number)));
+    }
+
+    public JsonWriter Unsigned(ulong number)
+    {
+        return number <= MaxPlainInteger ? Integer((long)number) : Hexadecimal("", number);
+    }
+
+    public JsonWriter Real(double number)
+    {
+        if (double.IsNaN(number) || double.IsInfinity(number))
+        {
+            return Begin("float").Text(double.IsNaN(number) ? "nan" : number > 0 ? "inf" : "-inf").Raw("}");
+        }
+
         if (number == 0)
         {
             return Raw(BitConverter.DoubleToInt64Bits(number) < 0 ? "-0.0" : "0.0"); // .NET Framework omits this sign.
         }
 #if NET
-        var text = number.ToString("R", CultureInfo.InvariantCulture);
+        Span<byte> text = stackalloc byte[NumberBytes];
+        int length;
+        System.Buffers.Text.Utf8Formatter.TryFormat(number, text, out length); // The shortest text that gives the same number.
+        text = text.Slice(0, length);
+        return Copy(text).Raw(text.IndexOfAny((byte)'.', (byte)'E') < 0 ? ".0" : "");
 #else
         var text = number.ToString("G17", CultureInfo.InvariantCulture); // Here, "R" can lose the last bit.
-#endif
         return Raw(text).Raw(text.IndexOf('.') < 0 && text.IndexOf('E') < 0 ? ".0" : "");
+#endif
+    }
+
+    // Writes a marker up to its content.
+    public JsonWriter Begin(string kind)
+    {
+        return Raw("{\"$\":\"").Raw(kind).Raw("\",\"v\":");
     }
 
     public JsonWriter Text(string text)
@@ -76,6 +114,21 @@ private sealed class JsonWriter
         Utf8(text, start, text.Length - start);
         return Raw("\"");
     }
+
+    private JsonWriter Hexadecimal(string sign, ulong size)
+    {
+        return Begin("int").Text(sign + size.ToString("x", CultureInfo.InvariantCulture)).Raw("}");
+    }
+
+#if NET
+    private JsonWriter Copy(ReadOnlySpan<byte> json)
+    {
+        Reserve(json.Length);
+        json.CopyTo(_bytes.AsSpan(_count));
+        _count += json.Length;
+        return this;
+    }
+#endif
 
     private void Utf8(string text, int start, int count)
     {

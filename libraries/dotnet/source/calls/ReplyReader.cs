@@ -46,7 +46,8 @@ private sealed class ReplyReader : Incoming
         }
 
         var next = _fullBuffers < _buffers.Length ? _buffers[_fullBuffers] : null;
-        Room = next != null && Block.Suits(next) ? new Block(next, _filledBytes, Buffer.ByteLength(next) - _filledBytes) : default(Block);
+        Room = next != null && Block.Suits(next, Buffer.ByteLength(next))
+            ? new Block(next, _filledBytes, Buffer.ByteLength(next) - _filledBytes) : default(Block);
     }
 
     // Throws if the reply is invalid, or has an error.

@@ -29,8 +29,7 @@ private static object NumberOf(object member)
 private HashSet<string> KindsOfParameter()
 {
     var method = Binding != null && Binding.Catalog.IsNative && Binding.Catalog.Enums.Count > 0 ? Binding.Signature : null;
-    var parameter = method == null ? null
-        : _keyword == null ? method.Parameters.ElementAtOrDefault(_place) : method.Parameters.Find(one => one.Name == _keyword);
+    var parameter = method == null ? null : method.ParameterAt(_place, _keyword);
     return parameter == null || parameter.Shape == null ? null : parameter.KindsIn(Binding.Catalog);
 }
 

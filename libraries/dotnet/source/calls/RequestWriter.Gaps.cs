@@ -1,11 +1,15 @@
-// Arrays such as float[] go to a C server as raw buffers, but to a Python class as lists. The JSON has placeholders (gaps) for them until the kind of
-// server is known. Serialising the arguments a second time instead would run their enumerators twice.
+// Some numbers go to a C server as raw buffers, but to a Python class as lists: arrays such as float[], and collections such as List<double>. The
+// JSON has placeholders (gaps) for them until the server is known. Serialising the arguments a second time instead would run their enumerators twice.
 private const int FewItems = 4096; // Sending this many numbers as JSON is faster than asking for the signatures.
+private const int ShortList = 32; // A collection up to this length is always JSON.
 
 private List<Gap> _gaps;
 private long _itemsInGaps;
 
-public bool NeedsCatalog { get; private set; }
+public bool WantsCatalog
+{
+    get { return _gaps != null && _itemsInGaps > FewItems; }
+}
 
 public void FillGaps(Catalog catalog)
 {
@@ -14,11 +18,10 @@ public void FillGaps(Catalog catalog)
         return;
     }
 
-    var draft = _json.Bytes.Array;
-    var length = _json.Bytes.Count;
+    var draft = _json.Bytes;
     try
     {
-        Rewrite(draft, length, catalog.IsNative);
+        Rewrite(draft, catalog, catalog.IsNative);
     }
     catch (ArgumentException)
     {
@@ -27,39 +30,69 @@ public void FillGaps(Catalog catalog)
             throw;
         }
 
-        Rewrite(draft, length, true); // A Python class gets lists, unless they exceed MaxLineBytes.
+        Rewrite(draft, catalog, true); // A Python class gets arrays as lists, unless they exceed MaxLineBytes.
     }
+
+    _gaps = null;
 }
 
-private void Rewrite(byte[] draft, int length, bool isRaw)
+private void Rewrite(ArraySegment<byte> draft, Catalog catalog, bool areArraysRaw)
 {
     var start = 0;
+    var asked = default(Gap);
+    var isListRaw = false;
     _json = new JsonWriter();
     foreach (var gap in _gaps)
     {
-        _json.Copy(draft, start, gap.Offset - start);
+        _json.Copy(draft.Array, start, gap.Offset - start);
         _position = gap.Argument;
         start = gap.Offset + 1;
-        if (isRaw)
+        if (gap.IsList && (gap.Argument != asked.Argument || gap.Depth != asked.Depth)) // The rows of a matrix need only one answer.
         {
-            WriteNumbers(gap.Numbers, Dtype.OfNumbers(gap.Numbers.GetType()));
+            asked = gap;
+            isListRaw = DeclaresArray(catalog, gap);
+        }
+
+        if (gap.IsList ? isListRaw : areArraysRaw)
+        {
+            WriteNumbers(gap.IsList ? gap.Numbers.WithNansOfJson() : gap.Numbers);
         }
         else
         {
-            WriteList(gap.Numbers, 0);
+            gap.Numbers.WriteAsJson(_json);
         }
     }
 
-    _json.Copy(draft, start, length - start);
+    _json.Copy(draft.Array, start, draft.Count - start);
 }
 
-private void WriteFurtherNumbers(Array numbers, int depth)
+// A call by name does not know the class of its handle, so all methods with this name must agree.
+private bool DeclaresArray(Catalog catalog, Gap gap)
+{
+    var methods = Binding != null && Binding.Catalog == catalog && Binding.Signature != null ? new List<Signature> { Binding.Signature }
+        : catalog.Methods.SelectMany(group => group).Where(one => one.Name == _name && (one.Owner.Length > 0) == _hasTarget).ToList();
+    return catalog.IsNative && catalog.HasExactTypes && methods.Count > 0 && methods.TrueForAll(method =>
+    {
+        var parameter = method.ParameterAt(gap.Place, gap.Keyword);
+        return parameter != null && parameter.Shape != null && catalog.TakesNumbersAsArray(parameter.Shape, gap.Depth, ShortList);
+    });
+}
+
+private void WriteFurtherNumbers(Payload numbers, bool isList, int depth)
 {
     CheckDepth(depth);
-    _itemsInGaps += numbers.Length;
-    NeedsCatalog = NeedsCatalog || (_itemsInGaps > FewItems && _hit.KnownCatalog() == null);
+    if (isList && numbers.Count <= ShortList)
+    {
+        numbers.WriteAsJson(_json);
+        return;
+    }
+
+    _itemsInGaps += numbers.Count;
     _gaps = _gaps ?? new List<Gap>();
-    _gaps.Add(new Gap { Offset = _json.Bytes.Count, Argument = _position, Numbers = numbers });
+    _gaps.Add(new Gap
+    {
+        Offset = _json.Bytes.Count, Argument = _position, Place = _place, Keyword = _keyword, Depth = depth, Numbers = numbers, IsList = isList,
+    });
     _json.Raw("?");
 }
 
@@ -67,5 +100,9 @@ private struct Gap
 {
     public int Offset;
     public int Argument;
-    public Array Numbers;
+    public int Place;
+    public string Keyword;
+    public int Depth;
+    public Payload Numbers;
+    public bool IsList;
 }

@@ -21,10 +21,10 @@ private void Write(object value, int depth)
             break;
         case TypeCode.Single:
         case TypeCode.Double:
-            WriteDouble(Convert.ToDouble(value, culture));
+            _json.Real(Convert.ToDouble(value, culture));
             break;
         case TypeCode.UInt64:
-            WriteInteger(false, Convert.ToUInt64(value, culture));
+            _json.Unsigned(Convert.ToUInt64(value, culture));
             break;
         case TypeCode.Decimal:
             Begin("decimal").Text(Convert.ToString(value, culture)).Raw("}");
@@ -36,13 +36,13 @@ private void Write(object value, int depth)
             WriteObject(Unwrap(value), depth);
             break;
         default:
-            var number = Convert.ToInt64(value, culture);
-            WriteInteger(number < 0, unchecked((ulong)(number < 0 ? -number : number)));
+            _json.Signed(Convert.ToInt64(value, culture));
             break;
     }
 }
 
-// Returns the handle behind an interface, or the items of a Memory<T> as an array. .NET Framework has that type only in a package.
+// Returns the handle behind an interface, or the items of a Memory<T> as an array unless Payload takes it. .NET Framework has that type only in
+// a package.
 private object Unwrap(object value)
 {
     var remote = Proxy.RemoteOf(value);
@@ -51,28 +51,21 @@ private object Unwrap(object value)
         throw Refusal("it stands for the server, not for a handle");
     }
 
-    var isMemory = value is ValueType && Conversion.IsMemory(value.GetType());
+    var isMemory = value is ValueType && Conversion.IsMemory(value.GetType()) && Dtype.OfContainer(value.GetType()) == null;
     return remote != null ? remote.Handle : isMemory ? value.GetType().GetMethod("ToArray").Invoke(value, null) : value;
 }
 
 private void WriteObject(object value, int depth)
 {
     var type = value.GetType(); // For `is`, a uint[] would count as an int[].
-    if (type == typeof(byte[]))
+    var dtype = Dtype.OfContainer(type);
+    if (dtype != null)
     {
-        Begin("bytes").Integer(AddBuffer((Array)value, 1)).Raw("}");
+        WritePayload(dtype.Take(value, MayBorrow && _enumerators == 0), type, depth);
     }
     else if (type == typeof(Handle))
     {
         Begin("handle").Integer(((Handle)value).Lease.NumberIn(_hit)).Raw("}");
-    }
-    else if (Dtype.OfArray(type) != null)
-    {
-        WriteNumbers((Array)value, Dtype.OfArray(type));
-    }
-    else if (Dtype.OfNumbers(type) != null)
-    {
-        WriteFurtherNumbers((Array)value, depth);
     }
     else if (type == typeof(Marker))
     {
@@ -109,10 +102,6 @@ private void WriteCollection(object value, int depth)
     {
         WriteDictionary(Conversion.PairsOf(value), depth);
     }
-    else if (value is ArraySegment<byte>)
-    {
-        Write(((ArraySegment<byte>)value).ToArray(), depth);
-    }
     else if (value is Array && ((Array)value).Rank > 1)
     {
         throw Refusal("the array has several dimensions; use an array of arrays");
@@ -141,35 +130,11 @@ private void WriteCollection(object value, int depth)
     }
 }
 
-private void WriteInteger(bool isNegative, ulong size)
-{
-    if (size <= MaxPlainInteger)
-    {
-        _json.Integer(isNegative ? -(long)size : (long)size);
-    }
-    else
-    {
-        Begin("int").Text((isNegative ? "-" : "") + size.ToString("x", CultureInfo.InvariantCulture)).Raw("}");
-    }
-}
-
-private void WriteDouble(double number)
-{
-    if (double.IsNaN(number) || double.IsInfinity(number))
-    {
-        Begin("float").Text(double.IsNaN(number) ? "nan" : number > 0 ? "inf" : "-inf").Raw("}");
-    }
-    else
-    {
-        _json.Finite(number);
-    }
-}
-
 private void WriteText(string text)
 {
     if (text.Length > LongTextChars)
     {
-        Begin("str").Integer(AddBuffer(LooseUtf8.Encode(text), 1)).Raw("}");
+        Begin("str").Integer(AddBuffer(Dtype.Byte.Take(LooseUtf8.Encode(text), true))).Raw("}");
     }
     else
     {
@@ -177,15 +142,35 @@ private void WriteText(string text)
     }
 }
 
-private void WriteNumbers(Array numbers, Dtype dtype)
+// A Memory<T> travels like a T[]. An ArraySegment<T> travels like a list, except for bytes.
+private void WritePayload(Payload payload, Type type, int depth)
 {
-    Begin("ndarray").Integer(AddBuffer(numbers, dtype.Size));
-    _json.Raw(",\"dtype\":").Text(dtype.Name).Raw(",\"shape\":[").Integer(numbers.Length).Raw("]}");
+    var isList = !(type.IsArray || Conversion.IsMemory(type) || type == typeof(ArraySegment<byte>));
+    if (!isList && payload.Dtype == Dtype.Byte)
+    {
+        Begin("bytes").Integer(AddBuffer(payload)).Raw("}");
+    }
+    else if (!isList && payload.Dtype.IsAlwaysRaw)
+    {
+        WriteNumbers(payload);
+    }
+    else
+    {
+        WriteFurtherNumbers(payload, isList, depth);
+    }
+}
+
+private void WriteNumbers(Payload numbers)
+{
+    Begin("ndarray").Integer(AddBuffer(numbers));
+    _json.Raw(",\"dtype\":").Text(numbers.Dtype.Name).Raw(",\"shape\":[").Integer(numbers.Count).Raw("]}");
 }
 
 private void WriteList(IEnumerable items, int depth)
 {
     CheckDepth(depth);
+    var isLazy = !(items is ICollection);
+    _enumerators += isLazy ? 1 : 0;
     _json.Raw("[");
     foreach (var item in items)
     {
@@ -194,6 +179,7 @@ private void WriteList(IEnumerable items, int depth)
     }
 
     _json.Raw("]");
+    _enumerators -= isLazy ? 1 : 0;
 }
 
 private void WriteDictionary(List<KeyValuePair<object, object>> pairs, int depth)
@@ -253,7 +239,7 @@ private void WriteMarker(Marker marker, int depth)
     Begin(marker.Kind);
     if (marker.Value is byte[])
     {
-        _json.Integer(AddBuffer((byte[])marker.Value, 1));
+        _json.Integer(AddBuffer(Dtype.Byte.Take(marker.Value, true)));
     }
     else if (marker.Value is string)
     {
@@ -273,8 +259,7 @@ private void WriteMarker(Marker marker, int depth)
     _json.Raw("}");
 }
 
-// Writes a marker up to its content.
 private JsonWriter Begin(string kind)
 {
-    return _json.Raw("{\"$\":\"").Raw(kind).Raw("\",\"v\":");
+    return _json.Begin(kind);
 }

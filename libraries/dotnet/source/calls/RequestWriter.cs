@@ -1,26 +1,28 @@
 // Turns the arguments of a call into a request.
 private sealed class RequestWriter
 {
-    private const long MaxPlainInteger = (1L << 53) - 1;
     private const int LongTextChars = 16384; // Longer text travels in a buffer.
 
     private static readonly string[] IntegerKinds = { "int", "int64", "int16", "uint8" };
 
     private readonly Zhit _hit;
     private readonly string _name;
+    private readonly bool _hasTarget;
     private JsonWriter _json = new JsonWriter();
-    private List<Array> _buffers;
+    private List<Payload> _buffers;
     private long _bufferBytes;
     private bool _hasToken;
     private int _position; // The 1-based position of the argument being written.
     private int _place; // That argument's index in `args`, if it is positional.
     private string _keyword; // That argument's name, if it has one.
+    private int _enumerators; // The lazy sequences around the current value. They may refill one buffer for each item, so it must be copied.
     private bool _acceptsTypes;
 
     public RequestWriter(Zhit hit, string key, string name, Lease target)
     {
         _hit = hit;
         _name = name;
+        _hasTarget = target != null;
         _json.Raw("{\"").Raw(key).Raw("\":").Text(name);
         if (target != null)
         {
@@ -43,6 +45,9 @@ private sealed class RequestWriter
 
     // Whether the whole result will be converted to declared types, which allows internal forms such as Table until then.
     public bool IsTyped { get; set; }
+
+    // Whether slices and lists may be sent without a copy. After starting an asynchronous call, a caller may refill them before it awaits.
+    public bool MayBorrow { get; set; }
 
     // Null unless the call comes from an interface.
     public Binding Binding { get; set; }
@@ -121,7 +126,7 @@ private sealed class RequestWriter
 
         if (_buffers != null)
         {
-            AddNumbers("buffers", _buffers.Select(buffer => (long)Buffer.ByteLength(buffer)));
+            AddNumbers("buffers", _buffers.Select(buffer => buffer.Bytes));
         }
 
         return new Outgoing(_json.Raw("}\n").Bytes, _buffers, Source, Source != null);
@@ -224,11 +229,11 @@ private sealed class RequestWriter
     // #include "calls/RequestWriter.Enums.cs"
 
     // Returns the index of the buffer.
-    private int AddBuffer(Array items, int itemBytes)
+    private int AddBuffer(Payload items)
     {
-        _buffers = _buffers ?? new List<Array>();
+        _buffers = _buffers ?? new List<Payload>();
         _buffers.Add(items);
-        _bufferBytes += items.LongLength * itemBytes;
+        _bufferBytes += items.Bytes;
         if (_bufferBytes > MaxBufferBytes || _buffers.Count > MaxBuffers)
         {
             throw Refusal(

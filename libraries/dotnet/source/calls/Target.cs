@@ -5,6 +5,7 @@ private sealed class Target
     public readonly Type ItemType; // Null unless a list can become this type.
     public readonly Type Concrete; // The Dictionary that implements this type, or null.
     public readonly Type[] Arguments;
+    public readonly bool WrapsArray; // Whether Collect uses the array itself for a slice, where a list would copy it.
 
     private const int MaxTypes = 256; // Bounds IsTyped, because a recursive generic record can expand to endlessly many types.
 
@@ -21,8 +22,8 @@ private sealed class Target
         Plain = Nullable.GetUnderlyingType(type) ?? type;
         Arguments = type.IsGenericType ? type.GetGenericArguments() : Type.EmptyTypes;
         Concrete = Implement(type, typeof(Dictionary<,>));
-        var wrapsArray = type.IsGenericType && (Conversion.IsMemory(type) || type.GetGenericTypeDefinition() == typeof(ArraySegment<>));
-        var collection = wrapsArray ? type : Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
+        WrapsArray = type.IsGenericType && (Conversion.IsMemory(type) || type.GetGenericTypeDefinition() == typeof(ArraySegment<>));
+        var collection = WrapsArray ? type : Implement(type, typeof(List<>)) ?? Implement(type, typeof(HashSet<>));
         if (collection != null)
         {
             ItemType = Arguments[0];

@@ -1,9 +1,17 @@
 // Only a call through an interface has a binding.
 private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] arguments, bool isAsync, Binding binding = null)
 {
-    var request = new RequestWriter(this, "method", NotNull(method, "method"), target) { IsTyped = Target<T>.IsTyped, Binding = binding };
+    var request = new RequestWriter(this, "method", NotNull(method, "method"), target)
+    {
+        IsTyped = Target<T>.IsTyped, Binding = binding, MayBorrow = !isAsync,
+    };
     request.AddArguments(arguments);
-    request.FillGaps(request.NeedsCatalog ? await ListAsync(isAsync, request.Token).ConfigureAwait(false) : _catalog ?? Catalog.None);
+    var catalog = request.WantsCatalog ? KnownCatalog() : _catalog ?? Catalog.None;
+    if (catalog != null)
+    {
+        request.FillGaps(catalog); // Otherwise RunCallAsync does.
+    }
+
     if (_mustAskForExit)
     {
         request.AskForExit();
@@ -23,7 +31,7 @@ private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] a
             throw new InvalidCastException("cannot use Into for the result of " + method + ": it is bytes, not pieces; use Call<byte[]>");
         }
 
-        return Conversion.To<T>(value, "the result of ", method);
+        return Conversion.ToResult<T>(value, method);
     }
     catch
     {
@@ -34,7 +42,7 @@ private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] a
 
 private async Task OpenInstanceAsync(object[] arguments, bool isAsync)
 {
-    var request = new RequestWriter(this, "do", "open", null);
+    var request = new RequestWriter(this, "do", "open", null) { MayBorrow = !isAsync };
     request.AddArguments(arguments);
     request.FillGaps(Catalog.None); // Only a Python class takes arguments here.
     if (request.Source != null || request.Into != null)
@@ -70,9 +78,17 @@ private async Task<ReplyReader> RunCallAsync(RequestWriter request, bool isAsync
     var released = _released.TakeAll();
     var reply = new ReplyReader(this, request.Into, request.IsTyped);
     Transfer transfer = null;
+    var hasTurn = false;
     try
     {
-        transfer = new Transfer(request.Finish(released), reply, request.Progress, isAsync, request.Token);
+        if (request.WantsCatalog) // Both requests share one turn, so that a later call cannot overtake this one.
+        {
+            await TakeTurnAsync(isAsync, request.Token).ConfigureAwait(false);
+            hasTurn = true;
+            request.FillGaps(KnownCatalog() ?? await ListWithinTurnAsync(isAsync, request.Token).ConfigureAwait(false));
+        }
+
+        transfer = new Transfer(request.Finish(released), reply, request.Progress, isAsync, request.Token) { HasTurn = hasTurn };
         await RunAsync(transfer).ConfigureAwait(false);
     }
     catch
@@ -83,6 +99,13 @@ private async Task<ReplyReader> RunCallAsync(RequestWriter request, bool isAsync
         }
 
         throw;
+    }
+    finally
+    {
+        if (hasTurn)
+        {
+            _turn.Release();
+        }
     }
 
     if (reply.IsSet("exit"))

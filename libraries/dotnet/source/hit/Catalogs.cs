@@ -59,7 +59,38 @@ private async Task<Catalog> AskCatalogAsync(bool withAnnotations, bool isAsync, 
 {
     var request = new RequestWriter(this, "do", "list", null) { Token = token };
     request.AcceptTypes(withAnnotations);
-    var reply = await ExchangeAsync(request, isAsync).ConfigureAwait(false);
+    return Remember(await ExchangeAsync(request, isAsync).ConfigureAwait(false));
+}
+
+// Asks for the signatures only to choose an encoding, so the caller must not notice: this releases no handles, and works without an answer.
+private async Task<Catalog> ListWithinTurnAsync(bool isAsync, CancellationToken token)
+{
+    var request = new RequestWriter(this, "do", "list", null);
+    request.AcceptTypes(false);
+    var reply = new ReplyReader(this, null, false);
+    try
+    {
+        var transfer = new Transfer(request.Finish(Array.Empty<long>()), reply, null, isAsync, token) { HasTurn = true, IsHidden = true };
+        await RunAsync(transfer).ConfigureAwait(false);
+        reply.Finish();
+        return Remember(reply);
+    }
+    catch (Raised)
+    {
+        return _catalog = Catalog.None;
+    }
+    catch (Failed)
+    {
+        return Catalog.None;
+    }
+    catch (InvalidDataException)
+    {
+        return Catalog.None;
+    }
+}
+
+private Catalog Remember(ReplyReader reply)
+{
     var catalog = new Catalog(reply.Decode("value"), reply.Json("records"), reply.Json("types"));
     if (Catalogs.Count >= MaxKnownServers)
     {

@@ -17,13 +17,13 @@ private Task<byte[]> RunInSpanAsync(Transfer transfer)
 // Code with an `isAsync` flag serves both blocking and asynchronous calls. If it is false, methods block and return a completed task.
 private async Task<byte[]> RunAsync(Transfer transfer)
 {
-    if (transfer.IsAsync)
+    if (transfer.HasTurn)
     {
-        await _turn.WaitAsync(transfer.Token).ConfigureAwait(false);
+        transfer.Token.ThrowIfCancellationRequested();
     }
     else
     {
-        _turn.Wait(transfer.Token);
+        await TakeTurnAsync(transfer.IsAsync, transfer.Token).ConfigureAwait(false);
     }
 
     var isOver = true;
@@ -33,6 +33,12 @@ private async Task<byte[]> RunAsync(Transfer transfer)
         ThrowIfOver();
         _asked++;
         transfer.HasBegun = true;
+        if (transfer.IsHidden)
+        {
+            _hidden = _hidden ?? new List<long>();
+            _hidden.Add(_asked);
+        }
+
         var failure = await (transfer.Request.HasStream ? AskWithStreamAsync(transfer) : AskAnyListenerAsync(transfer)).ConfigureAwait(false);
         isOver = false;
         if (failure != null && failure.Code == Cancelled && transfer.Token.IsCancellationRequested)
@@ -58,19 +64,40 @@ private async Task<byte[]> RunAsync(Transfer transfer)
         if (isOver) // A part of the reply may be unread, even after an exception such as ThreadAbortException.
         {
             var mayHaveRun = _connection == null ? _asked - 1 : _asked;
-            _over = _over ?? new Lost(ConnectionFailed, "the last request was interrupted before the end of its reply", _asked - 1, mayHaveRun);
+            _over = _over ?? NewLost(ConnectionFailed, "the last request was interrupted before the end of its reply", _asked - 1, mayHaveRun);
             Abort("the Hit is over");
         }
 
-        _turn.Release();
+        if (!transfer.HasTurn)
+        {
+            _turn.Release();
+        }
     }
+}
+
+private Task TakeTurnAsync(bool isAsync, CancellationToken token)
+{
+    if (isAsync)
+    {
+        return _turn.WaitAsync(token);
+    }
+
+    _turn.Wait(token);
+    return Task.CompletedTask;
+}
+
+// Takes the numbers of requests as the listener counts them.
+private Lost NewLost(int code, string reason, long answered, long mayHaveRun)
+{
+    Func<long, long> visible = number => number - (_hidden == null ? 0 : _hidden.Count(one => one <= number));
+    return new Lost(code, reason, visible(answered), visible(mayHaveRun));
 }
 
 private void ThrowIfOver()
 {
     if (_over == null && _abortReason != null)
     {
-        _over = new Lost(ConnectionFailed, _abortReason, _asked, _asked);
+        _over = NewLost(ConnectionFailed, _abortReason, _asked, _asked);
     }
 
     if (_over != null)

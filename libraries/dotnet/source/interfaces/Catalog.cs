@@ -70,11 +70,35 @@ private sealed class Catalog
     // Adds the kinds of a type and of all its parts.
     public void CollectKinds(Shape shape, HashSet<string> kinds)
     {
-        var record = kinds.Add(shape.Kind) ? Records.Find(one => one.Name == shape.Kind) : null;
-        foreach (var part in record == null ? shape.Items : record.Parameters.Select(field => field.Shape))
+        foreach (var part in kinds.Add(shape.Kind) ? PartsOf(shape) : shape.Items)
         {
             CollectKinds(part, kinds);
         }
+    }
+
+    // Returns whether a list of more than `least` numbers, nested this deep in a parameter, can only be meant for a numeric array.
+    public bool TakesNumbersAsArray(Shape parameter, int depth, int least)
+    {
+        var shapes = new List<Shape> { parameter.WithoutOption };
+        for (var level = 0; level < depth; level++)
+        {
+            shapes = shapes.SelectMany(PartsOf).Select(part => part.WithoutOption).Distinct().ToList();
+        }
+
+        var lists = shapes.FindAll(shape => shape.Kind == "[]" || shape.Kind == "set<>" ? MayBeNumber(shape.Item.WithoutOption)
+            : shape.Items.Length > least || Enums.Exists(one => one.IsFlags && one.Name == shape.Kind));
+        return lists.Count > 0 && lists.TrueForAll(shape => shape.Kind == "[]" && shape.Item.IsNumber);
+    }
+
+    private bool MayBeNumber(Shape shape)
+    {
+        return shape.IsNumber || shape.Kind == "timedelta" || shape.Kind == "datetime" || Enums.Exists(one => one.Name == shape.Kind);
+    }
+
+    private IEnumerable<Shape> PartsOf(Shape shape)
+    {
+        var record = Records.Find(one => one.Name == shape.Kind);
+        return record == null ? shape.Items : record.Parameters.Select(field => field.Shape);
     }
 
     private static List<Signature> Parse(object list)

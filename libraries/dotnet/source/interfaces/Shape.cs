@@ -27,6 +27,16 @@ private sealed class Shape
         get { return Items[Items.Length - 1]; }
     }
 
+    public Shape WithoutOption
+    {
+        get { return Kind == "?" ? Item.WithoutOption : this; }
+    }
+
+    public bool IsNumber
+    {
+        get { return Kind == "double" || Kind == "float" || Kind == "int" || Kind == "int64" || Kind == "int16" || Kind == "uint8"; }
+    }
+
     private static IEnumerable<string> Split(string list)
     {
         int start = 0, depth = 0;

@@ -44,6 +44,12 @@ private sealed class Signature
         }
     }
 
+    // Finds a parameter by its name, or else by its index. Returns null if there is none.
+    public Parameter ParameterAt(int place, string keyword)
+    {
+        return keyword == null ? Parameters.ElementAtOrDefault(place) : Parameters.Find(one => one.Name == keyword);
+    }
+
     // Returns whether the lines differ only in their owners.
     public bool IsLike(Signature other)
     {

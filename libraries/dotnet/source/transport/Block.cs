@@ -27,12 +27,12 @@ private struct Block
 
     // Whether to transfer an array in place. Copying a small one is cheaper than an extra system call, and the streams of .NET Framework accept only
     // byte[].
-    public static bool Suits(Array items)
+    public static bool Suits(Array items, int bytes)
     {
 #if NET
-        return Buffer.ByteLength(items) > PieceBytes;
+        return items != null && bytes > PieceBytes;
 #else
-        return items.GetType() == typeof(byte[]) && items.Length > PieceBytes;
+        return items != null && items.GetType() == typeof(byte[]) && bytes > PieceBytes;
 #endif
     }
 

@@ -301,7 +301,7 @@ private sealed class Exchange
         }
         else if (type == 'X')
         {
-            throw _hit._over = new Lost(code(), text(20), number(4), number(12));
+            throw _hit._over = _hit.NewLost(code(), text(20), number(4), number(12));
         }
 
         return type == 'F' ? new Failed(code(), text(4)) : null;
@@ -333,7 +333,7 @@ private sealed class Exchange
     private Lost Lose(string reason)
     {
         reason += _hasSent ? ": this request may have run" : ": this request did not run";
-        var lost = new Lost(ConnectionFailed, reason, _number - 1, _hasSent ? _number : _number - 1);
+        var lost = _hit.NewLost(ConnectionFailed, reason, _number - 1, _hasSent ? _number : _number - 1);
         _hit._over = lost;
         return lost;
     }

@@ -7,7 +7,7 @@ private sealed class Outgoing
 #endif
 
     private readonly ArraySegment<byte> _first;
-    private readonly List<Array> _buffers;
+    private readonly List<Payload> _buffers;
     private readonly Stream _source;
     private readonly long _arrayBytes;
     private readonly List<byte[]> _kept; // The frames of a stream, for the next listener.
@@ -20,14 +20,15 @@ private sealed class Outgoing
     private int _part; // 0 for the first bytes, and from 1 for the buffers.
     private int _position; // In this part.
     private volatile bool _isCutByCancel;
+    private bool _isOver; // Guarded by _buffers.
 
-    public Outgoing(ArraySegment<byte> first, List<Array> buffers, Stream source, bool isCutByCancel)
+    public Outgoing(ArraySegment<byte> first, List<Payload> buffers, Stream source, bool isCutByCancel)
     {
         _first = first;
         _buffers = buffers;
         _source = source;
         _isCutByCancel = isCutByCancel;
-        _arrayBytes = first.Count + (buffers == null ? 0 : buffers.Sum(buffer => (long)Buffer.ByteLength(buffer)));
+        _arrayBytes = first.Count + (buffers == null ? 0 : buffers.Sum(buffer => buffer.Bytes));
         _kept = source == null ? null : new List<byte[]>();
     }
 
@@ -136,6 +137,18 @@ private sealed class Outgoing
         return frame;
     }
 
+    // An aborted call returns without waiting for its sender, and the caller may then free native memory. So the sender must not read it any more.
+    public void StopReading()
+    {
+        if (_buffers != null)
+        {
+            lock (_buffers)
+            {
+                _isOver = true;
+            }
+        }
+    }
+
     public void ReleaseMemory()
     {
 #if NET
@@ -159,22 +172,40 @@ private sealed class Outgoing
     // Returns how many bytes it has copied into the frame.
     private int TakeFromPart(int offset, int room)
     {
-        var part = _part == 0 ? _first.Array : _buffers[_part - 1];
-        var left = (_part == 0 ? _first.Count : Buffer.ByteLength(part)) - _position;
-        var isInPlace = !IsShort && Block.Suits(part);
+        var payload = _part == 0 ? null : _buffers[_part - 1];
+        var part = payload == null ? new Block(_first.Array, 0, _first.Count) : payload.InArray;
+        var left = (payload == null ? _first.Count : (int)payload.Bytes) - _position;
+        var isInPlace = !IsShort && Block.Suits(part.Items, part.Count);
         var count = Math.Min(left, isInPlace ? InPlaceBytes : room);
         if (isInPlace)
         {
-            _rest = new Block(part, _position, count);
+            _rest = new Block(part.Items, part.Offset + _position, count);
+        }
+        else if (part.Items != null || payload == null)
+        {
+            Buffer.BlockCopy(part.Items, part.Offset + _position, _frame, offset, count);
         }
         else
         {
-            Buffer.BlockCopy(part, _position, _frame, offset, count);
+            CopyBorrowed(payload, offset, count);
         }
 
         _position = count == left ? 0 : _position + count;
         _part += count == left ? 1 : 0;
         return isInPlace ? 0 : count;
+    }
+
+    private void CopyBorrowed(Payload payload, int offset, int count)
+    {
+        lock (_buffers)
+        {
+            if (_isOver)
+            {
+                throw new OperationCanceledException();
+            }
+
+            payload.CopyTo(_position, _frame, offset, count);
+        }
     }
 
     private Block Seal(bool isLast, int filled)

@@ -30,6 +30,12 @@ private sealed class Transfer
 
     public bool HasBegun { get; set; }
 
+    // Whether the sender has taken the Hit's turn already, and releases it itself.
+    public bool HasTurn { get; set; }
+
+    // Whether the client sends this on its own. The numbers in Lost then omit it.
+    public bool IsHidden { get; set; }
+
     // The latest task that reads the request's stream, or null.
     public Task Sender { get; set; }
 
@@ -37,6 +43,7 @@ private sealed class Transfer
     public void Abandon()
     {
         _isAbandoned = true;
+        Request.StopReading();
     }
 
     public void ThrowIfAbandoned()
