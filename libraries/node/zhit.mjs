@@ -32,6 +32,7 @@ const DNS_NAME_LENGTH = 253;
 const DNS_LABEL = /^\w([\w-]{0,61}\w)?$/;
 const UNREAD_BYTES = 1 << 20; // If so much waits for the caller, the client stops reading.
 const BURST_BYTES = 1 << 20; // After sending so much, the client lets the event loop run.
+const PART_BYTES = 1 << 20; // A larger call is copied in parts, whose memory is free as soon as they are sent.
 
 const HEAD_BYTES = 5;
 const DATA_BYTES = 2 ** 31 - 1; // The longest payload of the frames D and E.
@@ -275,7 +276,7 @@ export class Hit {
    */
   async ask(request, options) {
     holdErrors(request);
-    const reply = this.#collect(bodyOf(request), options ?? {});
+    const reply = this.#collect(bodyOf(request), options ?? {}, request instanceof Message);
     return options?.signal ? abortable(reply, options.signal) : reply;
   }
 
@@ -372,11 +373,12 @@ export class Hit {
   /**
    * @param {Buffer | Pieces} body
    * @param {AskOptions} options
+   * @param {boolean} isCall
    */
-  async #collect(body, options) {
-    const pieces = [];
-    for await (const piece of this.#call(body, options)) pieces.push(piece);
-    return Buffer.concat(pieces);
+  async #collect(body, options, isCall) {
+    const reply = new WholeReply(isCall);
+    for await (const piece of this.#call(body, options)) reply.add(piece);
+    return reply.finish();
   }
 
   /**
@@ -439,6 +441,12 @@ export class Hit {
     if (this.over) throw this.over;
     this.asked++;
     this.#connection.send(this.asked === 1 && this.options ? frame("H", Buffer.from(this.options)) : EMPTY, body);
+    if (Array.isArray(body) && !this.#mayRepeat) body.length = 0; // The socket has the parts now.
+  }
+
+  /** Whether another listener gets the current request if this one is busy. */
+  get #mayRepeat() {
+    return this.asked === 1 && this.addresses.length > 0;
   }
 
   /** Returns the next part of the reply, or null if it has not arrived yet. */
@@ -465,7 +473,7 @@ export class Hit {
     } else if (type === "X") {
       const error = decodeEnd(payload);
       // If nothing ran, another listener can get the request. But pieces can be read only once.
-      const canRepeat = this.asked === 1 && Buffer.isBuffer(body) && this.addresses.length > 0;
+      const canRepeat = this.#mayRepeat && (Buffer.isBuffer(body) || Array.isArray(body));
       if (!(error instanceof Busy && canRepeat)) throw this.#end(error);
       this.busy = error;
       this.asked = 0;
@@ -704,6 +712,85 @@ function releaseHandles(value) {
   else if (isPlain(value)) Object.values(value).forEach(releaseHandles);
 }
 
+const askOfHit = Hit.prototype.ask;
+
+/** The request of a call. Its parts still belong to the caller, who may change them once the call has returned its promise. */
+class Message {
+  #parts;
+  #length;
+
+  /** @param {Buffer[]} parts */
+  constructor(parts) {
+    this.#parts = parts;
+    this.#length = parts.reduce((sum, part) => sum + part.length, 0);
+  }
+
+  join() {
+    return Buffer.concat(this.#parts, this.#length);
+  }
+
+  /** Returns a copy as one frame, which is split over several buffers if it is large. */
+  frame() {
+    if (this.#length > DATA_BYTES) return dataFrames("E", this.join());
+    const head = frame("E", EMPTY);
+    head.writeUInt32BE(this.#length, 1);
+    const copies = [];
+    let left = HEAD_BYTES + this.#length;
+    let copy = EMPTY;
+    let filled = 0;
+    for (const part of [head, ...this.#parts]) {
+      for (let at = 0, count; at < part.length; at += count, filled += count, left -= count) {
+        if (filled === copy.length) {
+          copies.push((copy = Buffer.allocUnsafe(Math.min(left, PART_BYTES))));
+          filled = 0;
+        }
+        count = part.copy(copy, filled, at);
+      }
+    }
+    return copies;
+  }
+}
+
+/** Joins the pieces of a reply. If the line of a call announces large buffers, no piece is kept, which halves the memory. */
+class WholeReply {
+  #room = EMPTY;
+  #filled = 0;
+  /** @type {Buffer[]} */
+  #rest = [];
+  #expectsLine;
+
+  /** @param {boolean} isCall */
+  constructor(isCall) {
+    this.#expectsLine = isCall;
+  }
+
+  /** @param {Buffer} piece */
+  add(piece) {
+    if (this.#expectsLine) this.#reserve(piece);
+    const fits = this.#rest.length === 0 && this.#filled + piece.length <= this.#room.length;
+    if (fits) this.#filled += piece.copy(this.#room, this.#filled);
+    else this.#rest.push(piece);
+  }
+
+  finish() {
+    const start = this.#room.subarray(0, this.#filled);
+    return /** @type {Reply} */ (this.#rest.length === 0 ? start : Buffer.concat([start, ...this.#rest]));
+  }
+
+  /**
+   * This is only a hint. The Decoder parses the line and checks the sizes.
+   *
+   * @param {Buffer} piece
+   */
+  #reserve(piece) {
+    this.#expectsLine = false;
+    const end = piece.indexOf("\n") + 1;
+    const [, sizes = ""] = /"buffers":\[([\d,]*)\]\}\n$/.exec(piece.toString("latin1", 0, end)) ?? [];
+    const bytes = sizes.split(",").reduce((sum, size) => sum + Number(size), 0);
+    if (bytes > PART_BYTES && bytes <= MESSAGE_BYTES) this.#room = Buffer.allocUnsafe(end + bytes);
+  }
+}
+
 /** The requests of docs/calls.md, on one Hit. */
 class Calls {
   /** @type {number[]} The next request releases these handles and generators. */
@@ -809,7 +896,8 @@ class Calls {
     const pieces = options.into ? new PieceWriter(this.#hit, options.into) : undefined;
     const forms = [...(this.hasTypedArrays ? ["ndarray"] : []), ...(pieces ? ["pieces"] : [])];
     const accept = forms.length > 0 ? forms : undefined;
-    const request = new Encoder(this).request({ ...head, release, accept }, args, kwargs);
+    const isPlainAsk = !pieces && this.#hit.ask === askOfHit; // Code that overrides or wraps `ask` expects a Buffer.
+    const request = new Encoder(this).request({ ...head, release, accept }, args, kwargs, isPlainAsk);
     this.released = [];
     this.#running++;
     try {
@@ -1212,8 +1300,10 @@ class Encoder {
    * @param {Record<string, unknown>} head
    * @param {readonly unknown[]} args
    * @param {NamedArguments} kwargs
+   * @param {boolean} mayBeInParts Whether the result may be a Message.
+   * @returns {any}
    */
-  request(head, args, kwargs) {
+  request(head, args, kwargs, mayBeInParts) {
     this.#write('{"args":');
     this.#list(args, 0);
     this.#write(',"kwargs":');
@@ -1221,11 +1311,11 @@ class Encoder {
     const sizes = this.#buffers.map((buffer) => Buffer.byteLength(buffer));
     this.#write(`,${JSON.stringify({ ...head, buffers: sizes }).slice(1)}`);
     this.#endPiece();
-    const message = Buffer.concat([...this.#pieces, Buffer.from("\n"), ...this.#buffers.map(bytesOf)]);
-    if (!this.#stream) return message;
+    const message = new Message([...this.#pieces, Buffer.from("\n"), ...this.#buffers.map(bytesOf)]);
+    if (!this.#stream) return mayBeInParts ? message : message.join();
     if (head.do) throw new TypeError("cannot open a class with a stream: pass it to a method");
     holdErrors(this.#stream);
-    return piecesOf(this.#stream, message);
+    return piecesOf(this.#stream, message.join());
   }
 
   /**
@@ -1749,14 +1839,14 @@ class Connection {
    * Begins to send a request.
    *
    * @param {Buffer} before
-   * @param {Buffer | Pieces} body A buffer has the frames of the request.
+   * @param {Buffer | Pieces} body A buffer, or an array of buffers, has the frames of the request.
    */
   send(before, body) {
     this.hasSent = this.socket.writable && !this.#hasEnded;
     if (!this.hasSent) return;
     if (before.length > 0) this.socket.write(before);
-    if (Buffer.isBuffer(body)) {
-      this.socket.write(body);
+    if (Buffer.isBuffer(body) || Array.isArray(body)) {
+      for (const part of Array.isArray(body) ? body : [body]) this.socket.write(part);
       return;
     }
     this.#source = body;
@@ -2019,6 +2109,7 @@ function holdErrors(request) {
  * @returns {Buffer | Pieces}
  */
 function bodyOf(request) {
+  if (request instanceof Message) return request.frame();
   // Arrays, buffers and other lists with a length are iterable, too. But their items are bytes.
   if (
     isObject(request) &&
