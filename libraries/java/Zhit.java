@@ -99,7 +99,6 @@ import javax.net.ssl.SSLSocket;
 import javax.net.ssl.SSLSocketFactory;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
-import jdk.net.ExtendedSocketOptions;
 
 /**
  * A Hit: one unit of work, such as a web request. All its requests run in order on one thread of the server.
@@ -1431,7 +1430,9 @@ public final class Zhit implements Closeable {
                 throw new IllegalArgumentException("it contains itself, or is nested more than " + DEPTH + " deep (DEPTH)");
             } else if (line.length() > LINE_BYTES) {
                 throw new IllegalArgumentException(tooLong());
-            } else if (value == null || value instanceof Boolean || value instanceof Integer || value instanceof Short || value instanceof Byte) {
+            } else if (value instanceof Integer || value instanceof Short || value instanceof Byte) {
+                line.append(((Number) value).intValue()); // Appending the object would create a string for it.
+            } else if (value == null || value instanceof Boolean) {
                 line.append(value);
             } else if (value instanceof Long && Math.abs((Long) value) >>> EXACT_BITS == 0) {
                 line.append((long) (Long) value);
@@ -2962,9 +2963,9 @@ public final class Zhit implements Closeable {
             try {
                 socket.setTcpNoDelay(true);
                 socket.setKeepAlive(true);
-                setIfSupported(socket, ExtendedSocketOptions.TCP_KEEPIDLE, KEEPALIVE_SECONDS);
-                setIfSupported(socket, ExtendedSocketOptions.TCP_KEEPINTERVAL, KEEPALIVE_SECONDS);
-                setIfSupported(socket, ExtendedSocketOptions.TCP_KEEPCOUNT, KEEPALIVE_PROBES);
+                setIfSupported(socket, "TCP_KEEPIDLE", KEEPALIVE_SECONDS);
+                setIfSupported(socket, "TCP_KEEPINTERVAL", KEEPALIVE_SECONDS);
+                setIfSupported(socket, "TCP_KEEPCOUNT", KEEPALIVE_PROBES);
                 return new RemoteConnection(socket, text.startsWith("tls") ? secure(socket, tls) : socket);
             } catch (IOException | RuntimeException error) {
                 socket.close();
@@ -3008,9 +3009,13 @@ public final class Zhit implements Closeable {
             return isTimeout ? new IOException("no answer within " + CONNECT_MILLIS + " ms (CONNECT_MILLIS)", error) : error;
         }
 
-        private static void setIfSupported(Socket socket, SocketOption<Integer> option, int value) throws IOException {
-            if (socket.supportedOptions().contains(option)) {
-                socket.setOption(option, value);
+        /** Finds the option by its name, because the module jdk.net, which declares it, is hidden in WildFly and may be missing after jlink. */
+        @SuppressWarnings("unchecked") // The option's type is checked.
+        private static void setIfSupported(Socket socket, String name, int value) throws IOException {
+            for (SocketOption<?> option : socket.supportedOptions()) {
+                if (option.name().equals(name) && option.type() == Integer.class) {
+                    socket.setOption((SocketOption<Integer>) option, value);
+                }
             }
         }
     }

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The script `package` fills in the version, and puts this file into the jar. `mvn install:install-file` reads it there. -->
+<!-- The script `package` fills in the version, and puts this file into the jar. Repository managers read it there. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>zhit</groupId>

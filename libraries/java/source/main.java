@@ -99,7 +99,6 @@ import javax.net.ssl.SSLSocket;
 import javax.net.ssl.SSLSocketFactory;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
-import jdk.net.ExtendedSocketOptions;
 
 /**
  * A Hit: one unit of work, such as a web request. All its requests run in order on one thread of the server.

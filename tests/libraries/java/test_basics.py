@@ -4,7 +4,7 @@ from contextlib import closing
 
 import fixtures
 import pytest
-from common import Page, command_reports_each_outcome, passes_with_mock, stop
+from common import Page, command_reports_each_outcome, passes_with_mock, stop, tcp_listener
 
 pytestmark = pytest.mark.needs("javac")
 
@@ -40,3 +40,9 @@ def test_a_server_inherits_its_socket_as_descriptor_0(site):
         with closing(Page(address)) as page:
             assert [page.ask(b"one"), page.ask(b"two")] == [b"one", b"two"]
     stop(site)
+
+
+def test_tcp_needs_only_the_standard_modules(site):
+    site.worker("--builtin", "echo")
+    java, *words = fixtures.java("Zhit")
+    assert site.run(java, "--limit-modules", "java.se", *words, tcp_listener(site, "--wait", "30s"), "an echo") == "an echo\n"

@@ -86,7 +86,9 @@ private static final class Encoder {
             throw new IllegalArgumentException("it contains itself, or is nested more than " + DEPTH + " deep (DEPTH)");
         } else if (line.length() > LINE_BYTES) {
             throw new IllegalArgumentException(tooLong());
-        } else if (value == null || value instanceof Boolean || value instanceof Integer || value instanceof Short || value instanceof Byte) {
+        } else if (value instanceof Integer || value instanceof Short || value instanceof Byte) {
+            line.append(((Number) value).intValue()); // Appending the object would create a string for it.
+        } else if (value == null || value instanceof Boolean) {
             line.append(value);
         } else if (value instanceof Long && Math.abs((Long) value) >>> EXACT_BITS == 0) {
             line.append((long) (Long) value);

@@ -70,9 +70,9 @@ private static final class Address {
         try {
             socket.setTcpNoDelay(true);
             socket.setKeepAlive(true);
-            setIfSupported(socket, ExtendedSocketOptions.TCP_KEEPIDLE, KEEPALIVE_SECONDS);
-            setIfSupported(socket, ExtendedSocketOptions.TCP_KEEPINTERVAL, KEEPALIVE_SECONDS);
-            setIfSupported(socket, ExtendedSocketOptions.TCP_KEEPCOUNT, KEEPALIVE_PROBES);
+            setIfSupported(socket, "TCP_KEEPIDLE", KEEPALIVE_SECONDS);
+            setIfSupported(socket, "TCP_KEEPINTERVAL", KEEPALIVE_SECONDS);
+            setIfSupported(socket, "TCP_KEEPCOUNT", KEEPALIVE_PROBES);
             return new RemoteConnection(socket, text.startsWith("tls") ? secure(socket, tls) : socket);
         } catch (IOException | RuntimeException error) {
             socket.close();
@@ -116,9 +116,13 @@ private static final class Address {
         return isTimeout ? new IOException("no answer within " + CONNECT_MILLIS + " ms (CONNECT_MILLIS)", error) : error;
     }
 
-    private static void setIfSupported(Socket socket, SocketOption<Integer> option, int value) throws IOException {
-        if (socket.supportedOptions().contains(option)) {
-            socket.setOption(option, value);
+    /** Finds the option by its name, because the module jdk.net, which declares it, is hidden in WildFly and may be missing after jlink. */
+    @SuppressWarnings("unchecked") // The option's type is checked.
+    private static void setIfSupported(Socket socket, String name, int value) throws IOException {
+        for (SocketOption<?> option : socket.supportedOptions()) {
+            if (option.name().equals(name) && option.type() == Integer.class) {
+                socket.setOption((SocketOption<Integer>) option, value);
+            }
         }
     }
 }
