@@ -77,3 +77,17 @@ def test_mypy_refuses_exactly_the_wrong_lines(site):
     print(output)
     expected = {number for number, line in enumerate(source.split("\n"), 1) if "  # " in line}
     equal({int(number) for number in re.findall(r"page.py:(\d+): error", output)}, expected)
+
+
+def test_a_clone_without_symbolic_links_gives_the_same_wheel(site, wheel):
+    clone = site.folder / "clone"
+    for folder in ("python/zhit", "libraries/python"):
+        shutil.copytree(ROOT / folder, clone / folder, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
+    for path in [*ROOT.glob("*.toml"), *ROOT.glob("LICENSE-*")]:
+        shutil.copy(path, clone)
+    for link in [path for path in clone.rglob("*") if path.is_symlink()]:
+        target = link.readlink()
+        link.unlink()
+        link.write_text(str(target))  # Git for Windows does this by default.
+    built = site.run(sys.executable, clone / "libraries/python/package", "out", env={"SOURCE_DATE_EPOCH": "1700000000"})
+    assert Path(built.strip()).read_bytes() == wheel.read_bytes()
