@@ -1,6 +1,7 @@
 """Large `initargs` and `setup_args` reach every server beside the plan, and a plan that no keeper takes ends in an error."""
 
 import hashlib
+import math
 import os
 import random
 import sys
@@ -12,6 +13,7 @@ from support import equal, raises
 from zhit._keeper import peers
 from zhit._launch import membership, plan
 from zhit._load import fingerprints
+from zhit._wire.values import Encoder
 
 SEED = 7
 MODEL = """
@@ -155,3 +157,10 @@ def test_keepers_that_drop_the_plan_are_not_started_forever(here, monkeypatch):
     monkeypatch.setattr(membership, "DROPS", 2)
     with raises(RuntimeError, "2 keeper processes in a row ended or hung up without an answer"):
         zhit.Pool("probe:Probe").call("pool")
+
+
+@pytest.mark.parametrize("last", [7, 0.5, True, 1 << 53, -(1 << 53), math.inf, math.nan, None])
+@pytest.mark.parametrize("first", [7, 0.5])
+def test_a_long_list_of_numbers_is_encoded_like_its_items(first, last):
+    items = [first] * 100 + [last]
+    equal(repr(Encoder().encode(items)), repr(list(map(Encoder().encode, items))))

@@ -28,6 +28,7 @@ EXACT_INTEGER = (1 << 53) - 1  # JavaScript would round larger integers.
 LONG_TEXT = 1 << 14  # Longer strings are sent as buffers, which need no escaping.
 VALUE_BYTES = 32  # What each comma and opening bracket counts towards `max_reply`, because Python objects are larger than their text.
 PLAIN_VALUES = 100  # This many short strings can never exceed LINE_BYTES.
+MANY_ITEMS = 32  # Beyond this length, checking a list of numbers as a whole is faster than converting each one.
 
 Marker = dict[str, Any]
 Refer = Callable[[Any], Optional[Marker]]  # Returns the marker of an object that stays in the server, or None for other objects.
@@ -72,6 +73,15 @@ def are_plain(values: tuple[Any, ...]) -> bool:
         elif not (len(value) <= LONG_TEXT if kind is str else value is None or kind is bool):
             return False
     return len(values) <= PLAIN_VALUES
+
+
+def _kind_of_plain_numbers(items: Any) -> type | None:
+    """Returns int or float if all items have that type and need no marker. The loops run in C."""
+    kind = type(next(iter(items)))
+    if (kind is not int and kind is not float) or set(map(type, items)) != {kind}:
+        return None
+    are_exact = math.isfinite(sum(items)) if kind is float else min(items) >= -EXACT_INTEGER and max(items) <= EXACT_INTEGER
+    return kind if are_exact else None
 
 
 class Encoder:
@@ -149,6 +159,9 @@ class Encoder:
 
     def _items(self, items: Any, room: int) -> list[Any]:
         self._count(2 * len(items) + 1)
+        if len(items) > MANY_ITEMS and (kind := _kind_of_plain_numbers(items)):
+            self._line_bytes += 2 * len(items) * (kind is float)  # As in `encode`.
+            return list(items)
         return [self.encode(item, room) for item in items]
 
     _list = _items  # A subclass may send lists in another form.
