@@ -439,6 +439,13 @@ static inline void zhit_start_sockets_(void) {
     }
 }
 
+/* Microsoft's compiler rejects getenv by default. */
+static inline long zhit_number_of_variable_(const char *name) {
+    char text[32];
+    DWORD length = GetEnvironmentVariableA(name, text, sizeof text);
+    return length > 0 && length < sizeof text ? atol(text) : 0;
+}
+
 static inline int zhit_last_error_(void) {
     return WSAGetLastError();
 }
@@ -882,6 +889,12 @@ static inline ssize_t zhit_receive_some_(zhit_fd_ fd, char *to, size_t size, int
         count = recv(fd, to, size, may_wait ? 0 : MSG_DONTWAIT);
     } while (count < 0 && errno == EINTR);
     return count < 0 && errno == EAGAIN ? ZHIT_WOULD_WAIT_ : count;
+}
+
+/** Returns the number in an environment variable, or 0. */
+static inline long zhit_number_of_variable_(const char *name) {
+    const char *text = getenv(name);
+    return text ? atol(text) : 0;
 }
 
 #define ZHIT_PATH_MAX_ 107 /* the longest path of a Unix socket, in bytes */
@@ -3128,8 +3141,7 @@ static inline void *zhit_deputy_thread_(void *argument) {
 
 /** Serves with lasting threads until the server stops. With one slot, the calling thread is the lasting one. */
 static inline void zhit_serve_lasting_(zhit_service_ *service) {
-    const char *text = getenv("ZHIT_SLOTS");
-    long slots = text ? atol(text) : 0;
+    long slots = zhit_number_of_variable_("ZHIT_SLOTS");
     size_t count = slots > 0 ? (size_t)slots : 1;
     void *context;
     service->thread_limit = slots > 0 ? count : 0;

@@ -1298,6 +1298,7 @@ template <class Item> struct items : traits_of<Item> {
             detail::write_bulk<How>(call, std::forward<V>(list));
         } else {
             std::vector<decltype(widen(Item()))> numbers;
+            numbers.reserve(std::size(list));
             for (Item item : list) {
                 numbers.push_back(widen(item));
             }
@@ -2103,7 +2104,8 @@ inline std::vector<char> read_all(std::istream &stream, size_t most = ZHIT_BODY_
         stream.read(bytes.data() + length, detail::piece_bytes);
         bytes.resize(length + static_cast<size_t>(stream.gcount()));
         if (bytes.size() > most) {
-            throw error("TooLarge", "cannot read the stream: it has more than " + std::to_string(most) + " bytes");
+            throw error("TooLarge", "cannot read the stream: it has more than " + std::to_string(most) +
+                                        " bytes; pass a higher limit to zhit::read_all, or read it in parts");
         }
     }
     return bytes;

@@ -64,7 +64,7 @@ extern "C++" {
 #define ZHIT_DEPTH_MAX 310       /* levels of brackets in a request */
 #define ZHIT_NUMBER_MAX 1100     /* characters of a number. That is enough for the exact value of each double */
 #define ZHIT_NAME_MAX 63         /* bytes of the name of a method, parameter, type or error */
-#define ZHIT_PARAMETERS_MAX 32   /* parameters of a method, or fields of a record */
+#define ZHIT_PARAMETERS_MAX 256  /* parameters of a method, or fields of a record */
 #define ZHIT_HANDLES_MAX 10000   /* handles that a Hit holds at a time */
 #define ZHIT_OBJECTS_MAX 100000  /* objects in a Hit, including parents that only their children keep alive */
 #define ZHIT_ERROR_MAX 4000      /* bytes in an error message. Longer ones are truncated */
@@ -653,6 +653,8 @@ static inline void zhitm_put_large_(zhitm_spares_ *spares, zhit_service_ *servic
 static inline int zhitm_is_checked_(void) {
 #ifdef ZHITM_SANITIZED_
     return 1;
+#elif defined(_WIN32)
+    return 0;
 #else
     const char *preloaded = getenv("LD_PRELOAD");
     return preloaded && (strstr(preloaded, "vgpreload") || strstr(preloaded, "asan"));
@@ -1348,6 +1350,12 @@ static inline void zhitm_add_escaped_(zhitm_buffer_ *buffer, const char *text, s
     }
 }
 
+static inline void zhitm_add_quoted_(zhitm_buffer_ *buffer, const char *text, size_t length) {
+    zhitm_add_plain_(buffer, "\"");
+    zhitm_add_escaped_(buffer, text, length);
+    zhitm_add_plain_(buffer, "\"");
+}
+
 /** Adds a string that consists of a `prefix`, which needs no escapes, and any text. */
 static inline void zhitm_add_string_(zhitm_buffer_ *buffer, const char *prefix, const char *text) {
     zhitm_add_plain_(buffer, "\"");
@@ -1891,6 +1899,9 @@ typedef struct zhitm_parser_ {
 } zhitm_parser_;
 
 /** Prints why a row of a table is invalid, and returns 0. */
+#define ZHITM_AS_TEXT_(text) #text
+#define ZHITM_DIGITS_(limit) ZHITM_AS_TEXT_(limit)
+
 static inline int zhitm_refuse_row_(const char *row, const char *problem, const char *word) {
     fprintf(stderr, "cannot serve \"%s\": %s%s\n", row, problem, word);
     return 0;
@@ -1940,7 +1951,9 @@ static inline int zhitm_take_word_(zhitm_parser_ *parser, zhitm_name_ word) {
     parser->at = zhitm_skip_spaces_(parser->at);
     size_t length = zhitm_word_length_(parser->at);
     if (length > ZHIT_NAME_MAX) {
-        return zhitm_expected_(parser, "a name within ZHIT_NAME_MAX");
+        return zhitm_refuse_row_(parser->text,
+                                 "a name has more than " ZHITM_DIGITS_(ZHIT_NAME_MAX) " characters (ZHIT_NAME_MAX); ",
+                                 "bind it under a shorter one");
     }
     memcpy(word, parser->at, length);
     word[length] = 0;
@@ -2193,7 +2206,10 @@ static inline int zhitm_parse_parameters_(zhitm_parser_ *parser, zhitm_signature
     }
     do {
         if (signature->count == ZHIT_PARAMETERS_MAX) {
-            return zhitm_refuse_row_(parser->text, "it has more parameters than ZHIT_PARAMETERS_MAX", "");
+            return zhitm_refuse_row_(parser->text, "it has more than " ZHITM_DIGITS_(ZHIT_PARAMETERS_MAX) " ",
+                                     signature->method
+                                         ? "parameters (ZHIT_PARAMETERS_MAX); group some in a record"
+                                         : "fields (ZHIT_PARAMETERS_MAX); move some into a nested record");
         }
         zhitm_parameter_ *parameter = &signature->parameters[signature->count];
         if (!zhitm_parse_parameter_(parser, parameter)) {
@@ -2287,7 +2303,9 @@ static inline int zhitm_parse_signature_(zhitm_parser_ *parser, zhitm_signature_
 static inline int zhitm_check_name_(const char *name, const char *what) {
     size_t length = zhitm_word_length_(name);
     return (length > 0 && length <= ZHIT_NAME_MAX && !name[length] && !zhitm_is_digit_(name[0])) ||
-           zhitm_refuse_row_(name, what, " must be an identifier within ZHIT_NAME_MAX");
+           zhitm_refuse_row_(
+               name, what,
+               " must be an identifier of at most " ZHITM_DIGITS_(ZHIT_NAME_MAX) " characters (ZHIT_NAME_MAX)");
 }
 
 static inline int zhitm_check_types_(const zhit_type *types) {
@@ -3110,12 +3128,20 @@ static inline int zhitm_invalid_request_(zhit_call *call, const char *problem) {
     return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "%s%s", call->signature ? "" : "cannot read the request: ", problem);
 }
 
+static inline int zhitm_beyond_limit_(zhit_call *call, size_t limit, const char *what) {
+    return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "%s has more than %llu %s",
+                         call->signature ? "the request" : "cannot read the request: it", (unsigned long long)limit,
+                         what);
+}
+
 /** Adds the next bytes of the request to its line. */
 static inline int zhitm_extend_line_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->line;
     size_t step = zhit_min_(ZHITM_LINE_STEP_, line->most - line->length);
     if (step == 0) {
-        return zhitm_invalid_request_(call, "its line is longer than ZHIT_LINE_MAX; send bytes or a stream");
+        return zhitm_beyond_limit_(
+            call, ZHIT_LINE_MAX,
+            "bytes of JSON (ZHIT_LINE_MAX), not counting bytes, long texts and raw arrays; send those, or a stream");
     }
     if (!zhitm_grow_(line, step)) {
         return zhitm_out_of_memory_(call);
@@ -3157,9 +3183,10 @@ static inline int zhitm_read_keys_(zhit_call *call) {
     const char *object = zhitm_skip_spaces_(call->page->line.bytes);
     const char *end = *object == '{' ? zhitm_skip_value_(object, ZHIT_DEPTH_MAX) : NULL;
     if (!end || zhitm_skip_spaces_(end) != line_end) {
-        return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
-                             "cannot read the request: its line must be one object of JSON, nested at most %d deep%s",
-                             ZHIT_DEPTH_MAX, ZHITM_USE_CALL_);
+        return ZHITM_REFUSE_(
+            call, ZHITM_VALUE_ERROR_,
+            "cannot read the request: its line must be one object of JSON, nested at most %d deep (ZHIT_DEPTH_MAX)%s",
+            ZHIT_DEPTH_MAX, ZHITM_USE_CALL_);
     }
     zhitm_find_members_(object, keys, call->request, ZHITM_KEYS_);
     for (size_t i = 0; i < sizeof arrays / sizeof *arrays; i++) {
@@ -3186,7 +3213,9 @@ static inline void zhitm_read_accept_(zhit_call *call) {
 static inline int zhitm_read_sizes_(zhit_call *call) {
     size_t count = zhitm_count_items_(call->request[ZHITM_KEY_BUFFERS_]);
     if (count > ZHIT_BUFFERS_MAX) {
-        return zhitm_invalid_request_(call, "it has more buffers than ZHIT_BUFFERS_MAX");
+        return zhitm_beyond_limit_(
+            call, ZHIT_BUFFERS_MAX,
+            "arrays, byte strings and long texts (ZHIT_BUFFERS_MAX); join them, or make several calls");
     }
     if (!(call->buffers = (zhitm_span_ *)zhitm_new_(call, count, sizeof *call->buffers))) {
         return 0;
@@ -3199,7 +3228,10 @@ static inline int zhitm_read_sizes_(zhit_call *call) {
             return zhitm_invalid_request_(call, "`buffers` must have sizes");
         }
         if (size > left) {
-            return zhitm_invalid_request_(call, "its buffers are larger than ZHIT_MESSAGE_MAX; send a stream");
+            return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
+                                 "cannot read the request: its arrays, byte strings and long texts together are larger "
+                                 "than %llu bytes (ZHIT_MESSAGE_MAX); send a stream",
+                                 (unsigned long long)(ZHIT_MESSAGE_MAX));
         }
         call->buffers[i].length = (size_t)size;
         left -= (size_t)size;
@@ -3670,15 +3702,6 @@ static inline void zhit_return_text(zhit_call *call, const char *text) {
     }
 }
 
-static inline void zhit_return_chars(zhit_call *call, const char *text, size_t length) {
-    if (!zhitm_put_text_(call, text, length)) {
-        zhitm_buffer_ *line = zhitm_begin_result_(call);
-        zhitm_add_plain_(line, "\"");
-        zhitm_add_escaped_(line, text, length);
-        zhitm_add_plain_(line, "\"");
-    }
-}
-
 static inline void zhit_allow_lossy_text(zhit_call *call) {
     call->allows_lossy_text = 1;
 }
@@ -3689,9 +3712,16 @@ static inline void zhit_return_list(zhit_call *call) {
 
 /** Whether the reply can take one more buffer with these items. */
 static inline int zhitm_has_room_for_(zhit_call *call, size_t count, size_t size) {
-    if (call->part_count == ZHIT_BUFFERS_MAX || count > (ZHIT_MESSAGE_MAX - call->part_bytes) / size) {
+    if (call->part_count == ZHIT_BUFFERS_MAX) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "its results exceed ZHIT_MESSAGE_MAX or ZHIT_BUFFERS_MAX; use zhit_send. The method has run");
+                    "its results contain more than %d arrays, byte strings and long texts (ZHIT_BUFFERS_MAX); join "
+                    "them, or use a generator. The method has run",
+                    ZHIT_BUFFERS_MAX);
+    } else if (count > (ZHIT_MESSAGE_MAX - call->part_bytes) / size) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
+                    "the arrays, bytes and long texts in its results exceed %llu bytes (ZHIT_MESSAGE_MAX); write them "
+                    "to a std::ostream & (in C: zhit_send). The method has run",
+                    (unsigned long long)(ZHIT_MESSAGE_MAX));
     }
     return !call->error_module;
 }
@@ -3709,6 +3739,16 @@ static inline void zhitm_add_buffer_(zhit_call *call, const void *bytes, size_t 
     call->last_part = part;
     call->part_bytes += length;
     zhitm_add_digits_(&call->page->results, call->part_count++, 10);
+}
+
+/** Removes the buffers that follow `last`, or all of them if it is NULL. */
+static inline void zhitm_drop_parts_after_(zhit_call *call, zhitm_part_ *last) {
+    zhitm_part_ **link = last ? &last->next : &call->parts;
+    for (; *link; *link = (*link)->next) {
+        call->part_count--;
+        call->part_bytes -= (*link)->length;
+    }
+    call->last_part = last;
 }
 
 /** Begins the marker for some items. The caller must close it. */
@@ -4392,7 +4432,9 @@ static inline int zhitm_convert_(const zhitm_place_ *place, size_t index);
 static inline int zhitm_add_arguments_(zhit_call *call, size_t count, size_t *first) {
     *first = call->argument_count;
     if (count > ZHIT_VALUES_MAX - *first) {
-        return zhitm_invalid_request_(call, "it has more values than ZHIT_VALUES_MAX; pass arrays of numbers");
+        return zhitm_beyond_limit_(call, ZHIT_VALUES_MAX,
+                                   "items and fields (ZHIT_VALUES_MAX), where an array of numbers counts as one; split "
+                                   "the list over several calls, or pass an array for each field");
     }
     if (!call->arguments || *first + count > call->argument_room) {
         size_t room = zhit_min_(2 * *first + count, ZHIT_VALUES_MAX);
@@ -4822,13 +4864,87 @@ static inline void *zhit_alloc(zhit_call *call, size_t size) {
     return memory ? memset(memory, 0, size) : NULL;
 }
 
+/* ======== long_texts.h ======== */
+
+/*
+ * Keeps long text from overflowing the reply's line. Text normally travels in the line, which is what scripts that read
+ * the JSON themselves expect. Only if the line would exceed ZHIT_LINE_MAX do its long texts move to buffers, as `str`
+ * markers. That is known only after the last result, so until then long texts do not count towards the limit.
+ */
+
+#define ZHITM_VALUE_START_ "{\"value\":["
+#define ZHITM_RESULTS_MAX_ (ZHIT_LINE_MAX - (sizeof ZHITM_VALUE_START_ - 1)) /* the rest of the reply's line */
+
+/** Shorter text stays in the line. A million buffers of this size would be half of ZHIT_MESSAGE_MAX. */
+#define ZHITM_LONG_TEXT_ 1024
+
+static inline void zhitm_add_text_part_(zhit_call *call, const char *text, size_t length) {
+    zhitm_add_plain_(&call->page->results, "{\"$\":\"str\",\"v\":");
+    zhitm_add_buffer_(call, text, length);
+    zhitm_add_plain_(&call->page->results, "}");
+}
+
+static inline void zhitm_return_long_text_(zhit_call *call, const char *text, size_t length) {
+    zhitm_buffer_ *line = zhitm_begin_result_(call);
+    if (length > ZHITM_RESULTS_MAX_ - zhit_min_(line->length, ZHITM_RESULTS_MAX_)) { /* it cannot stay in the line */
+        if (!zhitm_has_room_for_(call, length, 1)) {
+            return;
+        }
+        if (zhitm_valid_length_(text, length) == length) {
+            zhitm_add_text_part_(call, (const char *)zhitm_enlarge_(call, text, length, length, 1), length);
+            return;
+        }
+    }
+    size_t spare = line->most - line->length;
+    line->most = SIZE_MAX - spare;
+    zhitm_add_quoted_(line, text, length);
+    line->most = line->length + spare;
+}
+
+static inline void zhit_return_chars(zhit_call *call, const char *text, size_t length) {
+    if (zhitm_put_text_(call, text, length)) {
+        return;
+    }
+    if (length >= ZHITM_LONG_TEXT_) {
+        zhitm_return_long_text_(call, text, length);
+    } else {
+        zhitm_add_quoted_(zhitm_begin_result_(call), text, length);
+    }
+}
+
+/** Rewrites the line, which must end after a whole value, with a marker for each long string that is not a key. */
+static inline void zhitm_move_long_texts_(zhit_call *call) {
+    zhitm_buffer_ *line = &call->page->results;
+    char *old = line->bytes;
+    const char *end = old + line->length;
+    const char *copied = old;
+    line->bytes = NULL;
+    line->length = line->size = 0;
+    for (const char *at = old; at < end && !call->error_module;) {
+        const char *next = *at == '"' ? zhitm_skip_string_(at) : at + 1;
+        zhitm_span_ text;
+        if (next - at > ZHITM_LONG_TEXT_ && (next == end || *next != ':') && zhitm_decode_text_(call, at, &text) &&
+            zhitm_has_room_for_(call, text.length, 1)) {
+            zhitm_add_(line, copied, (size_t)(at - copied));
+            zhitm_add_text_part_(call, text.bytes, text.length);
+            copied = next;
+        }
+        at = next;
+    }
+    zhitm_add_(line, copied, (size_t)(end - copied));
+    free(old);
+}
+
 /* ======== nesting.h ======== */
 
 /* Lists, maps and records among the results. After an error, their text no longer matters. */
 
 static inline void zhitm_begin_level_(zhit_call *call, int is_map, const char *start) {
     if (call->depth == ZHIT_NESTING_MAX) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "its result is nested deeper than ZHIT_NESTING_MAX. The method has run");
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
+                    "its result has more than %d levels of lists, maps and records (ZHIT_NESTING_MAX); flatten it, or "
+                    "return a handle. The method has run",
+                    ZHIT_NESTING_MAX);
     }
     if (!call->error_module) {
         zhitm_buffer_ *line = zhitm_begin_result_(call);
@@ -5014,8 +5130,11 @@ static inline const zhit_type *zhitm_type_named_(zhit_call *call, const char *ty
 static inline int zhitm_add_parent_(zhit_call *call, zhitm_object_ *child, zhitm_object_ *parent) {
     zhitm_objects_ *all = &call->page->handles.objects;
     if (all->link_count == ZHIT_LINKS_MAX) {
-        return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
-                             "the page's objects have more parents than ZHIT_LINKS_MAX; release some");
+        return ZHITM_REFUSE_(
+            call, ZHITM_VALUE_ERROR_,
+            "a page has at most %d links from objects to the parents that they keep alive (ZHIT_LINKS_MAX); release "
+            "some handles, or add zhit::independent (in C: zhit_return_independent)",
+            ZHIT_LINKS_MAX);
     }
     return zhitm_add_link_(all, child, parent) || zhitm_out_of_memory_(call);
 }
@@ -5109,11 +5228,14 @@ static inline void zhitm_check_new_handle_(zhit_call *call) {
         zhitm_fail_(call, ZHITM_TYPE_ERROR_,
                     "a job or broadcast cannot return a handle; call it in a page. The method has run");
     } else if (all->held > ZHIT_HANDLES_MAX) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "a page holds at most %d handles; release some. The method has run",
-                    ZHIT_HANDLES_MAX);
+        zhitm_fail_(
+            call, ZHITM_VALUE_ERROR_,
+            "a page holds at most %d handles and generators (ZHIT_HANDLES_MAX); release some. The method has run",
+            ZHIT_HANDLES_MAX);
     } else if (all->objects.count > ZHIT_OBJECTS_MAX) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "a page keeps at most %d objects alive, including the parents of its handles. The method has run",
+                    "a page keeps at most %d objects alive (ZHIT_OBJECTS_MAX), including the parents of its handles; "
+                    "release some, or add zhit::independent (in C: zhit_return_independent). The method has run",
                     ZHIT_OBJECTS_MAX);
     }
 }
@@ -5133,13 +5255,15 @@ static inline zhitm_object_ *zhitm_new_handle_(zhit_call *call, zhitm_typed_ typ
     return object;
 }
 
+#define ZHITM_PARENTS_TRIED_ 32 /* a list of handles may have thousands, and each result would search them all */
+
 /**
  * Finds the complete object for a pointer to a base. It tries the call's parents and their owners first, so a method
  * that returns its own object as a base yields the same object, even without a `down` cast.
  */
 static inline zhitm_typed_ zhitm_whole_of_(const zhit_call *call, const zhit_type *type, void *pointer) {
     const zhitm_base_ *bases = call->page->service->bases;
-    for (size_t i = 0; pointer && bases->type && i < 2 * zhit_min_(call->parent_count, ZHIT_PARAMETERS_MAX); i++) {
+    for (size_t i = 0; pointer && bases->type && i < 2 * zhit_min_(call->parent_count, ZHITM_PARENTS_TRIED_); i++) {
         const zhitm_object_ *known = i % 2 ? call->parents[i / 2]->owner : call->parents[i / 2];
         if (known && known->type && zhitm_cast_(bases, known->type, known->pointer, type) == pointer) {
             zhitm_typed_ whole = {known->type, known->pointer};
@@ -5308,7 +5432,9 @@ static inline int zhit_keep_memory(zhit_call *call) {
     static const zhit_type type = {"memory", NULL};
     zhitm_objects_ *all = &call->page->handles.objects;
     if (all->count >= ZHIT_OBJECTS_MAX) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "a page keeps at most %d objects and arguments alive", ZHIT_OBJECTS_MAX);
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
+                    "a page keeps at most %d objects and kept arguments alive (ZHIT_OBJECTS_MAX); release some handles",
+                    ZHIT_OBJECTS_MAX);
     } else if (!call->memory) {
         void *arena = calloc(1, sizeof(zhitm_arena_));
         if (!arena || !(call->memory = zhitm_add_object_(all, &type, arena))) {
@@ -5487,7 +5613,7 @@ static inline void zhitm_postpone_error_(zhit_call *call) {
         call->is_done = 0;
         call->result_count = call->before_item.result_count;
         page->results.length = call->before_item.length;
-        *(call->before_item.last_part ? &call->before_item.last_part->next : &call->parts) = NULL;
+        zhitm_drop_parts_after_(call, call->before_item.last_part);
         if (call->first_handle) {
             uint64_t last = call->before_item.last_handle;
             zhitm_drop_handles_(&page->handles, last ? last + 1 : call->first_handle, 1);
@@ -5583,7 +5709,8 @@ static inline void zhitm_collect_piece_(zhit_call *call, const void *bytes, size
     zhitm_add_(collected, bytes, length);
     if (collected->room == ZHITM_TOO_LONG_) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "it sends more than ZHIT_MESSAGE_MAX, so the page must take its pieces one by one");
+                    "its pieces exceed %llu bytes in all (ZHIT_MESSAGE_MAX); receive them one by one, with Into",
+                    (unsigned long long)(ZHIT_MESSAGE_MAX));
     } else if (collected->room == ZHITM_NO_MEMORY_) {
         zhitm_out_of_memory_(call);
     }
@@ -5725,14 +5852,21 @@ static inline void zhitm_end_listing_(zhit_call *call, zhitm_buffer_ *line) {
 
 /* Writes the results or the error of a call. */
 
-#define ZHITM_VALUE_START_ "{\"value\":["
-
 static inline void zhitm_write_(zhit_call *call, const void *bytes, size_t length) {
     if (call->page->is_broadcast) {
         zhitm_add_(&call->page->reply, bytes, length);
     } else {
         zhit_write(call->hit, bytes, length);
     }
+}
+
+static inline void zhitm_end_line_(zhit_call *call) {
+    zhitm_buffer_ *line = &call->page->results;
+    for (const zhitm_part_ *part = call->parts; part; part = part->next) {
+        zhitm_add_plain_(line, part == call->parts ? ",\"buffers\":[" : ",");
+        zhitm_add_digits_(line, part->length, 10);
+    }
+    zhitm_add_plain_(line, call->parts ? "]}\n" : "}\n");
 }
 
 /** Finishes the reply's JSON line after the last result. */
@@ -5762,14 +5896,18 @@ static inline void zhitm_end_results_(zhit_call *call) {
                          "U+FFFD, add zhit::lossy (in "
                          "C: zhit_allow_lossy_text)");
     }
-    for (const zhitm_part_ *part = call->parts; part; part = part->next) {
-        zhitm_add_plain_(line, part == call->parts ? ",\"buffers\":[" : ",");
-        zhitm_add_digits_(line, part->length, 10);
+    size_t values_end = line->length;
+    zhitm_end_line_(call);
+    if (line->room == ZHITM_HAS_ROOM_ && line->length > ZHITM_RESULTS_MAX_) {
+        line->length = values_end;
+        zhitm_move_long_texts_(call);
+        zhitm_end_line_(call);
     }
-    zhitm_add_plain_(line, call->parts ? "]}\n" : "}\n");
-    if (line->room == ZHITM_TOO_LONG_) {
+    if (line->room == ZHITM_TOO_LONG_ || line->length > ZHITM_RESULTS_MAX_) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "its results are longer than ZHIT_LINE_MAX; return bytes, or use zhit_send. The method has run");
+                    "its results take more than %llu bytes of JSON (ZHIT_LINE_MAX), not counting bytes, long texts and "
+                    "raw arrays; use a generator, or return bytes. The method has run",
+                    (unsigned long long)(ZHIT_LINE_MAX));
     } else if (line->room == ZHITM_NO_MEMORY_) {
         zhitm_out_of_memory_(call);
     }
@@ -5808,6 +5946,7 @@ static inline void zhitm_reply_(zhit_call *call) {
     } else {
         zhitm_write_results_(call);
     }
+    call->page->results.most = ZHITM_RESULTS_MAX_; /* long texts have raised it */
 }
 
 /* ======== running.h ======== */
@@ -6150,13 +6289,21 @@ static inline const char *zhitm_decode_broadcast_(zhitm_buffer_ *line, const cha
     } else if (!zhitm_decode_base64_(line, text, length)) {
         return "cannot read the broadcast: this server has methods, so use zhit broadcast --call METHOD";
     }
-    return line->room == ZHITM_HAS_ROOM_ ? NULL : "cannot read the broadcast: it exceeds ZHIT_LINE_MAX, or the memory";
+    return line->room == ZHITM_NO_MEMORY_ ? "cannot read the broadcast: the server is out of memory" : NULL;
 }
 
 static inline void zhitm_answer_broadcast_(zhitm_page_ *page, zhit_hit *hit, const char *text, size_t length) {
     const char *problem = zhitm_decode_broadcast_(&page->line, text, length);
     if (problem) {
         zhit_fail(hit, 2, problem);
+        return;
+    }
+    if (page->line.room == ZHITM_TOO_LONG_) {
+        snprintf(page->error_message, sizeof page->error_message,
+                 "cannot read the broadcast: the call has more than %llu bytes (ZHIT_LINE_MAX); pass the name of a "
+                 "file instead of its content",
+                 (unsigned long long)(ZHIT_LINE_MAX));
+        zhit_fail(hit, 2, page->error_message);
         return;
     }
     page->is_broadcast = 1;

@@ -272,6 +272,12 @@ static inline ssize_t zhit_receive_some_(zhit_fd_ fd, char *to, size_t size, int
     return count < 0 && errno == EAGAIN ? ZHIT_WOULD_WAIT_ : count;
 }
 
+/** Returns the number in an environment variable, or 0. */
+static inline long zhit_number_of_variable_(const char *name) {
+    const char *text = getenv(name);
+    return text ? atol(text) : 0;
+}
+
 #define ZHIT_PATH_MAX_ 107 /* the longest path of a Unix socket, in bytes */
 
 /** Returns a socket that listens at `path`, or is connected to it. Returns -1 and sets errno on failure. */

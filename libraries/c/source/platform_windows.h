@@ -24,6 +24,13 @@ static inline void zhit_start_sockets_(void) {
     }
 }
 
+/* Microsoft's compiler rejects getenv by default. */
+static inline long zhit_number_of_variable_(const char *name) {
+    char text[32];
+    DWORD length = GetEnvironmentVariableA(name, text, sizeof text);
+    return length > 0 && length < sizeof text ? atol(text) : 0;
+}
+
 static inline int zhit_last_error_(void) {
     return WSAGetLastError();
 }

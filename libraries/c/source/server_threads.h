@@ -211,8 +211,7 @@ static inline void *zhit_deputy_thread_(void *argument) {
 
 /** Serves with lasting threads until the server stops. With one slot, the calling thread is the lasting one. */
 static inline void zhit_serve_lasting_(zhit_service_ *service) {
-    const char *text = getenv("ZHIT_SLOTS");
-    long slots = text ? atol(text) : 0;
+    long slots = zhit_number_of_variable_("ZHIT_SLOTS");
     size_t count = slots > 0 ? (size_t)slots : 1;
     void *context;
     service->thread_limit = slots > 0 ? count : 0;

@@ -24,6 +24,7 @@ def test_the_headers_use_no_gcc_extension_with_other_compilers(site):
     site.run("clang++", "-xc", "-std=c99", *strict, site.write("strict.c", '#include "strict.h"\n'))
     own = site.run("clang++", "-E", "-P", "-undef", "-D_WIN32", site.write("own.cpp", re.sub("#include <.*", "", "".join(texts))))
     assert set(re.findall(r"\b__\w+", own)) == {"__declspec", "__stdcall"}
+    assert not re.findall(r"\b(?:getenv|strerror|strn?cpy|sprintf|sscanf|fopen)\b", own)  # Microsoft's compiler rejects these by default.
 
 
 @pytest.mark.needs("wine", "wineserver")

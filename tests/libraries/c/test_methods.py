@@ -36,8 +36,8 @@ INVALID_ROWS = [
     ("METHOD", "f(int a, bool a)", "two parameters have the name a"),
     ("METHOD", "f(stream a, stream b)", "at most one stream; write bytes for b"),
     ("METHOD", "make()", "two methods have the name make"),
-    ("METHOD", "f" * 64 + "()", "ZHIT_NAME_MAX"),
-    ("METHOD", f"f({', '.join(f'int a{number}' for number in range(33))})", "ZHIT_PARAMETERS_MAX"),
+    ("METHOD", "f" * 64 + "()", "more than 63 characters (ZHIT_NAME_MAX)"),
+    ("METHOD", f"f({', '.join(f'int a{number}' for number in range(257))})", "more than 256 parameters (ZHIT_PARAMETERS_MAX)"),
     ("BROADCAST", "f(Node node)", "a broadcast has no handles"),
     ("TYPE", "text", "this type exists already"),
     ("TYPE", "a b", "must be an identifier"),
@@ -150,9 +150,9 @@ def test_a_method_that_around_skips_is_reported_as_aborted(site, program):
 
 def test_an_oversized_message_names_its_limit(site, program):
     process, page = serve(site, program, "limits")
-    for kind, most, limit in (("text", 65_500, "LINE"), ("bytes", 100_000, "MESSAGE"), ("pieces", 100_000, "MESSAGE")):
-        assert f"ZHIT_{limit}_MAX" in error_of(call(page, "large", kind, most + 100))
-        assert "value" in call(page, "large", kind, most)
+    for kind in ("text", "bytes", "pieces"):
+        assert re.search(r"100000 bytes .*ZHIT_MESSAGE_MAX", error_of(call(page, "large", kind, 100_001)))
+        assert "value" in call(page, "large", kind, 100_000)
     assert call(page, "large", "pieces", 3_000_000, accept=["pieces"]) == {"piece": 1 << 20}
     assert error_of(call(page, "large", "error", 5000)) == "native:Long: " + "x" * 4000
     assert "ZHIT_LINE_MAX" in error_of(call(page, "make", "x" * 65_536))

@@ -230,7 +230,8 @@ inline std::vector<char> read_all(std::istream &stream, size_t most = ZHIT_BODY_
         stream.read(bytes.data() + length, detail::piece_bytes);
         bytes.resize(length + static_cast<size_t>(stream.gcount()));
         if (bytes.size() > most) {
-            throw error("TooLarge", "cannot read the stream: it has more than " + std::to_string(most) + " bytes");
+            throw error("TooLarge", "cannot read the stream: it has more than " + std::to_string(most) +
+                                        " bytes; pass a higher limit to zhit::read_all, or read it in parts");
         }
     }
     return bytes;

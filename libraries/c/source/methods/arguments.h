@@ -9,7 +9,9 @@ static inline int zhitm_convert_(const zhitm_place_ *place, size_t index);
 static inline int zhitm_add_arguments_(zhit_call *call, size_t count, size_t *first) {
     *first = call->argument_count;
     if (count > ZHIT_VALUES_MAX - *first) {
-        return zhitm_invalid_request_(call, "it has more values than ZHIT_VALUES_MAX; pass arrays of numbers");
+        return zhitm_beyond_limit_(call, ZHIT_VALUES_MAX,
+                                   "items and fields (ZHIT_VALUES_MAX), where an array of numbers counts as one; split "
+                                   "the list over several calls, or pass an array for each field");
     }
     if (!call->arguments || *first + count > call->argument_room) {
         size_t room = zhit_min_(2 * *first + count, ZHIT_VALUES_MAX);

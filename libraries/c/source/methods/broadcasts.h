@@ -48,13 +48,21 @@ static inline const char *zhitm_decode_broadcast_(zhitm_buffer_ *line, const cha
     } else if (!zhitm_decode_base64_(line, text, length)) {
         return "cannot read the broadcast: this server has methods, so use zhit broadcast --call METHOD";
     }
-    return line->room == ZHITM_HAS_ROOM_ ? NULL : "cannot read the broadcast: it exceeds ZHIT_LINE_MAX, or the memory";
+    return line->room == ZHITM_NO_MEMORY_ ? "cannot read the broadcast: the server is out of memory" : NULL;
 }
 
 static inline void zhitm_answer_broadcast_(zhitm_page_ *page, zhit_hit *hit, const char *text, size_t length) {
     const char *problem = zhitm_decode_broadcast_(&page->line, text, length);
     if (problem) {
         zhit_fail(hit, 2, problem);
+        return;
+    }
+    if (page->line.room == ZHITM_TOO_LONG_) {
+        snprintf(page->error_message, sizeof page->error_message,
+                 "cannot read the broadcast: the call has more than %llu bytes (ZHIT_LINE_MAX); pass the name of a "
+                 "file instead of its content",
+                 (unsigned long long)(ZHIT_LINE_MAX));
+        zhit_fail(hit, 2, page->error_message);
         return;
     }
     page->is_broadcast = 1;

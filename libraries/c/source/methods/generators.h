@@ -111,7 +111,7 @@ static inline void zhitm_postpone_error_(zhit_call *call) {
         call->is_done = 0;
         call->result_count = call->before_item.result_count;
         page->results.length = call->before_item.length;
-        *(call->before_item.last_part ? &call->before_item.last_part->next : &call->parts) = NULL;
+        zhitm_drop_parts_after_(call, call->before_item.last_part);
         if (call->first_handle) {
             uint64_t last = call->before_item.last_handle;
             zhitm_drop_handles_(&page->handles, last ? last + 1 : call->first_handle, 1);

@@ -86,6 +86,12 @@ static inline void zhitm_add_escaped_(zhitm_buffer_ *buffer, const char *text, s
     }
 }
 
+static inline void zhitm_add_quoted_(zhitm_buffer_ *buffer, const char *text, size_t length) {
+    zhitm_add_plain_(buffer, "\"");
+    zhitm_add_escaped_(buffer, text, length);
+    zhitm_add_plain_(buffer, "\"");
+}
+
 /** Adds a string that consists of a `prefix`, which needs no escapes, and any text. */
 static inline void zhitm_add_string_(zhitm_buffer_ *buffer, const char *prefix, const char *text) {
     zhitm_add_plain_(buffer, "\"");

@@ -19,7 +19,7 @@
 #define ZHIT_DEPTH_MAX 310       /* levels of brackets in a request */
 #define ZHIT_NUMBER_MAX 1100     /* characters of a number. That is enough for the exact value of each double */
 #define ZHIT_NAME_MAX 63         /* bytes of the name of a method, parameter, type or error */
-#define ZHIT_PARAMETERS_MAX 32   /* parameters of a method, or fields of a record */
+#define ZHIT_PARAMETERS_MAX 256  /* parameters of a method, or fields of a record */
 #define ZHIT_HANDLES_MAX 10000   /* handles that a Hit holds at a time */
 #define ZHIT_OBJECTS_MAX 100000  /* objects in a Hit, including parents that only their children keep alive */
 #define ZHIT_ERROR_MAX 4000      /* bytes in an error message. Longer ones are truncated */

@@ -103,6 +103,8 @@ extern "C++" {
 
 #include "accessors.h"
 
+#include "long_texts.h"
+
 #include "nesting.h"
 
 #include "records.h"

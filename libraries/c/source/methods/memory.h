@@ -18,6 +18,8 @@
 static inline int zhitm_is_checked_(void) {
 #ifdef ZHITM_SANITIZED_
     return 1;
+#elif defined(_WIN32)
+    return 0;
 #else
     const char *preloaded = getenv("LD_PRELOAD");
     return preloaded && (strstr(preloaded, "vgpreload") || strstr(preloaded, "asan"));

@@ -2,7 +2,10 @@
 
 static inline void zhitm_begin_level_(zhit_call *call, int is_map, const char *start) {
     if (call->depth == ZHIT_NESTING_MAX) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "its result is nested deeper than ZHIT_NESTING_MAX. The method has run");
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
+                    "its result has more than %d levels of lists, maps and records (ZHIT_NESTING_MAX); flatten it, or "
+                    "return a handle. The method has run",
+                    ZHIT_NESTING_MAX);
     }
     if (!call->error_module) {
         zhitm_buffer_ *line = zhitm_begin_result_(call);

@@ -11,8 +11,11 @@ static inline const zhit_type *zhitm_type_named_(zhit_call *call, const char *ty
 static inline int zhitm_add_parent_(zhit_call *call, zhitm_object_ *child, zhitm_object_ *parent) {
     zhitm_objects_ *all = &call->page->handles.objects;
     if (all->link_count == ZHIT_LINKS_MAX) {
-        return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
-                             "the page's objects have more parents than ZHIT_LINKS_MAX; release some");
+        return ZHITM_REFUSE_(
+            call, ZHITM_VALUE_ERROR_,
+            "a page has at most %d links from objects to the parents that they keep alive (ZHIT_LINKS_MAX); release "
+            "some handles, or add zhit::independent (in C: zhit_return_independent)",
+            ZHIT_LINKS_MAX);
     }
     return zhitm_add_link_(all, child, parent) || zhitm_out_of_memory_(call);
 }
@@ -106,11 +109,14 @@ static inline void zhitm_check_new_handle_(zhit_call *call) {
         zhitm_fail_(call, ZHITM_TYPE_ERROR_,
                     "a job or broadcast cannot return a handle; call it in a page. The method has run");
     } else if (all->held > ZHIT_HANDLES_MAX) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "a page holds at most %d handles; release some. The method has run",
-                    ZHIT_HANDLES_MAX);
+        zhitm_fail_(
+            call, ZHITM_VALUE_ERROR_,
+            "a page holds at most %d handles and generators (ZHIT_HANDLES_MAX); release some. The method has run",
+            ZHIT_HANDLES_MAX);
     } else if (all->objects.count > ZHIT_OBJECTS_MAX) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "a page keeps at most %d objects alive, including the parents of its handles. The method has run",
+                    "a page keeps at most %d objects alive (ZHIT_OBJECTS_MAX), including the parents of its handles; "
+                    "release some, or add zhit::independent (in C: zhit_return_independent). The method has run",
                     ZHIT_OBJECTS_MAX);
     }
 }
@@ -130,13 +136,15 @@ static inline zhitm_object_ *zhitm_new_handle_(zhit_call *call, zhitm_typed_ typ
     return object;
 }
 
+#define ZHITM_PARENTS_TRIED_ 32 /* a list of handles may have thousands, and each result would search them all */
+
 /**
  * Finds the complete object for a pointer to a base. It tries the call's parents and their owners first, so a method
  * that returns its own object as a base yields the same object, even without a `down` cast.
  */
 static inline zhitm_typed_ zhitm_whole_of_(const zhit_call *call, const zhit_type *type, void *pointer) {
     const zhitm_base_ *bases = call->page->service->bases;
-    for (size_t i = 0; pointer && bases->type && i < 2 * zhit_min_(call->parent_count, ZHIT_PARAMETERS_MAX); i++) {
+    for (size_t i = 0; pointer && bases->type && i < 2 * zhit_min_(call->parent_count, ZHITM_PARENTS_TRIED_); i++) {
         const zhitm_object_ *known = i % 2 ? call->parents[i / 2]->owner : call->parents[i / 2];
         if (known && known->type && zhitm_cast_(bases, known->type, known->pointer, type) == pointer) {
             zhitm_typed_ whole = {known->type, known->pointer};
@@ -305,7 +313,9 @@ static inline int zhit_keep_memory(zhit_call *call) {
     static const zhit_type type = {"memory", NULL};
     zhitm_objects_ *all = &call->page->handles.objects;
     if (all->count >= ZHIT_OBJECTS_MAX) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "a page keeps at most %d objects and arguments alive", ZHIT_OBJECTS_MAX);
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
+                    "a page keeps at most %d objects and kept arguments alive (ZHIT_OBJECTS_MAX); release some handles",
+                    ZHIT_OBJECTS_MAX);
     } else if (!call->memory) {
         void *arena = calloc(1, sizeof(zhitm_arena_));
         if (!arena || !(call->memory = zhitm_add_object_(all, &type, arena))) {

@@ -1,13 +1,20 @@
 /* Writes the results or the error of a call. */
 
-#define ZHITM_VALUE_START_ "{\"value\":["
-
 static inline void zhitm_write_(zhit_call *call, const void *bytes, size_t length) {
     if (call->page->is_broadcast) {
         zhitm_add_(&call->page->reply, bytes, length);
     } else {
         zhit_write(call->hit, bytes, length);
     }
+}
+
+static inline void zhitm_end_line_(zhit_call *call) {
+    zhitm_buffer_ *line = &call->page->results;
+    for (const zhitm_part_ *part = call->parts; part; part = part->next) {
+        zhitm_add_plain_(line, part == call->parts ? ",\"buffers\":[" : ",");
+        zhitm_add_digits_(line, part->length, 10);
+    }
+    zhitm_add_plain_(line, call->parts ? "]}\n" : "}\n");
 }
 
 /** Finishes the reply's JSON line after the last result. */
@@ -37,14 +44,18 @@ static inline void zhitm_end_results_(zhit_call *call) {
                          "U+FFFD, add zhit::lossy (in "
                          "C: zhit_allow_lossy_text)");
     }
-    for (const zhitm_part_ *part = call->parts; part; part = part->next) {
-        zhitm_add_plain_(line, part == call->parts ? ",\"buffers\":[" : ",");
-        zhitm_add_digits_(line, part->length, 10);
+    size_t values_end = line->length;
+    zhitm_end_line_(call);
+    if (line->room == ZHITM_HAS_ROOM_ && line->length > ZHITM_RESULTS_MAX_) {
+        line->length = values_end;
+        zhitm_move_long_texts_(call);
+        zhitm_end_line_(call);
     }
-    zhitm_add_plain_(line, call->parts ? "]}\n" : "}\n");
-    if (line->room == ZHITM_TOO_LONG_) {
+    if (line->room == ZHITM_TOO_LONG_ || line->length > ZHITM_RESULTS_MAX_) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "its results are longer than ZHIT_LINE_MAX; return bytes, or use zhit_send. The method has run");
+                    "its results take more than %llu bytes of JSON (ZHIT_LINE_MAX), not counting bytes, long texts and "
+                    "raw arrays; use a generator, or return bytes. The method has run",
+                    (unsigned long long)(ZHIT_LINE_MAX));
     } else if (line->room == ZHITM_NO_MEMORY_) {
         zhitm_out_of_memory_(call);
     }
@@ -83,4 +94,5 @@ static inline void zhitm_reply_(zhit_call *call) {
     } else {
         zhitm_write_results_(call);
     }
+    call->page->results.most = ZHITM_RESULTS_MAX_; /* long texts have raised it */
 }

@@ -25,12 +25,20 @@ static inline int zhitm_invalid_request_(zhit_call *call, const char *problem) {
     return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "%s%s", call->signature ? "" : "cannot read the request: ", problem);
 }
 
+static inline int zhitm_beyond_limit_(zhit_call *call, size_t limit, const char *what) {
+    return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "%s has more than %llu %s",
+                         call->signature ? "the request" : "cannot read the request: it", (unsigned long long)limit,
+                         what);
+}
+
 /** Adds the next bytes of the request to its line. */
 static inline int zhitm_extend_line_(zhit_call *call) {
     zhitm_buffer_ *line = &call->page->line;
     size_t step = zhit_min_(ZHITM_LINE_STEP_, line->most - line->length);
     if (step == 0) {
-        return zhitm_invalid_request_(call, "its line is longer than ZHIT_LINE_MAX; send bytes or a stream");
+        return zhitm_beyond_limit_(
+            call, ZHIT_LINE_MAX,
+            "bytes of JSON (ZHIT_LINE_MAX), not counting bytes, long texts and raw arrays; send those, or a stream");
     }
     if (!zhitm_grow_(line, step)) {
         return zhitm_out_of_memory_(call);
@@ -72,9 +80,10 @@ static inline int zhitm_read_keys_(zhit_call *call) {
     const char *object = zhitm_skip_spaces_(call->page->line.bytes);
     const char *end = *object == '{' ? zhitm_skip_value_(object, ZHIT_DEPTH_MAX) : NULL;
     if (!end || zhitm_skip_spaces_(end) != line_end) {
-        return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
-                             "cannot read the request: its line must be one object of JSON, nested at most %d deep%s",
-                             ZHIT_DEPTH_MAX, ZHITM_USE_CALL_);
+        return ZHITM_REFUSE_(
+            call, ZHITM_VALUE_ERROR_,
+            "cannot read the request: its line must be one object of JSON, nested at most %d deep (ZHIT_DEPTH_MAX)%s",
+            ZHIT_DEPTH_MAX, ZHITM_USE_CALL_);
     }
     zhitm_find_members_(object, keys, call->request, ZHITM_KEYS_);
     for (size_t i = 0; i < sizeof arrays / sizeof *arrays; i++) {
@@ -101,7 +110,9 @@ static inline void zhitm_read_accept_(zhit_call *call) {
 static inline int zhitm_read_sizes_(zhit_call *call) {
     size_t count = zhitm_count_items_(call->request[ZHITM_KEY_BUFFERS_]);
     if (count > ZHIT_BUFFERS_MAX) {
-        return zhitm_invalid_request_(call, "it has more buffers than ZHIT_BUFFERS_MAX");
+        return zhitm_beyond_limit_(
+            call, ZHIT_BUFFERS_MAX,
+            "arrays, byte strings and long texts (ZHIT_BUFFERS_MAX); join them, or make several calls");
     }
     if (!(call->buffers = (zhitm_span_ *)zhitm_new_(call, count, sizeof *call->buffers))) {
         return 0;
@@ -114,7 +125,10 @@ static inline int zhitm_read_sizes_(zhit_call *call) {
             return zhitm_invalid_request_(call, "`buffers` must have sizes");
         }
         if (size > left) {
-            return zhitm_invalid_request_(call, "its buffers are larger than ZHIT_MESSAGE_MAX; send a stream");
+            return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
+                                 "cannot read the request: its arrays, byte strings and long texts together are larger "
+                                 "than %llu bytes (ZHIT_MESSAGE_MAX); send a stream",
+                                 (unsigned long long)(ZHIT_MESSAGE_MAX));
         }
         call->buffers[i].length = (size_t)size;
         left -= (size_t)size;

@@ -64,15 +64,6 @@ static inline void zhit_return_text(zhit_call *call, const char *text) {
     }
 }
 
-static inline void zhit_return_chars(zhit_call *call, const char *text, size_t length) {
-    if (!zhitm_put_text_(call, text, length)) {
-        zhitm_buffer_ *line = zhitm_begin_result_(call);
-        zhitm_add_plain_(line, "\"");
-        zhitm_add_escaped_(line, text, length);
-        zhitm_add_plain_(line, "\"");
-    }
-}
-
 static inline void zhit_allow_lossy_text(zhit_call *call) {
     call->allows_lossy_text = 1;
 }
@@ -83,9 +74,16 @@ static inline void zhit_return_list(zhit_call *call) {
 
 /** Whether the reply can take one more buffer with these items. */
 static inline int zhitm_has_room_for_(zhit_call *call, size_t count, size_t size) {
-    if (call->part_count == ZHIT_BUFFERS_MAX || count > (ZHIT_MESSAGE_MAX - call->part_bytes) / size) {
+    if (call->part_count == ZHIT_BUFFERS_MAX) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "its results exceed ZHIT_MESSAGE_MAX or ZHIT_BUFFERS_MAX; use zhit_send. The method has run");
+                    "its results contain more than %d arrays, byte strings and long texts (ZHIT_BUFFERS_MAX); join "
+                    "them, or use a generator. The method has run",
+                    ZHIT_BUFFERS_MAX);
+    } else if (count > (ZHIT_MESSAGE_MAX - call->part_bytes) / size) {
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
+                    "the arrays, bytes and long texts in its results exceed %llu bytes (ZHIT_MESSAGE_MAX); write them "
+                    "to a std::ostream & (in C: zhit_send). The method has run",
+                    (unsigned long long)(ZHIT_MESSAGE_MAX));
     }
     return !call->error_module;
 }
@@ -103,6 +101,16 @@ static inline void zhitm_add_buffer_(zhit_call *call, const void *bytes, size_t 
     call->last_part = part;
     call->part_bytes += length;
     zhitm_add_digits_(&call->page->results, call->part_count++, 10);
+}
+
+/** Removes the buffers that follow `last`, or all of them if it is NULL. */
+static inline void zhitm_drop_parts_after_(zhit_call *call, zhitm_part_ *last) {
+    zhitm_part_ **link = last ? &last->next : &call->parts;
+    for (; *link; *link = (*link)->next) {
+        call->part_count--;
+        call->part_bytes -= (*link)->length;
+    }
+    call->last_part = last;
 }
 
 /** Begins the marker for some items. The caller must close it. */

@@ -103,7 +103,10 @@ static inline int zhitm_parse_parameters_(zhitm_parser_ *parser, zhitm_signature
     }
     do {
         if (signature->count == ZHIT_PARAMETERS_MAX) {
-            return zhitm_refuse_row_(parser->text, "it has more parameters than ZHIT_PARAMETERS_MAX", "");
+            return zhitm_refuse_row_(parser->text, "it has more than " ZHITM_DIGITS_(ZHIT_PARAMETERS_MAX) " ",
+                                     signature->method
+                                         ? "parameters (ZHIT_PARAMETERS_MAX); group some in a record"
+                                         : "fields (ZHIT_PARAMETERS_MAX); move some into a nested record");
         }
         zhitm_parameter_ *parameter = &signature->parameters[signature->count];
         if (!zhitm_parse_parameter_(parser, parameter)) {

@@ -47,7 +47,8 @@ static inline void zhitm_collect_piece_(zhit_call *call, const void *bytes, size
     zhitm_add_(collected, bytes, length);
     if (collected->room == ZHITM_TOO_LONG_) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "it sends more than ZHIT_MESSAGE_MAX, so the page must take its pieces one by one");
+                    "its pieces exceed %llu bytes in all (ZHIT_MESSAGE_MAX); receive them one by one, with Into",
+                    (unsigned long long)(ZHIT_MESSAGE_MAX));
     } else if (collected->room == ZHITM_NO_MEMORY_) {
         zhitm_out_of_memory_(call);
     }

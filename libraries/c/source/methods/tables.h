@@ -3,7 +3,9 @@
 static inline int zhitm_check_name_(const char *name, const char *what) {
     size_t length = zhitm_word_length_(name);
     return (length > 0 && length <= ZHIT_NAME_MAX && !name[length] && !zhitm_is_digit_(name[0])) ||
-           zhitm_refuse_row_(name, what, " must be an identifier within ZHIT_NAME_MAX");
+           zhitm_refuse_row_(
+               name, what,
+               " must be an identifier of at most " ZHITM_DIGITS_(ZHIT_NAME_MAX) " characters (ZHIT_NAME_MAX)");
 }
 
 static inline int zhitm_check_types_(const zhit_type *types) {

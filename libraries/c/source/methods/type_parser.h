@@ -11,6 +11,9 @@ typedef struct zhitm_parser_ {
 } zhitm_parser_;
 
 /** Prints why a row of a table is invalid, and returns 0. */
+#define ZHITM_AS_TEXT_(text) #text
+#define ZHITM_DIGITS_(limit) ZHITM_AS_TEXT_(limit)
+
 static inline int zhitm_refuse_row_(const char *row, const char *problem, const char *word) {
     fprintf(stderr, "cannot serve \"%s\": %s%s\n", row, problem, word);
     return 0;
@@ -60,7 +63,9 @@ static inline int zhitm_take_word_(zhitm_parser_ *parser, zhitm_name_ word) {
     parser->at = zhitm_skip_spaces_(parser->at);
     size_t length = zhitm_word_length_(parser->at);
     if (length > ZHIT_NAME_MAX) {
-        return zhitm_expected_(parser, "a name within ZHIT_NAME_MAX");
+        return zhitm_refuse_row_(parser->text,
+                                 "a name has more than " ZHITM_DIGITS_(ZHIT_NAME_MAX) " characters (ZHIT_NAME_MAX); ",
+                                 "bind it under a shorter one");
     }
     memcpy(word, parser->at, length);
     word[length] = 0;

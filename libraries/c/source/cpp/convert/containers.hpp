@@ -46,6 +46,7 @@ template <class Item> struct items : traits_of<Item> {
             detail::write_bulk<How>(call, std::forward<V>(list));
         } else {
             std::vector<decltype(widen(Item()))> numbers;
+            numbers.reserve(std::size(list));
             for (Item item : list) {
                 numbers.push_back(widen(item));
             }
