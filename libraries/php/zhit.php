@@ -187,8 +187,20 @@ class Hit
      */
     public function ask(string $request): string
     {
+        $reply = $this->askWithoutJoining($request);
+        return is_string($reply) ? $reply : implode(iterator_to_array($reply, false));
+    }
+
+    /**
+     * Returns a short reply, or the pieces of another one.
+     *
+     * @internal
+     * @return string|Generator<int, string>
+     */
+    public function askWithoutJoining(string $request): string|Generator
+    {
         if ($this->deadline !== null || strlen($request) > Frame::PIECE_BYTES) {
-            return implode(iterator_to_array($this->call($request), false));
+            return $this->call($request);
         }
         $this->begin();
         try {
@@ -198,7 +210,7 @@ class Hit
             throw $error;
         }
         $this->isAsking = $reply === null;
-        return $reply ?? implode(iterator_to_array($this->call($request, hasBegun: true), false));
+        return $reply ?? $this->call($request, hasBegun: true);
     }
 
     /**
@@ -723,7 +735,10 @@ final class Calls
         $request = (new Encoder($this))->request($released ? $head + ['release' => $released] : $head, $arguments);
         array_splice($this->released, 0, count($released));
         try {
-            return (new Decoder($this, $this->hit->ask($request)))->reply();
+            // A subclass may override ask(), for example to log each request.
+            $isPlain = $this->hit::class === Hit::class;
+            $reply = $isPlain ? $this->hit->askWithoutJoining($request) : $this->hit->ask($request);
+            return (new Decoder($this, new ReplyReader($reply)))->reply();
         } catch (Lost $lost) {
             $this->mustClose = false;
             throw $lost;
@@ -905,6 +920,11 @@ final class Encoder
     /** @param array<mixed> $array */
     private function array(array $array, int $depth): void
     {
+        // Since PHP 8.1, a list needs no copy of its keys.
+        if (PHP_VERSION_ID >= 80100 && array_is_list($array)) {
+            $this->items($array, $depth);
+            return;
+        }
         $keys = array_keys($array);
         $isList = $keys === array_keys($keys);
         $isObject = !$isList && !array_key_exists('$', $array) && !array_filter($keys, 'is_int');
@@ -931,9 +951,20 @@ final class Encoder
     {
         $this->rest .= '[';
         $comma = '';
+        $isShallow = $depth <= Calls::DEPTH;
         foreach ($items as $item) {
-            $this->rest .= $comma;
-            $this->value($item, $depth);
+            // Long lists mostly hold numbers, for which the calls would cost more than the text.
+            if (\is_int($item) && $isShallow && $item <= self::SAFE_INTEGER && $item >= -self::SAFE_INTEGER) {
+                $this->rest .= $comma . $item;
+            } elseif (\is_float($item) && $isShallow) {
+                $this->rest .= $comma . self::float($item);
+            } else {
+                $this->rest .= $comma;
+                $this->value($item, $depth);
+            }
+            if (\strlen($this->rest) >= self::PIECE_BYTES) {
+                $this->endPiece();
+            }
             $comma = ',';
         }
         $this->rest .= ']';
@@ -1003,6 +1034,147 @@ final class Encoder
 }
 
 /**
+ * Cuts a reply into its line and its buffers while it arrives, so that it is never in memory twice.
+ *
+ * @internal
+ */
+final class ReplyReader
+{
+    /** A longer buffer gets all its memory at once, but only after so much of it has really arrived. */
+    private const LARGE_BYTES = 1 << 20;
+
+    private string $piece;
+    private int $offset = 0;
+
+    /** @var ?Generator<int, string> */
+    private ?Generator $pieces;
+
+    /** @param string|Generator<int, string> $reply */
+    public function __construct(string|Generator $reply)
+    {
+        $this->pieces = is_string($reply) ? null : $reply;
+        $this->piece = is_string($reply) ? $reply : $reply->current() ?? '';
+    }
+
+    /** Returns null if the line has more than $most bytes, and nothing if it has no end. */
+    public function line(int $most): ?string
+    {
+        $parts = [];
+        while ($this->hasMore()) {
+            $end = strpos($this->piece, "\n", $this->offset);
+            $parts[] = $part = $this->next($end === false ? PHP_INT_MAX : $end - $this->offset);
+            $most -= strlen($part);
+            if ($most < 0 || $end !== false) {
+                $this->next(1);
+                return $most < 0 ? null : implode($parts);
+            }
+        }
+        return '';
+    }
+
+    /** Returns fewer bytes only if the reply ends. */
+    public function take(int $length): string
+    {
+        $bytes = $this->next($length);
+        while (strlen($bytes) < $length && $this->hasMore()) {
+            if (strlen($bytes) >= self::LARGE_BYTES && $length <= Calls::MESSAGE_BYTES) {
+                return LargeString::read($bytes, $this, $length);
+            }
+            $bytes .= $this->next($length - strlen($bytes));
+        }
+        return $bytes;
+    }
+
+    /** Returns up to $most bytes, and nothing at the end. */
+    public function next(int $most): string
+    {
+        $bytes = $this->hasMore() ? substr($this->piece, $this->offset, $most) : '';
+        $this->offset += strlen($bytes);
+        return $bytes;
+    }
+
+    public function skipRest(): void
+    {
+        while ($this->hasMore()) {
+            $this->offset = strlen($this->piece);
+        }
+    }
+
+    private function hasMore(): bool
+    {
+        while ($this->offset === strlen($this->piece) && $this->pieces?->valid()) {
+            $this->pieces->next();
+            $this->piece = $this->pieces->current() ?? '';
+            $this->offset = 0;
+        }
+        return $this->offset < strlen($this->piece);
+    }
+}
+
+/**
+ * Builds a string of known length in one block. Both implode() and `.=` would need the memory twice, but
+ * stream_get_contents() asks its stream for the size first. So this class is a stream wrapper.
+ *
+ * @internal
+ */
+final class LargeString
+{
+    private const SCHEME = 'zhit-string';
+
+    /** @var resource PHP sets it. */
+    public $context;
+
+    private ReplyReader $start;
+    private ReplyReader $rest;
+    private int $left = PHP_INT_MAX;
+    private static bool $isRegistered = false;
+
+    /** Returns $start, followed by bytes of $rest, up to $length in all. */
+    public static function read(string $start, ReplyReader $rest, int $length): string
+    {
+        self::$isRegistered = self::$isRegistered || stream_wrapper_register(self::SCHEME, self::class);
+        $stream = fopen(self::SCHEME . '://', 'r');
+        $source = stream_get_meta_data($stream)['wrapper_data'];
+        [$source->start, $source->rest, $source->left] = [new ReplyReader($start), $rest, $length];
+        stream_set_chunk_size($stream, Frame::PIECE_BYTES);
+        return (string) stream_get_contents($stream);
+    }
+
+    // phpcs:disable PSR1.Methods.CamelCapsMethodName -- PHP chooses these names.
+
+    public function stream_open(): bool
+    {
+        return true;
+    }
+
+    /** @return array{size: int} */
+    public function stream_stat(): array
+    {
+        return ['size' => $this->left];
+    }
+
+    public function stream_read(int $most): string
+    {
+        $bytes = $this->start->next($most);
+        $bytes = $bytes !== '' ? $bytes : $this->rest->next(min($most, $this->left));
+        $this->left = $bytes === '' ? 0 : $this->left - strlen($bytes);
+        return $bytes;
+    }
+
+    public function stream_eof(): bool
+    {
+        return $this->left === 0;
+    }
+
+    public function stream_set_option(): bool
+    {
+        return false;
+    }
+
+    // phpcs:enable PSR1.Methods.CamelCapsMethodName
+}
+
+/**
  * Reads one message.
  *
  * @internal
@@ -1014,14 +1186,23 @@ final class Decoder
     /** @var array<string, mixed> */
     private array $head;
 
-    /** @var array<int, array{int, int}> The start and the size of each buffer that no marker has used yet. */
+    /** @var array<int, string> The buffers that no marker has used yet. */
     private array $buffers = [];
 
-    public function __construct(private Calls $calls, private string $message)
+    public function __construct(private Calls $calls, ReplyReader $message)
     {
-        $start = (int) strpos($message, "\n") + 1;
-        self::check($start - 1 <= Calls::LINE_BYTES, 'its line is longer than ' . Calls::LINE_BYTES . ' bytes');
-        $head = json_decode(substr($message, 0, $start - 1), true, Calls::LINE_DEPTH + 1);
+        try {
+            $this->read($message);
+        } finally {
+            $message->skipRest(); // The Hit goes on after an invalid reply.
+        }
+    }
+
+    private function read(ReplyReader $message): void
+    {
+        $line = $message->line(Calls::LINE_BYTES);
+        self::check($line !== null, 'its line is longer than ' . Calls::LINE_BYTES . ' bytes');
+        $head = json_decode($line, true, Calls::LINE_DEPTH + 1);
         $isUnicode = !in_array(json_last_error(), [JSON_ERROR_UTF8, JSON_ERROR_UTF16], true);
         self::check($isUnicode, 'it has text that is not valid Unicode; return bytes instead');
         self::check(
@@ -1032,10 +1213,10 @@ final class Decoder
         self::check(is_array($sizes) && count($sizes) <= Calls::BUFFERS, 'its list of buffers is invalid');
         foreach ($sizes as $size) {
             self::check(is_int($size) && $size >= 0, 'the size of a buffer is invalid');
-            $this->buffers[] = [$start, $size];
-            $start += $size;
+            $this->buffers[] = $buffer = $message->take($size);
+            self::check(strlen($buffer) === $size, 'its buffers do not have the sizes that it lists');
         }
-        self::check($start === strlen($message), 'its buffers do not have the sizes that it lists');
+        self::check($message->next(1) === '', 'its buffers do not have the sizes that it lists');
         $this->head = $head;
     }
 
@@ -1129,9 +1310,9 @@ final class Decoder
     private function buffer(int $index): string
     {
         self::check(isset($this->buffers[$index]), "buffer $index is missing, or used twice");
-        [$start, $size] = $this->buffers[$index];
+        $buffer = $this->buffers[$index];
         unset($this->buffers[$index]);
-        return substr($this->message, $start, $size);
+        return $buffer;
     }
 
     private static function integer(string $text): int|Value

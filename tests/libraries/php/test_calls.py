@@ -28,3 +28,9 @@ def test_values_streams_and_errors_of_a_c_server_reach_php(site):
 def test_a_cpp_generator_is_read_in_batches(site):
     site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
     assert run(site, "batches.php") == "passed\n"
+
+
+@pytest.mark.needs("c++")
+def test_a_large_result_is_in_memory_only_once(site):
+    site.worker("--server", "--", fixtures.c(fixtures.TESTS / "c/large_values.cpp"))
+    assert run(site, "large.php") == "60000000 true 70000000\n"
