@@ -8,6 +8,7 @@ import pydantic
 import pytest
 import zhit
 from lxml import etree
+from mypy.util import DecodeError
 from numpy._core._rational_tests import rational
 from PIL import Image
 from support import equal_bytes, raises
@@ -74,6 +75,14 @@ def test_a_large_array_is_copied_only_once(request, page):
     tracemalloc.start()
     request.addfinalizer(tracemalloc.stop)
     assert page.run("{'large': LARGE}")["large"].shape == LARGE.shape and tracemalloc.get_traced_memory()[1] < 1.1 * LARGE.nbytes
+
+
+@with_and_without_pickle
+def test_an_exception_that_mypyc_has_compiled_keeps_its_class(page):
+    """Such an exception has no `__dict__` until its first attribute is set."""
+    with raises(DecodeError, "klingon") as caught:
+        page.run("__import__('mypy.util').util.decode_python_encoding(b'# coding: klingon')")
+    assert type(caught[0]) is DecodeError
 
 
 @with_and_without_pickle

@@ -12,6 +12,7 @@ import traceback
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from zhit._wire.exception_parts import dict_of
 from zhit._wire.failures import notes_of
 
 CAUSES = 20  # How far to follow an exception's chain of causes.
@@ -68,7 +69,7 @@ def explain(error: BaseException, loaded: str | None = None) -> None:
             "separate module, or allow what it needs with zhit.Sandbox(read=[...], write=[...], env=[...], network=True)"
         )
     if notes:
-        vars(error)["__notes__"] = [*notes_of(error), *notes]
+        dict_of(error)["__notes__"] = [*notes_of(error), *notes]
 
 
 def _advice(error: BaseException) -> str | None:

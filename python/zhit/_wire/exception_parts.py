@@ -18,8 +18,14 @@ _NOT_SENT = {AttributeError: "obj", GROUP: "exceptions"}  # `obj` is the entire 
 _WRITTEN = vars(OSError)["characters_written"]
 
 
+def dict_of(error: BaseException) -> dict[str, Any]:
+    """Replaces `vars`, which fails on an exception that mypyc has compiled until its first attribute is set."""
+    found: dict[str, Any] = vars(BaseException)["__dict__"].__get__(error)
+    return found
+
+
 def attributes(error: BaseException) -> Iterator[tuple[str, object]]:
-    yield from ((name, value) for name, value in vars(error).items() if is_attribute(name))
+    yield from ((name, value) for name, value in dict_of(error).items() if is_attribute(name))
     for name, member in _slots(type(error)).items():
         value = getattr(error, name, None)
         # Skip None, because an OSError prints its file name even if that was explicitly set to None.
@@ -59,13 +65,13 @@ def filled(error: Exception, attributes: dict[str, object], args: object = None)
             with contextlib.suppress(AttributeError, TypeError):  # The attribute is read-only.
                 slots[name].__set__(error, value)
         elif is_attribute(name):
-            vars(error)[name] = value
+            dict_of(error)[name] = value
     if args is not None:
         vars(BaseException)["args"].__set__(error, args)  # A frozen dataclass rejects `error.args = ...`.
     response = imported("urllib.response", "addbase")
     # An HTTPError is also a file object and needs an underlying file, but its connection cannot be sent.
     if response and isinstance(error, response):
-        if (body := vars(error).get("fp")) is None:
+        if (body := dict_of(error).get("fp")) is None:
             (body := io.BytesIO()).close()
         response.__init__(error, body)
     return error

@@ -52,7 +52,7 @@ def outline(error: BaseException) -> Description:
 
 
 def notes_of(error: BaseException) -> list[object]:
-    notes = vars(error).get("__notes__")
+    notes = exception_parts.dict_of(error).get("__notes__")
     return notes if isinstance(notes, list) else []
 
 

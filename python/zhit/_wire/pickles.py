@@ -343,7 +343,7 @@ class _Pickler(pickle.Pickler):
 
     def _exception(self, error: BaseException) -> Any:
         error = exception_parts.without_stand_in(error)
-        attributes = {**vars(error), **dict(exception_parts.attributes(error))}
+        attributes = {**exception_parts.dict_of(error), **dict(exception_parts.attributes(error))}
         return exception_parts.blank, (type(error),), (attributes, error.args), None, None, _fill_exception
 
     def _subclass(self, value: Any) -> Any:
@@ -487,7 +487,8 @@ def _fill(instance: object, state: tuple[dict[str, object], dict[str, object]]) 
 @travels_in("zhit.pickles")
 def _fill_exception(error: Exception, state: tuple[dict[str, object], object]) -> None:
     exception_parts.filled(error, *state)
-    vars(error).update({name: value for name, value in state[0].items() if not exception_parts.is_attribute(name)})
+    others = {name: value for name, value in state[0].items() if not exception_parts.is_attribute(name)}
+    exception_parts.dict_of(error).update(others)
 
 
 @travels_in("zhit.pickles")
