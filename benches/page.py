@@ -29,6 +29,7 @@ from shell import measure as shell
 from starts import measure as starts
 from starts import program
 from tally import Comparison, Tally, Task, times_of
+from values import measure as values
 
 NAMES = {
     c.THREADS: f"zhit `{c.THREADS}`",
@@ -109,7 +110,7 @@ def rpc_section(results: rpc.Results, sizes: Sizes, tally: Tally) -> Iterator[st
     )
     yield paragraph(
         "zhit and Python's gRPC client use Unix sockets, whereas Ice and Java's gRPC client use loopback TCP. Debian has no .NET "
-        "packages for Ice or gRPC, so zhit's .NET client has nothing to be compared with."
+        "packages for Ice or gRPC, so zhit's .NET client has no peer here."
     )
     yield table(
         (f"{subject}, {language}" for language, subject in clients),
@@ -323,6 +324,23 @@ def forwarded_section(rows: dict[str, Figures], sizes: Sizes, tally: Tally) -> I
         "connection. In the last two rows, `zhit serve` runs the C server itself, whereas HAProxy forwards to it. TLS is mutual."
     )
     yield times_table(tally, Task.NATIVE, rows, c.HAPROXY)
+
+
+def values_section(rows: dict[str, Figures], sizes: Sizes, tally: Tally) -> Iterator[str]:
+    def line(title: str, times: Figures) -> list[str]:
+        is_like_for_like = title == values.title("byte[]", sizes)
+        ratio = (
+            tally.compare(Task.NATIVE, title, times, values.SOCKET)
+            if is_like_for_like
+            else Ratio.of(times["zhit"], times[values.SOCKET]).text
+        )
+        return [title, *cells(times, ("zhit", values.SOCKET)), ratio]
+
+    yield paragraph(
+        "A C++ server takes and returns a `std::vector`. The plain Unix socket echoes as many bytes, and knows no types. The server "
+        "widens `uint16_t` to 32 bits. [values/README.md](values/README.md) compares the other containers of each language."
+    )
+    yield table(("zhit", values.SOCKET, f"zhit / {values.SOCKET}"), (line(title, times) for title, times in rows.items()))
 
 
 def introduction(sizes: Sizes) -> Iterator[str]:

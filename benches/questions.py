@@ -21,6 +21,7 @@ from shell import measure as shell
 from starts import measure as starts
 from starts import program
 from tally import Task
+from values import measure as values
 
 # The ranges of a ratio that a verdict may take for granted. A test fails if new figures leave them, so that someone rewrites the verdict.
 ANY, FASTER, CLOSE, SLOWER = (0, math.inf), (0, 1), (2 / 3, 3 / 2), (1, math.inf)
@@ -60,7 +61,7 @@ NATIVE = Question(
     setup=(
         f"zhit, ZeroC Ice and gRPC serve the same C++ class, and each web request reserves a thread for {rpc.CALLS} calls. All three "
         "[reuse their threads](c.md#reuse-threads), which is not zhit's default. Ice and Java's gRPC client use loopback TCP, while the "
-        "others use Unix sockets. The rows in C compare a server that speaks its own protocol behind zhit and behind HAProxy."
+        "others use Unix sockets. For lack of a peer, .NET is compared with a plain socket. The rows in C compare a server that speaks its own protocol behind zhit and behind HAProxy."
     ),
     rows=(
         from_client("web request", rpc.WEB_REQUEST, rpc.PYTHON, CLOSE),
@@ -70,6 +71,7 @@ NATIVE = Question(
         from_client(f"echo of {LARGE}", f"echo of {LARGE}", rpc.PYTHON, FASTER),
         from_client("web request", rpc.WEB_REQUEST, rpc.JAVA, CLOSE),
         from_client("one call", rpc.CALL, rpc.JAVA, FASTER),
+        Row(f"echo of {LARGE}, from .NET", values.title("byte[]", SIZES)),
         Row("web request in C", c.title("web request"), CLOSE, c.PROCESSES),
         Row("one call in C", c.title("call"), FASTER, c.PROCESSES),
         Row("2 ms web request in C, with a full pool", full.title(full.Load(8, 2), "C"), CLOSE),

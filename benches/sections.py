@@ -33,6 +33,7 @@ from rpc import build
 from rpc import measure as rpc
 from shell import measure as shell
 from starts import measure as starts
+from values import measure as values
 
 
 @dataclass(frozen=True)
@@ -258,6 +259,10 @@ def report_rpc(plan: Plan) -> Report:
     return Report(peers, results, aims)
 
 
+def report_values(plan: Plan) -> Report:
+    return Report([f".NET {version('dotnet', '--list-runtimes')}"], values.measure(plan), [])
+
+
 SECTIONS = {
     "c": Section("A server in C", "C", ("cc", "haproxy", "taskset"), (), report_c, page.c_section),
     "rpc": Section(
@@ -268,6 +273,7 @@ SECTIONS = {
         report_rpc,
         page.rpc_section,
     ),
+    "values": Section("Large values from .NET", "Values", ("c++", "dotnet"), (), report_values, page.values_section),
     "python": Section("A class in Python", "Python", (), (), report_python, page.python_section),
     "recovery": Section("Recovery in Python", "Recovery", (), (), report_recovery, page.recovery_section),
     "real": Section("Real libraries", "Libraries", (), (), report_real, page.real_section),

@@ -100,7 +100,7 @@ def write(comparisons: Sequence[Comparison], records: Sequence[Record]) -> str:
         paragraph(
             "In the following tables, a *ratio* is zhit's time divided by the alternative's, so below 1, zhit is faster. Its margin of "
             f"error is in parentheses. The ratio in **bold** is zhit's worst in [all results]({ALL_ROWS}) for that task. A plain "
-            "socket, a lock and the work alone are often faster still, but don't count as alternatives."
+            "socket, a lock and the work alone are often faster still, but don't count as alternatives unless there is no other."
         ),
         *(block for question in QUESTIONS for block in answer(question, comparisons)),
         "## Method",

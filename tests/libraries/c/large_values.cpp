@@ -45,7 +45,7 @@ static std::string repeated(const std::string &piece, size_t times) {
     return text;
 }
 
-int main() {
+int main() try {
     zhit::server server;
     server.record<Image>("Image").field("pixels", &Image::pixels).field("size", &Image::size);
     server.record<Series>("Series").field("values", &Series::values).field("gaps", &Series::gaps);
@@ -72,4 +72,6 @@ int main() {
     });
     server.generator("failing()", [] { return Failing{3}; });
     return server.serve();
+} catch (...) {
+    return 1;
 }

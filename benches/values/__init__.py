@@ -1,0 +1,1 @@
+"""Large values in the ordinary containers of each language."""
