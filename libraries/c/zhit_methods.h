@@ -4195,6 +4195,32 @@ static inline int zhitm_point_to_(zhit_call *call, zhitm_argument_ *argument, vo
     return argument->as.pointer != NULL;
 }
 
+#define ZHITM_WIDEN_(From, To)                                                                                         \
+    for (size_t i = 0; i < count; i++) {                                                                               \
+        From item;                                                                                                     \
+        memcpy(&item, from + i * sizeof item, sizeof item);                                                            \
+        ((To *)to)[i] = (To)item;                                                                                      \
+    }
+
+/**
+ * Converts the items that zhit.hpp declares with a wider type, such as the pixels of a 16-bit image, in a tight loop.
+ * Returns 0 if they must be checked one by one.
+ */
+static inline int zhitm_widen_items_(zhitm_kind_ kind, const zhitm_dtype_ *dtype, const char *from, void *to,
+                                     size_t count) {
+    int is_unsigned = dtype->kind == 'u' && dtype->order == ZHITM_OWN_ORDER_;
+    if (kind == ZHITM_INT_ && dtype->kind == 'i' && dtype->size == 1) {
+        ZHITM_WIDEN_(int8_t, int) /* NOLINT(bugprone-signed-char-misuse,cert-str34-c) */
+    } else if (kind == ZHITM_INT_ && is_unsigned && dtype->size == 2) {
+        ZHITM_WIDEN_(uint16_t, int)
+    } else if (kind == ZHITM_INT64_ && is_unsigned && dtype->size == 4) {
+        ZHITM_WIDEN_(uint32_t, int64_t)
+    } else {
+        return 0;
+    }
+    return 1;
+}
+
 /** If the items have the parameter's type, the method gets the buffer itself. */
 static inline int zhitm_convert_items_(const zhitm_place_ *array, const zhitm_dtype_ *dtype, char *buffer,
                                        zhitm_argument_ *argument) {
@@ -4205,6 +4231,9 @@ static inline int zhitm_convert_items_(const zhitm_place_ *array, const zhitm_dt
         return zhitm_point_to_(place.call, argument, buffer, argument->length * size);
     }
     char *items = (char *)(argument->as.pointer = zhitm_new_(place.call, argument->length, size));
+    if (items && zhitm_widen_items_(place.parameter->kind, dtype, buffer, items, argument->length)) {
+        return 1;
+    }
     for (place.item = 0; items && place.item < argument->length; place.item++) {
         zhitm_number_ number = zhitm_read_item_(buffer + place.item * dtype->size, dtype);
         if (!zhitm_store_number_(&place, number, items + place.item * size)) {

@@ -1,5 +1,6 @@
 """Long text and wide records fit into a C++ server, and each refusal gives its limit."""
 
+import array
 import json
 from contextlib import closing
 
@@ -66,6 +67,15 @@ def test_a_refusal_gives_the_limit_and_the_hit_goes_on(page):
     with raises(ValueError, f"more than {LINE} bytes of JSON (ZHIT_LINE_MAX)"):
         page.doubles([0.5] * LINE)
     equal(page.text("a", 2), "aa")
+
+
+@pytest.mark.parametrize(
+    ("method", "code", "items"), [("uint16s", "H", [0, 65535]), ("uint16s", "b", [0, 127]), ("int64s", "I", [1, 2**32 - 1])]
+)
+def test_narrow_items_keep_their_values(page, method, code, items):
+    equal(list(getattr(page, method)(array.array(code, items))), items)
+    with raises(ValueError, "between 0 and 65535"):
+        page.uint16s(array.array("b", [-1]))
 
 
 WIDE = """
