@@ -12,7 +12,6 @@ from values import clients
 
 SOCKET = "plain socket"
 CONTAINERS = {"byte[]": 1, "ushort[]": 2, "List<double>": 8}  # With the bytes of an item.
-CALLS = 3  # In a turn.
 
 
 def title(container: str, sizes: Sizes) -> str:
@@ -22,7 +21,9 @@ def title(container: str, sizes: Sizes) -> str:
 def measure(plan: Plan) -> dict[str, Figures]:
     def turn(container: str, direction: str) -> float:
         client.prepare(container, direction, plan.sizes.large_bytes // CONTAINERS[container])
-        return sum(cost.seconds for cost in (client.call() for _ in range(CALLS)) if cost) / CALLS
+        cost = client.call()
+        assert cost, f"{container} was refused"
+        return cost.seconds
 
     server = clients.server(is_optimized=plan.sizes is not TINY)
     with servers.temporary() as site:

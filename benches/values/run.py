@@ -22,7 +22,7 @@ from rpc.build import ROOT
 from values import clients
 from values.clients import Client, Cost
 
-ROUNDS = 5
+ROUNDS = 3
 SLOW_SECONDS = 0.3  # After this much CPU time, a cell gets no further round, and needs none to warm up.
 MEGABYTES = (5, 50)
 DIRECTIONS = ("up", "down")
