@@ -112,6 +112,7 @@ _servers: set[_Server] = set()  # Several threads may call `serve`. SIGTERM stop
 _process = os.getpid()  # Changes in a forked child.
 _memory: int | None = None  # See `_find_memory`.
 _MEMORY_MARK, _LOANS_AT, _RETIRES_AT = struct.pack("=Q", 0x3464_6E65_6C74_697A), 8, 16  # As in zhit.h.
+_SLOT_BYTES, _THREAD_AT = 4800, 4088  # The size of a slot's part of that memory, and an offset in it. As in zhit.h.
 _CO_VARARGS = 0x04  # As in `inspect`.
 _retirement: threading.Event | None = None  # `retire` sets this instead of `_memory` if a `Pool` started the server without a worker.
 _before_first_hit: list[Callable[[], None]] = []  # A callback to run before the first Hit. Only copies of a template use it.
@@ -319,6 +320,16 @@ def _find_memory() -> int | None:
     return None
 
 
+def _announce_thread(slot: str) -> None:
+    """Tells the worker which thread serves a slot such as "w1/3", so that a report can point to its stack."""
+    number = slot.partition("/")[2]
+    if _memory is not None and number.isdecimal() and int(number):
+        try:  # Every Hit runs this, and `suppress` would double the cost.
+            os.pwrite(_memory, struct.pack("=Q", threading.get_ident()), int(number) * _SLOT_BYTES + _THREAD_AT)
+        except (OSError, OverflowError):
+            pass
+
+
 def _connection_of(function: str) -> _Connection:
     if not thread.connection:
         raise RuntimeError(f"cannot call {function}() here: this thread serves no request; call it on the thread of `call`")
@@ -417,7 +428,8 @@ class _Server:
         thread.owner = _process
         with contextlib.suppress(ConnectionError):
             if not self.is_private or admit(connection.socket):
-                connection.label = read_options(connection.socket).get("label", "")
+                options = read_options(connection.socket)
+                connection.slot, connection.label = options.get("slot", connection.slot), options.get("label", "")
                 self._dispatch(connection)
                 return
         self._close(connection)
@@ -607,7 +619,6 @@ class _LastingServer(_Server):
         if thread.is_broadcast or not connection.has_input():
             super()._dispatch(connection)
         else:
-            connection.slot = threading.current_thread().name
             self._hand_over(connection)
 
     def _hand_over(self, connection: _Connection) -> None:
@@ -679,6 +690,7 @@ class _Hit:
 
     def serve(self, connection: _Connection) -> None:
         thread.connection = connection
+        _announce_thread(connection.slot)
         try:
             # Call `open` before reading the request: if the process dies while it is unread, zhit can retry it on another server.
             if connection.has_input() and not thread.is_broadcast:

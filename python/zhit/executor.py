@@ -69,7 +69,7 @@ class Executor(concurrent.futures.Executor):
       but silences the warning that the servers may miss your script's configuration.
     - `preload` lists modules to import once in a template process, from which each server is forked. `True` preloads only zhit and,
       with `import_script=True`, your script.
-    - `access_log`, `record_failed` and `record_raised` log and record jobs, as for `zhit.Pool`.
+    - `access_log`, `record_failed`, `record_raised` and `output_in_errors` help to debug jobs, as for `zhit.Pool`.
     - `mp_context` is ignored, because servers don't use multiprocessing's start methods."""
 
     def __init__(
@@ -93,6 +93,7 @@ class Executor(concurrent.futures.Executor):
         access_log: str | os.PathLike[str] | None = None,
         record_failed: str | os.PathLike[str] | None = None,
         record_raised: bool = False,
+        output_in_errors: bool = False,
     ) -> None:
         if max_workers is None:
             max_workers = getattr(os, "process_cpu_count", os.cpu_count)() or 1
@@ -107,7 +108,7 @@ class Executor(concurrent.futures.Executor):
         main = _script_to_import(import_script, by_default=isinstance(self, ProcessPoolExecutor) and not sandbox)
         origin, owner = Origin(functions.Executor, main, checked_preload(preload)), (main and main.path) if pool else os.urandom(16).hex()
         origin.sender.has_handles, setup_args = False, (owner, initializer, tuple(initargs))
-        journals = serve_flags.journals(access_log, record_failed, record_raised)
+        journals = serve_flags.journals(access_log, record_failed, record_raised, output_in_errors)
         may_share = jobs.may_share_hits(max_hits, bool(record_failed), max_memory, kill_memory)
         rights = None
         if sandbox := checked(sandbox):

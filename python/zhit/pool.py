@@ -82,6 +82,7 @@ class _Arguments(TypedDict, total=False):
     access_log: str | os.PathLike[str] | None
     record_failed: str | os.PathLike[str] | None
     record_raised: bool
+    output_in_errors: bool
 
 
 class Pool(Generic[P, T]):
@@ -128,6 +129,7 @@ class Pool(Generic[P, T]):
     - `access_log` is a file that receives one line of JSON per call.
     - `record_failed` is a directory for recordings of Hits that crash or time out, which `python -m zhit.replay` can run again.
       `record_raised=True` also records Hits in which a method raises an exception.
+    - `output_in_errors=True` adds what a server printed during a Hit to the `zhit.Lost` that its exit causes.
     - `in_process=True` runs the class in the calling process, for tests and debuggers. It ignores the server settings, except that it
       refuses `kill_memory`."""
 
@@ -171,6 +173,7 @@ class Pool(Generic[P, T]):
         access_log: str | os.PathLike[str] | None = None,
         record_failed: str | os.PathLike[str] | None = None,
         record_raised: bool = False,
+        output_in_errors: bool = False,
     ) -> None:
         check_variable()
         name = _checked_name(target, is_elsewhere=address is not None and not in_process)
@@ -192,7 +195,7 @@ class Pool(Generic[P, T]):
         modules = origins.checked_preload(preload)
         start_seconds: float = START_SECONDS
         refusal = None
-        journals = serve_flags.journals(access_log, record_failed, record_raised)
+        journals = serve_flags.journals(access_log, record_failed, record_raised, output_in_errors)
         if kill_memory is not None and in_process:
             raise ValueError("cannot use kill_memory with in_process: there is no server to kill; pass kill_memory=None in this mode")
         if kill_memory is not None and address is not None:

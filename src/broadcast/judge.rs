@@ -23,7 +23,8 @@ const NO_SERVERS: &str = "it does not pass broadcasts to its servers; start it w
 const NO_ANSWER: &str = "the request ran, but the reply is not from a server with methods; start the worker with \
                          --broadcast-to-server, and with a server that has methods";
 
-const ALL_ASLEEP: &str = "its servers are asleep, so they cannot list their methods; wake one with zhit client --methods";
+const ALL_ASLEEP: &str =
+    "its servers are asleep, so they cannot list their methods; wake one with zhit client --methods";
 
 /// What an exception in a reply means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

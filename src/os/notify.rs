@@ -8,9 +8,12 @@ use std::io;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tracing::warn;
+
+use crate::sync;
 
 /// Path of the service manager's socket.
 const VARIABLE: &str = "NOTIFY_SOCKET";
@@ -18,8 +21,28 @@ const VARIABLE: &str = "NOTIFY_SOCKET";
 /// Whether the last message was READY.
 static READY: AtomicBool = AtomicBool::new(false);
 
+/// Set between [`postpone`] and [`resume`]; then says whether [`ready`] was called meanwhile.
+static POSTPONED: Mutex<Option<bool>> = Mutex::new(None);
+
+/// Holds back the report of [`ready`], for a process that has a second condition.
+pub fn postpone() {
+    *sync::lock(&POSTPONED) = Some(false);
+}
+
+/// The second condition holds: sends the report that was held back, if any. Repeated calls do nothing.
+pub fn resume() {
+    let postponed = sync::lock(&POSTPONED).take();
+    if postponed == Some(true) {
+        ready();
+    }
+}
+
 /// Reports that this process is ready to serve. Repeated calls send nothing.
 pub fn ready() {
+    if let Some(is_due) = &mut *sync::lock(&POSTPONED) {
+        *is_due = true;
+        return;
+    }
     super::role_thread::report_ready();
     super::spawn::on_ready();
     if !READY.swap(true, Ordering::AcqRel) {

@@ -3,9 +3,10 @@
 //!
 //! | module | task |
 //! |---|---|
-//! | `core_file` | enables core files, and locates the one of a crashed process |
+//! | `core_file` | enables core files, locates the one of a crashed process, and limits their number |
 //! | `culprit` | marks the Hit that crashed the server |
 //! | `head` | describes how the server ended, and lists its Hits |
+//! | `hung` | puts the stack of the hung thread first |
 //! | `stacks` | reads the stacks of a process or a core file with gdb or eu-stack |
 //!
 //! Each report is written on its own thread, so no loop waits for a debugger or a disk, and a new server can start
@@ -14,6 +15,7 @@
 mod core_file;
 mod culprit;
 mod head;
+mod hung;
 mod stacks;
 
 use std::collections::BTreeSet;
@@ -32,12 +34,16 @@ use zhit_core::protocol::limits::SEQ_UNKNOWN;
 use zhit_core::protocol::{HitId, Moment, SlotId, WorkerId};
 use zhit_core::text::one_line;
 
+pub(crate) use self::core_file::CoreFiles;
+use self::core_file::{Allowance, Crashed};
 pub(crate) use self::head::{cause_of_kill, describe_end, signal_name};
 use self::head::{describe, is_crash, why_no_stacks};
+pub(crate) use self::hung::Hang;
+use self::hung::HungThread;
 pub(crate) use self::stacks::ServerSandbox;
 use self::stacks::Subject;
 use crate::os::spawn::SpawnOptions;
-use crate::os::{Archive, ArchiveLimits, Waker, clock, signals};
+use crate::os::{Archive, ArchiveLimits, Waker, clock, signals, thread_named};
 use crate::runtime::state::{HitStage, ServedHit, WorkerFile};
 use crate::sockets::keep_tail;
 use crate::sync;
@@ -46,6 +52,7 @@ use crate::worker::handler::{Exit, MemoryExcess};
 use crate::worker::journal::recorder::Recorder;
 use crate::worker::python_pool;
 use crate::worker::server::ProcessInfo;
+use crate::worker::server::loan::LoanMemory;
 
 /// These limits keep a server that crashes on every start from filling the disk.
 const LIMITS: ArchiveLimits = ArchiveLimits {
@@ -77,16 +84,18 @@ pub(crate) struct Program {
     file: PathBuf,
     dir: PathBuf,
     output: BytesMut,
+    core_file: Allowance,
     /// The server's sandbox and private directory, where the debugger also runs.
     pub(crate) sandbox: Option<ServerSandbox>,
 }
 
 impl Program {
     /// Describes the program that `command` will start as a server.
-    pub(crate) fn of(command: &Command) -> Self {
+    pub(crate) fn of(command: &Command, core_files: &CoreFiles) -> Self {
         let dir = command.get_current_dir().unwrap_or(Path::new(".")).to_owned();
         Self {
             file: dir.join(command.get_program()),
+            core_file: core_files.allow(&dir),
             dir,
             output: BytesMut::new(),
             sandbox: None,
@@ -96,15 +105,15 @@ impl Program {
     /// Allows zhit to read the server's stacks.
     pub(crate) fn allow_reports(&self, spawn_options: &mut SpawnOptions) {
         spawn_options.allows_debuggers = true;
-        spawn_options.core_files = core_file::limit(&self.dir);
+        spawn_options.core_files = Some(self.core_file.limit);
     }
 
-    /// A copy inherits its template's core file limit, but a user's file may since have appeared at the path of the
-    /// core file.
+    /// A copy inherits its template's core file limit, but a user's file or a pile of core files may have appeared
+    /// since. The limit is never raised, because the template may have lowered it on purpose.
     pub(crate) fn protect_from_core_file(&self, copy: Pid) {
-        if let Some(limit) = core_file::own_if_forbidden(&self.dir) {
+        if self.core_file.limit.current == Some(0) {
             // This fails if the copy has already exited.
-            let _ = prlimit(Some(copy), Resource::Core, limit);
+            let _ = prlimit(Some(copy), Resource::Core, self.core_file.limit);
         }
     }
 
@@ -157,9 +166,7 @@ pub struct CrashReports {
     records: Option<Arc<Recorder>>,
     /// Wakes the thread that ends servers.
     waker: Waker,
-    /// Cloned while a core file is being read, so that a server that crashes on every start cannot occupy every CPU
-    /// with debuggers.
-    core_file: Arc<()>,
+    core_files: Arc<CoreFiles>,
     /// The number of reports whose opening lines have not been written yet, and a condition variable that signals each
     /// change.
     headless: (Mutex<usize>, Condvar),
@@ -185,9 +192,14 @@ impl CrashReports {
             file,
             records,
             waker,
-            core_file: Arc::default(),
+            core_files: Arc::new(CoreFiles::new(worker)),
             headless: Default::default(),
         })
+    }
+
+    /// Decides whether new servers may write core files.
+    pub(crate) fn core_files(&self) -> Arc<CoreFiles> {
+        Arc::clone(&self.core_files)
     }
 
     /// Waits up to `longest` for every report's head, but not its stacks, and returns whether all were written. An
@@ -217,6 +229,7 @@ impl CrashReports {
         cause: Option<&str>,
     ) -> Option<PathBuf> {
         let pid = process.pid;
+        self.core_files.on_end(&program.dir);
         let is_crash = is_crash(exit.status);
         let mut hits = self.hits_of(process);
         let asked = matches!(ending, Ending::Asked | Ending::Killed);
@@ -244,6 +257,9 @@ impl CrashReports {
         if !program.output.is_empty() {
             let output = String::from_utf8_lossy(&program.output);
             let _ = writeln!(rest, "Last output of the server:\n{output}");
+            if end.is_some() {
+                rest += advice_on_output(process, &hits);
+            }
         }
         if let Some(cause) = cause {
             let _ = writeln!(rest, "SIGKILL leaves no stacks. zhit has not sent it: {cause}.");
@@ -255,28 +271,55 @@ impl CrashReports {
         let records = self.records.clone();
         let head = move || describe(pid, end, excess, &hits, records.as_deref()) + &rest;
         // Do this before the next server starts, because another crash would overwrite the core file.
-        let core = is_crash.then(|| self.find_core_file(pid, program, exit));
+        let core = is_crash.then(|| {
+            self.core_files.collect(&Crashed {
+                pid,
+                dir: &program.dir,
+                allowance: &program.core_file,
+                has_core_file: exit.has_core_file,
+            })
+        });
+        let hung = end.is_none().then(|| process.hang().threads.clone());
         let (program, sandbox) = (program.file.clone(), program.sandbox.clone());
-        self.write(process, head, move |mut report| {
+        self.write(process, head, hung, move |mut report| {
             let Some(core) = core else { return Ok(()) };
-            let (file, _reading) = core?;
+            let core = core?;
+            let file = core.path.clone();
             // In a sandbox, the core file is deleted along with the private directory.
             if sandbox.is_none() {
                 let (program, file) = (shell::quote(&program), shell::quote(&file));
-                let _ = writeln!(report, "Core file (kept until the next crash): gdb {program} {file}\n");
+                let kept = if core.is_permanent {
+                    "you delete it"
+                } else {
+                    "the next crash"
+                };
+                let _ = writeln!(report, "Core file (kept until {kept}): gdb {program} {file}\n");
             }
             stacks::read(&Subject::Core { program, file }, sandbox.as_ref(), report)
         })
     }
 
-    /// Finds the core file of a server that just crashed. The file is not replaced while the returned `Arc` is held.
-    fn find_core_file(&self, pid: u32, program: &Program, exit: Exit) -> Result<(PathBuf, Arc<()>), String> {
-        if Arc::strong_count(&self.core_file) > 1 {
-            return Err("zhit was still reading the core file of an earlier crash".to_owned());
-        }
-        let reading = Arc::clone(&self.core_file);
-        let file = core_file::find(pid, &program.dir, self.worker, exit.has_core_file)?;
-        Ok((file, reading))
+    /// Looks up the threads of a running process's hung Hits, for its report.
+    pub(crate) fn find_hung_threads(&self, process: &ProcessInfo) {
+        let mut hits = self.hits_of(process);
+        let overdue_slots = process.hang().overdue_slots.clone();
+        let is_only_hit = hits.len() == 1;
+        hits.retain(|(slot, hit)| {
+            let is_suspect = is_only_hit || overdue_slots.contains(&slot.number);
+            (is_suspect && hit.stage != HitStage::Waits) || is_listed(&process.left(), hit.hit)
+        });
+        let thread_of = |(slot, hit): (SlotId, ServedHit)| {
+            // zhit.h names the thread of a Hit after its slot, unless it is the main thread.
+            let uses_header = process.memory.as_ref().is_some_and(LoanMemory::is_used);
+            let may_be_main = uses_header && hit.thread > 0 && !process.debugger.has_children();
+            HungThread {
+                slot,
+                address: hit.thread,
+                id: thread_named(process.pid, &slot.to_string()).or_else(|| may_be_main.then_some(process.pid)),
+            }
+        };
+        let threads = hits.into_iter().map(thread_of).collect();
+        process.hang().threads = threads;
     }
 
     /// Begins a report about a hung server, unless a recent one exists, and returns its path.
@@ -286,6 +329,8 @@ impl CrashReports {
             return Some(self.path_of(pid));
         }
         let head = describe(pid, None, None, &self.hits_of(process), self.records.as_deref()) + &hang_hint(process);
+        self.find_hung_threads(process);
+        let hung = process.hang().threads.clone();
         let is_sandboxed = process.is_sandboxed;
         let add_stacks = move |mut report: &File| {
             if is_sandboxed {
@@ -297,7 +342,7 @@ impl CrashReports {
             }
             stacks::read(&Subject::Process { pid, start_ticks }, None, report)
         };
-        self.write(process, || head, add_stacks)
+        self.write(process, || head, Some(hung), add_stacks)
     }
 
     fn stop_reading(&self, process: &ProcessInfo) {
@@ -348,11 +393,12 @@ impl CrashReports {
     }
 
     /// Writes a report on a new thread, and returns its path. If no stacks are available, `add_stacks` returns the
-    /// reason as an error.
+    /// reason as an error. `hung` is `None` unless the report is about a hang.
     fn write(
         self: &Arc<Self>,
         process: &Arc<ProcessInfo>,
         head: impl FnOnce() -> String + Send + 'static,
+        hung: Option<Vec<HungThread>>,
         add_stacks: impl FnOnce(&File) -> Result<(), String> + Send + 'static,
     ) -> Option<PathBuf> {
         let pid = process.pid;
@@ -375,7 +421,7 @@ impl CrashReports {
                 }
                 let length = report.metadata()?.len();
                 report.set_len(length.min(start + REPORT_BYTES_MAX))?;
-                mark_culprit(&report, &reports.archive.path_of(&name), start, &head)
+                point_at_cause(&report, &reports.archive.path_of(&name), start, &head, hung.as_deref())
             });
             if let Err(error) = written {
                 let path = reports.archive.path_of(&name);
@@ -426,17 +472,39 @@ fn with_thread(process: &ProcessInfo, slot: u32, mut hit: ServedHit) -> ServedHi
     hit
 }
 
-/// Rewrites the report that begins at `start` if its stacks show which Hit crashed. The head was written without
-/// waiting for the debugger.
-fn mark_culprit(mut report: &File, path: &Path, start: u64, head: &str) -> io::Result<()> {
+/// Rewrites the report that begins at `start` if its stacks show which thread hangs, or else which Hit crashed. The
+/// head was written without waiting for the debugger.
+fn point_at_cause(
+    mut report: &File,
+    path: &Path,
+    start: u64,
+    head: &str,
+    hung: Option<&[HungThread]>,
+) -> io::Result<()> {
     // Someone may have moved the file.
     let all = fs::read(path).unwrap_or_default();
-    let stacks = all.get(start as usize + head.len()..).unwrap_or_default();
-    let Some(head) = culprit::mark(head, &String::from_utf8_lossy(stacks)) else {
-        return Ok(());
+    let stacks = String::from_utf8_lossy(all.get(start as usize + head.len()..).unwrap_or_default());
+    let text = match hung {
+        Some(threads) => hung::put_first(&stacks, threads).map(|stacks| format!("{head}{stacks}")),
+        None => culprit::mark(head, &stacks).map(|head| format!("{head}{stacks}")),
     };
+    let Some(text) = text else { return Ok(()) };
     report.set_len(start)?;
-    report.write_all(&[head.as_bytes(), stacks].concat())
+    report.write_all(text.as_bytes())
+}
+
+/// Tells the reader of a report why the callers of these Hits did not get the server's output.
+fn advice_on_output(process: &ProcessInfo, hits: &[(SlotId, ServedHit)]) -> &'static str {
+    match (&process.last_output, hits.len()) {
+        (_, 0) | (Some(_), 1) => "",
+        (Some(_), _) => "The callers' errors omit this output, because the process served several Hits.\n\n",
+        (None, _) if python_pool::is_python_pool() => {
+            "To add such output to the caller's error, pass output_in_errors=True to zhit.Pool or zhit.Executor.\n\n"
+        }
+        (None, _) => {
+            "To add such output to the caller's error, use --output-in-errors (output_in_errors in the layout).\n\n"
+        }
+    }
 }
 
 /// Returns whether a hung server's stacks are due to be read, and if so, marks them as being read.
@@ -450,7 +518,7 @@ fn begin_reading(until: &mut Option<Moment>, now: Moment) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use zhit_core::protocol::{Attach, HitKey, Incarnation, Status};
+    use zhit_core::protocol::{Attach, HitKey, Incarnation};
     use zhit_core::state::Step;
 
     use super::*;
@@ -476,7 +544,7 @@ mod tests {
         let reports = reports(dir.path(), file(1));
         let (send_head, head) = std::sync::mpsc::channel();
         let process = Arc::new(ProcessInfo::new(4711, None));
-        let path = reports.write(&process, move || head.recv().unwrap(), |_| Ok(()));
+        let path = reports.write(&process, move || head.recv().unwrap(), None, |_| Ok(()));
         assert!(!reports.wait_for_heads(Duration::ZERO));
         send_head.send("the head\n".to_owned()).unwrap();
         assert!(reports.wait_for_heads(Duration::from_secs(60)));
@@ -504,44 +572,6 @@ mod tests {
         process.slots().insert(3);
         let slots = reports.hits_of(&process).into_iter().map(|(slot, _)| slot.number);
         assert_eq!(slots.collect::<Vec<_>>(), [1, 3]);
-    }
-
-    /// Otherwise the first report would contain the stacks of the second crash.
-    #[test]
-    fn a_core_file_is_not_replaced_while_it_is_read() {
-        let dir = tempfile::tempdir().unwrap();
-        let reports = reports(dir.path(), file(1));
-        for name in ["core", "core.w1"] {
-            fs::write(dir.path().join(name), name).unwrap();
-        }
-        let program = Program {
-            file: "server".into(),
-            dir: dir.path().into(),
-            output: BytesMut::new(),
-            sandbox: None,
-        };
-        let exit = Exit {
-            status: Status::Signal(6),
-            has_core_file: true,
-        };
-        let reading = Arc::clone(&reports.core_file);
-        let process = |pid| Arc::new(ProcessInfo::new(pid, None));
-        let report = reports
-            .on_end(&process(4711), exit, &program, Ending::No, None)
-            .unwrap();
-        while !fs::read_to_string(&report).is_ok_and(|text| text.contains("Stacks are missing")) {
-            std::thread::yield_now();
-        }
-        drop(reading);
-        assert_eq!(fs::read_to_string(dir.path().join("core.w1")).unwrap(), "core.w1");
-        // If the kernel writes core files here, the next one is renamed before another server can crash.
-        let is_left = fs::read_to_string("/proc/sys/kernel/core_pattern").is_ok_and(|pattern| pattern == "core\n");
-        if is_left && core_file::limit(&dir.path().join("unused")).is_some() {
-            reports
-                .on_end(&process(4712), exit, &program, Ending::No, None)
-                .unwrap();
-            assert_eq!(fs::read_to_string(dir.path().join("core.w1")).unwrap(), "core");
-        }
     }
 
     #[test]

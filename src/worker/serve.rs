@@ -65,6 +65,9 @@ pub fn serve(
     if let Some(trouble) = options.fixed.trouble() {
         warn!("{trouble}");
     }
+    if options.fixed.settings.waits_for_server() {
+        notify::postpone();
+    }
     signals::keep_exit_statuses()?;
     family::adopt_orphans();
     // The key checker must exist before the first socket that checks keys.
@@ -292,6 +295,10 @@ impl Entry {
         while stop.stage() == 0 && worker.failed_slots.load(Ordering::Acquire) == 0 {
             self.start_slots(tickets)?;
             self.control.turn(interval)?;
+            // A worker retries a failed start for ever, which must not hold up `systemctl restart` or `apt install`.
+            if worker.fixed.settings.waits_for_server() && worker.servers.has_start_ended() {
+                notify::resume();
+            }
             if worker.starting().is_some()
                 && let Some(why) = worker.servers.failure()
             {

@@ -75,7 +75,13 @@ fn a_crash_does_not_overwrite_a_file_or_folder_named_like_a_core_file() {
         let site = site_on(host, "1", "");
         let lost = site.host.client(&["k"]).run().code(6);
         assert_eq!(fs::read_to_string(file).expect("the user's file"), "mine");
-        wait_for_text(&report_in(&lost.stderr), &format!("/{name} has its name; rename"));
+        let uses_pid = fs::read_to_string("/proc/sys/kernel/core_uses_pid").is_ok_and(|text| text != "0\n");
+        let expected = if uses_pid {
+            "/core.w1".to_owned()
+        } else {
+            format!("/{name} has its name; rename")
+        };
+        wait_for_text(&report_in(&lost.stderr), &expected);
         stop(site);
     }
 }

@@ -5,10 +5,11 @@ from __future__ import annotations
 import contextlib
 import os
 import struct
+import threading
 
 from .connection import _Connection
 from .replies import _encode, frame
-from .state import _LOANS_AT, _MEMORY_MARK, _RETIRES_AT, _memory, _process, _retirement, thread
+from .state import _LOANS_AT, _MEMORY_MARK, _RETIRES_AT, _SLOT_BYTES, _THREAD_AT, _memory, _process, _retirement, thread
 
 
 def progress(done: int, total: int = 0, text: str = "") -> None:
@@ -62,6 +63,16 @@ def _find_memory() -> int | None:
                 os.pwrite(file, b"\xff" * 8, _LOANS_AT)
             return file
     return None
+
+
+def _announce_thread(slot: str) -> None:
+    """Tells the worker which thread serves a slot such as "w1/3", so that a report can point to its stack."""
+    number = slot.partition("/")[2]
+    if _memory is not None and number.isdecimal() and int(number):
+        try:  # Every Hit runs this, and `suppress` would double the cost.
+            os.pwrite(_memory, struct.pack("=Q", threading.get_ident()), int(number) * _SLOT_BYTES + _THREAD_AT)
+        except (OSError, OverflowError):
+            pass
 
 
 def _connection_of(function: str) -> _Connection:

@@ -11,6 +11,7 @@ from typing import Any
 
 from .connection import _Connection
 from .constants import BAD_REQUEST
+from .context import _announce_thread
 from .cycles import _free
 from .logs import _log
 from .process import _exit_if_child
@@ -69,6 +70,7 @@ class _Hit:
 
     def serve(self, connection: _Connection) -> None:
         thread.connection = connection
+        _announce_thread(connection.slot)
         try:
             # Call `open` before reading the request: if the process dies while it is unread, zhit can retry it on another server.
             if connection.has_input() and not thread.is_broadcast:

@@ -141,7 +141,6 @@ class _LastingServer(_Server):
         if thread.is_broadcast or not connection.has_input():
             super()._dispatch(connection)
         else:
-            connection.slot = threading.current_thread().name
             self._hand_over(connection)
 
     def _hand_over(self, connection: _Connection) -> None:

@@ -112,7 +112,8 @@ class _Server:
         thread.owner = _process
         with contextlib.suppress(ConnectionError):
             if not self.is_private or admit(connection.socket):
-                connection.label = read_options(connection.socket).get("label", "")
+                options = read_options(connection.socket)
+                connection.slot, connection.label = options.get("slot", connection.slot), options.get("label", "")
                 self._dispatch(connection)
                 return
         self._close(connection)

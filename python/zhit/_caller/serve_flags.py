@@ -125,7 +125,7 @@ def size_flags(name: str, size: int | str | None) -> list[str]:
     return [] if size is None else [f"--{name.replace('_', '-')}={size}"]
 
 
-def journals(access_log: object, record_failed: object, record_raised: object) -> dict[str, str]:
+def journals(access_log: object, record_failed: object, record_raised: object, output_in_errors: object) -> dict[str, str]:
     """Returns the flags for these arguments, keyed by argument name."""
     found = {}
     for name, path in ("access_log", access_log), ("record_failed", record_failed):
@@ -141,6 +141,10 @@ def journals(access_log: object, record_failed: object, record_raised: object) -
         if record_failed is None:
             raise ValueError('cannot use record_raised without a directory for the records: add record_failed="records"')
         found["record_raised"] = "--record-raised"
+    if type(output_in_errors) is not bool:
+        raise TypeError(f"cannot use output_in_errors={output_in_errors!r:.100}: write True or False")
+    if output_in_errors:
+        found["output_in_errors"] = "--output-in-errors"
     return found
 
 

@@ -36,6 +36,11 @@ impl FixedSettings {
         self.0.worker.has_no_deadlines
     }
 
+    /// Whether the worker is ready only after its server's first start (`--wait-for-server`).
+    pub fn waits_for_server(&self) -> bool {
+        self.0.worker.waits_for_server
+    }
+
     /// What the sandbox allows; `None` if programs run without one.
     pub fn sandbox(&self) -> Option<&Allowed> {
         self.0.sandbox()

@@ -34,6 +34,8 @@ pub struct ServerSettings {
     pub kill_after: Option<Duration>,
     /// Whether the processes' output reaches stderr unchanged rather than as log lines.
     pub has_plain_output: bool,
+    /// Whether the error of a lost Hit quotes what its process has printed.
+    pub has_output_in_errors: bool,
     /// A template loads the code once, and each process is a copy of it.
     pub preloads: bool,
 }
@@ -127,6 +129,14 @@ pub(super) fn declarations() -> Vec<Setting> {
                 "zhit's own lines then begin with \"zhit: \", and the log level affects only those. Without this flag, zhit adds the time \
                  and process id to each line from the server, escapes control characters, redacts zhit's secret keys and truncates lines \
                  at 256 KiB.",
+            ),
+        GROUP
+            .setting("output_in_errors", Change::Reload, switch(|all| &mut all.server.has_output_in_errors))
+            .help("If the server exits during a Hit, add its last output to the caller's error")
+            .details(
+                "The error quotes the last 2.5 KB that the process printed since the Hit began, provided that it served nothing else \
+                 meanwhile, as with --processes. Every caller sees this text, even a guest, and exit() can flush text that an earlier Hit \
+                 left in a buffer.",
             ),
     ]
 }

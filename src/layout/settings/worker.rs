@@ -13,6 +13,7 @@ use crate::layout::size::PoolSize;
 
 /// The settings that apply whatever the handler is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct WorkerSettings {
     /// Number of slots of each worker.
     pub slots: Option<PoolSize>,
@@ -26,6 +27,8 @@ pub struct WorkerSettings {
     pub broadcast_to_server: bool,
     /// Whether deadlines are disabled for servers.
     pub has_no_deadlines: bool,
+    /// Whether the service manager hears that the worker is ready only after its server's first start.
+    pub waits_for_server: bool,
 }
 
 const GROUP: Group = Group {
@@ -79,6 +82,15 @@ pub(super) fn declarations() -> Vec<Setting> {
             .help("Wait for the server indefinitely while you debug it")
             .details(
                 "zhit automatically detects gdb and other debuggers that use ptrace(2). It cannot detect valgrind, pdb or jdb.",
+            ),
+        GROUP
+            .setting("wait_for_server", Change::Restart, switch(|all| &mut all.worker.waits_for_server))
+            .roles(&[Role::Worker])
+            .key(Key::Nowhere)
+            .help("Tell systemd that the worker is ready only once its server works")
+            .details(
+                "The worker is also ready once the server's first start has failed, and at once if it starts no server. Allow for the \
+                 server's startup in TimeoutStartSec.",
             ),
     ]
 }

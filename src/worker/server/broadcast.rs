@@ -289,7 +289,7 @@ impl AskedServer {
             return Phase::Replaced;
         };
         // The process may have failed and started again since the claim.
-        claim.info = target.process;
+        claim.follow(target.process);
         let patience = question.patience();
         let socket = match target.endpoint.connect_broadcast() {
             Ok(connected) => connected,

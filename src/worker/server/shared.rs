@@ -23,7 +23,7 @@
 //! |---|---|
 //! | `context` | the worker's fixed settings |
 //! | `endpoint`, `socket`, `dial` | the socket of a server process, and connections to servers |
-//! | `info`, `debugger`, `silence` | facts about one process |
+//! | `info`, `debugger`, `silence`, `last_output` | facts about one process |
 
 mod actions;
 mod attempt;
@@ -36,6 +36,7 @@ pub(super) mod endpoint;
 mod entry;
 mod history;
 pub(super) mod info;
+pub(super) mod last_output;
 mod news;
 mod readiness;
 mod servers;

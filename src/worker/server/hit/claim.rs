@@ -25,6 +25,7 @@ use crate::worker::server::shared::debugger::Debugger;
 use crate::worker::server::shared::dial;
 use crate::worker::server::shared::endpoint::Endpoint;
 use crate::worker::server::shared::info::ProcessInfo;
+use crate::worker::server::shared::last_output::OutputUser;
 use crate::worker::server::shared::silence::SilenceHandle;
 use crate::worker::server::shared::{Grant, Servers};
 
@@ -135,6 +136,8 @@ pub struct Claim {
     pub(crate) has_lost: Cell<bool>,
     /// The process at the other end; `None` if this worker did not start the server.
     pub(crate) info: Option<Arc<ProcessInfo>>,
+    /// Set with `--output-in-errors`.
+    output: Option<OutputUser>,
 }
 
 impl Claim {
@@ -153,10 +156,12 @@ impl Claim {
             awaits_caller: Cell::new(false),
             has_replied: Cell::new(false),
             has_lost: Cell::new(false),
+            output: grant.process.as_deref().and_then(ProcessInfo::add_output_user),
             info: grant.process,
         };
         if let (Some(process), Some(slot)) = (&claim.info, slot) {
             process.slots().insert(slot);
+            process.memory.as_ref().inspect(|memory| memory.forget_thread(slot));
         }
         claim.calls().inspect(SlotCalls::begin_hit);
         claim
@@ -166,6 +171,14 @@ impl Claim {
     pub(crate) fn for_broadcast(servers: &Arc<Servers>) -> Vec<Self> {
         let grants = servers.claim_for_broadcast().into_iter();
         grants.map(|grant| Self::new(servers, grant, None)).collect()
+    }
+
+    /// Moves a broadcast's claim to the server's current process.
+    pub(crate) fn follow(&mut self, process: Option<Arc<ProcessInfo>>) {
+        if self.info.as_ref().map(Arc::as_ptr) != process.as_ref().map(Arc::as_ptr) {
+            self.output = process.as_deref().and_then(ProcessInfo::add_output_user);
+            self.info = process;
+        }
     }
 
     /// A claim on a server that this worker does not know, for tests.
@@ -188,6 +201,7 @@ impl Claim {
             has_replied: Cell::new(false),
             has_lost: Cell::new(false),
             info: None,
+            output: None,
         }
     }
 
@@ -455,8 +469,14 @@ impl Claim {
     /// Explains to the client that the server closed the connection, including the report's path after a crash. Returns
     /// `None` while the server is still exiting, so ask again later.
     pub fn describe_loss(&self, when: &str) -> Option<String> {
-        let (has_ended, how) = (self.has_ended(), self.how_ended().cloned());
-        how.or_else(|| (!has_ended).then(|| format!("{} closed the connection{when}", self.name())))
+        let has_ended = self.has_ended();
+        let Some(how) = self.how_ended() else {
+            return (!has_ended).then(|| format!("{} closed the connection{when}", self.name()));
+        };
+        Some(match self.output.as_ref().and_then(OutputUser::text) {
+            Some(text) => format!("{how}; its last output was \"{text}\""),
+            None => how.clone(),
+        })
     }
 
     /// The server has closed the Hit's connection without a reply.
@@ -485,6 +505,7 @@ impl Claim {
         if self.awaits_caller() {
             return;
         }
+        self.mark_overdue();
         let is_silent = self.silence.is_for(now, grace, self.held_at(now));
         self.report(Symptom::Late { grace, is_silent });
     }
@@ -492,12 +513,20 @@ impl Claim {
     /// The server did not end the Hit within the grace period. Returns the path of the report.
     pub fn report_hung(&self, now: Moment, grace: Duration) -> Option<PathBuf> {
         self.judge(HitEvent::Fault);
+        self.mark_overdue();
         // A process that is dedicated to this Hit is not reported until it exits, so remember the Hit for that report.
         if self.kill_after.is_some() {
             self.keep_for_report();
         }
         let is_silent = self.silence.is_for(now, grace, self.held_at(now));
         self.report(Symptom::HitNotEnded { grace, is_silent })
+    }
+
+    /// Lets a hang report tell this Hit from others that merely happen to be running.
+    fn mark_overdue(&self) {
+        if let (Some(process), Some(slot)) = (&self.info, self.slot) {
+            process.hang().overdue_slots.insert(slot);
+        }
     }
 
     fn report_unreachable(&self, error: &io::Error) {
@@ -516,7 +545,10 @@ impl Drop for Claim {
         self.judge(HitEvent::End);
         if let (Some(process), Some(slot)) = (&self.info, self.slot) {
             process.slots().remove(&slot);
+            process.hang().overdue_slots.remove(&slot);
         }
+        // This must come before the next Hit can claim the place.
+        self.output = None;
         match (&self.servers, self.slot) {
             (Some(servers), Some(_)) => {
                 if self.awaits_caller() && !self.has_lost.get() {

@@ -32,11 +32,21 @@ pub(super) struct History {
     last_at: Moment,
     /// How many servers in a row have outgrown `--max-memory` in their first Hit.
     short_lives: u32,
+    /// Whether any server has failed, even without having had a process.
+    has_failure: bool,
 }
 
 impl History {
     pub(super) const fn on_start(&mut self) {
         self.totals.starts += 1;
+    }
+
+    pub(super) const fn on_failure(&mut self) {
+        self.has_failure = true;
+    }
+
+    pub(super) const fn has_failure(&self) -> bool {
+        self.has_failure
     }
 
     /// Records that a server has outgrown `--max-memory` after this many Hits. Returns whether every Hit seems to do

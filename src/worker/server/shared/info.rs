@@ -7,9 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use zhit_core::protocol::{Moment, Status};
 
 use super::debugger::Debugger;
+use super::last_output::{OutputUser, SharedLastOutput};
 use crate::os::{clock, start_ticks};
 use crate::runtime::state::ServedHit;
 use crate::sync;
+use crate::worker::crashes::Hang;
 use crate::worker::handler::MemoryGuard;
 use crate::worker::server::hit::loan::LoanMemory;
 
@@ -23,12 +25,15 @@ pub(crate) struct ProcessInfo {
     pub(crate) memory: Option<LoanMemory>,
     /// Enforces `--kill-memory`.
     pub(crate) guard: Option<Arc<MemoryGuard>>,
+    /// Set with `--output-in-errors`.
+    pub(crate) last_output: Option<SharedLastOutput>,
     /// The slots whose Hits it is serving.
     slots: Mutex<BTreeSet<u32>>,
     /// The Hits that the process has not ended although their slots have moved on, each with its slot number.
     left: Mutex<Vec<(u32, ServedHit)>>,
     /// Set once it has been counted as hung.
     pub(crate) has_hung: AtomicBool,
+    hang: Mutex<Hang>,
     /// A possible cause of a hang, for the report.
     pub(crate) hang_hint: OnceLock<String>,
     /// Set if zhit killed it because a client stopped its request.
@@ -50,9 +55,11 @@ impl ProcessInfo {
             debugger: Debugger::new(pid),
             memory,
             guard: None,
+            last_output: None,
             slots: Mutex::default(),
             left: Mutex::default(),
             has_hung: AtomicBool::new(false),
+            hang: Mutex::default(),
             hang_hint: OnceLock::new(),
             is_killed_for_client: AtomicBool::new(false),
             is_crash_counted: AtomicBool::new(false),
@@ -72,12 +79,23 @@ impl ProcessInfo {
         self.guard.as_ref().is_some_and(|guard| guard.excess().is_some())
     }
 
+    /// Call this when a Hit or a broadcast begins. Returns `None` if the pool's errors quote no output.
+    pub(crate) fn add_output_user(&self) -> Option<OutputUser> {
+        let output = self.last_output.as_ref()?;
+        let has_unended_hits = !self.left().is_empty();
+        Some(OutputUser::begin(output, has_unended_hits))
+    }
+
     pub(crate) fn slots(&self) -> MutexGuard<'_, BTreeSet<u32>> {
         sync::lock(&self.slots)
     }
 
     pub(crate) fn left(&self) -> MutexGuard<'_, Vec<(u32, ServedHit)>> {
         sync::lock(&self.left)
+    }
+
+    pub(crate) fn hang(&self) -> MutexGuard<'_, Hang> {
+        sync::lock(&self.hang)
     }
 
     pub(crate) fn read_until(&self) -> MutexGuard<'_, Option<Moment>> {

@@ -38,6 +38,12 @@ impl Servers {
         self.read(|state| !state.starts_processes() || state.fleet().is_renewed())
     }
 
+    /// Whether the servers [have started](Self::have_started), or one of them has failed. One that is
+    /// merely slow has not.
+    pub fn has_start_ended(&self) -> bool {
+        self.have_started() || self.read(|state| state.history.has_failure())
+    }
+
     /// The servers' part in the worker's health.
     pub fn condition(&self) -> ServerCondition {
         self.read(|state| {

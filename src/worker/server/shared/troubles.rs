@@ -80,6 +80,9 @@ impl State {
         if is_news && is_hang && !diagnosis.is_rejection {
             self.history.on_hang(self.now, diagnosis.process.as_deref(), report);
         }
+        if matches!(verdict.event, Some(Event::Failed | Event::Hung)) {
+            self.history.on_failure();
+        }
         if is_news && verdict.event == Some(Event::WornOut) {
             self.on_outgrown(id);
         }

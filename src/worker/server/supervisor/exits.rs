@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use rustix::process::Signal;
 use tracing::{info, warn};
 use zhit_core::dialogue::with_report;
+use zhit_core::protocol::Status;
 
 use super::process::SupervisedProcess;
 use crate::os::{Debugged, clock, is_dumping_core};
@@ -26,6 +27,7 @@ pub(super) fn stop(process: &mut SupervisedProcess) {
 
 pub(super) fn abort(process: &mut SupervisedProcess, servers: &Servers) {
     process.ending = Ending::Aborted;
+    servers.reports().find_hung_threads(&process.info);
     let slot = servers.reports().slot_of(&process.info);
     if !process.info.debugger.abort_below_tool(slot, clock::now()) {
         process.leader.abort();
@@ -61,6 +63,12 @@ pub(super) fn must_not_end(process: &SupervisedProcess, servers: &Servers) -> bo
     }
 }
 
+/// Whether the server answered SIGTERM with an error code, for example because it could not save its data. Shells and
+/// the JVM report the signal itself as a code above 128.
+const fn has_failed_to_shut_down(ending: Ending, status: Status) -> bool {
+    matches!((ending, status), (Ending::Asked, Status::Exit(1..128)))
+}
+
 /// Handles the exit of a process: begins its crash report, logs the exit, tells its Hits, and cleans up its group.
 pub(super) fn conclude(process: &mut SupervisedProcess, exit: Exit, servers: &Servers) -> Exited {
     let info = Arc::clone(&process.info);
@@ -92,7 +100,7 @@ pub(super) fn conclude(process: &mut SupervisedProcess, exit: Exit, servers: &Se
     }
     let how = with_report(how, report.as_deref());
     let is_unasked = matches!(ending, Ending::No | Ending::TooLarge(_));
-    if report.is_some() || (is_unasked && !is_only_attempt) {
+    if report.is_some() || (is_unasked && !is_only_attempt) || has_failed_to_shut_down(ending, exit.status) {
         warn!("{how}");
     } else {
         info!("{how}");

@@ -2,12 +2,16 @@
 
 use std::io;
 use std::os::fd::OwnedFd;
+use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
 use tracing::info;
 use zhit_core::protocol::message::Channel;
 
+use crate::sync;
 use crate::term::log::{self, SERVER_OUTPUT};
 use crate::worker::handler::OutputPipe;
+use crate::worker::server::shared::last_output::{LastOutput, SharedLastOutput};
 
 /// The maximum line length, enough for a JSON record with a long traceback. The log truncates longer lines, and plain
 /// output forwards them in pieces.
@@ -21,23 +25,30 @@ pub(super) struct ServerOutput {
     pub(super) output_pipe: OutputPipe,
     /// Set once the process has started.
     pub(super) pid: u32,
+    /// Set with `--output-in-errors`.
+    pub(super) last_output: Option<SharedLastOutput>,
     splitter: Splitter,
 }
 
 impl ServerOutput {
     /// Returns the worker's end and the process's end. With `is_plain`, the output is forwarded unchanged
-    /// (`--plain-output`).
-    pub(super) fn new(is_plain: bool) -> io::Result<(Self, OwnedFd)> {
+    /// (`--plain-output`). If it `is_in_errors`, its end is also kept for the caller.
+    pub(super) fn new(is_plain: bool, is_in_errors: bool) -> io::Result<(Self, OwnedFd)> {
         let (output_pipe, theirs) = OutputPipe::new(Channel::Stderr)?;
         let splitter = Splitter {
             is_plain,
             ..Splitter::default()
+        };
+        let last_output = match output_pipe.fd() {
+            Some(pipe) if is_in_errors => Some(Arc::new(Mutex::new(LastOutput::new(pipe.try_clone_to_owned()?)))),
+            _ => None,
         };
         let pid = 0;
         Ok((
             Self {
                 output_pipe,
                 pid,
+                last_output,
                 splitter,
             },
             theirs,
@@ -62,13 +73,24 @@ impl ServerOutput {
         }
         let mut reads = 0;
         while (reads < READS_MAX || self.output_pipe.has_unread())
-            && let Some((bytes, _)) = self.output_pipe.read(READ_BYTES)
+            && let Some(bytes) = self.read()
         {
             self.splitter.split(&bytes, &mut take);
             reads += 1;
         }
         if has_ended || self.output_pipe.fd().is_none() {
             self.splitter.finish(&mut take);
+        }
+        if has_ended && let Some(last_output) = &self.last_output {
+            sync::lock(last_output).on_exit();
+        }
+    }
+
+    fn read(&mut self) -> Option<Bytes> {
+        let mut read = || Some(self.output_pipe.read(READ_BYTES)?.0);
+        match &self.last_output {
+            Some(last_output) => sync::lock(last_output).read(read),
+            None => read(),
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::layout::{Handler, OWN_POOL_VARIABLE};
 use crate::os::spawn::{LENDING_VARIABLE, SpawnOptions, TEMPLATE_VARIABLE};
 use crate::os::{MappedWords, WatchedProcess, family, start_dir};
 use crate::sandbox::{Home, Role, SandboxEntry};
-use crate::worker::crashes::{Ending, Program, ServerSandbox};
+use crate::worker::crashes::{CoreFiles, Ending, Program, ServerSandbox};
 use crate::worker::handler::{self, Exit, GroupLeader};
 use crate::worker::server::hit::loan::LoanMemory;
 use crate::worker::server::shared::Context;
@@ -61,6 +61,9 @@ pub(super) struct ServerResources {
     pub(super) slots: u32,
     /// Whether its output is forwarded unchanged.
     pub(super) has_plain_output: bool,
+    /// Whether its output is kept for the error of a lost Hit.
+    pub(super) has_output_in_errors: bool,
+    pub(super) core_files: Arc<CoreFiles>,
     pub(super) max_memory: Option<u64>,
     pub(super) kill_memory: Option<u64>,
 }
@@ -182,12 +185,12 @@ impl SupervisedProcess {
         sandbox_entry: Option<SandboxEntry>,
     ) -> io::Result<Self> {
         let (listener, (memory, _file)) = (resources.listener, resources.memory.unzip());
-        let (output, theirs) = ServerOutput::new(resources.has_plain_output)?;
+        let (output, theirs) = ServerOutput::new(resources.has_plain_output, resources.has_output_in_errors)?;
         // Java's System.inheritedChannel() uses descriptor 0.
         let mut spawn_options = SpawnOptions::of([listener.try_clone()?, theirs.try_clone()?, theirs, listener]);
         spawn_options.group_record = Some(resources.group_record);
         spawn_options.directory_fd = sandbox_entry.as_ref().and_then(|sandbox_entry| sandbox_entry.home.fd());
-        let program = Program::of(command);
+        let program = Program::of(command, &resources.core_files);
         program.allow_reports(&mut spawn_options);
         let leader = GroupLeader::start(command, spawn_options, sandbox_entry)?;
         Self::of(context, leader, output, program, memory, resources.kill_memory)
@@ -213,6 +216,7 @@ impl SupervisedProcess {
         output.pid = leader.pid();
         let mut info = ProcessInfo::new(leader.pid(), memory);
         info.is_sandboxed = leader.home().is_some();
+        info.last_output.clone_from(&output.last_output);
         info.guard = leader.guard(kill_memory)?;
         Ok(Self {
             info: Arc::new(info),

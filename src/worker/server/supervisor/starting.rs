@@ -92,6 +92,8 @@ impl Launcher {
             number: launch.number,
             slots: launch.slots,
             has_plain_output: server_settings.has_plain_output,
+            has_output_in_errors: server_settings.has_output_in_errors,
+            core_files: self.servers.reports().core_files(),
             max_memory: server_settings.max_memory,
             kill_memory: server_settings.kill_memory,
         })

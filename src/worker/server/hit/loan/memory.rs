@@ -17,6 +17,7 @@ use crate::os::MappedWords;
 use crate::worker::server::hit::calls::Calls;
 
 const PAGE_WORDS: usize = FAILURE + 64;
+const _: () = assert!(PAGE_WORDS * 8 == 4800, "`_SLOT_BYTES` in server.py");
 
 /// The first page: a magic number by which the server recognizes the memory, and the version of loans that the server
 /// supports. Python servers take no loans, and write all ones.
@@ -124,6 +125,11 @@ impl LoanMemory {
     /// The thread that serves a slot, as gdb shows it; 0 if unknown.
     pub fn thread_of(&self, slot: u32) -> u64 {
         self.words.load(slot as usize * PAGE_WORDS + THREAD)
+    }
+
+    /// Call this before a Hit connects. A Python server records its thread, but saves the time to erase it.
+    pub fn forget_thread(&self, slot: u32) {
+        self.words.store(slot as usize * PAGE_WORDS + THREAD, 0);
     }
 
     /// Returns a slot's page, and the initial state word for a new loan.

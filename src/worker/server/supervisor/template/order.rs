@@ -79,7 +79,7 @@ impl ForkRequest {
         let family = template.process.leader.family_of_copy(&mut command);
         command.env(PARENT_VARIABLE, std::process::id().to_string());
         let (link, their_link) = Channel::new()?;
-        let (output, their_output) = ServerOutput::new(resources.has_plain_output)?;
+        let (output, their_output) = ServerOutput::new(resources.has_plain_output, resources.has_output_in_errors)?;
         let (memory, memory_file) = resources.memory.unzip();
         let mut numbered = Vec::new();
         for (descriptor, substitute) in &template.replaced {
@@ -128,7 +128,7 @@ impl ForkRequest {
             family,
             home: sandbox_entry.map(|sandbox_entry| sandbox_entry.home),
             output,
-            program: Program::of(&command),
+            program: Program::of(&command, &resources.core_files),
             memory,
             kill_memory: resources.kill_memory,
         })

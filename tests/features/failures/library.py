@@ -1,0 +1,71 @@
+"""A small C library that fails in several ways, and the helpers to serve it."""
+
+from __future__ import annotations
+
+import re
+import resource
+from pathlib import Path
+
+import fixtures
+import zhit
+from support import Site, eventually, raises
+
+SOURCE = r"""
+#include "zhit.h"
+
+static void never_returns(void) { for (;;) pause(); }
+static void cannot_save(int signal) { _exit(3); }
+static void merely_waits(zhit_hit *hit) { while (!zhit_cancelled(hit)) poll(0, 0, 10); }
+
+static void call(void *state, zhit_hit *hit) {
+    const char *request = zhit_read_all(hit, NULL), *text = strchr(request, ' ');
+    if (text) fprintf(stderr, "%s\n", text + 1);
+    if (!strncmp(request, "stop", 4)) exit(0); /* like Fortran's STOP */
+    if (!strncmp(request, "crash", 5)) abort();
+    if (!strcmp(request, "hang")) never_returns();
+    if (!strcmp(request, "wait")) merely_waits(hit);
+    if (!strcmp(request, "grow")) memset(malloc(64 << 20), 1, 64 << 20);
+    char pid[16];
+    zhit_write(hit, pid, (size_t)snprintf(pid, sizeof pid, "%d", getpid()));
+}
+
+int main(void) {
+    zhit_server server = {.size = sizeof server, .call = call};
+    if (getenv("CANNOT_SAVE")) signal(SIGTERM, cannot_save);
+    return zhit_serve(&server, NULL);
+}
+"""
+
+
+def server() -> Path:
+    return fixtures.c(SOURCE, "-g", "-w", name="failing.c")
+
+
+def without_core_files() -> None:
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+
+
+def with_default_core_limit() -> None:
+    resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
+
+
+def ask(address: str, request: str) -> bytes:
+    with zhit.Hit(address) as hit:
+        return hit.ask(request)
+
+
+def loss(address: str, *requests: str) -> str:
+    """Returns the error of a Hit that these requests must end."""
+    with zhit.Hit(address) as hit, raises(zhit.Lost) as caught:
+        for request in requests:
+            hit.ask(request)
+    return str(caught[0])
+
+
+def report(site: Site, error: str, awaited: str) -> str:
+    """Returns the report that an error or a log names, once it contains this text."""
+    found = re.search(r"see the report ([^;\n]+)", error)
+    assert found, error
+    path = site.folder / found[1]
+    eventually(f"the report has {awaited!r}", lambda: path.exists() and awaited in path.read_text())
+    return path.read_text()
