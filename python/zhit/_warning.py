@@ -14,6 +14,9 @@ from typing import NamedTuple
 VARIABLE = "ZHIT_WARNINGS"
 REMEMBERED = 10_000  # How many texts `warn_once` remembers. Beyond that, a warning may be printed again.
 
+# Most programs that get these warnings work, and passed with `error` in the release before the warning.
+NEVER_ERRORS = frozenset({"fork-ignored"})
+
 _IGNORE = re.compile(r"ignore:([a-z0-9-]+)")
 
 pending: dict[str, str] = {}  # The errors that `raise_pending` has not raised yet, as texts by warning name.
@@ -45,7 +48,7 @@ class Rules(NamedTuple):
         return cls(is_strict, frozenset(ignored), invalid)
 
     def is_error(self, name: str) -> bool:
-        return self.is_strict and name not in self.ignored
+        return self.is_strict and name not in self.ignored and name not in NEVER_ERRORS
 
 
 def rules() -> Rules:

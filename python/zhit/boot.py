@@ -36,7 +36,10 @@ def main() -> None:
     recorder = recording.Recorder(keeper, is_sandboxed)
     sys.path[:], sys.argv[:] = plan["path"], plan["argv"]
     nesting.note_server(plan["recipe"]["name"])
-    ending = Ending(lambda moment: recorder.report({"teardown": moment}) if "follows_teardown" in plan else None)
+    ending = Ending(
+        lambda moment: recorder.report({"teardown": moment}) if "follows_teardown" in plan else None,
+        lambda: recorder.report({"own_sigint": True}) if "follows_sigint" in plan else None,
+    )
     recorder.follow_imports()
     if is_sandboxed:
         refusals.remember(plan.get("allowed"))

@@ -14,7 +14,7 @@ from concurrent.futures import Future
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from zhit import _servers
+from zhit import _drop_in, _servers
 from zhit._caller import copy_notes, cores, jobs, maps, serve_flags
 from zhit._caller.assigned_submit import Showing, Watcher
 from zhit._caller.callers import NO_KEYWORDS, Served
@@ -42,7 +42,7 @@ _all_jobs: weakref.WeakSet[jobs.Jobs] = weakref.WeakSet()
 
 # As with `ProcessPoolExecutor`, jobs finish before the `atexit` handlers run, which may delete the jobs' files or read their results.
 with contextlib.suppress(AttributeError, RuntimeError):  # Python may already be shutting down.
-    threading._register_atexit(jobs.finish, _all_jobs)  # type: ignore[attr-defined]
+    threading._register_atexit(_drop_in.finish, _all_jobs)  # type: ignore[attr-defined]
 
 
 class Executor(concurrent.futures.Executor):
@@ -105,7 +105,10 @@ class Executor(concurrent.futures.Executor):
             from concurrent.futures import process  # noqa: F401 - the caller can raise `BrokenProcessPool` only if it has imported it
         self._max_workers = serve_flags.pool_size("max_workers", max_workers)  # dask reads this attribute.
         max_hits = None if max_tasks_per_child is None else serve_flags.count("max_tasks_per_child", max_tasks_per_child)
-        main = _script_to_import(import_script, by_default=isinstance(self, ProcessPoolExecutor) and not sandbox)
+        is_drop_in = isinstance(self, ProcessPoolExecutor)
+        main = _script_to_import(import_script, by_default=is_drop_in and not sandbox)
+        if is_drop_in:
+            _warn_of_fork(mp_context)
         origin, owner = Origin(functions.Executor, main, checked_preload(preload)), (main and main.path) if pool else os.urandom(16).hex()
         origin.sender.has_handles, setup_args = False, (owner, initializer, tuple(initargs))
         journals = serve_flags.journals(access_log, record_failed, record_raised, output_in_errors)
@@ -135,9 +138,11 @@ class Executor(concurrent.futures.Executor):
         served = Served(origin.name, uses_pickle=True, handles=[])
         served.guard, served.sender = origin.guard, origin.sender
         served.load = None if sandbox else pickles.load  # Unpickling a result may import its module.
-        self.__jobs, self.__options = jobs.Jobs(served, self.__place, slots, START_SECONDS, may_share), Options()
+        engine = _drop_in.Jobs if is_drop_in else jobs.Jobs
+        self.__jobs, self.__options = engine(served, self.__place, slots, START_SECONDS, may_share), Options()
         self.__jobs.is_private = not pool and max_memory is None  # zhit checks `max_memory` only between Hits.
-        self.__jobs.explain = copy_notes.explain if not main and script.current() else None
+        # In a sandbox, following the note would expose the script's secrets.
+        self.__jobs.explain = copy_notes.explain if script.current() and not (main or sandbox) else None
         self.__showing = Showing()
         self.__has_begun = self._is_shut_down = False
         self._finalizer = weakref.finalize(self, _close_later, self.__jobs)
@@ -251,7 +256,10 @@ class ProcessPoolExecutor(Executor):
 
     It takes the same arguments as `zhit.Executor`, but its servers import your script, as multiprocessing's spawn does, so keep the
     script's work under `if __name__ == "__main__":`. They receive copies of your code instead if there is no script, as in a notebook,
-    or if you pass `import_script=False`. With `sandbox`, they import the script, which may hold secrets, only with `import_script=True`."""
+    or if you pass `import_script=False`. With `sandbox`, they import the script, which may hold secrets, only with `import_script=True`.
+
+    Servers are never forks, so an `mp_context` that forks gets a warning. If the `initializer` ignores or handles SIGINT, Ctrl-C lets the
+    running jobs end as it decides, and only a second Ctrl-C kills them."""
 
 
 _SUBMIT = Executor.submit
@@ -270,6 +278,16 @@ def _script_to_import(import_script: bool | None, by_default: bool) -> script.Sc
         elif main:
             main.warn_of_settings()
     return main if import_script else None
+
+
+def _warn_of_fork(context: Any) -> None:
+    is_fork = hasattr(context, "get_start_method") and context.get_start_method(allow_none=True) == "fork"
+    if is_fork and not nesting.forbids(functions.NAME):
+        warn_once(
+            "fork-ignored",
+            "mp_context asks for fork, but zhit's servers are new processes, so jobs don't see globals that this process has changed; "
+            "pass such values as arguments or in initargs, and remove mp_context",
+        )
 
 
 def _after_shutdown() -> RuntimeError:

@@ -101,20 +101,17 @@ def test_each_way_to_send_the_scripts_code_gets_the_note(shared_site, job):
     equal(failure(shared_site, job), ["NameError('no')", "no", [True]])
 
 
-@pytest.mark.since(3, 11)
-def test_an_error_from_a_sandbox_gets_the_note(shared_site):
-    equal(failure(shared_site, "executor.submit(fail, NameError).result()", "zhit.ProcessPoolExecutor(1, sandbox=True)")[2], [True])
-
-
 @pytest.mark.parametrize(
     ("executor", "job"),
     [
         pytest.param("zhit.Executor(1)", "executor.submit(fail, ValueError).result()", id="another error"),
         pytest.param("zhit.Executor(1)", "executor.submit(Shop).result(); executor.submit(eval, 'a').result()", id="no copied code"),
         pytest.param("zhit.ProcessPoolExecutor(1)", "executor.submit(fail, NameError).result()", id="already imported"),
+        pytest.param("zhit.ProcessPoolExecutor(1, sandbox=True)", "executor.submit(fail, NameError).result()", id="sandbox"),
+        pytest.param("zhit.Executor(1)", "executor.submit(lambda: None.name).result()", id="None"),
     ],
 )
-def test_there_is_no_note_if_importing_cannot_help(shared_site, executor, job):
+def test_there_is_no_note_if_importing_is_useless_or_unsafe(shared_site, executor, job):
     equal(failure(shared_site, job, executor)[2], [])
 
 

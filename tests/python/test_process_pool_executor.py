@@ -92,6 +92,16 @@ def test_the_arguments_decide_whether_it_imports(site, arguments, expected):
     equal(outcome(site, "script.py"), expected)
 
 
+@pytest.mark.parametrize(
+    ("executor", "method", "warnings"),
+    [("ProcessPoolExecutor", "fork", ["fork-ignored"]), ("ProcessPoolExecutor", "spawn", []), ("Executor", "fork", [])],
+)
+def test_a_fork_context_gets_a_warning_that_is_never_an_error(site, executor, method, warnings):
+    job = f"zhit.{executor}(1, multiprocessing.get_context({method!r})).submit(abs, -7)"
+    site.write("script.py", f"import multiprocessing, zhit\nif __name__ == '__main__': print({job}.result())")
+    equal(outcome(site, "script.py", env={"ZHIT_WARNINGS": "error"}), ("7", warnings))
+
+
 def test_a_sandbox_cannot_read_the_script(site):
     job = "zhit.ProcessPoolExecutor(1, sandbox=True).submit(open, __file__)"
     site.write("script.py", f"import zhit\nif __name__ == '__main__': print(type({job}.exception()).__name__)")

@@ -9,6 +9,7 @@ from types import MethodType
 from typing import Any
 
 from zhit._wire.copies import SCRIPT, is_definition
+from zhit._wire.exception_parts import dict_of
 from zhit._wire.failures import notes_of
 from zhit.errors import ServerTraceback
 
@@ -22,11 +23,18 @@ _SYMPTOMS = (NameError, RecursionError, AttributeError)  # What code raises if a
 
 def explain(error: BaseException, job: Sequence[Any]) -> None:
     """`job` holds an executor's function, its positional arguments and, optionally, its keyword arguments."""
-    if sys.version_info >= (3, 11) and isinstance(error, _SYMPTOMS) and isinstance(error.__cause__, ServerTraceback):
+    if sys.version_info >= (3, 11) and isinstance(error.__cause__, ServerTraceback) and _is_symptom(error):
         function, args, *kwargs = job
         values = (function, *args, *(kwargs[0].values() if kwargs else ()))
         if NOTE not in notes_of(error) and any(module in SCRIPT for module in _modules_of(values)):
-            vars(error)["__notes__"] = [*notes_of(error), NOTE]  # `add_note` fails on a frozen dataclass.
+            dict_of(error)["__notes__"] = [*notes_of(error), NOTE]  # `add_note` fails on a frozen dataclass.
+
+
+def _is_symptom(error: BaseException) -> bool:
+    """An error about `None` is nearly always the job's own bug. The text comes from `args`, because `str` could run the class's code."""
+    args = vars(BaseException)["args"].__get__(error)
+    is_about_none = any(type(text) is str and text.startswith("'NoneType' object ") for text in args)
+    return isinstance(error, _SYMPTOMS) and not is_about_none
 
 
 def _modules_of(values: Iterable[Any]) -> Iterator[str]:

@@ -300,7 +300,10 @@ class Jobs(PerProcess):
             else:
                 self.wait()
         finally:
-            self.place.close()
+            self.release()
+
+    def release(self) -> None:
+        self.place.close()
 
     def _take_unread(self) -> Callable[[], None] | None:
         with self._changed:

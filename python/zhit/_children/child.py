@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from zhit._children.flows import Flow
-from zhit._children.frames import BEGIN, END, QUIT, READY
+from zhit._children.frames import BEGIN, END, OWN_SIGINT, QUIT, READY
 from zhit._children.leases import WAKE_SECONDS, Call, Lease
 from zhit._children.processes import Process
 from zhit.client import _NUMBERS, _PART, _TIMED_OUT, LONG_PIECE, Failed, Lost, Timeout, _frame, _Parser, _without_sigpipe
@@ -97,11 +97,13 @@ class Child:
         self.requests = 0
         self.method = ""  # The method name of the running call.
         self.lease: Lease | None = None
-        self.is_ready = self._must_interrupt = False
+        self.is_ready = self.has_own_sigint = self._must_interrupt = False
 
     def load(self, plan: bytes, is_needless: Callable[[], bool]) -> bytes:
         """Waits for the import and `setup`. Returns their packed exception, if any."""
-        return self._hits.ask(_frame(b"E", plan), is_needless)[1]
+        kind, error = self._hits.ask(_frame(b"E", plan), is_needless)
+        self.has_own_sigint = kind == OWN_SIGINT
+        return error
 
     def accepts(self, lease: Lease) -> bool:
         """Checks that the server has not died or retired since its last Hit, which would otherwise fail the next one."""

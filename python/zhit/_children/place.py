@@ -139,9 +139,19 @@ class Children(PerProcess):
                 self._group.is_closing = True
             return self._group
 
-    def close(self) -> None:
+    def pass_ctrl_c(self) -> bool:
+        """Sends SIGINT to the servers that ignore or handle it, and returns whether there are any. Windows has no such signal."""
+        self._notice_fork()
+        if sys.platform == "win32" or not (group := self._group) or group.is_closing:
+            return False
+        children = [child for child in group.children() if child.has_own_sigint]
+        for child in children:
+            child.process.interrupt()
+        return bool(children)
+
+    def close(self, is_interrupted: bool | None = None) -> None:
         if group := self._closing():
-            if exits.is_interrupted():
+            if exits.is_interrupted() if is_interrupted is None else is_interrupted:
                 _end_hits(group, is_interrupted=True)
             group.close()
 

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from typing import Any, NoReturn
 
 from zhit import server
-from zhit._children.frames import BEGIN, CUT, END, QUIT, READY, RETIRED
+from zhit._children.frames import BEGIN, CUT, END, OWN_SIGINT, QUIT, READY, RETIRED
 from zhit._load import loading, nesting, setup_arguments
 from zhit._serve import hosting
 from zhit._serve.ending import Sigint
@@ -102,7 +102,7 @@ def _serve(hits: _Connection, frames: Frames, broadcasts: _Connection, *function
     if library.setup:
         library.setup()
     threading.Thread(target=_answer_broadcasts, args=(broadcasts, library), name="broadcast", daemon=True).start()
-    hits.send(READY)
+    hits.send(OWN_SIGINT if Sigint.is_taken_over(interrupt_call) else READY)
     with contextlib.suppress(KeyboardInterrupt, ConnectionError):
         _serve_hits(hits, frames, server._Hit(library, library.open))
     if library.teardown:

@@ -78,6 +78,7 @@ class Keeper:
         self._skipped: int | None = None  # The first line of the script that a server skipped.
         self._stdout: int | None = None  # If set, the servers' stdout goes here instead of to `_output`.
         self._arguments: int | None = None  # The file with the plan's `setup_args`, if they are large.
+        self._has_own_sigint = False  # Whether `setup` has left any server ignoring SIGINT, or with its own handler.
         self._users_checked_at = 0.0
         self._user_socket = user_socket
         self._accept_at(user_socket, self._on_user)
@@ -259,6 +260,8 @@ class Keeper:
             server.teardowns += 1 if line["teardown"] == "begins" else -1
             if line["teardown"] == "begins":
                 self._on(Event.TEARS_DOWN)
+        elif "own_sigint" in line:
+            server.has_own_sigint = self._has_own_sigint = True
         elif "source" in line:
             self._basis.add_source(line["source"], line["stamp"])
             self._skipped = self._skipped or line.get("skipped")
@@ -306,11 +309,21 @@ class Keeper:
                     self._stdout = file
             elif "close" in line:
                 self._on_leave(user, has_closed=True)
+            elif "ctrl_c" in line:
+                self._pass_ctrl_c(user)
             elif "forks" in line:
                 user.has_forked = True
             elif "spare" in line:
                 user.is_spare = True
                 self._count_users(may_return=True)
+
+    def _pass_ctrl_c(self, user: User) -> None:
+        """Spares other users' jobs, and the servers that are still starting, which SIGINT would kill."""
+        if self._users == [user]:
+            self._read_servers()
+            for server in self._servers:
+                if server.has_own_sigint:
+                    server.send_signal(signal.SIGINT)
 
     def _read_last_user(self, user: User) -> None:
         if (lines := user.receive()) is None:
@@ -373,7 +386,7 @@ class Keeper:
             failure["home"] = self._home
             user.tell(failure)
         elif serves := self._serving():
-            user.has_joined = True
+            user.has_joined, serves["own_sigint"] = True, self._has_own_sigint
             is_ready = self._life.state is State.READY
             user.tell({"serves": serves, "ready": is_ready, "warning": self._basis.warning(user.plan), "skipped": self._skipped})
 

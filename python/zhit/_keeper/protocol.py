@@ -149,6 +149,13 @@ class InterruptCalls(TypedDict):
 
 
 @final
+class CtrlC(TypedDict):
+    """Asks for SIGINT to the servers that have reported `OwnSigint`. The user stays, and waits for its jobs."""
+
+    ctrl_c: Literal[True]
+
+
+@final
 class Forks(TypedDict):
     """The user has forked, so a child may hold the connections of its Hits."""
 
@@ -183,13 +190,17 @@ class Arguments(TypedDict):
     arguments: str
 
 
-FromUser = Union[Join, Arguments, Stdout, Terminate, Close, Interrupted, InterruptCalls, Forks, Spare]
+FromUser = Union[Join, Arguments, Stdout, Terminate, Close, Interrupted, InterruptCalls, CtrlC, Forks, Spare]
 
 
 # From the keeper to a user. If the keeper closes the connection without answering, the user retries.
 
 
-class Serves(TypedDict):
+class _Signals(TypedDict, total=False):
+    own_sigint: bool  # Whether a server has reported `OwnSigint`.
+
+
+class Serves(_Signals):
     """What a caller needs to know to use a pool."""
 
     address: str
@@ -279,6 +290,7 @@ ToUser = Union[Serving, Mismatch, Blocked, StartRaised, StartEnded, Warned, Want
 
 class _Follows(TypedDict, total=False):
     follows_teardown: Literal[True]  # Present if the keeper understands `Teardown`.
+    follows_sigint: Literal[True]  # The same for `OwnSigint`.
 
 
 class ToServer(_Follows, _Advises):
@@ -333,4 +345,11 @@ class Teardown(TypedDict):
     teardown: Literal["begins", "ends"]  # Sent for each thread separately.
 
 
-FromServer = Union[Teardown, Loaded, Skips, Works, Read, Unable]
+@final
+class OwnSigint(TypedDict):
+    """After `setup`, the server ignores SIGINT or has its own handler for it."""
+
+    own_sigint: Literal[True]
+
+
+FromServer = Union[Teardown, OwnSigint, Loaded, Skips, Works, Read, Unable]

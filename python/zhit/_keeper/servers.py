@@ -24,9 +24,10 @@ class Server(Peer["FromServer", "ToServer"]):
         super().__init__(connection)
         self.pid = pid_of(connection)
         self.teardowns = 0  # The number of threads currently running `teardown`.
+        self.has_own_sigint = False
 
     def greet(self, plan: Plan, key: str, arguments: int | None, stdout: int | None) -> None:
-        self.send(cast("ToServer", {**plan, "key": key, "follows_teardown": True}), arguments, stdout)
+        self.send(cast("ToServer", {**plan, "key": key, "follows_teardown": True, "follows_sigint": True}), arguments, stdout)
 
     def send_signal(self, number: int) -> None:
         """Signals the server and, as a terminal would, its subprocesses."""
@@ -58,6 +59,7 @@ class SandboxedServer(Server):
             "argv": plan["argv"][:1],
             "key": key,
             "follows_teardown": True,
+            "follows_sigint": True,
             "allowed": plan["sandbox"].get("allowed"),
         }
 
@@ -86,6 +88,8 @@ class SandboxedServer(Server):
             return {"teardown": line["teardown"]}
         if self._is_starting and "skips" in line:
             return {"skips": int(line["skips"])}
+        if self._is_starting and "own_sigint" in line:
+            return {"own_sigint": True}
         was_starting, self._is_starting = self._is_starting, False
         if not was_starting or "works" in line:
             return None

@@ -199,7 +199,15 @@ class Launcher(PerProcess):
             if self._serves is serves:
                 self._leave()
 
-    def close(self) -> None:
+    def pass_ctrl_c(self) -> bool:
+        """Has the keeper send SIGINT to the servers that ignore or handle it, and returns whether there are any."""
+        membership, serves = self._membership, self._serves
+        if self._pid != os.getpid() or not (membership and serves and serves.get("own_sigint")):
+            return False
+        membership.tell({"ctrl_c": True})
+        return True
+
+    def close(self, is_interrupted: bool | None = None) -> None:
         """Leaves the pool and, if it has no other user, waits for it to stop. Inside a Hit, the wait is deferred until exit."""
         is_in_hit = any(thread == threading.get_ident() for thread, _ in self._hits.copy().values())
         self._notice_fork()
@@ -212,7 +220,7 @@ class Launcher(PerProcess):
                 else:
                     self._closing = membership
                     try:
-                        close_and_wait([membership], exits.is_interrupted())
+                        close_and_wait([membership], exits.is_interrupted() if is_interrupted is None else is_interrupted)
                     finally:
                         self._closing = None
 

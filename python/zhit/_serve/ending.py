@@ -37,12 +37,21 @@ class Sigint:
     def may_have_come(cls) -> bool:
         return cls.has_come or signal.getsignal(signal.SIGINT) is signal.default_int_handler
 
+    @staticmethod
+    def is_taken_over(ours: object) -> bool:
+        """Returns whether the user's code ignores SIGINT, or has replaced `ours` with its own handler."""
+        return signal.getsignal(signal.SIGINT) not in (ours, signal.default_int_handler, signal.SIG_DFL, None)
+
 
 class Ending:
     """The keeper sends SIGINT when Ctrl-C stops its last user. Only a running call is interrupted, so `close` and `teardown` still run."""
 
-    def __init__(self, report: Callable[[Literal["begins", "ends"]], None]) -> None:
-        self._report = report
+    def __init__(self, report: Callable[[Literal["begins", "ends"]], None], report_own_sigint: Callable[[], None]) -> None:
+        self._report, self._report_own_sigint = report, report_own_sigint
+
+    def on_set_up(self) -> None:
+        if Sigint.is_taken_over(self._on_sigint):
+            self._report_own_sigint()
 
     def handle_signals(self) -> None:
         """Installs the SIGTERM and SIGINT handlers, unless the class has installed its own."""

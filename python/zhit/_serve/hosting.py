@@ -52,6 +52,8 @@ def serve_class(
         with _reporting(report):
             classes.set_up(cls, setup_args())
             databases.renew_connections()
+        if ending:
+            ending.on_set_up()
 
     def open_hit() -> Session:
         if before_input:
