@@ -159,7 +159,7 @@ impl Hit {
                 match reason {
                     CloseReason::Done | CloseReason::Abandoned => self.end_for_client(out),
                     CloseReason::Detached if is_planted(Bug::EndsOnDetach) => {
-                        self.end(ClosedReason::Done, String::new(), out)
+                        self.end(ClosedReason::Done, String::new(), out);
                     }
                     CloseReason::Detached => self.detach(out),
                     CloseReason::CancelRequest => {
