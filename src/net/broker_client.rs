@@ -165,6 +165,11 @@ impl BrokerClient {
         Some(match dial::check(address) {
             Err(error) => format!("{host} accepts no new connections ({error})"),
             Ok(_) if loss::loses_large_packets(&loss::stuck_addresses(), address) => loss::explain(host),
+            // A broker silently drops the messages of a key that was revoked while it was connected.
+            Ok(_) if self.link.dealer.context().public_key().is_some() => format!(
+                "{host} accepts new connections, so it has revoked your key, the slot is hung, the connection has yet to recover from \
+                 an outage, or large packets from {host} are being dropped"
+            ),
             Ok(_) => format!(
                 "{host} accepts new connections, so the slot is hung, the connection has yet to recover from an outage, or large \
                  packets from {host} are being dropped"
@@ -244,12 +249,16 @@ impl BrokerClient {
         }
     }
 
-    fn note_refusal(&mut self) {
-        if let Some(host) = &self.other_host
-            && let Some(refusal) = self.link.dealer.refusal()
-        {
-            let key = self.link.dealer.context().public_key();
+    /// Records or retracts the other host's refusal. This also reads the events of the connection's monitor, which pile
+    /// up while the host is down, so a process that keeps an unused connection must call it from time to time.
+    pub fn note_refusal(&mut self) {
+        let Some(host) = &self.other_host else { return };
+        let dealer = &mut self.link.dealer;
+        let key = dealer.context().public_key();
+        if let Some(refusal) = dealer.refusal() {
             self.refusals.add_handshake(host, refusal, key);
+        } else if self.refusals.has_aborted(host) && (dealer.has_route() || dealer.finds_nobody()) {
+            self.refusals.forget_aborted(host, key);
         }
     }
 

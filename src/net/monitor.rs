@@ -37,6 +37,8 @@ struct Attempt {
     failure: Option<Refusal>,
     /// Whether the previous attempt ended with an open connection whose handshake had stalled.
     follows_stall: bool,
+    /// Whether the latest connection was not even accepted.
+    is_rejected: bool,
 }
 
 impl Monitor {
@@ -54,6 +56,7 @@ impl Monitor {
         events.set_rcvhwm(0)?;
         let wanted = [
             SocketEvent::CONNECTED,
+            SocketEvent::CLOSED,
             SocketEvent::DISCONNECTED,
             SocketEvent::HANDSHAKE_SUCCEEDED,
             SocketEvent::HANDSHAKE_FAILED_AUTH,
@@ -93,6 +96,12 @@ impl Monitor {
         self.refusal
     }
 
+    /// Whether nothing accepted the latest connection.
+    pub(super) fn finds_nobody(&mut self) -> bool {
+        self.read_events();
+        self.attempt.is_rejected
+    }
+
     /// Whether the host has answered a step of the handshake within [`CONNECT_TIMEOUT`]. An open connection alone
     /// proves little, because the kernel accepts connections even for a stopped broker.
     pub(super) fn sees_progress(&mut self) -> bool {
@@ -115,9 +124,19 @@ impl Monitor {
         let attempt = &mut self.attempt;
         while let Ok(frames) = self.events.recv_multipart(DONTWAIT) {
             match parse(&frames) {
-                Some((SocketEvent::CONNECTED, socket)) if attempt.expected > 0 => {
-                    attempt.expected -= 1;
-                    attempt.open.push(socket);
+                Some((SocketEvent::CONNECTED, socket)) => {
+                    attempt.is_rejected = false;
+                    if attempt.expected > 0 {
+                        attempt.expected -= 1;
+                        attempt.open.push(socket);
+                    }
+                }
+                // A broker that dies during a handshake aborts it just like one that expects another key. Only
+                // libzmq's next try tells them apart: if nothing listens any more, the broker did not refuse anyone.
+                Some((SocketEvent::CLOSED, _)) => {
+                    attempt.is_rejected = true;
+                    attempt.failure.take_if(|failure| *failure == Refusal::OtherKey);
+                    self.refusal.take_if(|refusal| *refusal == Refusal::OtherKey);
                 }
                 Some((SocketEvent::DISCONNECTED, socket)) => attempt.open.retain(|open| *open != socket),
                 Some((SocketEvent::HANDSHAKE_SUCCEEDED, _)) => {

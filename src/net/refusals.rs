@@ -44,9 +44,34 @@ impl Refusals {
             }
         }
     }
+
+    /// Whether a handshake with this host was aborted without a reason.
+    pub(super) fn has_aborted(&self, host: &str) -> bool {
+        let mut aborted = self.groups.iter().filter(|group| group.refusal != Refusal::UnknownKey);
+        aborted.any(|group| group.hosts().any(|one| one == host))
+    }
+
+    /// Forgets the aborted handshakes of this host, once it is clear that its broker had merely died.
+    pub(super) fn forget_aborted(&mut self, host: &str, key: Option<PublicKey>) {
+        let groups = std::mem::take(&mut self.groups);
+        for group in &groups {
+            self.messages.remove(&group.message(key));
+        }
+        for group in &groups {
+            for other in group.hosts() {
+                if other != host || group.refusal == Refusal::UnknownKey {
+                    self.add_handshake(other, group.refusal, key);
+                }
+            }
+        }
+    }
 }
 
 impl Group {
+    fn hosts(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.first).chain(&self.others)
+    }
+
     fn message(&self, key: Option<PublicKey>) -> String {
         let text = self.refusal.explain(&self.first, key);
         if self.others.is_empty() {
@@ -70,6 +95,24 @@ mod tests {
         let expected = [
             Refusal::UnknownKey.explain("alpha", None) + "; the same applies to beta,gamma",
             Refusal::WantsKey.explain("delta", None),
+        ];
+        assert_eq!(refusals.messages, BTreeSet::from(expected));
+    }
+
+    #[test]
+    fn forgetting_a_dead_broker_keeps_all_other_refusals() {
+        let mut refusals = Refusals::default();
+        refusals.add_handshake("alpha", Refusal::UnknownKey, None);
+        for host in ["beta", "gamma"] {
+            refusals.add_handshake(host, Refusal::OtherKey, None);
+        }
+        assert_eq!(["alpha", "beta"].map(|host| refusals.has_aborted(host)), [false, true]);
+        for host in ["alpha", "beta"] {
+            refusals.forget_aborted(host, None);
+        }
+        let expected = [
+            Refusal::UnknownKey.explain("alpha", None),
+            Refusal::OtherKey.explain("gamma", None),
         ];
         assert_eq!(refusals.messages, BTreeSet::from(expected));
     }

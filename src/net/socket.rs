@@ -329,6 +329,12 @@ impl Dealer {
         Some(if wants_key { Refusal::WantsKey } else { refusal })
     }
 
+    /// Whether nothing accepted the latest connection to the other host. Without a monitor, this is unknown and false.
+    pub(super) fn finds_nobody(&mut self) -> bool {
+        let monitor = self.target.as_mut().and_then(|target| target.monitor.as_mut());
+        monitor.is_some_and(Monitor::finds_nobody)
+    }
+
     /// Why the other host has not answered, as far as this socket can see; `None` while it is too early to tell. Ask
     /// only about a host whose answer is missing, because an established connection counts as silence.
     pub fn unreachable_cause(&mut self) -> Option<UnreachableCause> {
