@@ -18,7 +18,9 @@ pub(super) fn log_notice(host: &str, notice: &Notice) {
             "host {host} is unreachable: its broker has not answered for {}",
             span(*silent)
         ),
-        Notice::OtherLayout => warn!("host {host} has a different layout: compare its file with the file on this host"),
+        Notice::OtherLayout => warn!(
+            "host {host} has a different layout: that is normal until a reload has reached all hosts; otherwise compare the files"
+        ),
         Notice::OtherCluster { own, other } => warn!(
             "{host} belongs to cluster {}, but is connected to this broker of cluster {own}; if these are different clusters, give each \
             its own ports, otherwise use the same name in both layouts",

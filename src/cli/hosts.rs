@@ -12,7 +12,7 @@ pub(super) fn unknown_host(name: &str, here: &str, layout: &Layout) -> String {
     let mut all = names(&layout.hosts);
     if all.is_empty() {
         here.clone_into(&mut all);
-    } else if !layout.hosts.contains_key(here) {
+    } else if !layout.hosts.contains_key(here) && !layout.is_closed() {
         all = format!("{here}, {all}");
     }
     let is_worker = name.strip_prefix('w').is_some_and(|rest| rest.parse::<u32>().is_ok());

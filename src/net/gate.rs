@@ -1,12 +1,14 @@
 //! Decides which keys may connect from other hosts. libzmq sends a request for each connection (ZAP, RFC 27), and a
 //! thread answers it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, RwLock};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use tracing::warn;
 use zhit_core::key::PublicKey;
+use zhit_core::protocol::Moment;
 use zmq::{DONTWAIT, Error, Socket};
 
 use super::poll::Polled;
@@ -23,6 +25,28 @@ const VERSION: &[u8] = b"1.0";
 
 /// A ZAP request consists of these frames: version, id, domain, address, identity, mechanism, key.
 const QUESTION_FRAMES: usize = 7;
+
+/// How often to log the same refused key. A retired host that is still running retries every few seconds.
+const WARN_AGAIN_AFTER: Duration = Duration::from_secs(600);
+
+/// The maximum number of refused keys to remember for that. Anyone can invent keys.
+const WARNED_MAX: usize = 1024;
+
+/// When each refused key was last logged.
+#[derive(Default)]
+struct Warned(BTreeMap<Option<PublicKey>, Moment>);
+
+impl Warned {
+    /// Whether to log this key now.
+    fn may_log(&mut self, now: Moment, key: Option<PublicKey>) -> bool {
+        self.0.retain(|_, at| now.since(*at) < WARN_AGAIN_AFTER);
+        let may_log = !self.0.contains_key(&key) && flood::may_log_line(now);
+        if may_log && self.0.len() < WARNED_MAX {
+            self.0.insert(key, now);
+        }
+        may_log
+    }
+}
 
 /// The key of this process, and the keys that may connect to it. Clones share both.
 #[derive(Clone, Debug)]
@@ -89,6 +113,7 @@ impl Drop for KeyChecker {
 
 /// Answers ZAP requests until `stop` is woken.
 fn answer(socket: &Polled, keyring: &Keyring, stop: &Waker) {
+    let mut warned = Warned::default();
     loop {
         let mut poll = Poll::new();
         poll.socket(AnySocket(socket), Interest::READ);
@@ -98,21 +123,21 @@ fn answer(socket: &Polled, keyring: &Keyring, stop: &Waker) {
             _ => return,
         }
         while let Ok(question) = socket.recv_multipart(DONTWAIT) {
-            if reply(socket, keyring, &question).is_err() {
+            if reply(socket, keyring, &question, &mut warned).is_err() {
                 return;
             }
         }
     }
 }
 
-fn reply(socket: &Socket, keyring: &Keyring, question: &[Vec<u8>]) -> Result<(), Error> {
+fn reply(socket: &Socket, keyring: &Keyring, question: &[Vec<u8>], warned: &mut Warned) -> Result<(), Error> {
     let key = question
         .get(QUESTION_FRAMES - 1)
         .and_then(|key| PublicKey::from_bytes(key));
     let frame = |at| question.get(at).map_or(&[][..], Vec::as_slice);
     let address = String::from_utf8_lossy(frame(3));
     let known = key.filter(|key| question.len() == QUESTION_FRAMES && keyring.admits(*key));
-    if known.is_none() && flood::may_log_line(clock::now()) {
+    if known.is_none() && warned.may_log(clock::now(), key) {
         let who = key.map_or_else(|| "a process without a key".to_owned(), |key| format!("the key {key}"));
         warn!("{who} from {address} was refused: the layout does not list it under hosts or access");
     }
