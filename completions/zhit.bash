@@ -522,7 +522,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__drain)
-            opts="-v -h -V --cluster --host --key --layout --verbose --force --wait --format --json --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --force --strict --wait --format --json --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1026,7 +1026,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__reload)
-            opts="-v -h -V --cluster --host --key --layout --verbose --all --except --layout-only --pool --wait --format --json --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --all --except --layout-only --pool --strict --wait --format --json --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

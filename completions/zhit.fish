@@ -413,6 +413,7 @@ json\t''"
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l all -d 'Reload all hosts in turn, waiting for each host\'s trials to end'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l layout-only -d 'Reread the layout, but replace only servers whose settings have changed'
+complete -c zhit -n "__fish_zhit_using_subcommand reload" -l strict -d 'Wait for trials, and exit with 3 if anything is left out or not done'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand reload" -s V -l version -d 'Print version'
@@ -425,6 +426,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand drain" -l format -d 'How to pr
 json\t''"
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -s v -l verbose -d 'Show each step on stderr'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l force -d 'Drain the host even if that leaves a pool without slots'
+complete -c zhit -n "__fish_zhit_using_subcommand drain" -l strict -d 'Exit with 3 if a zhit serve keeps running, or the drain cannot be saved'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -l json -d 'Short for --format json'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c zhit -n "__fish_zhit_using_subcommand drain" -s V -l version -d 'Print version'

@@ -294,10 +294,11 @@ enum CommandArgs {
     /// Make hosts reread the layout and replace their servers
     ///
     /// The broker, the workers and the listeners of each HOST read their own copy of the layout; zhit copies no files.
-    /// No zhit process exits, no running Hit is interrupted, and private pools stay as they are.
+    /// No zhit process exits, no running Hit is interrupted, and private pools reload only if --pool names them.
     ///
     /// zhit prints each process's outcome; see docs/maintain.md#trials for how new servers take over. The exit code is
-    /// 3 if a process refuses the reload, exceeds --wait or runs an older release. The first two stop the rollout.
+    /// 3 if a process refuses the reload or exceeds --wait, which stops the rollout, or runs an older release. With
+    /// --all, it is also 3 if a host still admits a key that this reload removed elsewhere.
     Reload(orders::ReloadArgs),
     /// Stop sending new Hits to a host and wait for running ones
     ///

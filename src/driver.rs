@@ -217,6 +217,14 @@ impl Driver {
         self.send(brokers)
     }
 
+    /// Closes the direct connection to a slot on another host, because this process has a new key. The Hit continues
+    /// through the broker.
+    pub(crate) fn on_new_key(&mut self) {
+        if self.slot.take_if(|((host, _), _)| host.is_some()).is_some() {
+            self.session.on_direct_lost(clock::now());
+        }
+    }
+
     /// Tells the broker, at most once, that the client gave up without a slot, so that the broker can count it.
     fn report_turned_away(&mut self) {
         if !std::mem::replace(&mut self.has_reported, true) {

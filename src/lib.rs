@@ -18,6 +18,7 @@ pub mod inspect;
 pub mod listener;
 
 mod driver;
+mod omitted;
 
 pub mod broker;
 pub mod worker;

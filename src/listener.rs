@@ -40,11 +40,12 @@ use zhit_core::text::human::count;
 
 pub use self::clients::IsWorkerReady;
 use self::event_loop::Listener;
-pub use self::options::{ListenOptions, TlsFiles};
+pub use self::options::{ListenOptions, Scope, TlsFiles};
 pub use self::reload::ReadOptions;
 use self::reload::Reloads;
 use self::replacement::{Predecessor, Successor};
 use self::socket::open_socket;
+pub use self::tcp::check_tls_files;
 use crate::net::Context;
 use crate::os::command::Command;
 use crate::os::signals::Stop;

@@ -93,10 +93,20 @@ pub fn run(
         ..
     } = options;
     let of_worker = Arc::clone(&foreground);
-    let read: Option<listener::ReadOptions> = if is_private {
-        None
-    } else {
+    let read: Option<listener::ReadOptions> = if !is_private {
         Some(Box::new(move || Ok(reread()?.listen)))
+    } else if listen.tls.is_some() {
+        // Guests are all that the layout can change in this listener.
+        let at_start = listen.clone();
+        Some(Box::new(move || {
+            let guests = reread()?.listen.guests;
+            Ok(listener::ListenOptions {
+                guests,
+                ..at_start.clone()
+            })
+        }))
+    } else {
+        None
     };
     let of_listener = Arc::clone(&foreground);
     let is_ready = Box::new(move || of_listener.is_ready());

@@ -69,8 +69,8 @@ use crate::protocol::ids::Side;
 use crate::protocol::limits::UNUSED_BROKER_LIFETIME;
 use crate::protocol::mesh::{LayoutDigest, Relay};
 use crate::protocol::message::{
-    BacklogReport, Direction, Disconnect, Drain, LayoutState, Manage, Message, Open, OperatorOrder, Recall, Records,
-    RefusalReason, TurnedAway, Watch,
+    Admitted, BacklogReport, Direction, Disconnect, Drain, LayoutState, Manage, Message, Open, OperatorOrder, Recall,
+    Records, RefusalReason, TurnedAway, Watch,
 };
 use crate::protocol::mutation::{Bug, is_planted};
 use crate::protocol::{Attach, HitKey, Moment, Peer, Term, WorkerInstance};
@@ -230,6 +230,11 @@ impl Machine {
     /// Sets what the broker knows about its own layout.
     pub fn set_layout_state(&mut self, state: LayoutState) {
         self.operations.own = state;
+    }
+
+    /// Sets the hosts and guests of the layout with this hash, which operators can ask for.
+    pub fn set_admitted(&mut self, layout: LayoutDigest, admitted: Vec<Admitted>) {
+        self.operations.admitted = (layout, admitted);
     }
 
     /// Handles a message from another local user in the services' group. Such users may not manage the host.

@@ -222,11 +222,11 @@ tests:
       - eval_time: 72m
         alertname: ZhitClientsTurnedAway
         exp_alerts:
-          - exp_labels: {severity: critical, job: zhit, pool: pages}
+          - exp_labels: {severity: warning, job: zhit, pool: pages}
             exp_annotations:
               summary: Clients get no slot of pool pages
               description: Its slots are busy, it has no worker, or a listener has reached its limit. zhit top shows who uses the slots.
-          - exp_labels: {severity: critical, job: zhit, pool: typo}
+          - exp_labels: {severity: warning, job: zhit, pool: typo}
             exp_annotations:
               summary: Clients get no slot of pool typo
               description: Its slots are busy, it has no worker, or a listener has reached its limit. zhit top shows who uses the slots.
@@ -279,3 +279,70 @@ tests:
             exp_annotations:
               summary: The servers of w1 grow on alpha
               description: Their memory has doubled within an hour, to more than 1 GB. --max-memory replaces such servers.
+
+  - name: A drained host that is switched off, and one client that gives up, cause no critical alert
+    interval: 1m
+    input_series:
+      - {series: 'up{job="zhit", instance="alpha"}', values: 1x10 0x80}
+      - {series: 'zhit_up{job="zhit", instance="alpha"}', values: 1x9 0 stale}
+      - {series: 'zhit_drained{job="zhit", instance="alpha"}', values: 0x3 1x5 stale}
+      - {series: 'zhit_turned_away_total{job="zhit", instance="beta", pool="pages"}', values: 0x20 1x70}
+    promql_expr_test:
+      - {eval_time: 90m, expr: 'count_over_time(ALERTS{severity="critical"}[90m])', exp_samples: []}
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: ZhitDrainedHostStaysDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zhit, instance: alpha}
+            exp_annotations:
+              summary: alpha was drained, and has been down for an hour
+              description: Start it again. If you have retired it, remove it from the layout and from the scrape targets.
+
+  - name: A host that was resumed and then fails, and a pool that keeps turning clients away
+    interval: 1m
+    input_series:
+      - {series: 'up{job="zhit", instance="alpha"}', values: 1x10 0x10}
+      - {series: 'zhit_drained{job="zhit", instance="alpha"}', values: 1x5 0x4 stale}
+      - {series: 'zhit_turned_away_total{job="zhit", instance="beta", pool="pages"}', values: 0+2x20}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: ZhitBrokerDown
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zhit, instance: alpha}
+            exp_annotations:
+              summary: alpha serves no Hits
+              description: >-
+                Its broker does not answer, or zhit metrics does not run. Run zhit ping on this host: it shows what is missing.
+      - eval_time: 15m
+        alertname: ZhitManyClientsTurnedAway
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zhit, pool: pages}
+            exp_annotations:
+              summary: Many clients get no slot of pool pages
+              description: Its slots are busy, it has no worker, or a listener has reached its limit. zhit top shows who uses the slots.
+
+  - name: A blocked port, and hosts without slots
+    interval: 1m
+    input_series:
+      - {series: 'zhit_hosts_unreachable{job="zhit", instance="alpha"}', values: 2x10}
+      - {series: 'zhit_hosts_unreachable{job="zhit", instance="beta"}', values: 0x8 1 0}
+      - {series: 'zhit_drained{job="zhit", instance="alpha"}', values: 0x10}
+      - {series: 'zhit_drained{job="zhit", instance="beta"}', values: 0x10}
+      - {series: 'zhit_slots{job="zhit", instance="beta", pool="pages", worker="w1", state="busy"}', values: 4x10}
+      - {series: 'zhit_drained{job="zhit", instance="drained"}', values: 1x10}
+      - {series: 'zhit_drained{job="zhit", instance="web", role="listener"}', values: 0x10}
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: ZhitHostsUnreachable
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zhit, instance: alpha}
+            exp_annotations:
+              summary: alpha cannot reach 2 of the other hosts
+              description: A host is down, a port is blocked, or a key is refused. Run zhit ping on this host to see which.
+      - eval_time: 9m
+        alertname: ZhitHostWithoutSlots
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zhit, instance: alpha}
+            exp_annotations:
+              summary: alpha has no slots
+              description: Its broker runs, but no worker does. Start one, or drain the host.

@@ -4,14 +4,47 @@
 groups:
   - name: zhit
     rules:
+      # A host that was drained when its broker last answered is down on purpose.
       - alert: ZhitBrokerDown
-        expr: up{job="zhit"} == 0 or zhit_up == 0
+        expr: >-
+          (up{job="zhit"} == 0 or zhit_up == 0)
+          unless on (job, instance) last_over_time(zhit_drained[30d]) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} serves no Hits"
           description: >-
             Its broker does not answer, or zhit metrics does not run. Run zhit ping on this host: it shows what is missing.
+
+      # A reboot ends a drain, so this also catches a drained host whose broker does not come back.
+      - alert: ZhitDrainedHostStaysDown
+        expr: >-
+          (up{job="zhit"} == 0 or zhit_up == 0)
+          and on (job, instance) last_over_time(zhit_drained[30d]) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} was drained, and has been down for an hour"
+          description: Start it again. If you have retired it, remove it from the layout and from the scrape targets.
+
+      - alert: ZhitHostsUnreachable
+        expr: zhit_hosts_unreachable > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach {{ $value }} of the other hosts"
+          description: A host is down, a port is blocked, or a key is refused. Run zhit ping on this host to see which.
+
+      # To exempt a host that only runs listeners, give its scrape target the label role: listener.
+      - alert: ZhitHostWithoutSlots
+        expr: >-
+          zhit_drained{role!="listener"} == 0
+          unless on (job, instance) sum by (job, instance) (zhit_slots) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no slots"
+          description: Its broker runs, but no worker does. Start one, or drain the host.
 
       - alert: ZhitWorkerHangs
         expr: >-
@@ -86,9 +119,17 @@ groups:
             (zhit_turned_away_total unless zhit_turned_away_total offset 5m)
             and on (job, instance) zhit_up offset 5m == 1
           ) > 0
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "Clients get no slot of pool {{ $labels.pool }}"
+          description: Its slots are busy, it has no worker, or a listener has reached its limit. zhit top shows who uses the slots.
+
+      # One impatient client is not an outage. Lower the threshold for a quiet pool.
+      - alert: ZhitManyClientsTurnedAway
+        expr: sum by (job, pool) (increase(zhit_turned_away_total[5m])) >= 5
+        labels: {severity: critical}
+        annotations:
+          summary: "Many clients get no slot of pool {{ $labels.pool }}"
           description: Its slots are busy, it has no worker, or a listener has reached its limit. zhit top shows who uses the slots.
 
       - alert: ZhitServerCrashes
@@ -146,7 +187,7 @@ groups:
           summary: "The servers of {{ $labels.worker }} grow on {{ $labels.instance }}"
           description: Their memory has doubled within an hour, to more than 1 GB. --max-memory replaces such servers.
 
-      # Everything else that zhit ping reports: a server that does not start, a port that other hosts cannot reach, and so on.
+      # Everything else that zhit ping reports: a server that does not start, a listener that has stopped, and so on.
       - alert: ZhitProblem
         expr: >-
           zhit_healthy == 0 and zhit_up == 1

@@ -1,4 +1,4 @@
-//! Notes about the hosts and workers that a broadcast did not ask. The summary line does not count them. Pure.
+//! Finds the hosts and workers that a broadcast did not ask. The summary line does not count them. Pure.
 
 use std::collections::BTreeMap;
 
@@ -8,49 +8,68 @@ use zhit_core::broadcast::target::Glob;
 use zhit_core::protocol::limits::MEMBERS_LISTED_MAX;
 use zhit_core::text::one_line;
 
+use crate::omitted::{Omitted, What};
 use crate::term::NameFolder;
 
 /// The maximum number of names that a pattern's ranges are expanded to, so that each name can be checked separately. A
 /// larger pattern only needs to match one worker.
 const NAMES_CHECKED_MAX: usize = 1000;
 
-/// Returns the notes to print once the broadcast has finished.
-pub(super) fn notes(all: &Coordinator, folder: &NameFolder, is_quiet: bool) -> Vec<String> {
-    let mut notes = Vec::new();
+/// The hosts without a matching worker. If no worker matches at all, the error and the summary line already report
+/// that.
+fn empty_hosts(all: &Coordinator) -> Vec<String> {
+    let has_worker = all.counts_without_excused().expected > 0;
+    all.empty_hosts().filter(|_| has_worker).cloned().collect()
+}
+
+fn is_named(all: &Coordinator, host: &str) -> bool {
+    all.config().targets.globs.iter().any(|glob| names_host(glob, host))
+}
+
+fn of_pool(all: &Coordinator) -> String {
+    let pool = all.config().targets.pool.as_ref();
+    pool.map(|pool| format!(" of pool {pool}")).unwrap_or_default()
+}
+
+/// What the finished broadcast has left out among the hosts that it knows.
+pub(super) fn list(all: &Coordinator, folder: &NameFolder) -> Omitted {
+    let mut omitted = Omitted::default();
     let targets = &all.config().targets;
-    let of_pool = targets.pool.as_ref().map(|pool| format!(" of pool {pool}"));
-    let of_pool = of_pool.unwrap_or_default();
-    // If no worker matches at all, the error and the summary line already report that.
-    let mut empty: Vec<String> = Vec::new();
-    if all.counts_without_excused().expected > 0 {
-        empty.extend(all.empty_hosts().cloned());
-    }
-    let mut mentioned = empty.clone();
-    if is_quiet {
-        // It is normal for a pool to run on only some hosts, unless the user asked for one of the others by name.
-        mentioned.retain(|host| targets.globs.iter().any(|glob| names_host(glob, host)));
-    }
-    if !mentioned.is_empty() {
-        notes.push(format!(
-            "not asked: {}, where no worker{of_pool} runs",
-            folder.fold(&mentioned)
-        ));
-    }
+    let empty = empty_hosts(all);
+    let named: Vec<String> = empty.iter().filter(|host| is_named(all, host)).cloned().collect();
+    omitted.add_hosts_without_worker("not asked", &named, targets.pool.as_deref());
     let late = all.late().map(|(host, member)| format!("{host}/{}", member.worker));
     let late: Vec<String> = late.collect();
     let missing = missing(all, &empty, &late);
-    if !missing.is_empty() {
-        let tagged = if targets.tags.is_empty() { "" } else { " with this tag" };
-        let has_except = !targets.except.is_empty() || targets.except_tags.iter().any(|tag| !tag.pools.is_empty());
-        let except = if has_except { " outside --except" } else { "" };
-        let names = folder.fold(&missing);
+    let tagged = if targets.tags.is_empty() { "" } else { " with this tag" };
+    let has_except = !targets.except.is_empty() || targets.except_tags.iter().any(|tag| !tag.pools.is_empty());
+    let except = if has_except { " outside --except" } else { "" };
+    let why = format!(
+        "not asked: {}, which --to names, because there is no such worker{}{tagged}{except}; start it, or correct --to",
+        one_line(&folder.fold(&missing)),
+        of_pool(all)
+    );
+    omitted.add(What::Worker, &missing, why);
+    let why = format!(
+        "joined too late to be asked: {}; to ask now, use --to",
+        folder.fold(&late)
+    );
+    omitted.add(What::Worker, &late, why);
+    omitted
+}
+
+/// The notes that are no entries of the [list]: it is normal for a pool to run on only some hosts, and the workers that
+/// a host could not list have no known names.
+pub(super) fn other_notes(all: &Coordinator, folder: &NameFolder, is_quiet: bool) -> Vec<String> {
+    let mut notes = Vec::new();
+    let mut empty = empty_hosts(all);
+    empty.retain(|host| !is_named(all, host));
+    if !empty.is_empty() && !is_quiet {
         notes.push(format!(
-            "not asked: {}, which --to names, because there is no such worker{of_pool}{tagged}{except}",
-            one_line(&names)
+            "not asked: {}, where no worker{} runs",
+            folder.fold(&empty),
+            of_pool(all)
         ));
-    }
-    if !late.is_empty() {
-        notes.push(format!("joined too late to be asked: {}", folder.fold(&late)));
     }
     if let unlisted @ 1.. = all.unlisted() {
         notes.push(format!(

@@ -18,8 +18,8 @@ use zhit_core::text::{Escaper, NEWLINE_HINT, one_line};
 
 use super::calls::{self, Servers};
 use super::unfinished::never_asked;
-use super::unknown_hosts::Omission;
 use super::{Question, ReportFormat};
+use crate::omitted::Omitted;
 use crate::term::{Format, NameFolder, Output, Paint, Screen, json};
 
 /// Text that is ready to be printed.
@@ -36,7 +36,7 @@ pub(super) struct ReportText {
 pub(super) struct Ending<'a> {
     /// Whether the exit code is not 0.
     pub(super) has_failed: bool,
-    pub(super) omitted: &'a [Omission],
+    pub(super) omitted: &'a Omitted,
 }
 
 /// Turns results into text, according to the options.
@@ -470,7 +470,7 @@ struct Whole<'a> {
     id: String,
     kind: &'static str,
     members: Vec<Member>,
-    omitted: &'a [Omission],
+    omitted: &'a Omitted,
     without_command: usize,
 }
 

@@ -485,10 +485,13 @@ impl<'a> BroadcastLoop<'a> {
         let folder = self.report.folder;
         let place = &self.options.place;
         let unknown_hosts = self.unknown_hosts()?;
+        let mut left_out = omitted::list(&self.coordinator, folder);
+        unknown_hosts.add_to(&mut left_out, place, self.home);
         if !self.is_pointless() {
-            let notes = omitted::notes(&self.coordinator, folder, self.options.is_quiet).into_iter();
-            let notes = notes.chain(unknown_hosts.note(place, self.home));
-            notes.for_each(|text| note(&format_args!("broadcast: {text}")));
+            for text in omitted::other_notes(&self.coordinator, folder, self.options.is_quiet) {
+                note(&format_args!("broadcast: {text}"));
+            }
+            left_out.print("broadcast");
         } else if self.options.config.mode == Mode::Stream
             && let Some(text) = still_running(&self.coordinator, folder)
         {
@@ -499,7 +502,7 @@ impl<'a> BroadcastLoop<'a> {
         let (exit, complaint) = self.conclude(&unknown_hosts);
         let ending = Ending {
             has_failed: exit != Exit::Success || self.stop.stage() > 0,
-            omitted: &unknown_hosts.omissions(place, self.home),
+            omitted: &left_out,
         };
         self.report
             .closed(clock::now(), &self.coordinator, ending, &mut self.pending);

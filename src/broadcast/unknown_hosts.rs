@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use serde::Serialize;
 use zhit_core::broadcast::coordinator::{CHECK_EVERY, Config, Coordinator};
 use zhit_core::protocol::message::{Roll, Roster};
 use zhit_core::protocol::{Message, Moment};
@@ -11,18 +10,10 @@ use zhit_core::protocol::{Message, Moment};
 use crate::layout::PlaceInCluster;
 use crate::net::broker_client::BrokerClient;
 use crate::net::{NetError, Sent};
+use crate::omitted::Omitted;
 use crate::os::clock;
 use crate::os::signals::Stop;
 use crate::runtime::RuntimePath;
-use crate::term::fold;
-
-/// An element of `omitted` in the final JSON object.
-#[derive(Debug, Serialize)]
-pub(super) struct Omission {
-    what: &'static str,
-    name: String,
-    why: String,
-}
 
 /// The unknown hosts that may have a worker for this broadcast.
 #[derive(Debug, Default)]
@@ -91,19 +82,9 @@ impl UnknownHosts {
         self.names.is_empty()
     }
 
-    /// One note for all hosts.
-    pub(super) fn note(&self, place: &PlaceInCluster, home: &RuntimePath) -> Option<String> {
+    pub(super) fn add_to(&self, omitted: &mut Omitted, place: &PlaceInCluster, home: &RuntimePath) {
         let names: Vec<String> = self.names.iter().cloned().collect();
-        (!names.is_empty()).then(|| place.explain_unknown_hosts(&fold(&names), &self.broker, home))
-    }
-
-    pub(super) fn omissions(&self, place: &PlaceInCluster, home: &RuntimePath) -> Vec<Omission> {
-        let omission = |name: &String| Omission {
-            what: "host",
-            name: name.clone(),
-            why: place.explain_unknown_hosts(name, &self.broker, home),
-        };
-        self.names.iter().map(omission).collect()
+        omitted.add_unknown_hosts(&names, &self.broker, place, home);
     }
 }
 

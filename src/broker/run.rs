@@ -124,6 +124,7 @@ impl Loop {
         let others = hosts.into_keys().filter(|host| host != me);
         self.machine.set_other_hosts(clock::now(), layout.digest(), others);
         self.machine.set_access(layout.principals(), &mut self.actions);
+        self.machine.set_admitted(layout.digest(), layout.admitted());
         self.discovery.set_layout(layout);
         self.perform()
     }

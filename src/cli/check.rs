@@ -1,15 +1,17 @@
 //! The command line of `zhit check`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
 use zhit_core::text::human::count;
 
+use super::find::find_key;
 use super::flags::JsonArgs;
 use super::roles::CheckOptions;
 use super::{settings, shell, texts, values};
 use crate::layout::{self, Layout, PlaceInCluster};
+use crate::listener::{TlsFiles, check_tls_files};
 use crate::term::Format;
 
 #[derive(Debug, Args)]
@@ -30,12 +32,13 @@ pub(super) struct CheckArgs {
     json: JsonArgs,
 }
 
-/// `now` is the current layout, and `cluster` is the value of `--cluster`.
+/// `now` is the current layout, and `cluster` and `key` are the values of `--cluster` and `--key`.
 pub(super) fn options(
     place: PlaceInCluster,
     CheckArgs { file, format, json }: &CheckArgs,
     now: Layout,
     cluster: Option<String>,
+    key: Option<&Path>,
 ) -> Result<CheckOptions, String> {
     let is_current = file.is_none();
     let file = match (file, &place.layout) {
@@ -60,11 +63,18 @@ pub(super) fn options(
     }
     let is_choice = layouts.len() > 1 && place.layout.is_some();
     let cluster = cluster.or_else(|| is_choice.then(|| place.cluster.clone()));
-    let next = if cluster.is_none() && layouts.len() > 1 {
+    let next: Vec<Layout> = if cluster.is_none() && layouts.len() > 1 {
         layouts.into_values().collect()
     } else {
         vec![layout::choose(&name, layouts, cluster.as_deref())?]
     };
+    // A new file will be installed in place of the current one.
+    let directory = place.layout_file().unwrap_or(file).parent().unwrap_or(Path::new(""));
+    for layout in &next {
+        for problem in unusable_files(layout, &place, key, directory) {
+            crate::term::note(&format_args!("check: {problem}"));
+        }
+    }
     Ok(CheckOptions {
         next,
         file: name,
@@ -73,6 +83,32 @@ pub(super) fn options(
         place,
         now,
     })
+}
+
+/// Describes the key and TLS files that would keep this host's processes from starting with `layout`. `key` is the
+/// value of `--key`, and relative paths begin in `directory`.
+fn unusable_files(layout: &Layout, place: &PlaceInCluster, key: Option<&Path>, directory: &Path) -> Vec<String> {
+    let given = place.is_given.then(|| place.host.clone());
+    let host = layout::identify(&layout.cluster, given, layout, false).host;
+    let is_listed = layout.hosts.contains_key(&host);
+    // Operators also check layouts on their own machines, which need none of these files.
+    if !is_listed && !layout.entries().is_empty() {
+        return Vec::new();
+    }
+    let mut problems = Vec::from_iter(find_key(key, true, &host, layout).err());
+    for (name, pool) in &layout.pools {
+        let files = pool.listen.clone().and_then(|listen| listen.below(directory).tls);
+        if let Some([certificate, key, clients]) = files
+            && let Err(why) = check_tls_files(&TlsFiles {
+                certificate,
+                key,
+                clients,
+            })
+        {
+            problems.push(format!("the listener of pool {name} cannot start on {host}: {why}"));
+        }
+    }
+    problems
 }
 
 /// Formats the result for a valid file. `is_outdated` is set if this host's broker is not using the current layout.

@@ -145,7 +145,7 @@ fn convert(cli: Cli, context: ParseContext) -> Result<(Command, Layout), String>
         return Ok((Command::Completions(args.script()), Layout::default()));
     }
     let location = location(&place, &role, is_reload)?;
-    let cluster = place.cluster;
+    let PlaceArgs { cluster, key, .. } = place;
     let Location { place, layout, .. } = location;
     let stdin_is_layout = place.layout.as_deref() == Some(Path::new(layout::STDIN));
     let timing = settings::timing_of(&role, &layout)?;
@@ -165,7 +165,9 @@ fn convert(cli: Cli, context: ParseContext) -> Result<(Command, Layout), String>
         CommandArgs::Listen(args) => Command::Listen(listen::options(place, *args, timing, &layout)?),
         CommandArgs::Broker(args) if args.stop => Command::StopBroker(place),
         CommandArgs::Broker(args) => Command::Broker(broker::options(place, &args, timing, &layout)),
-        CommandArgs::Check(args) => Command::Check(check::options(place, &args, layout.clone(), cluster)?),
+        CommandArgs::Check(args) => {
+            Command::Check(check::options(place, &args, layout.clone(), cluster, key.as_deref())?)
+        }
         CommandArgs::Keygen(_) | CommandArgs::Completions(_) => {
             return Err("this command does not use a layout".to_owned());
         }

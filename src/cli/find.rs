@@ -233,7 +233,7 @@ fn place_in(cluster: String, args: &PlaceArgs, layout: &Layout, serves: bool) ->
 
 /// Finds the key for connections to other hosts, and its path. For brokers and workers, it must match the key that the
 /// layout lists for their host.
-fn find_key(
+pub(super) fn find_key(
     file: Option<&Path>,
     serves: bool,
     host: &str,

@@ -5,13 +5,15 @@ use std::time::Duration;
 use clap::Args;
 use zhit_core::protocol::Timing;
 
+use super::find::APART;
 use super::flags::JsonArgs;
 use super::hosts::{known_target, local_socket};
 use super::values::{choice, pool_or_socket};
 use super::{Command, ping, texts};
 use crate::inspect::{PingOptions, Target};
-use crate::layout::{Kind as _, Layout, Name, PlaceInCluster, Span, SpanOrZero};
+use crate::layout::{Kind as _, Layout, Name, PlaceInCluster, Span, SpanOrZero, identify};
 use crate::manage::{DrainOptions, Operation, ReloadOptions};
+use crate::runtime::RuntimePath;
 use crate::term::Format;
 
 #[derive(Debug, Args)]
@@ -33,8 +35,15 @@ pub(super) struct ReloadArgs {
     #[arg(long)]
     layout_only: bool,
     /// Reload only the workers and listeners of this pool [default: all, and the broker]
+    ///
+    /// For the private pool of a local zhit serve, you can name its socket, such as ./app.sock.
     #[arg(long, value_name = "NAME", value_parser = pool_or_socket)]
     pool: Option<String>,
+    /// Wait for trials, and exit with 3 if anything is left out or not done
+    ///
+    /// Python's private pools don't count.
+    #[arg(long)]
+    strict: bool,
     /// How long to wait for each host [default: 1m]
     #[arg(long, value_name = "TIME", default_value = "1m", hide_default_value = true, value_parser = Span::read)]
     wait: Duration,
@@ -54,6 +63,9 @@ pub(super) struct DrainArgs {
     /// Drain the host even if that leaves a pool without slots
     #[arg(long)]
     force: bool,
+    /// Exit with 3 if a zhit serve keeps running, or the drain cannot be saved
+    #[arg(long)]
+    strict: bool,
     /// How long to wait for the running Hits [default: no limit]
     ///
     /// If Hits are still running after this time, the exit code is 3, and the host stays drained.
@@ -92,7 +104,8 @@ pub(super) fn reload(
             hosts.push(host);
         }
     }
-    if hosts.is_empty() {
+    let names_hosts = !hosts.is_empty();
+    if !names_hosts {
         hosts.push(place.host.clone());
     }
     for host in &args.except {
@@ -101,7 +114,10 @@ pub(super) fn reload(
     let socket = local_socket(args.pool.as_deref(), &hosts, &place)?;
     let reload = ReloadOptions {
         hosts: (!args.all).then_some(hosts),
+        names_hosts,
         except: args.except,
+        is_strict: args.strict,
+        layout: layout.digest(),
         is_layout_only: args.layout_only,
         wait: args.wait,
     };
@@ -122,11 +138,22 @@ pub(super) fn drain(
 ) -> Result<Command, String> {
     let drain = DrainOptions {
         is_forced: args.force,
+        is_strict: args.strict,
+        python_pools: python_pools(&place),
         wait: args.wait,
     };
     let format = args.json.choose(Format::Json, args.format);
     let options = options(place, args.target, format, timing, layout)?;
     Ok(Command::Manage(Operation::Drain(drain), options))
+}
+
+/// Where Python applications run their pools if this machine's layout has hosts.
+fn python_pools(place: &PlaceInCluster) -> Option<RuntimePath> {
+    let given = place.is_given.then(|| place.host.clone());
+    let identity = identify(APART, given, &Layout::default(), false);
+    RuntimePath::from_env(APART, &identity.dir)
+        .ok()
+        .filter(|_| place.cluster != APART)
 }
 
 pub(super) fn resume(

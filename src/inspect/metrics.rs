@@ -5,6 +5,7 @@
 
 pub(super) mod health;
 mod http;
+mod oldest;
 mod prometheus;
 
 use std::collections::VecDeque;
@@ -49,8 +50,7 @@ struct HttpServer<'a> {
     /// Ordered from oldest to newest.
     clients: VecDeque<Client>,
     inquirer: Inquirer<'a>,
-    /// How long to wait for the broker.
-    wait: Duration,
+    options: &'a PingOptions,
     /// The last answer of the broker, and when it arrived.
     last: Option<(Health, Moment)>,
 }
@@ -83,7 +83,7 @@ pub(super) fn run(
         acceptor: Acceptor::new(socket),
         clients: VecDeque::new(),
         inquirer: Inquirer::new(options, context, home, stop)?,
-        wait: options.wait,
+        options,
         last: None,
     };
     info!("serving http://{address}/metrics and http://{address}/healthz");
@@ -161,15 +161,13 @@ impl HttpServer<'_> {
         let last = self.last.take().filter(|(_, at)| now.since(*at) < ANSWER_USED_FOR);
         let (health, _) = self.last.insert(match last {
             Some(last) => last,
-            None => (Health::ask(&mut self.inquirer, self.wait), clock::now()),
+            None => (Health::ask(&mut self.inquirer, self.options.wait), clock::now()),
         });
-        if self.inquirer.signal().is_some() {
-            return None;
-        }
-        Some(match &request.endpoint {
-            HttpEndpoint::Metrics => request.metrics(&health.metrics()),
+        let reply = match &request.endpoint {
+            HttpEndpoint::Metrics => request.metrics(&health.metrics(&mut self.inquirer, &self.options.place.host)),
             HttpEndpoint::Health(pool) => request.health(health.obstacle(pool.as_deref()).as_deref()),
-        })
+        };
+        self.inquirer.signal().is_none().then_some(reply)
     }
 
     /// Waits until a client is ready to be served, or a signal arrives.

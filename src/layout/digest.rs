@@ -14,11 +14,12 @@
     reason = "the quotes and escapes are part of the text"
 )]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zhit_core::key::PublicKey;
 use zhit_core::protocol::SocketFraming;
 use zhit_core::protocol::mesh::LayoutDigest;
+use zhit_core::protocol::message::Admitted;
 
 use super::{
     Allowed, Builtin, Ends, Framing, Guest, Handler, Host, Layout, Listen, Pool, PoolSize, RecordedHits, Recording,
@@ -84,6 +85,27 @@ impl Layout {
             text.push_str(&newer_settings(name, pool));
         }
         xxhash_rust::xxh3::xxh3_128(text.as_bytes()).to_be_bytes()
+    }
+
+    /// Its hosts and guests, which `zhit reload` compares between hosts. Addresses and tags are left out, because they
+    /// grant nothing, and the order of keys and pools does not matter.
+    pub fn admitted(&self) -> Vec<Admitted> {
+        let entry = |name: &String, keys: &[PublicKey], rights| {
+            let keys: BTreeSet<_> = keys.iter().map(|key| (*key.as_bytes()).into()).collect();
+            Admitted {
+                name: name.clone(),
+                keys: keys.into_iter().collect(),
+                rights,
+            }
+        };
+        let hosts = self.entries();
+        let hosts = hosts.iter().map(|(name, host)| entry(name, &host.keys, None));
+        let guests = self.access.iter().map(|(name, guest)| {
+            let pools: BTreeSet<&String> = guest.pools.iter().collect();
+            let rights = format!("{pools:?} {:?} {}", guest.hits, guest.operator);
+            entry(name, &guest.keys, Some(xxhash_rust::xxh3::xxh3_64(rights.as_bytes())))
+        });
+        hosts.chain(guests).collect()
     }
 }
 

@@ -2,20 +2,26 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tracing::{info, warn};
+use zhit_core::protocol::Moment;
 use zhit_core::protocol::message::{LayoutState, Manage, Outcome};
 use zhit_core::text::one_line;
 
 use super::{Layout, PlaceInCluster, parse_stored, read_file};
-use crate::os::signals;
+use crate::os::{clock, signals};
 use crate::sync;
 
 /// How many times per interval the thread checks the file.
 const LOOKS_PER_INTERVAL: u32 = 4;
+
+/// An edit is complete once the file has been unchanged for this long. Editors and `scp` write in several steps, and
+/// half a file can be a valid layout.
+const EDIT_ENDS_AFTER: Duration = Duration::from_secs(1);
 
 /// The layout of a process.
 pub struct Tracker {
@@ -30,6 +36,8 @@ pub struct Tracker {
 struct Watch {
     file: PathBuf,
     seen: Arc<Mutex<Seen>>,
+    /// Set after each complete edit, until the process takes it.
+    is_edited: Arc<AtomicBool>,
     /// Dropping this stops the thread.
     _owner: mpsc::Sender<()>,
 }
@@ -47,15 +55,49 @@ struct Seen {
 /// Inode, size, and the time of the last change; zeros if there is no file.
 type Stamp = (u64, u64, i64, i64);
 
+/// Notices when an edit to the file is complete.
+struct Edits {
+    stamp: Stamp,
+    /// When the stamp last changed, until that edit has been reported.
+    changed_at: Option<Moment>,
+}
+
+impl Edits {
+    /// Returns true once for each series of changes, when the file has had this `stamp` for long enough.
+    fn on_look(&mut self, now: Moment, stamp: Stamp) -> bool {
+        if std::mem::replace(&mut self.stamp, stamp) != stamp {
+            self.changed_at = Some(now);
+        }
+        let complete = self.changed_at.take_if(|at| now.since(*at) >= EDIT_ENDS_AFTER);
+        complete.is_some()
+    }
+}
+
 impl Tracker {
     /// Starts watching the layout that this process has just read.
     pub fn new(place: &PlaceInCluster, interval: Duration) -> Self {
-        let watch = |file: &Path| Watch::start(file, &place.cluster, interval / LOOKS_PER_INTERVAL);
+        let text = place.layout_file().and_then(|file| read_file(file, "").ok());
+        let state = LayoutState {
+            text: Some(Self::hash_of(text.as_deref().unwrap_or_default())),
+            ..LayoutState::default()
+        };
+        let watch = |file: &Path| Watch::start(file, text, &place.cluster, interval / LOOKS_PER_INTERVAL);
         Self {
-            state: LayoutState::default(),
+            state,
             is_layout_only: false,
             watch: place.layout_file().and_then(watch),
         }
+    }
+
+    /// The value of [`LayoutState::text`] for a file with this text. A process without a file has an empty text.
+    pub fn hash_of(text: &str) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(text.as_bytes())
+    }
+
+    /// Whether the file has been edited, replaced or touched since the last call, and has been left alone since.
+    pub fn take_edit(&self) -> bool {
+        let watch = self.watch.as_ref();
+        watch.is_some_and(|watch| watch.is_edited.swap(false, Ordering::Relaxed))
     }
 
     /// Whether this reload request is a repeat.
@@ -89,6 +131,7 @@ impl Tracker {
         // reporting itself as outdated.
         let text = self.watch.as_ref().and_then(|watch| read_file(&watch.file, "").ok());
         let options = read().inspect_err(|cause| self.refuse(cause))?;
+        self.state.text = Some(Self::hash_of(text.as_deref().unwrap_or_default()));
         if let Some(watch) = &self.watch {
             *sync::lock(&watch.seen) = Seen::new(text);
         }
@@ -137,8 +180,14 @@ impl Seen {
 }
 
 impl Watch {
-    fn start(file: &Path, cluster: &str, pause: Duration) -> Option<Self> {
-        let seen = Arc::new(Mutex::new(Seen::new(read_file(file, "").ok())));
+    fn start(file: &Path, text: Option<String>, cluster: &str, pause: Duration) -> Option<Self> {
+        let seen = Arc::new(Mutex::new(Seen::new(text)));
+        let is_edited = Arc::new(AtomicBool::new(false));
+        let reports_edit = Arc::clone(&is_edited);
+        let mut edits = Edits {
+            stamp: stamp_of(file),
+            changed_at: None,
+        };
         let (owner, owner_exists) = mpsc::channel();
         let path = file.to_owned();
         let cluster = cluster.to_owned();
@@ -146,6 +195,9 @@ impl Watch {
         let thread = signals::spawn("layout", move || {
             while owner_exists.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
                 look(&path, &cluster, &shared);
+                if edits.on_look(clock::now(), stamp_of(&path)) {
+                    reports_edit.store(true, Ordering::Relaxed);
+                }
             }
         });
         if let Err(error) = thread {
@@ -155,18 +207,23 @@ impl Watch {
         Some(Self {
             file: file.to_owned(),
             seen,
+            is_edited,
             _owner: owner,
         })
     }
 }
 
+fn stamp_of(file: &Path) -> Stamp {
+    file.metadata().map_or_else(
+        |_| Stamp::default(),
+        |found| (found.ino(), found.size(), found.ctime(), found.ctime_nsec()),
+    )
+}
+
 /// If the file's stamp has changed, compares the file with what the process read. Comments and other clusters are
 /// ignored.
 fn look(file: &Path, cluster: &str, seen: &Mutex<Seen>) {
-    let stamp = file.metadata().map_or_else(
-        |_| Stamp::default(),
-        |found| (found.ino(), found.size(), found.ctime(), found.ctime_nsec()),
-    );
+    let stamp = stamp_of(file);
     let read = match &*sync::lock(seen) {
         seen if seen.stamp == Some(stamp) => return,
         seen => seen.read.clone(),
@@ -185,6 +242,25 @@ fn look(file: &Path, cluster: &str, seen: &Mutex<Seen>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_edit_is_reported_once_and_only_after_a_second_without_a_change() {
+        let mut edits = Edits {
+            stamp: (1, 0, 0, 0),
+            changed_at: None,
+        };
+        for (millis, size, is_reported) in [
+            (5000, 0, false),
+            (6000, 10, false),
+            (6900, 20, false),
+            (7800, 20, false),
+            (7900, 20, true),
+            (9000, 20, false),
+        ] {
+            let now = Moment::from_micros(millis * 1000);
+            assert_eq!(edits.on_look(now, (1, size, 0, 0)), is_reported, "{millis}");
+        }
+    }
 
     #[test]
     fn only_a_change_of_the_own_layout_counts() {

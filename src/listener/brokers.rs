@@ -14,14 +14,15 @@ use zhit_core::session::{Hosts, Outbox, Session};
 use super::options::ListenOptions;
 use crate::driver::{Brokers, Driver};
 use crate::net::broker_client::BrokerClient;
-use crate::net::{Context, Dealer, NetError, OtherBrokers, Sent};
+use crate::net::{Context, Dealer, KeyPair, NetError, OtherBrokers, Sent};
 use crate::os::random_key;
 use crate::runtime::{RuntimeDir, expects_broker, other_brokers};
 
 pub(super) struct SharedBrokers<'a> {
     options: &'a ListenOptions,
     dir: &'a RuntimeDir,
-    context: &'a Context,
+    /// Holds the key for new connections, which a reload can replace.
+    context: Context,
     others: OtherBrokers,
     /// Whether `others` is newer than the options.
     is_reloaded: bool,
@@ -70,7 +71,7 @@ impl<'a> SharedBrokers<'a> {
         let mut brokers = Self {
             options,
             dir,
-            context,
+            context: context.clone(),
             others: options.others.clone(),
             is_reloaded: false,
             clients: Vec::new(),
@@ -104,6 +105,20 @@ impl<'a> SharedBrokers<'a> {
         });
         self.others = others;
         self.is_reloaded = true;
+    }
+
+    /// Adopts this machine's key, and returns whether it is new. If so, Hits on other hosts continue over new
+    /// connections, because those hosts will soon ignore the old key.
+    pub(super) fn set_key(&mut self, pair: KeyPair) -> bool {
+        if self.context.public_key() == Some(pair.public()) {
+            return false;
+        }
+        self.context = self.context.clone().with_key(Some(pair));
+        // A host that has left the layout cannot be dialled again, and may still have Hits.
+        let is_listed = |host: &str| self.others.contains_key(host);
+        self.clients
+            .retain(|broker| !broker.other_host().is_some_and(is_listed));
+        true
     }
 
     /// Chooses the hosts to watch. Call this once per interval.
@@ -143,6 +158,7 @@ impl<'a> SharedBrokers<'a> {
             let host = broker.other_host();
             host.is_none_or(|host| self.others.contains_key(host) || broker.dealer().has_route() || has_hit(host))
         });
+        self.clients.iter_mut().for_each(BrokerClient::note_refusal);
         let clients = &self.clients;
         self.met
             .retain(|host| clients.iter().any(|broker| broker.other_host() == host.as_deref()));
@@ -181,7 +197,7 @@ impl<'a> SharedBrokers<'a> {
     /// Adds a connection, and returns its index.
     fn add(&mut self) -> Result<usize, NetError> {
         let ListenOptions { place, timing, .. } = self.options;
-        let dealer = Dealer::new(self.context)?;
+        let dealer = Dealer::new(&self.context)?;
         let silence_max = timing.interval * timing.liveness;
         let mut broker = BrokerClient::new(dealer, self.dir.place(), &place.host, &self.others, silence_max)?;
         if !place.is_given {

@@ -21,6 +21,7 @@ use super::newcomer::Newcomer;
 use super::passed::PassedHit;
 use super::shared::Shared;
 use super::table::{Id, Table};
+use crate::net::KeyPair;
 use crate::os::clock;
 use crate::term::exit::Failure;
 
@@ -365,6 +366,19 @@ impl<'a> Clients<'a> {
             {
                 driver.session.on_route(now);
                 self.table.set_deadline(id, Some(now));
+            }
+        }
+    }
+
+    /// Adopts this machine's key, and moves the running Hits to connections that use it.
+    pub(super) fn set_key(&mut self, pair: KeyPair) {
+        if !self.shared.brokers.set_key(pair) {
+            return;
+        }
+        for id in self.ids() {
+            if let Some(driver) = self.table.get_mut(id).and_then(CallerPhase::driver) {
+                driver.on_new_key();
+                self.table.set_deadline(id, Some(clock::now()));
             }
         }
     }

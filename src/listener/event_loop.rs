@@ -15,7 +15,7 @@ use zhit_core::protocol::time::Moment;
 use super::clients::Clients;
 use super::guest::Guest;
 use super::heartbeat::Heartbeat;
-use super::options::ListenOptions;
+use super::options::{ListenOptions, Scope};
 use super::reachability::Reachability;
 use super::reload::Reloads;
 use super::replacement::Predecessor;
@@ -75,7 +75,7 @@ pub(super) struct Listener<'a> {
     tick_at: Moment,
     /// The previous process of this listener, while it still has Hits.
     predecessor: Option<Predecessor>,
-    /// `None` if the listener belongs to a private pool.
+    /// `None` if the listener belongs to a private pool, and has no guests.
     pub(super) reloads: Option<Reloads>,
     reachability: Reachability,
     heartbeat: Heartbeat,
@@ -171,6 +171,9 @@ impl<'a> Listener<'a> {
             self.receive_from_brokers()?;
         }
         self.hear_predecessor();
+        if let Some(options) = self.reloads.as_mut().and_then(Reloads::follow) {
+            self.adopt_access(options);
+        }
         let now = clock::now();
         let is_tick = now >= self.tick_at;
         if is_tick {
@@ -206,7 +209,7 @@ impl<'a> Listener<'a> {
                 refusals: self.refusals.clone(),
                 ..self.reachability.state().clone()
             }),
-            is_private: self.reloads.is_none(),
+            is_private: self.options.scope == Scope::Private,
         };
         if let Some(message) = self.heartbeat.next_message(now, state) {
             self.clients.shared.brokers.tell(&message);
@@ -220,20 +223,28 @@ impl<'a> Listener<'a> {
         }
     }
 
-    /// Adopts the hosts, guests, grace period and `max_waiting` of the current layout.
+    /// Adopts the key, and the hosts, guests, grace period and `max_waiting` of the current layout.
     pub(super) fn reload(&mut self) {
         // A deployment has often just switched the link that leads to the socket.
         self.check_socket();
         let Some(options) = self.reloads.as_mut().and_then(|reloads| reloads.read(self.options)) else {
             return;
         };
+        self.clients.set_max_waiting(options.max_waiting);
+        self.grace = options.grace;
+        self.adopt_access(options);
+        self.send_heartbeat(clock::now());
+    }
+
+    /// Adopts the hosts, the guests and this machine's key.
+    fn adopt_access(&mut self, options: ListenOptions) {
         if let Some(tcp) = &self.tcp {
             tcp.set_guests(options.guests.as_deref());
         }
         self.clients.shared.brokers.set_others(options.others);
-        self.clients.set_max_waiting(options.max_waiting);
-        self.grace = options.grace;
-        self.send_heartbeat(clock::now());
+        if let Some((_, pair)) = options.place.key {
+            self.clients.set_key(pair);
+        }
     }
 
     /// Runs once per interval.
@@ -314,7 +325,7 @@ impl<'a> Listener<'a> {
                 let host = broker.other_host().map(str::to_owned);
                 if host.is_none() {
                     self.heartbeat
-                        .on_message(clock::now(), &message, self.reloads.is_none());
+                        .on_message(clock::now(), &message, self.options.scope == Scope::Private);
                     must_reload |= self
                         .reloads
                         .as_mut()

@@ -22,11 +22,25 @@ pub struct TlsFiles {
     pub clients: PathBuf,
 }
 
+/// How a listener relates to the cluster, which decides how it learns of a new layout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// It runs on a host, whose broker passes on each reload.
+    Host,
+    /// It runs on a machine that is no host, such as a guest's. `zhit reload --all` does not reach that machine, so the
+    /// listener follows its layout file.
+    Outside,
+    /// It belongs to a private pool, which only a reload that names the pool can reach.
+    Private,
+}
+
 /// The options of `zhit listen`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenOptions {
     /// Host, cluster and layout.
     pub place: PlaceInCluster,
+    /// How the listener relates to the cluster.
+    pub scope: Scope,
     /// Interval, liveness and patience.
     pub timing: Timing,
     /// Settings of the Hits. Clients of the socket can change some of them.

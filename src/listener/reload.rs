@@ -1,12 +1,14 @@
-//! `zhit reload` in a listener. The process keeps running, so it adopts only the hosts, guests, grace period and
-//! `max_waiting` of the new layout.
+//! A listener's new layouts, which come from `zhit reload` or, on a machine that is no host, from watching the file.
+//! The process keeps running, so it adopts only its key, and the layout's hosts, guests, grace period and
+//! `max_waiting`.
 
 use tracing::{error, info, warn};
 use zhit_core::protocol::Message;
 use zhit_core::protocol::message::LayoutState;
 
-use super::ListenOptions;
+use super::options::{ListenOptions, Scope};
 use crate::layout::{Listen, Tracker};
+use crate::term::fold;
 
 /// Returns the options from the current layout.
 pub type ReadOptions = Box<dyn Fn() -> Result<ListenOptions, String> + Send>;
@@ -15,6 +17,8 @@ pub type ReadOptions = Box<dyn Fn() -> Result<ListenOptions, String> + Send>;
 pub(super) struct Reloads {
     read: ReadOptions,
     layout: Tracker,
+    /// The options from which the listener last took its hosts, guests and key.
+    adopted: ListenOptions,
 }
 
 impl Reloads {
@@ -22,6 +26,7 @@ impl Reloads {
         Self {
             read,
             layout: Tracker::new(&options.place, options.timing.interval),
+            adopted: options.clone(),
         }
     }
 
@@ -37,18 +42,91 @@ impl Reloads {
 
     /// Rereads the layout, and returns the new options if it is valid. `now` holds the options currently in use.
     pub(super) fn read(&mut self, now: &ListenOptions) -> Option<ListenOptions> {
-        let wanted = self.layout.read(|| check_same_cluster(now, (self.read)()?));
+        let wanted = self.layout.read(|| check_same_cluster(&self.adopted, (self.read)()?));
         let wanted = wanted
             .inspect_err(|cause| error!("cannot reload the layout: {cause}; the listener keeps its options"))
             .ok()?;
         info!("the listener reloaded the layout's hosts and guests");
+        if let Some(change) = key_change(&self.adopted, &wanted) {
+            info!("{change}");
+        }
         let changes = changes_after_restart(now, &wanted);
         if !changes.is_empty() {
             warn!("restart the listener to apply: {changes}");
         }
         self.layout.need_restart(changes);
+        self.adopted = wanted.clone();
         Some(wanted)
     }
+
+    /// On a machine that is no host, returns the new options if an edit to the layout file has changed the hosts, the
+    /// guests or the key. Call this on every turn.
+    pub(super) fn follow(&mut self) -> Option<ListenOptions> {
+        if self.adopted.scope != Scope::Outside || !self.layout.take_edit() {
+            return None;
+        }
+        let wanted = (self.read)().and_then(|wanted| check_followed(&self.adopted, wanted));
+        let wanted = wanted
+            .inspect_err(|cause| warn!("ignoring the changed layout: {cause}; the listener keeps its hosts and keys"))
+            .ok()?;
+        let changes = changes_of_access(&self.adopted, &wanted);
+        if changes.is_empty() {
+            return None;
+        }
+        info!("the listener follows its layout file: {}", changes.join("; "));
+        self.adopted = wanted.clone();
+        Some(wanted)
+    }
+}
+
+/// Like [`check_same_cluster`], but stricter, because nobody has asked for this reload or will read its outcome.
+fn check_followed(now: &ListenOptions, wanted: ListenOptions) -> Result<ListenOptions, String> {
+    if wanted.place.layout != now.place.layout {
+        return Err("its file is missing, or no longer has this cluster".to_owned());
+    }
+    let wanted = check_same_cluster(now, wanted)?;
+    if let Some(why) = wanted.place.no_key() {
+        return Err(why);
+    }
+    if wanted.others.is_empty() && !wanted.others.may_change() {
+        return Err("it has no hosts".to_owned());
+    }
+    Ok(wanted)
+}
+
+/// Describes how the hosts, the guests and the key differ.
+fn changes_of_access(now: &ListenOptions, wanted: &ListenOptions) -> Vec<String> {
+    let mut added = Vec::new();
+    let mut changed = Vec::new();
+    for (host, remote) in wanted.others.iter() {
+        match now.others.get(host) {
+            None => added.push(host.clone()),
+            Some(before) if before != remote => changed.push(host.clone()),
+            Some(_) => {}
+        }
+    }
+    let removed = now.others.keys().filter(|host| !wanted.others.contains_key(*host));
+    let hosts = [
+        ("added", added),
+        ("removed", removed.cloned().collect()),
+        ("new address or keys for", changed),
+    ];
+    let hosts = hosts.iter().filter(|(_, names)| !names.is_empty());
+    let mut changes: Vec<String> = hosts.map(|(what, names)| format!("{what} {}", fold(names))).collect();
+    if now.others.listings() != wanted.others.listings() {
+        changes.push("the srv entries have changed".to_owned());
+    }
+    if now.tls.is_some() && now.guests != wanted.guests {
+        changes.push("the guests have changed".to_owned());
+    }
+    changes.extend(key_change(now, wanted));
+    changes
+}
+
+fn key_change(now: &ListenOptions, wanted: &ListenOptions) -> Option<String> {
+    let public = |options: &ListenOptions| options.place.key.as_ref().map(|(_, pair)| pair.public());
+    let new = public(wanted).filter(|new| public(now) != Some(*new))?;
+    Some(format!("this machine's key is now {new}"))
 }
 
 /// Returns `wanted` if the listener may adopt its hosts and guests. A missing layout is rejected, because the listener
@@ -58,6 +136,8 @@ fn check_same_cluster(now: &ListenOptions, wanted: ListenOptions) -> Result<List
     let there = &wanted.place.cluster;
     if now.guests.is_some() && wanted.guests.is_none() {
         Err("its file is missing; put it back, or restart the listener".to_owned())
+    } else if now.place.key.is_some() && wanted.place.lacks_key {
+        Err("this machine's key file is missing; put it back".to_owned())
     } else if here != there {
         Err(format!(
             "it is for cluster {there}, and this listener serves cluster {here}; restart the listener to change this"
@@ -75,7 +155,6 @@ fn changes_after_restart(now: &ListenOptions, wanted: &ListenOptions) -> String 
         ("pool", now.hit.pool != wanted.hit.pool),
         ("timing", now.timing != wanted.timing),
         ("the host's name", now.place.host != wanted.place.host),
-        ("the host's key", now.place.key != wanted.place.key),
     ];
     changed.extend(others.into_iter().filter_map(|(name, differs)| differs.then_some(name)));
     changed.join(", ")

@@ -24,6 +24,7 @@ use zhit_core::protocol::time::{Moment, earliest};
 use zhit_core::text::human::count;
 
 use self::client::{Admitted, Client, log};
+pub use self::tls::check_tls_files;
 use self::tls::{Certificates, Expiry, GuestList};
 use super::options::ListenOptions;
 use super::table::{Id, Table, Watched as _};

@@ -34,6 +34,7 @@ fn options(path: PathBuf) -> ListenOptions {
     ListenOptions {
         clients_max: usize::MAX,
         grace: GRACE,
+        scope: Scope::Host,
         place: PlaceInCluster {
             host: "alpha".to_owned(),
             dir: "alpha".to_owned(),

@@ -5,19 +5,21 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use zhit_core::Exit;
-use zhit_core::protocol::message::{OperatorOrder, ServerState, State};
+use zhit_core::protocol::message::{OperatorOrder, PrivatePool, ServerState, Starter, State};
 use zhit_core::text::human::{count, span};
 use zhit_core::text::one_line;
 
 use super::DrainOptions;
-use super::orders::{HostConnection, OrderError, error_text};
+use super::orders::{HostConnection, OrderError, error_text, has_worker, private_pools, require_nothing_omitted};
 use crate::inspect::PingOptions;
 use crate::inspect::query::cluster::{busy_slots, pool_of};
 use crate::inspect::query::hosts::unstored_drain;
 use crate::inspect::query::inquirer::Inquirer;
 use crate::inspect::query::inquiry::{Answer, Inquiry, Question};
 use crate::inspect::query::ready::{has_healthy_slot, has_slot, workers_of};
+use crate::omitted::Omitted;
 use crate::os::clock;
+use crate::runtime::has_workers;
 use crate::term::exit::{ExitError, Failure};
 use crate::term::{Bar, Format, Output, Progress, json, note, print, shell};
 
@@ -58,17 +60,54 @@ struct LastReport {
     is_drained: Option<bool>,
     /// Whether the drain will survive a broker restart.
     is_stored: Option<bool>,
+    /// What keeps running despite the drain, or was not considered.
+    omitted: Omitted,
 }
 
 /// Drains the host, and waits for its last Hit.
 pub(super) fn drain(options: &PingOptions, drain: &DrainOptions, inquirer: &mut Inquirer<'_>) -> Result<Exit, Failure> {
     let mut last_report = LastReport::default();
-    let result = drain_and_wait(options, drain, inquirer, &mut last_report);
+    let mut result = drain_and_wait(options, drain, inquirer, &mut last_report);
+    last_report.omitted.print("drain");
+    if drain.is_strict {
+        result = result.and_then(|()| require_complete(target(options), &last_report));
+    }
     let object = json!({
         "kind": "drain", "host": target(options), "drained": last_report.is_drained,
-        "stored": last_report.is_stored, "finished": result.is_ok(),
+        "stored": last_report.is_stored, "finished": result.is_ok(), "omitted": last_report.omitted,
     });
     finish(options, object, result)
+}
+
+/// The verdict of `--strict`.
+fn require_complete(host: &str, last_report: &LastReport) -> Result<(), Failure> {
+    if last_report.is_stored == Some(false) {
+        let why = format!("--strict does not accept a drain that {host} cannot save");
+        return Err(ExitError::with(Exit::Incomplete, why));
+    }
+    require_nothing_omitted(&last_report.omitted)
+}
+
+/// Lists the host's private pools, which a drain does not affect.
+fn undrained_pools(host: &mut HostConnection<'_, '_>, drain: &DrainOptions) -> Result<Omitted, Failure> {
+    let pong = host.ping()?;
+    let mut pools = private_pools(&pong, host.inventory(&pong)?.as_ref());
+    // These pools have their own broker, so only a command on their host can notice them.
+    if let Some(apart) = &drain.python_pools
+        && host.is_here()
+        && has_workers(apart).unwrap_or(false)
+    {
+        pools.push(PrivatePool {
+            pool: apart.cluster().to_owned(),
+            starter: Starter::Python,
+            ..PrivatePool::default()
+        });
+    }
+    let mut omitted = Omitted::default();
+    for pool in &pools {
+        omitted.add_undrained_pool(pool, host.name);
+    }
+    Ok(omitted)
 }
 
 /// Updates `last_report` whenever the broker reports its state.
@@ -86,10 +125,36 @@ fn drain_and_wait(
         begin(&mut host, drain.is_forced, last_report)?;
     }
     last_report.is_drained = Some(true);
+    last_report.omitted = undrained_pools(&mut host, drain)?;
+    let except = if last_report.omitted.is_empty() {
+        ""
+    } else {
+        " (except in private pools)"
+    };
     say(
         options,
-        &format!("{name} gets no new Hits until you run {zhit} resume {name}"),
+        &format!("{name} gets no new Hits until you run {zhit} resume {name}{except}"),
     )?;
+    wait_until_quiet(&mut host, options, drain, last_report)?;
+    // The wait may have been long.
+    last_report.omitted = undrained_pools(&mut host, drain)?;
+    let except = if last_report.omitted.is_empty() {
+        ""
+    } else {
+        ", not counting private pools"
+    };
+    say(options, &format!("{name} is drained: its last Hit has ended{except}"))
+}
+
+/// Waits for the last Hit of the public pools.
+fn wait_until_quiet(
+    host: &mut HostConnection<'_, '_>,
+    options: &PingOptions,
+    drain: &DrainOptions,
+    last_report: &mut LastReport,
+) -> Result<(), Failure> {
+    let name = host.name;
+    let zhit = shell::zhit();
     let began_at = clock::now();
     let mut bar = Bar::new(Progress::Auto, "drain", began_at);
     let mut look_at = began_at;
@@ -120,12 +185,12 @@ fn drain_and_wait(
             let waited = span(clock::now().since(began_at));
             let why = format!(
                 "{name} stays drained, but after {waited} it is still waiting for {}; to see more, run {zhit} ping {name} --hits",
-                running(&mut host)?
+                running(host)?
             );
             return Err(ExitError::with(Exit::Incomplete, why));
         }
         if look_at <= clock::now() {
-            let hits = running(&mut host)?;
+            let hits = running(host)?;
             bar.wait_for(|| Some(format!("waiting for {hits}")));
             look_at = clock::now() + NAMES_PAUSE;
         }
@@ -133,7 +198,7 @@ fn drain_and_wait(
         host.pause()?;
     }
     bar.finish();
-    say(options, &format!("{name} is drained: its last Hit has ended"))
+    Ok(())
 }
 
 /// Drains the host, unless a pool would have no slots left.
@@ -141,11 +206,17 @@ fn begin(host: &mut HostConnection<'_, '_>, is_forced: bool, last_report: &mut L
     if is_forced {
         return give_order(host, OperatorOrder::Drain, last_report);
     }
-    let pong = host.ping()?;
+    let (pong, mut unknown) = host.ping_with_hosts()?;
     let public = pong.workers.iter().filter(|worker| !worker.is_private);
     let pools: BTreeSet<&str> = public.map(|worker| worker.pool.as_str()).collect();
     let pools: Vec<&str> = pools.into_iter().filter(|pool| has_slot(&pong, Some(pool))).collect();
-    require_other_slots(host, &pools)?;
+    if let Err(failure) = require_other_slots(host, &pools) {
+        // The missing slots may be on a host that this command does not know.
+        let asked = host.others();
+        unknown.retain(|other| !asked.contains(other));
+        host.omit_unknown_hosts(&unknown, &mut last_report.omitted);
+        return Err(failure);
+    }
     give_order(host, OperatorOrder::Drain, last_report)?;
     // Another operator may have drained the last other host at the same time.
     let second_check = require_other_slots(host, &pools);
@@ -252,22 +323,30 @@ fn explain_missing_slots(answers: &Inquiry, pools: &[&str]) -> String {
 
 /// Ends the drain of the host.
 pub(super) fn resume(options: &PingOptions, inquirer: &mut Inquirer<'_>) -> Result<Exit, Failure> {
-    let result = end_drain(options, inquirer);
-    let object = json!({"kind": "resume", "host": target(options), "was_drained": result.as_ref().ok()});
+    let mut omitted = Omitted::default();
+    let result = end_drain(options, inquirer, &mut omitted);
+    omitted.print("resume");
+    let object = json!({
+        "kind": "resume", "host": target(options), "was_drained": result.as_ref().ok(), "omitted": omitted,
+    });
     finish(options, object, result.map(drop))
 }
 
 /// Returns whether the host was drained.
-fn end_drain(options: &PingOptions, inquirer: &mut Inquirer<'_>) -> Result<bool, Failure> {
+fn end_drain(options: &PingOptions, inquirer: &mut Inquirer<'_>, omitted: &mut Omitted) -> Result<bool, Failure> {
     let name = target(options);
     let mut host = HostConnection::connect(name, "resume", options, inquirer)?;
     let was_drained = host.state()?.drain.is_some();
+    let can_serve = has_worker(&host.ping()?, None);
     let order = host.order(OperatorOrder::Resume)?;
     host.send(&order)?;
-    let result = if was_drained {
-        "gets new Hits again"
-    } else {
-        "was not drained"
+    if !can_serve {
+        omitted.add_hosts_without_worker("not serving", &[name.to_owned()], None);
+    }
+    let result = match (was_drained, can_serve) {
+        (true, true) => "gets new Hits again",
+        (true, false) => "gets new Hits again once it has a worker",
+        (false, _) => "was not drained",
     };
     say(options, &format!("{name} {result}"))?;
     Ok(was_drained)

@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use zhit_core::protocol::HitId;
+use zhit_core::protocol::mesh::LayoutDigest;
+
+use crate::runtime::RuntimePath;
 
 /// What the command changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,15 +35,27 @@ impl Operation {
 /// The options of `zhit reload`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReloadOptions {
-    /// The hosts to reload, in order. `None` means all hosts, in which case each host's new servers must pass their
-    /// trials.
+    /// The hosts to reload, in order. `None` means all hosts.
     pub hosts: Option<Vec<String>>,
+    /// Whether the user named `hosts`. If not, they consist of this host.
+    pub names_hosts: bool,
     /// The hosts that a reload of all hosts skips.
     pub except: Vec<String>,
     /// Replace only the servers whose settings have changed.
     pub is_layout_only: bool,
+    /// Fail if anything is left out or not done.
+    pub is_strict: bool,
     /// How long to wait for each host.
     pub wait: Duration,
+    /// The hash of the command's own layout.
+    pub layout: LayoutDigest,
+}
+
+impl ReloadOptions {
+    /// Whether each host's new servers must pass their trials.
+    pub(super) const fn waits_for_trials(&self) -> bool {
+        self.hosts.is_none() || self.is_strict
+    }
 }
 
 /// The options of `zhit drain`.
@@ -48,6 +63,10 @@ pub struct ReloadOptions {
 pub struct DrainOptions {
     /// Drain the host even if it has the last slots of a pool.
     pub is_forced: bool,
+    /// Fail if anything keeps running, or the drain could not be stored.
+    pub is_strict: bool,
+    /// The runtime directory of this user's Python pools, if they have a cluster of their own.
+    pub python_pools: Option<RuntimePath>,
     /// How long to wait for running Hits; `None` to wait indefinitely.
     pub wait: Option<Duration>,
 }

@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use nix::unistd::{User, geteuid};
 use zhit_core::Exit;
-use zhit_core::protocol::message::{HostState, Manage, Managed, OperatorOrder, Pong};
+use zhit_core::protocol::message::{HostState, Inventory, Manage, Managed, OperatorOrder, Pong, PrivatePool};
 
 use crate::inspect::PingOptions;
 use crate::inspect::query::failure::silent_broker;
 use crate::inspect::query::inquirer::{Inquirer, Obstacle};
 use crate::inspect::query::inquiry::{Answer, Inquiry};
+use crate::inspect::query::ready::workers_of;
 use crate::net::dial;
+use crate::omitted::{Omitted, What};
 use crate::os::clock;
 use crate::term::exit::{ExitError, Failure};
-use crate::term::shell;
+use crate::term::{fold, shell};
 
 /// Pause between two checks of an order's progress.
 const CHECK_PAUSE: Duration = Duration::from_millis(100);
@@ -33,6 +35,36 @@ pub(super) fn error_text(failure: &Failure) -> String {
         "interrupted".to_owned()
     } else {
         text
+    }
+}
+
+/// A host's private pools. Without an inventory, only a command on that host can see them.
+pub(super) fn private_pools(pong: &Pong, inventory: Option<&Inventory>) -> Vec<PrivatePool> {
+    if let Some(inventory) = inventory {
+        return inventory.private_pools.clone();
+    }
+    let workers = pong.workers.iter().filter(|worker| worker.is_private);
+    let pools = workers.map(|worker| PrivatePool {
+        pool: worker.pool.clone(),
+        busy: worker.busy,
+        ..PrivatePool::default()
+    });
+    pools.collect()
+}
+
+/// Whether a worker of this pool, or of any public pool, runs on the host and is not about to leave.
+pub(super) fn has_worker(pong: &Pong, pool: Option<&str>) -> bool {
+    workers_of(pong, pool).any(|worker| !worker.draining && (pool.is_some() || !worker.is_private))
+}
+
+/// The verdict of `--strict` on what a command left out.
+pub(super) fn require_nothing_omitted(omitted: &Omitted) -> Result<(), Failure> {
+    match omitted.unexcused() {
+        Some(names) => Err(ExitError::with(
+            Exit::Incomplete,
+            format!("--strict does not allow leaving out {names}"),
+        )),
+        None => Ok(()),
     }
 }
 
@@ -154,6 +186,39 @@ impl<'a, 'b> HostConnection<'a, 'b> {
             pong.version
         );
         Ok(*pong.state.ok_or_else(|| self.error(Exit::Incomplete, &why))?)
+    }
+
+    /// Like [`ping`](Self::ping), but also returns the other hosts that the broker's layout lists now.
+    pub(super) fn ping_with_hosts(&mut self) -> Result<(Pong, Vec<String>), Failure> {
+        self.inquirer.brokers.forget_hosts();
+        self.inquirer.shows_all_hosts = true;
+        let pong = self.ping();
+        self.inquirer.shows_all_hosts = false;
+        let hosts = self.inquirer.brokers.hosts_of_broker();
+        Ok((pong?, hosts.map(|(_, hosts)| hosts.to_vec()).unwrap_or_default()))
+    }
+
+    /// Adds the `hosts` of this host's layout that the command cannot reach, because its own layout lacks them.
+    pub(super) fn omit_unknown_hosts(&self, hosts: &[String], omitted: &mut Omitted) {
+        let place = &self.options.place;
+        match place.no_key() {
+            Some(why) => omitted.add(What::Host, hosts, format!("not asked: {}, because {why}", fold(hosts))),
+            None => omitted.add_unknown_hosts(hosts, self.name, place, self.inquirer.home()),
+        }
+    }
+
+    /// The inventory of the broker that sent `pong`, or `None` if that broker is too old to have one.
+    pub(super) fn inventory(&mut self, pong: &Pong) -> Result<Option<Inventory>, Failure> {
+        if !pong.state.as_ref().is_some_and(|state| state.knows_inventory) {
+            return Ok(None);
+        }
+        let order = self.order(OperatorOrder::Describe)?;
+        Ok(self.send(&order)?.inventory.map(|inventory| *inventory))
+    }
+
+    /// Whether the command runs on this host.
+    pub(super) fn is_here(&self) -> bool {
+        self.name == self.options.place.host
     }
 
     /// An order for this host.

@@ -1,5 +1,6 @@
 //! `zhit reload`: makes the hosts reread their layout, one at a time.
 
+mod findings;
 mod report;
 mod trials;
 
@@ -7,26 +8,30 @@ use zhit_core::Exit;
 use zhit_core::protocol::message::{Manage, OperatorOrder, Outcome, Pong, Reloaded};
 use zhit_core::text::human::span;
 
-use self::report::{Report, Skip, note_private_pools};
+use self::findings::Findings;
+use self::report::{Report, Skip};
 use self::trials::StartedTrials;
 use super::ReloadOptions;
 use super::orders::HostConnection;
 use crate::inspect::PingOptions;
 use crate::inspect::query::inquirer::Inquirer;
-use crate::inspect::query::inquiry::{Answer, Question};
-use crate::inspect::query::troubles::{listener_notes, listeners};
+use crate::inspect::query::inquiry::{Answer, Inquiry, Question};
 use crate::os::clock;
 use crate::term::exit::{ExitError, Failure};
-use crate::term::{Bar, Progress, fold, note, shell};
+use crate::term::{Bar, Progress, fold, shell};
 
 /// Reloads the hosts, and returns the exit code.
 pub(super) fn run(options: &PingOptions, reload: &ReloadOptions, inquirer: &mut Inquirer<'_>) -> Result<Exit, Failure> {
     let mut report = Report::new(options.format);
-    let result = roll_out(options, reload, inquirer, &mut report);
+    let mut findings = Findings::new(options, reload, inquirer.home().clone());
+    let result = roll_out(options, reload, inquirer, &mut report, &mut findings);
     // `--pool` does not reload the brokers, so it is not expected to change any keys.
     let changes_keys = options.pool.is_none();
     let has_keys = options.others.values().any(|host| !host.keys.is_empty());
-    let printed = report.finish(result.as_ref().err(), changes_keys, has_keys);
+    let conclusion = findings.conclude(has_keys, &mut report);
+    conclusion.omitted.print("reload");
+    let result = result.and(conclusion.verdict);
+    let printed = report.finish(result.as_ref().err(), &conclusion.omitted, changes_keys, has_keys);
     result.and(printed).map(|()| Exit::Success)
 }
 
@@ -35,6 +40,7 @@ fn roll_out(
     reload: &ReloadOptions,
     inquirer: &mut Inquirer<'_>,
     report: &mut Report,
+    findings: &mut Findings<'_>,
 ) -> Result<(), Failure> {
     let hosts = match &reload.hosts {
         Some(hosts) => hosts.clone(),
@@ -43,44 +49,27 @@ fn roll_out(
     report.plan(&hosts);
     let mut too_old = Vec::new();
     let mut has_process = false;
-    let mut is_private = false;
     for name in &hosts {
         let mut host = HostConnection::connect(name, "reload", options, inquirer)?;
         let pong = ping_host(&mut host, reload)?;
+        let before = findings.look_before(&mut host, &pong)?;
         let processes = reload_host(&mut host, &pong, reload)?;
         report.add(name, &processes)?;
-        note_private_pools(&pong, options.pool.as_deref());
-        note_sockets(&mut host, &pong, options.pool.as_deref());
-        require_success(name, &processes, reload)?;
-        is_private |= pong
-            .workers
-            .iter()
-            .any(|worker| worker.is_private && options.pool.as_ref() == Some(&worker.pool));
+        let looked = findings.look_after(&mut host, before, &processes, report);
+        require_success(name, &processes, reload).and(looked)?;
         has_process |= !processes.is_empty();
         if processes.iter().any(|process| process.outcome == Outcome::TooOld) {
             too_old.push(name.clone());
         }
     }
     if !too_old.is_empty() {
-        let advice = if reload.is_layout_only {
-            format!(
-                "the old processes there do not support --layout-only; upgrade them, or run a full reload: {} reload {}{}",
-                shell::zhit(),
-                too_old.join(" "),
-                options
-                    .pool
-                    .as_ref()
-                    .map(|pool| format!(" --pool {pool}"))
-                    .unwrap_or_default()
-            )
-        } else {
-            "send SIGHUP to the old processes there".to_owned()
-        };
-        let why = format!("the reload is incomplete on {}; {advice}", fold(&too_old));
-        return Err(ExitError::with(Exit::Incomplete, why));
+        return Err(ExitError::with(
+            Exit::Incomplete,
+            explain_too_old(&too_old, options, reload),
+        ));
     }
     match &options.pool {
-        Some(pool) if !has_process && is_private => Err(ExitError::with(
+        Some(pool) if !has_process && findings.is_pool_private() => Err(ExitError::with(
             Exit::NoSlot,
             format!("nothing was reloaded: pool {pool} is running, but it is private"),
         )),
@@ -91,8 +80,26 @@ fn roll_out(
             );
             Err(ExitError::with(Exit::NoSlot, why))
         }
-        _ => Ok(()),
+        _ => {
+            findings.on_all_reloaded(&hosts);
+            Ok(())
+        }
     }
+}
+
+fn explain_too_old(hosts: &[String], options: &PingOptions, reload: &ReloadOptions) -> String {
+    let advice = if reload.is_layout_only {
+        let pool = options.pool.as_ref().map(|pool| format!(" --pool {pool}"));
+        format!(
+            "the old processes there do not support --layout-only; upgrade them, or run a full reload: {} reload {}{}",
+            shell::zhit(),
+            hosts.join(" "),
+            pool.unwrap_or_default()
+        )
+    } else {
+        "send SIGHUP to the old processes there".to_owned()
+    };
+    format!("the reload is incomplete on {}; {advice}", fold(hosts))
 }
 
 /// The hosts of the cluster, without those of `--except`, and without drained hosts that are switched off.
@@ -109,13 +116,14 @@ fn all_hosts(
         ));
     }
     let answers = inquirer.ask_cluster(options, &[], String::new(), options.wait)?;
-    let is_absent = |host: &String| *host == options.place.host && inquirer.is_outside_without_broker();
+    let is_outside = inquirer.is_outside_without_broker();
+    let is_absent = |host: &String| *host == options.place.host && is_outside;
     let mut hosts = Vec::new();
     for ((host, question), answer) in answers.answers() {
         match answer {
             _ if *question != Question::Broker || is_absent(host) => {}
             _ if reload.except.contains(host) => report.skip(host, Skip::Excepted)?,
-            Answer::Off => report.skip(host, Skip::Drained)?,
+            Answer::Off if !answers_directly(host, options, inquirer) => report.skip(host, Skip::Drained)?,
             _ => hosts.push(host.clone()),
         }
     }
@@ -123,6 +131,14 @@ fn all_hosts(
         return Err("cannot reload any host: --except leaves none; name fewer hosts".into());
     }
     Ok(hosts)
+}
+
+/// Whether a drained host is up after all. If it was replaced, the brokers cannot reach it until this very reload has
+/// told them its new address or key.
+fn answers_directly(name: &str, options: &PingOptions, inquirer: &mut Inquirer<'_>) -> bool {
+    let ping = Inquiry::of_hosts(&[name.to_owned()], &[]);
+    let answers = HostConnection::connect(name, "reload", options, inquirer).and_then(|mut host| host.try_to_ask(ping));
+    answers.is_ok_and(|answers| answers.pongs().next().is_some())
 }
 
 fn ping_host(host: &mut HostConnection<'_, '_>, reload: &ReloadOptions) -> Result<Pong, Failure> {
@@ -159,18 +175,6 @@ fn reload_host(
     }])
 }
 
-/// Names the sockets that have stayed in an earlier release. This asks again, because the reload made the listeners
-/// check.
-fn note_sockets(host: &mut HostConnection<'_, '_>, before: &Pong, pool: Option<&str>) {
-    if listeners(before).next().is_some()
-        && let Ok(pong) = host.ping()
-    {
-        for text in listener_notes(&pong, pool) {
-            note(&format_args!("reload: {text}"));
-        }
-    }
-}
-
 /// Fails if the rollout must stop at this host.
 fn require_success(name: &str, processes: &[Reloaded], reload: &ReloadOptions) -> Result<(), Failure> {
     let has = |outcome| processes.iter().any(|process| process.outcome == outcome);
@@ -184,7 +188,7 @@ fn require_success(name: &str, processes: &[Reloaded], reload: &ReloadOptions) -
             shell::zhit()
         )
     } else if let Some(tried) = tried
-        && reload.hosts.is_none()
+        && reload.waits_for_trials()
     {
         format!(
             "no Hit has succeeded on the new servers of {name} within {limit}; raise --wait, and if the pool is idle or the host \
@@ -210,11 +214,11 @@ fn wait_for_outcomes(host: &mut HostConnection<'_, '_>, reload: &ReloadOptions) 
     let mut trials = StartedTrials::default();
     loop {
         let mut processes = host.send(&order)?.processes;
-        if reload.hosts.is_some() {
+        if !reload.waits_for_trials() {
             trials.keep_on_trial(&mut processes);
         }
         let is_refused = processes.iter().any(|process| process.outcome == Outcome::Refused);
-        let waits_for_trials = reload.hosts.is_none() && !is_refused;
+        let waits_for_trials = reload.waits_for_trials() && !is_refused;
         let open = processes.iter().find(|process| match process.outcome {
             Outcome::Pending => true,
             Outcome::OnTrial => waits_for_trials || process.is_settling,

@@ -151,6 +151,11 @@ impl OtherBrokers {
         }
     }
 
+    /// The layout's entries for SRV records.
+    pub fn listings(&self) -> &[Listing] {
+        &self.listings
+    }
+
     /// Whether hosts can join and leave.
     pub const fn may_change(&self) -> bool {
         !self.listings.is_empty()

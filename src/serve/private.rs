@@ -9,6 +9,7 @@ use zhit_core::state::WorkerState;
 
 use super::ServeOptions;
 use crate::layout::ServerAddress;
+use crate::listener::Scope;
 use crate::net::OtherBrokers;
 use crate::os::Life;
 use crate::runtime::state::WorkerFile;
@@ -85,6 +86,7 @@ pub(super) fn confine(options: &mut ServeOptions, pool: &str) {
     worker.guests = BTreeSet::new();
     pool.clone_into(&mut listen.hit.pool);
     listen.pool = Some(pool.to_owned());
+    listen.scope = Scope::Private;
     listen.others = OtherBrokers::default();
     listen.hit.hosts.others.clear();
     listen.hit.hosts.may_join = false;

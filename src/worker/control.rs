@@ -379,7 +379,15 @@ impl Control {
             setback,
             cannot_run_code,
             test_hit_pause,
-            layout: self.reloads.state(reload),
+            layout: LayoutState {
+                starter: self
+                    .worker
+                    .foreground
+                    .as_ref()
+                    .map(|own| own.starter())
+                    .unwrap_or_default(),
+                ..self.reloads.state(reload)
+            },
             is_quiet: self.worker.host_drain.is_quiet(),
             demand: servers.demand,
             existing: servers.existing,

@@ -5,6 +5,7 @@ use std::sync::{Mutex, OnceLock};
 
 use tracing::info;
 use zhit_core::protocol::Moment;
+use zhit_core::protocol::message::Starter;
 
 use super::FixedOptions;
 use crate::layout::Handler;
@@ -55,6 +56,15 @@ impl Foreground {
 
     pub(super) const fn is_python_pool(&self) -> bool {
         self.for_keeper.is_some()
+    }
+
+    /// Tells the broker whether `zhit reload --pool` may reach this private pool.
+    pub(super) const fn starter(&self) -> Starter {
+        match (self.is_private, self.is_python_pool()) {
+            (false, _) => Starter::Unknown,
+            (true, false) => Starter::Serve,
+            (true, true) => Starter::Python,
+        }
     }
 
     /// Tells the keeper, once, that callers can connect.

@@ -126,6 +126,9 @@ impl FixedOptions {
         let texts = differences
             .iter()
             .map(|one| format!("{} {} (now {})", one.name, one.next, one.now));
+        // A worker needs the key only for the sockets of its slots.
+        let has_new_key = self.direct.is_some() && self.place.key != wanted.place.key;
+        let texts = texts.chain(has_new_key.then(|| "the host's key".to_owned()));
         let text = texts.collect::<Vec<_>>().join(", ");
         if differences.iter().any(|one| matches!(one.name, "slots" | "processes")) {
             format!("{text}; or start a second worker, which gets the new size")

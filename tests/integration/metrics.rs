@@ -244,6 +244,27 @@ fn a_crash_counts_with_its_lost_hits() {
 }
 
 #[test]
+fn the_oldest_request_ages_while_it_runs_but_not_while_its_hit_is_idle() {
+    let host = Host::serving(3, &["--builtin", "sleep", "--grace", "0s"]);
+    let age = || -> Option<f64> {
+        let text = host.zhit(&["ping", "--format", "prometheus"]).run().text();
+        let name = "zhit_oldest_request_age_seconds{pool=\"default\",worker=\"w1\"} ";
+        text.lines().find_map(|line| line.strip_prefix(name)?.parse().ok())
+    };
+    let held = host.patient_client(&["--open"]).run().code(0).text();
+    host.client(&["--hit", held.trim_end(), "1ms"]).run().code(0);
+    eventually("no request", || age().filter(|age| *age == 0.0));
+    let older = host.client(&[NEVER]).start();
+    let first = eventually("an age", || age().filter(|age| *age > 0.2));
+    let younger = host.client(&[NEVER]).start();
+    host.wait_for("three Hits", |pong| pong.workers[0].busy == 3);
+    assert!(eventually("an age", age) > first);
+    drop((older, younger));
+    host.client(&["--close", held.trim_end()]).run().code(0);
+    host.stop();
+}
+
+#[test]
 fn the_hit_of_a_killed_worker_counts_as_lost() {
     let mut host = Host::serving(2, &["--builtin", "sleep"]);
     let client = host.client(&[NEVER]).start();

@@ -1,5 +1,8 @@
 //! Everyday operations: missing programs, `zhit reload`, `zhit drain`, `zhit resume` and `zhit client --on`.
 
+mod copies;
+mod membership;
+mod omissions;
 mod orders;
 mod reaching;
 mod releases;
@@ -339,7 +342,11 @@ fn ping_does_not_fail_for_a_drained_host_that_is_switched_off() {
         let text = host.zhit(&[&["ping"], target].concat()).run().code(0).quiet().text();
         assert!(text.contains("drained, and not reached"), "{text}");
     }
+    let metrics = alpha.zhit(&["ping", "--format", "prometheus"]).run().code(0).text();
+    assert!(metrics.contains("\nzhit_hosts_unreachable 0\n"), "{metrics}");
     alpha.zhit(&["broadcast", "stats"]).run().code(3);
+    let strict = ann.zhit(&["reload", "--all", "--strict"]).run();
+    strict.code(3).says("not reloaded: beta, drained and down");
     assert!(
         ann.zhit(&["reload", "--all"])
             .run()

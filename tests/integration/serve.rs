@@ -240,11 +240,13 @@ fn a_reload_names_the_private_pools_that_it_skips() {
         host.pong_now()?.workers.into_iter().find(|worker| worker.is_private)
     });
     let note = format!("skipped the private pool {} on ", private.pool);
-    host.zhit(&["reload"]).run().code(0).says(&note);
-    host.zhit(&["reload", "--pool", &private.pool])
-        .run()
-        .code(5)
-        .says(&note);
+    let advice = format!("run zhit reload --pool {}\n", private.pool);
+    host.zhit(&["reload"]).run().code(0).says(&note).says(&advice);
+    let named = host.zhit(&["reload", "--pool", &private.pool]).run().code(0).quiet();
+    assert!(
+        named.text().ends_with(&format!("({}): on trial\n", private.pool)),
+        "{named:?}"
+    );
     host.zhit(&["reload", "--pool", "default"]).run().code(0).quiet();
     serve.end_by(Signal::TERM).code(0);
     host.stop();

@@ -33,7 +33,7 @@ mod slow_callers;
 mod storm;
 mod supervision;
 mod tcp;
-mod tls;
+pub(crate) mod tls;
 mod under_load;
 mod whole_hits;
 mod without_broker;

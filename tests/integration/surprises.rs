@@ -147,7 +147,7 @@ fn a_deadline_that_the_client_did_not_set_names_its_sources() {
 }
 
 #[test(wide("real time"))]
-fn a_reload_does_not_deny_that_a_private_pool_runs() {
+fn a_reload_finds_a_private_pool_by_its_socket() {
     let host = Host::new();
     let socket = host.room().join("app.sock");
     let socket = socket.to_str().unwrap();
@@ -155,11 +155,11 @@ fn a_reload_does_not_deny_that_a_private_pool_runs() {
         .zhit(&["serve", "--listen", socket, "--per-request", "--", "cat"])
         .start();
     host.patient_client(&["--pool", socket, "x"]).run().code(0);
-    host.zhit(&["reload", "--pool", socket])
-        .run()
-        .code(5)
-        .says("send SIGHUP")
-        .says("is running, but it is private");
+    let reloaded = host.zhit(&["reload", "--pool", socket]).run().code(0).quiet().text();
+    assert!(
+        reloaded.starts_with("alpha/w1 (app.sock-") && reloaded.ends_with("): done\n"),
+        "{reloaded}"
+    );
     host.zhit(&["reload", "--pool", "other"])
         .run()
         .code(5)

@@ -43,11 +43,14 @@ fn a_broadcast_names_what_it_has_not_asked_before_its_last_line() {
     };
     let gamma = "not asked: gamma, where no worker of pool default runs\n";
     assert_eq!(notes("", "2 = 2 ok"), gamma);
-    assert_eq!(notes("--format json --to alpha,gamma", "1 = 1 ok"), gamma);
+    assert_eq!(
+        notes("--format json --to alpha,gamma", "1 = 1 ok"),
+        gamma.replace('\n', "; start one there\n")
+    );
     assert_eq!(notes("--to alpha --to 'b*/w1'", "2 = 2 ok"), "");
     assert_eq!(
         notes("--to 'alpha/w[1-3],beta/w7,z*'", "1 = 1 ok"),
-        "not asked: alpha/w[2-3],beta/w7,z*, which --to names, because there is no such worker of pool default\n"
+        "not asked: alpha/w[2-3],beta/w7,z*, which --to names, because there is no such worker of pool default; start it, or correct --to\n"
     );
     assert_eq!(notes("--to 'alpha/w[1-99999999999]'", "1 = 1 ok"), "");
     assert!(notes("--host beta", "2 = 2 ok").contains("to ask only beta, use --to beta\n"));

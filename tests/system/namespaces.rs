@@ -210,7 +210,7 @@ fn a_broadcast_names_the_result_of_each_of_a_hundred_workers() {
         .says("beta/w3 dead: its process died ")
         .says("gamma/w4 left: it exited ")
         .says("epsilon/w20 unreachable: ")
-        .says("joined too late to be asked: alpha/w21\n");
+        .says("joined too late to be asked: alpha/w21;");
     assert_eq!(ended.stderr.matches(" unreachable: ").count(), WORKERS);
     assert_eq!(ended.text().lines().filter(|line| line.ends_with(": fine")).count(), 76);
     late.end_by(Signal::TERM).code(0);

@@ -99,10 +99,20 @@ impl Listeners {
         }
     }
 
-    /// The listeners that take part in reloads.
-    pub(super) fn public(&self) -> impl Iterator<Item = (Peer, &Listener)> {
-        let public = self.0.iter().filter(|(_, listener)| !listener.heartbeat.is_private);
-        public.map(|(peer, listener)| (*peer, listener))
+    /// The listeners that take part in a reload of the `named` pool, or of all public pools. The listener of a private
+    /// pool reads the layout only if it has guests, and otherwise reports the default state.
+    pub(super) fn reloading<'a>(&'a self, named: Option<&'a str>) -> impl Iterator<Item = (Peer, &'a Listener)> {
+        let takes_part =
+            move |one: &Listens| !one.is_private || (one.layout.text.is_some() && named == Some(&one.pool));
+        let all = self.0.iter().map(|(peer, listener)| (*peer, listener));
+        all.filter(move |(_, listener)| takes_part(&listener.heartbeat))
+    }
+
+    /// Whether a listener of this pool has a certificate.
+    pub(super) fn has_tls(&self, pool: &str) -> bool {
+        let of_pool = self.0.values().filter(|listener| listener.heartbeat.pool == pool);
+        let mut sockets = of_pool.filter_map(|listener| listener.heartbeat.socket.as_ref());
+        sockets.any(|socket| socket.certificate_expires_at.is_some())
     }
 
     /// Describes one listener for each address that the asker may see. If a successor serves an address, its

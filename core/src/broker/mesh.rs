@@ -290,6 +290,14 @@ impl Mesh {
         hosts.into_iter()
     }
 
+    /// The number of hosts that count as unreachable. A drained host was probably switched off on purpose.
+    pub(super) fn count_unreachable(&self, shared: &Shared) -> usize {
+        let undrained = self.all_links().filter(|(_, link)| !link.is_drained);
+        undrained
+            .filter(|(_, link)| link.is_unreachable(shared.now, &shared.config))
+            .count()
+    }
+
     /// Hash of this broker's layout.
     pub(super) fn layout(&self) -> LayoutDigest {
         let greeting = self.own_greeting.as_ref();

@@ -3,18 +3,26 @@
 //! The broker stores nothing about a reload. The command repeats MANAGE, and each time the broker forwards it to the
 //! processes that have not reported its id. A reload therefore survives a change of broker.
 
+use std::collections::BTreeMap;
+
 use super::listeners::Listeners;
 use super::members::Members;
 use super::registry::RegisteredWorker;
 use super::{Action, Shared};
 use crate::protocol::Peer;
-use crate::protocol::limits::{RELOADED_LISTED_MAX, REMARKS_MAX};
-use crate::protocol::message::{LayoutState, Manage, Managed, Message, OperatorOrder, Outcome, Reloaded, Remark};
+use crate::protocol::limits::{PONG_WORKERS_MAX, POOLS_COUNTED_MAX, RELOADED_LISTED_MAX, REMARKS_MAX};
+use crate::protocol::mesh::LayoutDigest;
+use crate::protocol::message::{
+    Admitted, Inventory, LayoutState, Manage, Managed, Message, OperatorOrder, Outcome, PrivatePool, Reloaded, Remark,
+    Starter,
+};
 
 /// The layouts of the broker and of this host's listeners. The workers' layouts are in the registry.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Operations {
     pub(super) own: LayoutState,
+    /// The hash of the broker's layout, and its hosts and guests.
+    pub(super) admitted: (LayoutDigest, Vec<Admitted>),
     pub(super) listeners: Listeners,
 }
 
@@ -59,6 +67,7 @@ impl LayoutReader<'_> {
             outcome,
             detail,
             is_settling: outcome == Outcome::OnTrial && self.layout.is_some_and(|layout| layout.is_settling),
+            text: self.layout.and_then(|layout| layout.text),
         }
     }
 }
@@ -80,8 +89,9 @@ fn outcome_of(layout: &LayoutState, manage: &Manage) -> (Outcome, String) {
 }
 
 impl Operations {
-    /// The broker, the workers that are not draining, and the listeners. Private pools are excluded.
-    fn readers<'a>(&'a self, shared: &'a Shared) -> impl Iterator<Item = LayoutReader<'a>> {
+    /// The broker, the workers that are not draining, and the listeners. Private pools are excluded, unless the
+    /// pool is `named` and belongs to a `zhit serve`.
+    fn readers<'a>(&'a self, shared: &'a Shared, named: Option<&'a str>) -> impl Iterator<Item = LayoutReader<'a>> {
         let broker = LayoutReader {
             name: "broker".to_owned(),
             pool: "",
@@ -89,9 +99,14 @@ impl Operations {
             layout: Some(&self.own),
             is_silent: false,
         };
+        let is_named = move |worker: &RegisteredWorker| {
+            starter_of(worker) == Starter::Serve && named == Some(worker.pool.as_str())
+        };
+        let private = shared.registry.workers().filter(move |(_, worker)| is_named(worker));
         let staying = shared
             .registry
             .public_workers()
+            .chain(private)
             .filter(|(_, worker)| !worker.is_draining);
         let workers = staying.map(|(id, worker)| LayoutReader {
             name: id.worker.to_string(),
@@ -100,7 +115,7 @@ impl Operations {
             layout: worker.layout.as_deref(),
             is_silent: false,
         });
-        let listeners = self.listeners.public().map(|(peer, listener)| LayoutReader {
+        let listeners = self.listeners.reloading(named).map(|(peer, listener)| LayoutReader {
             name: format!("listener {}", listener.heartbeat.pid),
             pool: &listener.heartbeat.pool,
             peer: Some(peer),
@@ -113,7 +128,7 @@ impl Operations {
     /// The processes that have not fully applied the current layout.
     pub(super) fn remarks(&self, shared: &Shared) -> Vec<Remark> {
         let remarks = self
-            .readers(shared)
+            .readers(shared, None)
             .filter(|reader| !reader.is_silent)
             .filter_map(|reader| {
                 let layout = reader
@@ -130,7 +145,7 @@ impl Operations {
 
     /// Whether any process refused its last reload.
     pub(super) fn has_refused(&self, shared: &Shared) -> bool {
-        let mut living = self.readers(shared).filter(|reader| !reader.is_silent);
+        let mut living = self.readers(shared, None).filter(|reader| !reader.is_silent);
         living.any(|reader| reader.layout.is_some_and(|layout| layout.outcome == Outcome::Refused))
     }
 
@@ -146,7 +161,16 @@ impl Operations {
             OperatorOrder::Reload => self.reload(shared, members, from, &manage),
             OperatorOrder::Resume if shared.drain.is_none() => answer(shared, from, &manage, String::new()),
             OperatorOrder::Drain if shared.drain.is_some() => answer(shared, from, &manage, String::new()),
-            OperatorOrder::Drain if shared.is_new() && members.expected().next().is_some() => {}
+            OperatorOrder::Drain | OperatorOrder::Describe
+                if shared.is_new() && members.expected().next().is_some() => {}
+            OperatorOrder::Describe => {
+                let managed = Managed {
+                    nonce: manage.nonce,
+                    inventory: Some(Box::new(self.inventory(shared, members))),
+                    ..Managed::default()
+                };
+                shared.send(from, Message::Managed(managed));
+            }
             OperatorOrder::Drain => match self.too_old_worker(shared) {
                 // The old worker's slots would ignore the drain and keep offering themselves to listeners.
                 Some(worker) => {
@@ -161,9 +185,31 @@ impl Operations {
         }
     }
 
+    /// Lists the private pools even for an operator on another host, who must know that a drain leaves them running.
+    fn inventory(&self, shared: &Shared, members: &Members) -> Inventory {
+        let (_, described) = members.describe(shared, PONG_WORKERS_MAX);
+        let busy: BTreeMap<_, _> = described.iter().map(|worker| (worker.worker, worker.busy)).collect();
+        let registry = &shared.registry;
+        let private = registry
+            .workers()
+            .filter(|(_, worker)| registry.is_private(&worker.pool));
+        let pools = private.map(|(id, worker)| PrivatePool {
+            pool: worker.pool.clone(),
+            starter: starter_of(worker),
+            busy: busy.get(&id.worker).copied().unwrap_or_default(),
+            admits_guests: self.listeners.has_tls(&worker.pool),
+        });
+        let (layout, admitted) = self.admitted.clone();
+        Inventory {
+            layout,
+            admitted,
+            private_pools: pools.take(POOLS_COUNTED_MAX).collect(),
+        }
+    }
+
     /// The name of a worker that is too old to understand orders.
     fn too_old_worker(&self, shared: &Shared) -> Option<String> {
-        Some(self.readers(shared).find(LayoutReader::is_too_old)?.name)
+        Some(self.readers(shared, None).find(LayoutReader::is_too_old)?.name)
     }
 
     /// Forwards the order to the processes that have not received it, and replies with every process's progress.
@@ -171,7 +217,8 @@ impl Operations {
         let is_wanted = |pool: &str| manage.pool.as_ref().is_none_or(|wanted| wanted == pool);
         let mut processes = Vec::new();
         let mut actions = Vec::new();
-        for reader in self.readers(shared).filter(|reader| is_wanted(reader.pool)) {
+        let named = manage.pool.as_deref().filter(|pool| !shared.registry.hides(pool, from));
+        for reader in self.readers(shared, named).filter(|reader| is_wanted(reader.pool)) {
             let would_misread = reader.would_misread(manage);
             // An old listener is not sent this order, so its silence is the only sign that it has exited.
             if would_misread && reader.is_silent {
@@ -191,7 +238,7 @@ impl Operations {
                 pool: worker.pool.clone(),
                 outcome: Outcome::Pending,
                 detail: "it has not registered with the new broker".to_owned(),
-                is_settling: false,
+                ..Reloaded::default()
             });
         }
         if processes.len() > RELOADED_LISTED_MAX {
@@ -201,11 +248,15 @@ impl Operations {
         shared.actions.append(&mut actions);
         let managed = Managed {
             nonce: manage.nonce,
-            refusal: String::new(),
             processes,
+            ..Managed::default()
         };
         shared.send(from, Message::Managed(managed));
     }
+}
+
+fn starter_of(worker: &RegisteredWorker) -> Starter {
+    worker.layout.as_ref().map(|layout| layout.starter).unwrap_or_default()
 }
 
 /// Answers an order. `refusal` is empty if the broker carried it out.
@@ -213,7 +264,7 @@ pub(super) fn answer(shared: &mut Shared, to: Peer, manage: &Manage, refusal: St
     let managed = Managed {
         nonce: manage.nonce,
         refusal,
-        processes: Vec::new(),
+        ..Managed::default()
     };
     shared.send(to, Message::Managed(managed));
 }

@@ -84,6 +84,8 @@ impl Report<'_> {
             has_refused: self.operations.has_refused(self.shared),
             knows_private_listeners: true,
             listeners: self.operations.listeners.describe(self.asker),
+            knows_inventory: true,
+            unreachable_hosts: Some(self.mesh.count_unreachable(self.shared) as u32),
         }
     }
 

@@ -1,11 +1,12 @@
 //! Messages of `zhit reload`, `zhit drain` and `zhit resume`, and the state that they change.
 
+use minicbor::bytes::ByteArray;
 use minicbor::{Decode, Encode};
 
 use super::fields::{self, wire_enum};
 use super::limits::{
-    NAME_BYTES_MAX, PONG_HOSTS_MAX, PONG_LISTENERS_MAX, RELOADED_LISTED_MAX, RELOADS_KEPT, RELOADS_REMEMBERED_MAX,
-    REMARKS_MAX,
+    ADMITTED_LISTED_MAX, NAME_BYTES_MAX, PONG_HOSTS_MAX, PONG_LISTENERS_MAX, POOLS_COUNTED_MAX, RELOADED_LISTED_MAX,
+    RELOADS_KEPT, RELOADS_REMEMBERED_MAX, REMARKS_MAX,
 };
 use super::mesh::LayoutDigest;
 
@@ -52,6 +53,9 @@ wire_enum! {
         Drain = 2,
         /// The host takes new Hits again.
         Resume = 3,
+        /// Nothing changes, and the broker answers with its [`Inventory`]. Only brokers that
+        /// [know this order](HostState::knows_inventory) may be sent it.
+        Describe = 4,
     }
 }
 
@@ -67,6 +71,68 @@ pub struct Managed {
     /// After a reload, the progress of each process. If there are too many, those with [`Outcome::Done`] are omitted.
     #[cbor(n(2), decode_with = "fields::list::<RELOADED_LISTED_MAX, _, _>")]
     pub processes: Vec<Reloaded>,
+    /// The answer to [`OperatorOrder::Describe`].
+    #[n(3)]
+    pub inventory: Option<Box<Inventory>>,
+}
+
+/// What an operator's command must know to tell what it has left out. PONG cannot carry this, because guests may ping.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Inventory {
+    /// The hosts and guests in the broker's layout.
+    #[cbor(n(0), decode_with = "fields::list::<ADMITTED_LISTED_MAX, _, _>")]
+    pub admitted: Vec<Admitted>,
+    /// The host's private pools.
+    #[cbor(n(1), decode_with = "fields::list::<POOLS_COUNTED_MAX, _, _>")]
+    pub private_pools: Vec<PrivatePool>,
+    /// Hash of the layout that `admitted` comes from.
+    #[cbor(n(2), with = "minicbor::bytes")]
+    pub layout: LayoutDigest,
+}
+
+/// An entry under `hosts` or `access` in a layout, reduced to what decides who may do what.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Default, Encode, Decode)]
+pub struct Admitted {
+    /// The name of the entry.
+    #[cbor(n(0), decode_with = "fields::name")]
+    pub name: String,
+    /// Its public keys, sorted. There are none in a cluster without keys.
+    #[cbor(n(1), decode_with = "fields::list::<ADMITTED_LISTED_MAX, _, _>")]
+    pub keys: Vec<ByteArray<32>>,
+    /// A hash of a guest's permissions, or `None` for a host.
+    #[n(2)]
+    pub rights: Option<u64>,
+}
+
+/// A pool that only the processes of its host may use.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct PrivatePool {
+    /// Its name.
+    #[cbor(n(0), decode_with = "fields::name")]
+    pub pool: String,
+    /// What started it.
+    #[n(1)]
+    pub starter: Starter,
+    /// The number of its running Hits.
+    #[n(2)]
+    pub busy: u32,
+    /// Whether its listener has TLS, and therefore admits the layout's guests.
+    #[n(3)]
+    pub admits_guests: bool,
+}
+
+wire_enum! {
+    /// What started a private pool.
+    #[derive(Default)]
+    pub enum Starter {
+        /// Its worker or broker runs release 0.15.0 or earlier, or the pool is not private.
+        #[default]
+        Unknown = 0,
+        /// A user ran `zhit serve`. A reload that names the pool reaches it.
+        Serve = 1,
+        /// A Python application, which alone decides when the pool's servers are replaced.
+        Python = 2,
+    } or Unknown
 }
 
 /// One process in MANAGED.
@@ -87,6 +153,9 @@ pub struct Reloaded {
     /// See [`LayoutState::is_settling`].
     #[cbor(n(4), skip_if = "fields::is_default")]
     pub is_settling: bool,
+    /// See [`LayoutState::text`].
+    #[n(5)]
+    pub text: Option<u64>,
 }
 
 wire_enum! {
@@ -150,6 +219,12 @@ pub struct LayoutState {
         decode_with = "fields::list::<RELOADS_REMEMBERED_MAX, _, _>"
     )]
     pub earlier_reloads: Vec<u64>,
+    /// A hash of the file's contents when the process last read it. Always `None` up to release 0.15.0.
+    #[n(10)]
+    pub text: Option<u64>,
+    /// What started this worker, if its pool is private.
+    #[cbor(n(11), skip_if = "fields::is_default")]
+    pub starter: Starter,
 }
 
 impl LayoutState {
@@ -267,6 +342,12 @@ pub struct HostState {
         decode_with = "fields::list::<PONG_LISTENERS_MAX, _, _>"
     )]
     pub listeners: Vec<PongListener>,
+    /// Whether the broker knows [`OperatorOrder::Describe`].
+    #[cbor(n(9), skip_if = "fields::is_default")]
+    pub knows_inventory: bool,
+    /// How many hosts the broker cannot reach, not counting drained ones. `None` up to release 0.15.0.
+    #[n(10)]
+    pub unreachable_hosts: Option<u32>,
 }
 
 /// The drain of a host.

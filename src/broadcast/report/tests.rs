@@ -53,7 +53,7 @@ fn settled(report: Report<'_>, recipient: &Recipient) -> ReportText {
 fn closed(report: Report<'_>, coordinator: &Coordinator) -> (String, String) {
     let mut text = ReportText::default();
     let has_failed = exit(coordinator, false) != Exit::Success;
-    let omitted = &[];
+    let omitted = &Omitted::default();
     report.closed(at(1845), coordinator, Ending { has_failed, omitted }, &mut text);
     (String::from_utf8(text.out).unwrap(), text.err)
 }

@@ -9,9 +9,9 @@ use zhit_core::protocol::{SocketFraming, Timing, limits};
 use zhit_core::session::Config;
 
 use super::HitArgs;
-use crate::cli::hosts::other_hosts;
+use crate::cli::hosts::{is_outside, other_hosts};
 use crate::layout::{AtLeastOne, Kind as _, Layout, Listen, Mode, PlaceInCluster, ServerAddress, Span};
-use crate::listener::{ListenOptions, TlsFiles};
+use crate::listener::{ListenOptions, Scope, TlsFiles};
 use crate::os::original_dir;
 
 /// The help heading for the TCP flags.
@@ -126,6 +126,11 @@ impl ListenerArgs {
         hit.timeout = hit.timeout.or(keys.timeout);
         hit.ttl = hit.ttl.or(keys.ttl);
         Ok(ListenOptions {
+            scope: if is_outside(&place, layout) {
+                Scope::Outside
+            } else {
+                Scope::Host
+            },
             grace: GRACE,
             clients_max: usize::MAX,
             timing,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use zhit_core::Exit;
 use zhit_core::protocol::message::{Pong, ServerState};
 
+use super::oldest::{self, OldestRequests};
 use super::prometheus;
 use crate::inspect::PingOptions;
 use crate::inspect::query::failure::{no_broker, silent_broker};
@@ -34,6 +35,8 @@ pub(super) struct Health {
     pong: Option<Pong>,
     /// The most important problem, if any, and its exit code.
     problem: Option<(Exit, String)>,
+    /// `None` until the metrics are needed, because a health check must not disturb the slots.
+    oldest: Option<OldestRequests>,
 }
 
 impl Health {
@@ -45,12 +48,14 @@ impl Health {
             return Self {
                 pong: Some(*pong),
                 problem,
+                oldest: None,
             };
         }
         let why = answer.map_err(Failure::from).and_then(|_| reason(inquirer.home()));
         Self {
             pong: None,
             problem: Some(why.unwrap_or_else(|error| (Exit::Usage, error.to_string()))),
+            oldest: None,
         }
     }
 
@@ -86,8 +91,12 @@ impl Health {
     }
 
     /// The metrics of this host.
-    pub(super) fn metrics(&self) -> String {
-        prometheus::describe(self.pong.as_ref(), self.problem.is_none())
+    pub(super) fn metrics(&mut self, inquirer: &mut Inquirer<'_>, host: &str) -> String {
+        let oldest = self.oldest.get_or_insert_with(|| match &self.pong {
+            Some(pong) => oldest::ask(inquirer, host, pong).unwrap_or_default(),
+            None => OldestRequests::new(),
+        });
+        prometheus::describe(self.pong.as_ref(), self.problem.is_none(), oldest)
     }
 }
 
@@ -110,11 +119,12 @@ fn public_cause(pong: &Pong, pool: Option<&str>) -> Option<&'static str> {
 
 /// `--format prometheus`: prints the metrics once.
 pub(in crate::inspect) fn print_metrics(options: &PingOptions, inquirer: &mut Inquirer<'_>) -> Result<Exit, Failure> {
-    let health = Health::ask(inquirer, options.wait);
+    let mut health = Health::ask(inquirer, options.wait);
+    let metrics = health.metrics(inquirer, &options.place.host);
     if let Some(signal) = inquirer.signal() {
         return Ok(Exit::of_signal(signal));
     }
-    print(&mut Output::Stdout, health.metrics())?;
+    print(&mut Output::Stdout, metrics)?;
     match health.problem {
         Some((exit, why)) => Err(ExitError::with(exit, why)),
         None => Ok(Exit::Success),

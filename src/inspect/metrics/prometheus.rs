@@ -10,6 +10,7 @@ use std::slice;
 use zhit_core::protocol::limits::REQUEST_MICROS;
 use zhit_core::protocol::message::{Demand, MethodWork, Pong, PongWorker, PoolTotals, ServerHistory, Work};
 
+use super::oldest::OldestRequests;
 use crate::inspect::query::hosts::{SlotCounts, drained_by};
 use crate::inspect::query::troubles::listeners;
 
@@ -84,7 +85,7 @@ const OTHER_POOLS: &str = "(other)";
 const DURATION: &str = "zhit_request_duration_seconds";
 
 /// The metrics of a host. `pong` is the answer of its broker, if there was one.
-pub(super) fn describe(pong: Option<&Pong>, is_healthy: bool) -> String {
+pub(super) fn describe(pong: Option<&Pong>, is_healthy: bool, oldest: &OldestRequests) -> String {
     let mut text = MetricsText::default();
     let mut state = |name, help, value| {
         text.family(name, "gauge", help);
@@ -116,10 +117,18 @@ pub(super) fn describe(pong: Option<&Pong>, is_healthy: bool) -> String {
             "Whether zhit drain has taken this host out of use.",
             u64::from(drained_by(pong).is_some()),
         );
+        if let Some(count) = pong.state.as_ref().and_then(|host| host.unreachable_hosts) {
+            state(
+                "zhit_hosts_unreachable",
+                "Other hosts that this broker cannot reach, not counting drained ones.",
+                count.into(),
+            );
+        }
         text.family("zhit_broker_info", "gauge", "The version of the broker.");
         text.sample("zhit_broker_info", &[("version", &pong.version)], 1);
         workers(&mut text, &pong.workers);
         failures(&mut text, &pong.workers);
+        ages(&mut text, &pong.workers, oldest);
         methods(&mut text, &pong.workers);
         servers(&mut text, &pong.workers);
         sleepers(&mut text, &pong.workers);
@@ -179,6 +188,16 @@ fn failures(text: &mut MetricsText, workers: &[PongWorker]) {
         if let Some(work) = &worker.work {
             let count = work.failures.map_or(0, |failures| failures.count);
             text.sample(name, &labels(worker).each_ref().map(as_str), count);
+        }
+    }
+}
+
+fn ages(text: &mut MetricsText, workers: &[PongWorker], oldest: &OldestRequests) {
+    let name = "zhit_oldest_request_age_seconds";
+    text.family(name, "gauge", "How long the oldest running request has been running.");
+    for worker in workers {
+        if let Some(age) = oldest.get(&worker.worker) {
+            text.sample(name, &labels(worker).each_ref().map(as_str), age.as_secs_f64());
         }
     }
 }

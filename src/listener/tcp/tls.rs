@@ -24,6 +24,14 @@ use crate::listener::options::TlsFiles;
 use crate::os::watched::WatchedFiles;
 use crate::sync;
 
+/// Reads the files as a listener would.
+///
+/// # Errors
+/// Why a listener cannot use them.
+pub fn check_tls_files(files: &TlsFiles) -> Result<(), String> {
+    LoadedConfig::read(files).map(drop)
+}
+
 /// How often to repeat the warning that the changed files cannot be used.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 

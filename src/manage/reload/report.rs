@@ -1,16 +1,17 @@
 //! Prints the outcome of `zhit reload` for each process, followed by the hosts that were not reloaded.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
-use zhit_core::protocol::message::{Outcome, Pong, Reloaded};
+use zhit_core::protocol::message::{Outcome, Reloaded};
 
 use crate::manage::orders::error_text;
+use crate::omitted::Omitted;
 use crate::term::exit::Failure;
 use crate::term::{Cell, Format, Output, Paint, Screen, fold, json, note, paragraph, print};
 
 /// Why `--all` skips a host.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Skip {
     Excepted,
     Drained,
@@ -19,21 +20,28 @@ pub(super) enum Skip {
 /// How far the rollout has progressed on a host.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    Skipped,
+    Skipped(Skip),
+    /// A broker knows it, but the command's layout does not.
+    Unknown,
     Planned,
-    Answered { has_new_keys: bool },
+    Answered {
+        has_new_keys: bool,
+    },
 }
 
 pub(super) struct Report {
     format: Format,
-    hosts: Vec<(String, Stage)>,
+    hosts: BTreeMap<String, Stage>,
+    /// The hosts that have answered, but where a removed key may work all the same. Each has its own note.
+    doubted: BTreeSet<String>,
 }
 
 impl Report {
     pub(super) const fn new(format: Format) -> Self {
         Self {
             format,
-            hosts: Vec::new(),
+            hosts: BTreeMap::new(),
+            doubted: BTreeSet::new(),
         }
     }
 
@@ -43,7 +51,7 @@ impl Report {
     }
 
     pub(super) fn skip(&mut self, host: &str, why: Skip) -> Result<(), Failure> {
-        self.hosts.push((host.to_owned(), Stage::Skipped));
+        self.hosts.insert(host.to_owned(), Stage::Skipped(why));
         let why = match why {
             _ if self.format == Format::Json => return Ok(()),
             Skip::Excepted => "--except names it",
@@ -52,9 +60,30 @@ impl Report {
         print(&mut Output::Stdout, format!("{host}: skipped: {why}\n"))
     }
 
+    /// Whether this host is already accounted for.
+    pub(super) fn lists(&self, host: &str) -> bool {
+        self.hosts.contains_key(host)
+    }
+
+    /// Adds hosts that the command's layout lacks.
+    pub(super) fn add_unknown(&mut self, hosts: &[String]) {
+        self.hosts
+            .extend(hosts.iter().map(|host| (host.clone(), Stage::Unknown)));
+    }
+
+    /// Records that these hosts may admit a removed key, although they have reloaded.
+    pub(super) fn doubt_keys(&mut self, hosts: &[String]) {
+        self.doubted.extend(hosts.iter().cloned());
+    }
+
+    /// The hosts that were skipped because they are drained and down.
+    pub(super) fn drained(&self) -> Vec<String> {
+        self.names(|stage| stage == Stage::Skipped(Skip::Drained))
+    }
+
     /// Prints the outcome for each process on one of the planned hosts.
     pub(super) fn add(&mut self, host: &str, processes: &[Reloaded]) -> Result<(), Failure> {
-        if let Some((_, stage)) = self.hosts.iter_mut().find(|(name, _)| name == host) {
+        if let Some(stage) = self.hosts.get_mut(host) {
             *stage = Stage::Answered {
                 has_new_keys: processes.iter().all(has_new_keys),
             };
@@ -68,13 +97,20 @@ impl Report {
 
     /// Prints what is left to do. `changes_keys` is set if the brokers were part of the reload, and `has_keys` if the
     /// cluster uses keys.
-    pub(super) fn finish(&self, failure: Option<&Failure>, changes_keys: bool, has_keys: bool) -> Result<(), Failure> {
+    pub(super) fn finish(
+        &self,
+        failure: Option<&Failure>,
+        omitted: &Omitted,
+        changes_keys: bool,
+        has_keys: bool,
+    ) -> Result<(), Failure> {
         let left = self.names(|stage| stage == Stage::Planned);
         let old_keys = self.names(|stage| !changes_keys || stage != Stage::Answered { has_new_keys: true });
         if self.format == Format::Json {
+            let old_keys: BTreeSet<&String> = old_keys.iter().chain(&self.doubted).collect();
             let summary = json!({
-                "kind": "reload", "skipped": self.names(|stage| stage == Stage::Skipped), "not_reloaded": left,
-                "old_keys": old_keys, "error": failure.map(error_text),
+                "kind": "reload", "skipped": self.names(|stage| matches!(stage, Stage::Skipped(_))), "not_reloaded": left,
+                "old_keys": old_keys, "omitted": omitted, "error": failure.map(error_text),
             });
             return print(&mut Output::Stdout, json::line(&summary));
         }
@@ -95,24 +131,8 @@ impl Report {
     }
 
     fn names(&self, fits: impl Fn(Stage) -> bool) -> Vec<String> {
-        let hosts = self.hosts.iter().filter(|(_, stage)| fits(*stage));
-        let mut names: Vec<String> = hosts.map(|(name, _)| name.clone()).collect();
-        names.sort();
-        names
-    }
-}
-
-/// Names the private pools that `--pool` does not exclude. A broker lists them only for commands on its own host.
-pub(super) fn note_private_pools(pong: &Pong, wanted: Option<&str>) {
-    let private = pong.workers.iter().filter(|worker| worker.is_private);
-    let pools: BTreeSet<&str> = private.map(|worker| worker.pool.as_str()).collect();
-    for pool in pools {
-        if wanted.is_none_or(|wanted| wanted == pool) {
-            note(&format_args!(
-                "reload: skipped the private pool {pool} on {}; send SIGHUP to its zhit serve, or restart the application that owns it",
-                pong.host
-            ));
-        }
+        let hosts = self.hosts.iter().filter(|(_, stage)| fits(**stage));
+        hosts.map(|(name, _)| name.clone()).collect()
     }
 }
 

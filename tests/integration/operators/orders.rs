@@ -49,6 +49,6 @@ fn a_drain_that_was_not_confirmed_is_reported_as_unknown() {
     host.zhit(&["resume"])
         .run()
         .code(0)
-        .wrote("alpha gets new Hits again\n");
+        .wrote("alpha gets new Hits again once it has a worker\n");
     host.stop();
 }

@@ -54,7 +54,7 @@ fn commands_accept_the_socket_of_a_private_pool() {
     zhit("ping --hops --count 1").wait().code(0);
     let shown = zhit("top --count 1 --interval 10ms").wait().code(0).text();
     assert!(shown.contains("app.sock-"), "{shown}");
-    zhit("reload").wait().code(5).says("send SIGHUP to its zhit serve");
+    zhit("reload").wait().code(0).quiet();
     serve.end_by(Signal::TERM).code(0);
     host.stop();
 }

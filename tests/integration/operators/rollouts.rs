@@ -98,8 +98,7 @@ fn a_rollout_can_skip_a_host_that_is_down() {
     alpha.zhit(&["broker", "--stop"]).run().code(0);
     let beta = site.hosts()[1];
     let done = |process: &str, pool: Option<&str>| json!({"kind": "process", "host": "beta", "process": process, "pool": pool, "outcome": "done", "detail": null});
-    let summary =
-        json!({"kind": "reload", "skipped": ["alpha"], "not_reloaded": [], "old_keys": ["alpha"], "error": null});
+    let summary = json!({"kind": "reload", "skipped": ["alpha"], "not_reloaded": [], "old_keys": ["alpha"], "omitted": [], "error": null});
     assert_eq!(
         objects(beta, "reload --all --except alpha", 0),
         [done("broker", None), done("w1", Some("default")), summary]
@@ -117,14 +116,14 @@ fn a_rollout_can_skip_a_host_that_is_down() {
 fn drain_and_resume_print_json_even_if_they_fail() {
     let site = Deployment::started();
     let alpha = site.hosts()[0];
-    let drained =
-        json!({"kind": "drain", "host": "beta", "drained": true, "stored": true, "finished": true, "error": null});
+    let drained = json!({"kind": "drain", "host": "beta", "drained": true, "stored": true, "finished": true, "omitted": [], "error": null});
     assert_eq!(objects(alpha, "drain beta", 0), [drained]);
     let refused = objects(alpha, "drain", 3).remove(0);
     assert_eq!([&refused["drained"], &refused["finished"]], [false; 2]);
     assert!(refused["error"].as_str().unwrap().contains("no other host"));
     for was_drained in [true, false] {
-        let resumed = json!({"kind": "resume", "host": "beta", "was_drained": was_drained, "error": null});
+        let resumed =
+            json!({"kind": "resume", "host": "beta", "was_drained": was_drained, "omitted": [], "error": null});
         assert_eq!(objects(alpha, "resume beta", 0), [resumed]);
     }
     site.0.stop();

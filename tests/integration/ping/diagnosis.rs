@@ -15,6 +15,8 @@ struct Fault {
     causes: &'static [&'static str],
     /// The exit codes of `ping HOST --wait-ready`: on the host itself, and elsewhere.
     codes: [i32; 2],
+    /// A sample in the host's own metrics that a healthy host lacks. Without one, the others count it as unreachable.
+    metric: Option<&'static str>,
 }
 
 const FULL: Fault = Fault {
@@ -22,42 +24,49 @@ const FULL: Fault = Fault {
     pool: "pdf",
     causes: &["full"],
     codes: [0, 0],
+    metric: Some(r#"zhit_slots{pool="pdf",worker="w1",state="busy"} 1"#),
 };
 const BROKEN: Fault = Fault {
     host: "gamma",
     pool: "ocr",
     causes: &["no such file"],
     codes: [5, 5],
+    metric: Some("zhit_healthy 0"),
 };
 const HUNG: Fault = Fault {
     host: "delta",
     pool: "cad",
     causes: &["hung: its loop has stopped"],
     codes: [5, 5],
+    metric: Some("zhit_healthy 0"),
 };
 const DOWN: Fault = Fault {
     host: "epsilon",
     pool: "tex",
     causes: &["no connection", "Connection refused", "no broker is running there"],
     codes: [4, 4],
+    metric: None,
 };
 const FROZEN: Fault = Fault {
     host: "zeta",
     pool: "svg",
     causes: &["but no broker answers", "it is stopped, hung or overloaded"],
     codes: [4, 4],
+    metric: None,
 };
 const DRAINED: Fault = Fault {
     host: "theta",
     pool: "zip",
     causes: &["drained"],
     codes: [0, 0],
+    metric: Some("zhit_drained 1"),
 };
 const REFUSING: Fault = Fault {
     host: "kappa",
     pool: "xml",
     causes: &["does not know your key"],
     codes: [0, 4],
+    metric: None,
 };
 
 /// The host without a fault.
@@ -123,6 +132,23 @@ impl Site {
         }
         wrong.extend(waits.into_iter().filter_map(|view| view.judge(fault)));
         wrong
+    }
+
+    /// Waits until each fault shows in a metric.
+    fn check_metrics(&self, faults: &[Fault]) {
+        let has = |host: &str, sample: &str| {
+            let text = self.host(host).zhit(&["ping", "--format", "prometheus"]).run().text();
+            text.lines().any(|line| line == sample)
+        };
+        for fault in faults {
+            if let Some(sample) = fault.metric {
+                eventually(sample, || has(fault.host, sample).then_some(()));
+                assert!(!has(HEALTHY, sample), "{sample}");
+            }
+        }
+        let unreachable = faults.iter().filter(|fault| fault.metric.is_none()).count();
+        let sample = format!("zhit_hosts_unreachable {unreachable}");
+        eventually(&sample, || has(HEALTHY, &sample).then_some(()));
     }
 
     /// Starts a command twice: with a pipe, and in a terminal of 80 columns.
@@ -277,17 +303,19 @@ fn output(ended: &Ended) -> String {
 }
 
 #[test(wide("real time"))]
-fn every_view_names_the_host_and_the_cause() {
+fn every_view_names_the_host_and_the_cause_and_a_metric_changes() {
     let faults = [FULL, BROKEN, HUNG, DOWN, FROZEN, DRAINED, REFUSING];
     let site = Site::start(&faults);
     let wrong: Vec<String> = faults.iter().flat_map(|fault| site.examine(fault)).collect();
     assert!(wrong.is_empty(), "{} wrong views:\n{}", wrong.len(), wrong.join("\n"));
+    site.check_metrics(&faults);
     site.stop();
 }
 
 #[test]
 fn a_workstation_sees_a_full_pool_but_a_script_only_if_it_asks() {
     let site = Site::start(&[FULL]);
+    site.check_metrics(&[FULL]);
     let ping = |from: &str, flags: &[&str]| {
         site.host(from)
             .zhit(&[&["ping", "--wait", NEVER], flags].concat())

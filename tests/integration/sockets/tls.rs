@@ -18,8 +18,8 @@ use support::site::server;
 
 const LISTENER: &str = "listener";
 
-pub(super) struct Tls {
-    pub(super) listener_flags: Vec<String>,
+pub(crate) struct Tls {
+    pub(crate) listener_flags: Vec<String>,
     client: Arc<ClientConfig>,
     /// The configuration of a client that trusts the listener but has no certificate of its own.
     stranger: Arc<ClientConfig>,
@@ -27,7 +27,7 @@ pub(super) struct Tls {
 
 impl Tls {
     /// Generates the certificates, and writes the listener's files to `dir`.
-    pub(super) fn new(dir: &Path) -> Result<Self, Box<dyn Error>> {
+    pub(crate) fn new(dir: &Path) -> Result<Self, Box<dyn Error>> {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, "CA of the tests");
@@ -71,7 +71,7 @@ impl Tls {
         })
     }
 
-    pub(super) fn client(&self) -> ClientConnection {
+    pub(crate) fn client(&self) -> ClientConnection {
         connection(&self.client)
     }
 }

@@ -639,6 +639,8 @@ fn layout_state() -> LayoutState {
         is_applied: true,
         is_settling: false,
         note: String::new(),
+        text: None,
+        starter: Starter::Unknown,
     }
 }
 
@@ -662,7 +664,22 @@ fn orders() -> Vec<Sample> {
             outcome: Outcome::OnTrial,
             detail: "the new server has failed 1 page".into(),
             is_settling: false,
+            text: None,
         }],
+        inventory: Some(Box::new(Inventory {
+            admitted: vec![Admitted {
+                name: "ann".into(),
+                keys: vec![[7; 32].into()],
+                rights: Some(u64::MAX),
+            }],
+            private_pools: vec![PrivatePool {
+                pool: "app.sock-3f9a1c".into(),
+                starter: Starter::Serve,
+                busy: 2,
+                admits_guests: true,
+            }],
+            layout: [7; 16],
+        })),
     };
     let listens = Listens {
         pid: 4711,
@@ -727,6 +744,8 @@ fn pong() -> Pong {
             has_refused: true,
             knows_private_listeners: false,
             listeners: Vec::new(),
+            knows_inventory: false,
+            unreachable_hosts: None,
         })),
         has_broadcasts: true,
     }

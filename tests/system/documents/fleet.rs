@@ -22,10 +22,10 @@ const REPLICA1: usize = 1;
 const REPLICA2: usize = 2;
 const PRIMARY: usize = 3;
 
-/// Stands in for systemd.
+/// Stands in for systemd. The file `release` has further arguments for the next worker.
 const SUPERVISOR: &str = r#"cd "$ROOM"; trap 'kill $!; wait; exit 0' TERM
     while :; do
-        "$@" & echo $! >worker
+        "$@" $(cat release 2>/dev/null) & echo $! >worker
         wait $!
         rm -f worker restarting
     done"#;
@@ -39,7 +39,8 @@ const RESTART: &str = r#"trap '' TERM; echo "$ZHIT_HOST" >>"$STARTED"; echo $$ >
 
 type Story = fn(&mut Fleet);
 
-const STORIES: [(&str, Story); 9] = [
+const STORIES: [(&str, Story); 10] = [
+    ("the_loop_stops_at_a_bad_release", the_loop_stops_at_a_bad_release),
     ("the_guide_shows_the_real_output", the_guide_shows_the_real_output),
     ("the_first_command_fails", the_first_command_fails),
     ("a_host_is_down_from_the_start", a_host_is_down_from_the_start),
@@ -165,7 +166,7 @@ impl Fleet {
 
     /// Types a command into a shell that has the guide's function. zhit replaces that shell, so it receives signals.
     fn type_in(&self, command: &str) -> Process {
-        let function = blocks_of_guide("sh").next().expect("the function").text;
+        let function = blocks_of_guide("sh").last().expect("the function").text;
         assert!(function.contains("--batch-wait 30s"), "{function}");
         // Long enough for a restarted worker to appear in its host's list.
         let function = function.replace("--batch-wait 30s", "--batch-wait 1500ms");
@@ -244,6 +245,26 @@ fn the_guide_shows_the_real_output(fleet: &mut Fleet) {
     fleet.remove(REPLICA2, "full");
     run(second, 0);
     fleet.assert_started("replica1 replica2 replica2 primary");
+}
+
+/// The second replica gets a release whose program cannot run, which its new worker notices only during a request.
+fn the_loop_stops_at_a_bad_release(fleet: &mut Fleet) {
+    let script = blocks_of_guide("sh").next().expect("the loop").text;
+    let script = script
+        .replace("--pool app", "--pool default")
+        .replace("--call price item=pear", "x");
+    let run = || fleet.host(0).run_program("bash", &["-c", &script]).run();
+    let program = fleet
+        .host(REPLICA2)
+        .write_program("app", "755", "#!/bin/sh\nexec ./missing\n");
+    fs::write(program.with_file_name("release"), "-- ./app").expect("a file");
+    run().code(1).says("./missing");
+    fleet.assert_started("replica1 replica2");
+    fleet.host(0).client(&["--on", "primary", "x"]).run().code(0);
+    fleet.remove(REPLICA2, "release");
+    fleet.wait_until_up();
+    run().code(0);
+    fleet.assert_started("replica1 replica2 replica1 replica2 primary");
 }
 
 fn the_first_command_fails(fleet: &mut Fleet) {

@@ -204,7 +204,10 @@ inline void add_failures(const char *worker, const std::string &name, failures &
 template <class F> failures read_report(const std::string &report, F take) {
     failures failed;
     for (const char *host = zhitm_first_(json_at(report.c_str(), "omitted")); host; host = zhitm_next_(host)) {
-        failed[json_text(json_at(host, "name"))] = json_text(json_at(host, "why"));
+        /* A worker that joined too late has started after the question, so it has not failed. */
+        if (json_text(json_at(host, "what")) == "host") {
+            failed[json_text(json_at(host, "name"))] = json_text(json_at(host, "why"));
+        }
     }
     for (const char *worker = zhitm_first_(json_at(report.c_str(), "members")); worker; worker = zhitm_next_(worker)) {
         std::string name = json_text(json_at(worker, "member"));

@@ -61,7 +61,7 @@ impl Terminal {
             &self.coordinator,
             Ending {
                 has_failed: true,
-                omitted: &[],
+                omitted: &crate::omitted::Omitted::default(),
             },
             &mut self.pending,
         );

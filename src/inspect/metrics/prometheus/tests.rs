@@ -61,7 +61,11 @@ fn each_metric_has_its_help_before_all_its_samples() {
         }],
         ..Pong::default()
     };
-    let text = describe(Some(&pong), false);
+    let text = describe(
+        Some(&pong),
+        false,
+        &[(WorkerId(1), std::time::Duration::from_millis(1500))].into(),
+    );
     for line in [
         "zhit_up 1",
         r#"zhit_turned_away_total{pool="pages"} 0"#,
@@ -70,6 +74,7 @@ fn each_metric_has_its_help_before_all_its_samples() {
         r#"zhit_hits_lost_total{pool="pages",worker="w1"} 3"#,
         r#"zhit_deadlines_total{pool="pages",worker="w1"} 4"#,
         "zhit_healthy 0",
+        r#"zhit_oldest_request_age_seconds{pool="pages",worker="w1"} 1.5"#,
         "zhit_broker_term 3",
         "zhit_clients_waiting 7",
         r#"zhit_load{pool="pages"} 6"#,
@@ -92,6 +97,10 @@ fn each_metric_has_its_help_before_all_its_samples() {
         !text.contains("zhit_hits_total{pool=\"pages\",worker=\"w2\"}"),
         "{text}"
     );
+    assert!(
+        !text.contains("zhit_hosts_unreachable"),
+        "this broker is too old to count them"
+    );
     let mut family = "";
     for line in text.lines() {
         match line.strip_prefix("# HELP ") {
@@ -109,7 +118,8 @@ fn the_manual_lists_each_metric_and_the_examples_use_no_others() {
     let mut listener = PongListener::default();
     listener.socket.certificate_expires_at = Some(1);
     pong.state.get_or_insert_default().listeners.push(listener);
-    let text = describe(Some(&pong), true);
+    pong.state.get_or_insert_default().unreachable_hosts = Some(0);
+    let text = describe(Some(&pong), true, &OldestRequests::new());
     let known: Vec<&str> = text
         .lines()
         .filter_map(|line| line.strip_prefix("# HELP ")?.split(' ').next())
@@ -140,7 +150,7 @@ fn the_manual_lists_each_metric_and_the_examples_use_no_others() {
 
 #[test]
 fn without_an_answer_no_metric_claims_to_know_the_workers() {
-    let text = describe(None, false);
+    let text = describe(None, false, &OldestRequests::new());
     let samples: Vec<&str> = text.lines().filter(|line| !line.starts_with('#')).collect();
     assert_eq!(samples, ["zhit_up 0", "zhit_healthy 0"]);
 }

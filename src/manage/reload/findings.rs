@@ -1,0 +1,208 @@
+//! Looks at each host before and after its reload, to find out what the reload left out, and whether that is an error.
+
+use std::collections::BTreeSet;
+
+use zhit_core::Exit;
+use zhit_core::protocol::mesh::LayoutDigest;
+use zhit_core::protocol::message::{Inventory, Outcome, Pong, PrivatePool, Reloaded};
+
+use super::report::Report;
+use crate::inspect::PingOptions;
+use crate::inspect::query::troubles::listener_notes;
+use crate::layout::{Tracker, read_file};
+use crate::manage::ReloadOptions;
+use crate::manage::orders::{HostConnection, has_worker, private_pools, require_nothing_omitted};
+use crate::omitted::{Layouts, OldKeys, Omitted};
+use crate::runtime::{RuntimePath, layout_of_broker};
+use crate::term::exit::{ExitError, Failure};
+use crate::term::{fold, note};
+
+pub(super) struct Findings<'a> {
+    options: &'a PingOptions,
+    reload: &'a ReloadOptions,
+    /// This host's runtime directory.
+    home: RuntimePath,
+    omitted: Omitted,
+    layouts: Layouts,
+    /// The reloaded hosts that have no worker, or none of `--pool`.
+    without_worker: Vec<String>,
+    /// The processes whose outcome is not "done", such as `alpha/w1`.
+    not_done: Vec<String>,
+    /// Whether `--pool` names a private pool on one of the reloaded hosts.
+    is_pool_private: bool,
+    /// The hosts that a reloaded broker knows but this command does not, each group with the first such broker's note.
+    unknown_hosts: Omitted,
+}
+
+pub(super) struct Conclusion {
+    pub(super) omitted: Omitted,
+    /// Whether the findings make a reload fail that has otherwise succeeded.
+    pub(super) verdict: Result<(), Failure>,
+}
+
+impl<'a> Findings<'a> {
+    pub(super) fn new(options: &'a PingOptions, reload: &'a ReloadOptions, home: RuntimePath) -> Self {
+        Self {
+            options,
+            reload,
+            home,
+            omitted: Omitted::default(),
+            layouts: Layouts::default(),
+            without_worker: Vec::new(),
+            not_done: Vec::new(),
+            is_pool_private: false,
+            unknown_hosts: Omitted::default(),
+        }
+    }
+
+    pub(super) const fn is_pool_private(&self) -> bool {
+        self.is_pool_private
+    }
+
+    /// Returns the layout of the host that sent `pong`, if it is to be compared with the other hosts'.
+    pub(super) fn look_before(
+        &mut self,
+        host: &mut HostConnection<'_, '_>,
+        pong: &Pong,
+    ) -> Result<Option<LayoutDigest>, Failure> {
+        let is_alone = self.reload.hosts.as_ref().is_some_and(|hosts| hosts.len() < 2);
+        if is_alone || self.options.pool.is_some() {
+            return Ok(None);
+        }
+        let inventory = host.inventory(pong)?;
+        Ok(self.record_layout(pong, inventory))
+    }
+
+    fn record_layout(&mut self, pong: &Pong, inventory: Option<Inventory>) -> Option<LayoutDigest> {
+        let Some(Inventory { layout, admitted, .. }) = inventory else {
+            return Some(pong.state.as_ref()?.layout);
+        };
+        self.layouts.add_entries(layout, admitted);
+        Some(layout)
+    }
+
+    /// Looks at a host whose `processes` have answered. `before` is the result of [`look_before`](Self::look_before).
+    pub(super) fn look_after(
+        &mut self,
+        host: &mut HostConnection<'_, '_>,
+        before: Option<LayoutDigest>,
+        processes: &[Reloaded],
+        report: &mut Report,
+    ) -> Result<(), Failure> {
+        let pool = self.options.pool.as_deref();
+        let (pong, mut unknown) = host.ping_with_hosts()?;
+        let inventory = host.inventory(&pong)?;
+        // The reload has made the listeners check whether their sockets stayed in an earlier release.
+        for text in listener_notes(&pong, pool) {
+            note(&format_args!("reload: {text}"));
+        }
+        for private in private_pools(&pong, inventory.as_ref()) {
+            self.add_private_pool(host, &private, processes, report);
+        }
+        if self.reload.hosts.is_none() {
+            unknown.retain(|other| !report.lists(other));
+            report.add_unknown(&unknown);
+            host.omit_unknown_hosts(&unknown, &mut self.unknown_hosts);
+        }
+        if !has_worker(&pong, pool) {
+            self.without_worker.push(host.name.to_owned());
+        }
+        let not_done = processes.iter().filter(|process| process.outcome != Outcome::Done);
+        self.not_done
+            .extend(not_done.map(|process| format!("{}/{}", host.name, process.process)));
+        // A process that has refused its file already fails the reload, with a better explanation.
+        let has_read =
+            |process: &Reloaded| !matches!(process.outcome, Outcome::Refused | Outcome::Pending | Outcome::TooOld);
+        if host.is_here() && processes.iter().all(has_read) {
+            self.check_own_file(&pong, processes);
+        }
+        let has_broker_read = processes
+            .iter()
+            .all(|process| !process.pool.is_empty() || has_read(process));
+        if let Some(before) = before
+            && has_broker_read
+            && let Some(after) = self.record_layout(&pong, inventory)
+        {
+            self.layouts.add_change(host.name, before, after);
+        }
+        Ok(())
+    }
+
+    fn add_private_pool(
+        &mut self,
+        host: &HostConnection<'_, '_>,
+        private: &PrivatePool,
+        processes: &[Reloaded],
+        report: &mut Report,
+    ) {
+        let is_named = self.options.pool.as_ref() == Some(&private.pool);
+        self.is_pool_private |= is_named;
+        let is_meant = match self.options.pool {
+            Some(_) => is_named,
+            // The layout does not describe a private pool, apart from its guests.
+            None => !self.reload.is_layout_only || private.admits_guests,
+        };
+        if is_meant && !processes.iter().any(|process| process.pool == private.pool) {
+            self.omitted.add_unreloaded_pool(private, host.name, host.is_here());
+            if private.admits_guests {
+                report.doubt_keys(&[host.name.to_owned()]);
+            }
+        }
+    }
+
+    /// Users expect `--layout new.yaml` to install that file, but each process rereads its own. The file is compared
+    /// only with the processes of this host, because on another machine it may be a guest's shorter copy.
+    fn check_own_file(&mut self, pong: &Pong, processes: &[Reloaded]) {
+        let Some(file) = &self.options.place.layout else { return };
+        let Ok(text) = read_file(file, "") else { return };
+        let texts: BTreeSet<Option<u64>> = processes.iter().map(|process| process.text).collect();
+        let is_read = texts.is_empty() || texts.contains(&None) || texts.contains(&Some(Tracker::hash_of(&text)));
+        let is_equivalent = pong
+            .state
+            .as_ref()
+            .is_some_and(|state| state.layout == self.reload.layout);
+        let theirs = layout_of_broker(&self.home);
+        // If it is the same file, someone has edited it in the meantime, which `zhit ping` reports.
+        if !is_read && !is_equivalent && theirs.as_ref() != Some(file) {
+            self.omitted.add_unread_layout(file, &pong.host, theirs.as_deref());
+        }
+    }
+
+    /// Called if the reload has reached all these hosts, because until then another one may still have a worker.
+    pub(super) fn on_all_reloaded(&mut self, hosts: &[String]) {
+        match self.options.pool.as_deref() {
+            Some(pool) if self.without_worker == hosts => self.omitted.add_pool_without_worker(pool, hosts),
+            pool if self.reload.names_hosts => {
+                self.omitted
+                    .add_hosts_without_worker("no handler was reloaded", &self.without_worker, pool);
+            }
+            _ => {}
+        }
+    }
+
+    /// Compares the hosts, and tells `report` where old keys may work. `has_keys` is set if the cluster uses keys.
+    pub(super) fn conclude(mut self, has_keys: bool, report: &mut Report) -> Conclusion {
+        // No other host can have a worker of a private pool.
+        if !self.is_pool_private {
+            self.omitted.append(self.unknown_hosts);
+            self.omitted.add_hosts_that_are_off(&report.drained());
+        }
+        let OldKeys { certain, possible } = self.layouts.compare(has_keys, &mut self.omitted);
+        report.doubt_keys(&certain);
+        report.doubt_keys(&possible);
+        let incomplete = |why: String| Err(ExitError::with(Exit::Incomplete, why));
+        let verdict = if self.reload.hosts.is_none() && !certain.is_empty() {
+            incomplete(format!("the revocation has missed {}", fold(&certain)))
+        } else if !self.reload.is_strict {
+            Ok(())
+        } else if !self.not_done.is_empty() {
+            incomplete(format!("--strict requires \"done\" from {}", fold(&self.not_done)))
+        } else {
+            require_nothing_omitted(&self.omitted)
+        };
+        Conclusion {
+            omitted: self.omitted,
+            verdict,
+        }
+    }
+}
