@@ -69,7 +69,7 @@ LACKS_MAX_WAITING = ('{"self", "target"}', '{"self", "target", "max_waiting"}', 
 # These tests run with a change: their name, the old text, the new text, and the reason.
 CHANGED = [
     ("0.14.0/python/api", "*zhit._LATER}", '*zhit._LATER} - {"ProcessPoolExecutor"}', "it lists all names, and `import *` omits a new one"),
-    ("0.*/python/warnings", "set(names_in_source())))", 'set(names_in_source()) - {"copied-struct"}))', "it lists all warnings"),
+    ("0.*/python/warnings", "set(names_in_source())))", 'set(names_in_source()) - {"copied-struct", "fork-ignored"}))', "it lists all warnings"),
     ("0.10.0/python/cycles", "MANY_ROWS, 3,", "MANY_ROWS, 0,", "an instance that leaves nothing behind no longer causes a collection"),
     (
         "0.7.0/python/arguments",

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use zhit_core::Exit;
 use zhit_core::broadcast::Mode;
-use zhit_core::broadcast::coordinator::{Action, Coordinator, Phase};
+use zhit_core::broadcast::coordinator::{Action, CHECK_EVERY, Coordinator, Phase};
 use zhit_core::broadcast::member::Recipient;
 use zhit_core::protocol::Message;
 use zhit_core::protocol::limits::{BROADCAST_BYTES_MAX, CHUNK_BYTES_MAX, MESSAGES_PER_TURN_MAX};
@@ -24,6 +24,7 @@ use super::steps::{BroadcastSteps, log_verdict};
 use super::unfinished::{Blockers, awaited, countdown, still_running, unread_output};
 use super::unknown_hosts::UnknownHosts;
 use super::{BroadcastOptions, ReportFormat, doubts, omitted};
+use crate::client::call::everywhere::is_encoded_call;
 use crate::net::broker_client::{BrokerClient, HANDSHAKE_CHECK_PAUSE, HOSTS_EXPLAINED_MAX};
 use crate::net::{Context, Dealer, Interest, Poll, Sent};
 use crate::os::signals::Stop;
@@ -522,12 +523,19 @@ impl<'a> BroadcastLoop<'a> {
         }
     }
 
-    /// The hosts that the broker knows but this command does not. A mere note is not worth waiting for them.
+    /// The hosts that the broker knows but this command does not. Only a possible failure is worth a long wait.
     fn unknown_hosts(&mut self) -> Result<UnknownHosts, Failure> {
         let mut hosts = UnknownHosts::of(&self.coordinator, &self.brokers);
-        if self.options.needs_all_hosts || self.options.format == ReportFormat::Json {
-            hosts.drop_idle(&self.coordinator, &mut self.brokers, self.stop)?;
-        }
+        let config = self.coordinator.config();
+        // Python's `ask_all` encodes its call itself, and reports each omitted host as failed.
+        let wait = if self.options.needs_all_hosts || is_encoded_call(&config.body) {
+            config.patience
+        } else if self.options.format == ReportFormat::Json {
+            CHECK_EVERY
+        } else {
+            Duration::ZERO
+        };
+        hosts.drop_idle(wait, &self.coordinator, &mut self.brokers, self.stop)?;
         Ok(hosts)
     }
 
@@ -559,7 +567,7 @@ impl<'a> BroadcastLoop<'a> {
             );
             (Exit::Incomplete, Some(why))
         } else {
-            let has_missed_hosts = self.options.needs_all_hosts && !unknown_hosts.is_empty();
+            let has_missed_hosts = self.options.needs_all_hosts && unknown_hosts.may_have_worker(all.config());
             match report::exit(all, self.options.largest_code) {
                 _ if has_missed_hosts && !all.timed_out() => (Exit::Incomplete, None),
                 Exit::Success if all.unlisted() > 0 => (Exit::Incomplete, None),

@@ -2,6 +2,7 @@
 //! user did not choose that layout.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use zhit_core::broadcast::coordinator::{CHECK_EVERY, Config, Coordinator};
 use zhit_core::protocol::message::{Roll, Roster};
@@ -21,6 +22,8 @@ pub(super) struct UnknownHosts {
     /// The host of the broker that listed them.
     broker: String,
     names: BTreeSet<String>,
+    /// Set once one of them has listed such a worker.
+    has_worker: bool,
 }
 
 impl UnknownHosts {
@@ -35,15 +38,17 @@ impl UnknownHosts {
         Self {
             broker: broker.to_owned(),
             names: hosts.iter().filter(is_unknown).cloned().collect(),
+            has_worker: false,
         }
     }
 
     /// Asks each host for its workers, and drops those that have none for this broadcast. A pool that lives on one host
-    /// needs no layout. A host that does not answer in time stays, because only its answer proves that.
+    /// needs no layout. A host that does not answer within `wait` stays, because only its answer would prove that.
     ///
     /// The broker's own news of other hosts would not do, because it hides the pools of a drained host.
     pub(super) fn drop_idle(
         &mut self,
+        wait: Duration,
         all: &Coordinator,
         brokers: &mut BrokerClient,
         stop: &Stop,
@@ -53,7 +58,7 @@ impl UnknownHosts {
             id: config.id,
             pool: config.targets.pool.clone(),
         });
-        let give_up_at = give_up_at(clock::now(), all);
+        let give_up_at = give_up_at(clock::now() + wait, all);
         let mut pending = self.names.clone();
         while !pending.is_empty() && clock::now() < give_up_at && stop.stage() == 0 {
             for host in &pending {
@@ -65,8 +70,11 @@ impl UnknownHosts {
                 && let Some((host, received)) = brokers.wait_for_any_host(until)?
             {
                 match received {
-                    Ok(Message::Roster(roster)) if roster.id == config.id => {
-                        if pending.remove(&host) && !has_target(&roster, &host, config) {
+                    Ok(Message::Roster(roster)) if roster.id == config.id && pending.contains(&host) => {
+                        pending.remove(&host);
+                        if has_target(&roster, &host, config) {
+                            self.has_worker = true;
+                        } else {
                             self.names.remove(&host);
                         }
                     }
@@ -78,8 +86,9 @@ impl UnknownHosts {
         Ok(())
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.names.is_empty()
+    /// Whether the broadcast may have missed a worker. `--skip-unreachable` excuses the hosts that did not answer.
+    pub(super) fn may_have_worker(&self, config: &Config) -> bool {
+        self.has_worker || !(self.names.is_empty() || config.skips_unreachable)
     }
 
     pub(super) fn add_to(&self, omitted: &mut Omitted, place: &PlaceInCluster, home: &RuntimePath) {
@@ -88,11 +97,11 @@ impl UnknownHosts {
     }
 }
 
-/// The end of the patience, or of the broadcast's timeout if that is sooner.
-fn give_up_at(now: Moment, all: &Coordinator) -> Moment {
+/// The end of the wait, or of the broadcast's timeout if that is sooner.
+fn give_up_at(wait_ends_at: Moment, all: &Coordinator) -> Moment {
     let config = all.config();
     let deadline = config.timeout.map(|timeout| all.began_at() + timeout);
-    deadline.into_iter().fold(now + config.patience, Moment::min)
+    deadline.into_iter().fold(wait_ends_at, Moment::min)
 }
 
 fn has_target(roster: &Roster, host: &str, config: &Config) -> bool {

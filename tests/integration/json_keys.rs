@@ -170,6 +170,8 @@ fn add_keys_of_running_broadcast(keys: &mut Keys) {
     keys.add("ping", &ping);
     host.make_file("go");
     keys.add("broadcast", &stream.wait().code(0));
+    let call = ["broadcast", "--format", "jsonl", "--call", "x"];
+    keys.add("broadcast", &host.zhit(&call).run().code(1));
     host.stop();
 }
 

@@ -94,6 +94,7 @@ int main() {
     server.function("try_to_clear(prefix)", try_to_clear);
     server.function("ask(method)", [](const std::string &method) { return zhit::ask_all(method).size(); });
     server.function("ask_with_a_record()", [] { return zhit::ask_all<Usage>("echo", Usage{"Zoë\n", {0.5}}, 3); });
+    server.function("ask_in_latin1()", [] { return zhit::ask_all<size_t>("drop_cache", "Zo\xeb"); });
     server.function("ask_for_text()", [] { return zhit::ask_all<std::string>("in_c"); });
     server.function("ask_in_plain_text(request)", ask_in_plain_text);
     return server.serve();

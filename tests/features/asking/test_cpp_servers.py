@@ -93,6 +93,8 @@ def test_values_travel_in_both_directions_without_zhit_on_the_path(alone):
     assert alone.call("ask", "=nothing")[0] == "2\n"
     assert alone.call("ask_in_plain_text", '={"method":"in_c"}')[0] == "0\n"
     assert "the method has run, but its result does not fit" in alone.call("ask_for_text", code=1)[1]
+    assert "not UTF-8" in alone.call("ask_in_latin1", code=1)[1]
+    assert not alone.dropped()
     assert "cannot start one" in alone.call("ask", "=ask_again", code=1)[1]
 
 
@@ -126,6 +128,12 @@ def test_a_host_that_the_layout_lacks_fails_only_calls_and_servers(cluster, both
     (cluster.site.folder / "cluster.yaml").unlink()
     assert cluster.call("ask_in_plain_text", "=stats", layout=None)[0] == "3\n"
     assert list(json.loads(cluster.call("try_to_clear", "=x", layout=None)[0])["failed"]) == ["beta"]
+
+
+def test_a_host_that_is_down_may_have_the_pool_unless_it_is_skipped(cluster):
+    cluster.start("alpha", TO_SERVERS)
+    cluster.broadcast("--call", "nothing", code=3, layout=None)
+    cluster.broadcast("--skip-unreachable", "--call", "nothing", layout=None)
 
 
 def test_a_pool_on_one_host_needs_no_layout(cluster):

@@ -73,6 +73,9 @@ inline std::string json_source(const char *json) {
 inline std::string encode_request(lone_call &call, const std::string &method) {
     zhitm_end_results_(&call);
     call.check();
+    if (call.page->results.is_lossy) { /* the servers would get U+FFFD, and act on the wrong argument */
+        cannot_ask("an argument has text that is not UTF-8; pass it as a std::vector<uint8_t>");
+    }
     zhitm_write_results_(&call);
     const zhitm_buffer_ &reply = call.page->reply;
     size_t start = strlen(ZHITM_VALUE_START_);

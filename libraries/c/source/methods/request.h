@@ -44,6 +44,9 @@ static inline int zhitm_extend_line_(zhit_call *call) {
         return zhitm_out_of_memory_(call);
     }
     ssize_t count = zhitm_read_(call, line->bytes + line->length, step);
+    if (count <= 0 && call->page->is_broadcast) { /* most words are valid Base64 */
+        return zhitm_invalid_request_(call, "it is not a call of a method");
+    }
     if (count <= 0) {
         return zhitm_invalid_request_(
             call, "it has no line feed; this server takes calls of methods (docs/calls.md)" ZHITM_USE_CALL_);
