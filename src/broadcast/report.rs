@@ -17,7 +17,7 @@ use zhit_core::text::human::count;
 use zhit_core::text::{Escaper, NEWLINE_HINT, one_line};
 
 use super::calls::{self, Servers};
-use super::unfinished::never_asked;
+use super::unfinished::{never_asked, time_lost};
 use super::{Question, ReportFormat};
 use crate::omitted::Omitted;
 use crate::term::{Format, NameFolder, Output, Paint, Screen, json};
@@ -133,6 +133,7 @@ impl Report<'_> {
             let _ = writeln!(text.err, "outstanding: {}", self.folder.fold(&waiting));
         }
         text.err.extend(never_asked(all, self.folder));
+        text.err.extend(time_lost(all, self.folder));
         if self.is_dry_run {
             if !self.is_quiet {
                 let found = count(counts.skipped as u64, "matching worker");

@@ -103,6 +103,23 @@ pub(super) fn never_asked(all: &Coordinator, folder: &NameFolder) -> Option<Stri
     })
 }
 
+/// The line for stderr if the deadline has ended a rolling broadcast that spent time on silent hosts.
+pub(super) fn time_lost(all: &Coordinator, folder: &NameFolder) -> Option<String> {
+    all.config().batch?;
+    let mut hosts_by_wait: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (host, waited) in all.time_lost_to_hosts() {
+        hosts_by_wait.entry(span(waited)).or_default().push(host.to_owned());
+    }
+    let describe = |(waited, hosts): (&String, &Vec<String>)| format!("{waited} for {}", folder.fold(hosts));
+    let waits: Vec<String> = hosts_by_wait.iter().map(describe).collect();
+    (!waits.is_empty()).then(|| {
+        format!(
+            "waited {}, which did not answer; leave room for --patience in --timeout\n",
+            waits.join(" and ")
+        )
+    })
+}
+
 /// The line for stderr if commands finished, but their streamed output was not read in time.
 pub(super) fn unread_output(all: &Coordinator, folder: &NameFolder) -> Option<String> {
     let cut_off = all.recipients().iter().filter(|recipient| recipient.has_unread_output);

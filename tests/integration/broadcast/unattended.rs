@@ -47,6 +47,19 @@ fn a_host_that_is_down_can_be_skipped() {
 }
 
 #[test(wide("real time"))]
+fn a_rolling_broadcast_that_runs_out_of_time_names_the_host_that_it_waited_for() {
+    let mut cluster = Cluster::new(&["alpha", "beta"]);
+    let host = &mut cluster.hosts[0];
+    host.start_broker(&["--patience", NEVER]);
+    host.start_worker(&["--on-broadcast", "sh"]);
+    host.wait_for_slots(1);
+    let flags = ["--interval", "1s", "--batch", "1", "--timeout", "3s", "true"];
+    let late = broadcast_with(host, &["--patience", NEVER], &flags).run().code(124);
+    late.says("beta, which did not answer; leave room for --patience in --timeout\n");
+    cluster.stop();
+}
+
+#[test(wide("real time"))]
 fn a_cluster_that_is_down_altogether_also_needs_allow_none() {
     let cluster = Cluster::new(&["alpha", "beta"]).with_short_silence();
     let skip = |flag| {

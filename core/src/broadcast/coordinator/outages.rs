@@ -22,6 +22,8 @@ pub(super) struct Contact {
     resumed_at: Moment,
     /// When and why the relay last failed to reach the host, unless the host has answered since.
     report: Option<(Moment, String)>,
+    /// For how long the broadcast had been waiting for the host when it gave up.
+    waited_in_vain: Duration,
 }
 
 impl Contact {
@@ -30,6 +32,7 @@ impl Contact {
             last_message_at: now,
             resumed_at: Moment::ZERO,
             report: None,
+            waited_in_vain: Duration::ZERO,
         }
     }
 
@@ -137,7 +140,44 @@ impl Coordinator {
         self.hosts[host].contact.report.is_some() || self.is_overdue(now, host)
     }
 
+    /// The silent hosts that have used up some of the time, if the deadline has ended the broadcast. Each comes with
+    /// how long the broadcast waited for it.
+    pub fn time_lost_to_hosts(&self) -> Vec<(&str, Duration)> {
+        let Some(timeout) = self.config.timeout.filter(|_| self.timed_out) else {
+            return Vec::new();
+        };
+        let waits = self.config.hosts.iter().enumerate().map(|(host, name)| {
+            let unfinished = self.current_wait(self.began_at + timeout, host);
+            (name.as_str(), self.hosts[host].contact.waited_in_vain.max(unfinished))
+        });
+        // A healthy host is silent between two polls.
+        let usual_silence = self.roll_every() * ROLLS_PER_REPORT_MAX;
+        waits.filter(|(_, waited)| *waited > usual_silence).collect()
+    }
+
+    /// For how long the broadcast has needed this host, for its list or a worker under way, and not heard from it.
+    fn current_wait(&self, now: Moment, host: usize) -> Duration {
+        if self.hosts[host].is_pending() {
+            return now.since(self.began_at);
+        }
+        let asked_at = self
+            .unanswered(host)
+            .filter_map(|index| self.recipients[index].first_asked_at)
+            .min();
+        asked_at.map_or(Duration::ZERO, |at| {
+            now.since(at).min(self.hosts[host].contact.silence(now))
+        })
+    }
+
+    /// Call this before giving up on a host, which may happen repeatedly.
+    pub(super) fn note_wait(&mut self, now: Moment, host: usize) {
+        let waited = self.current_wait(now, host);
+        let contact = &mut self.hosts[host].contact;
+        contact.waited_in_vain = contact.waited_in_vain.max(waited);
+    }
+
     fn give_up(&mut self, now: Moment, host: usize, out: &mut Vec<Action>) {
+        self.note_wait(now, host);
         self.settle_host(now, host, &self.evidence(now, host), out);
     }
 

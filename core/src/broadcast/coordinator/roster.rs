@@ -192,6 +192,7 @@ impl Coordinator {
 
     /// Records that a host cannot list its workers (rule B3).
     pub(super) fn list_as_unreachable(&mut self, now: Moment, host: usize, evidence: String, out: &mut Vec<Action>) {
+        self.note_wait(now, host);
         self.hosts[host].list = Some(Err(evidence));
         self.pin_if_complete(now, out);
     }

@@ -115,6 +115,38 @@ fn a_patience_that_would_outlast_the_deadline_ends_with_the_relays_report() {
     }
 }
 
+/// Beta falls silent at the start, and its turn comes after `first_takes_ms`. Gamma answers, but never finishes.
+#[test]
+fn the_deadline_tells_how_long_a_silent_host_has_held_up_the_others() {
+    for (has_listed, first_takes_ms, patience, expected) in [
+        (true, 0, 20, Some(20)),
+        (true, 8000, 20, Some(12)),
+        (true, 22_000, 20, None),
+        (true, 8000, 60, Some(17)),
+        (false, 0, 20, Some(20)),
+        (false, 0, 60, Some(25)),
+    ] {
+        let mut bench = Bench::new(Config {
+            timeout: Some(Duration::from_secs(25)),
+            ..rolling(patience, None).coordinator.config().clone()
+        });
+        if has_listed {
+            bench.receive_from(BETA, 0, testing::roster(1));
+        }
+        bench.hear_only(&[ALPHA, GAMMA], 0, first_takes_ms);
+        bench.receive_from(ALPHA, first_takes_ms, answer(1, Status::Ok));
+        bench.hear_only(&[ALPHA, GAMMA], first_takes_ms, 24_900);
+        assert_eq!(bench.coordinator.time_lost_to_hosts(), []);
+        bench.tick(25_000);
+        let expected = Vec::from_iter(expected.map(|seconds| ("beta", Duration::from_secs(seconds))));
+        assert_eq!(
+            bench.coordinator.time_lost_to_hosts(),
+            expected,
+            "{first_takes_ms} {patience}"
+        );
+    }
+}
+
 #[test]
 fn stop_after_counts_a_host_that_is_down_before_it_asks_anyone_else() {
     for (patience, is_reported) in [(5, false), (60, true)] {
