@@ -66,10 +66,18 @@ EXCLUDED = {
 COMPARES_IDENTITIES = "the refusal of == without a server broke programs of 0.4.0, and is a warning now"
 LACKS_MAX_WAITING = ('{"self", "target"}', '{"self", "target", "max_waiting"}', "it lists all arguments of Pool, and one is new")
 
+
+def lacks_warnings(*names: str) -> tuple[str, str, str]:
+    return "set(names_in_source())))", f"set(names_in_source()) - set({names})))", "it lists all warnings"
+
+
 # These tests run with a change: their name, the old text, the new text, and the reason.
 CHANGED = [
     ("0.14.0/python/api", "*zhit._LATER}", '*zhit._LATER} - {"ProcessPoolExecutor"}', "it lists all names, and `import *` omits a new one"),
-    ("0.*/python/warnings", "set(names_in_source())))", 'set(names_in_source()) - {"copied-struct", "fork-ignored"}))', "it lists all warnings"),
+    ("0.?.0/python/warnings", *lacks_warnings("copied-struct", "fork-ignored")),
+    ("0.1[0-4].0/python/warnings", *lacks_warnings("copied-struct", "fork-ignored")),
+    ("0.15.0/python/warnings", *lacks_warnings("fork-ignored")),
+    ("0.15.0/python/failed_copies", 'sandbox=True)")[2], [True])', 'sandbox=True)")[2], [])', "the note would expose a script's secrets"),
     ("0.10.0/python/cycles", "MANY_ROWS, 3,", "MANY_ROWS, 0,", "an instance that leaves nothing behind no longer causes a collection"),
     (
         "0.7.0/python/arguments",
