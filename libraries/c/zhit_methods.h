@@ -1898,10 +1898,10 @@ typedef struct zhitm_parser_ {
     int is_plain; /* whether the text has only the syntax of 0.5.0 (spelling.h) */
 } zhitm_parser_;
 
-/** Prints why a row of a table is invalid, and returns 0. */
 #define ZHITM_AS_TEXT_(text) #text
 #define ZHITM_DIGITS_(limit) ZHITM_AS_TEXT_(limit)
 
+/** Prints why a row of a table is invalid, and returns 0. */
 static inline int zhitm_refuse_row_(const char *row, const char *problem, const char *word) {
     fprintf(stderr, "cannot serve \"%s\": %s%s\n", row, problem, word);
     return 0;

@@ -927,6 +927,16 @@ public sealed class Zhit : System.IDisposable
             IsTyped = Target<T>.IsTyped, Binding = binding, MayBorrow = !isAsync,
         };
         request.AddArguments(arguments);
+        if (binding != null || request.HasManyItemsInArrays)
+        {
+            _isCatalogOnlyForLists = false;
+        }
+        else if (_isCatalogOnlyForLists || (request.WantsCatalog && _catalog == null))
+        {
+            _isCatalogOnlyForLists = true;
+            request.WriteArraysAsJson();
+        }
+
         var catalog = request.WantsCatalog ? KnownCatalog() : _catalog ?? Catalog.None;
         if (catalog != null)
         {
@@ -1050,6 +1060,9 @@ public sealed class Zhit : System.IDisposable
 
     private volatile Catalog _catalog;
 
+    // Small arrays travel raw once the signatures are known, but a raw array is read later, and fits no tuple. A long list must not cause that change.
+    private volatile bool _isCatalogOnlyForLists;
+
     // Returns null unless this Hit or an earlier one has asked for it.
     private Catalog KnownCatalog()
     {
@@ -1104,6 +1117,7 @@ public sealed class Zhit : System.IDisposable
     {
         var request = new RequestWriter(this, "do", "list", null) { Token = token };
         request.AcceptTypes(withAnnotations);
+        _isCatalogOnlyForLists = false;
         return Remember(await ExchangeAsync(request, isAsync).ConfigureAwait(false));
     }
 
@@ -2824,10 +2838,31 @@ public sealed class Zhit : System.IDisposable
 
         private System.Collections.Generic.List<Gap> _gaps;
         private long _itemsInGaps;
+        private long _itemsInArrays;
 
         public bool WantsCatalog
         {
             get { return _gaps != null && _itemsInGaps > FewItems; }
+        }
+
+        public bool HasManyItemsInArrays
+        {
+            get { return _itemsInArrays > FewItems; }
+        }
+
+        // Decides that the arrays travel as JSON whatever the server is, and reads them now.
+        public void WriteArraysAsJson()
+        {
+            for (var index = 0; _gaps != null && index < _gaps.Count; index++)
+            {
+                var gap = _gaps[index];
+                if (!gap.IsList)
+                {
+                    gap.Json = new JsonWriter();
+                    gap.Numbers.WriteAsJson(gap.Json);
+                    _gaps[index] = gap;
+                }
+            }
         }
 
         public void FillGaps(Catalog catalog)
@@ -2872,7 +2907,11 @@ public sealed class Zhit : System.IDisposable
                     isListRaw = DeclaresArray(catalog, gap);
                 }
 
-                if (gap.IsList ? isListRaw : areArraysRaw)
+                if (gap.Json != null)
+                {
+                    _json.Copy(gap.Json.Bytes.Array, 0, gap.Json.Bytes.Count);
+                }
+                else if (gap.IsList ? isListRaw : areArraysRaw)
                 {
                     WriteNumbers(gap.IsList ? gap.Numbers.WithNansOfJson() : gap.Numbers);
                 }
@@ -2907,6 +2946,7 @@ public sealed class Zhit : System.IDisposable
             }
 
             _itemsInGaps += numbers.Count;
+            _itemsInArrays += isList ? 0 : numbers.Count;
             _gaps = _gaps ?? new System.Collections.Generic.List<Gap>();
             _gaps.Add(new Gap
             {
@@ -2924,6 +2964,7 @@ public sealed class Zhit : System.IDisposable
             public int Depth;
             public Payload Numbers;
             public bool IsList;
+            public JsonWriter Json; // Set if the numbers are already written.
         }
 
         // Calls through an interface send an enum by name if the server expects an enum, because the two sides' numbers may differ. `Call` sends the number,

@@ -59,6 +59,7 @@ int main() try {
     echo<std::set<int>>(server, "set(value)");
     echo<Image>(server, "image(value)");
     echo<Series>(server, "series(value)");
+    server.function("middle(point)", [](std::tuple<float, float, float> point) { return std::get<1>(point); });
     server.function("is_negative(values)", [](zhit::view<double> values) { return std::signbit(*values.begin()); });
     server.function("zeros(count)", [](size_t count) { return std::vector<char>(count); });
     server.function("crash(values)", [](zhit::view<double>) { std::_Exit(1); });

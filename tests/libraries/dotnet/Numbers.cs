@@ -55,6 +55,7 @@ internal static class Numbers
         Thrown<Zhit.Raised>(() => hit.Call("bytes", new List<byte>(new byte[5000])));
         doubles[0] = double.NaN;
         Check(!hit.Call<bool>("is_negative", doubles) && double.IsNaN(doubles[0]), "the sign of NaN");
+        Check(hit.Call<float>("middle", new[] { 1f, 2f, 3f }) == 2f, "a small array as a tuple, after long lists");
     }
 
     private static void SlicesAndListsAreNotCopied(Zhit hit)

@@ -5,10 +5,31 @@ private const int ShortList = 32; // A collection up to this length is always JS
 
 private List<Gap> _gaps;
 private long _itemsInGaps;
+private long _itemsInArrays;
 
 public bool WantsCatalog
 {
     get { return _gaps != null && _itemsInGaps > FewItems; }
+}
+
+public bool HasManyItemsInArrays
+{
+    get { return _itemsInArrays > FewItems; }
+}
+
+// Decides that the arrays travel as JSON whatever the server is, and reads them now.
+public void WriteArraysAsJson()
+{
+    for (var index = 0; _gaps != null && index < _gaps.Count; index++)
+    {
+        var gap = _gaps[index];
+        if (!gap.IsList)
+        {
+            gap.Json = new JsonWriter();
+            gap.Numbers.WriteAsJson(gap.Json);
+            _gaps[index] = gap;
+        }
+    }
 }
 
 public void FillGaps(Catalog catalog)
@@ -53,7 +74,11 @@ private void Rewrite(ArraySegment<byte> draft, Catalog catalog, bool areArraysRa
             isListRaw = DeclaresArray(catalog, gap);
         }
 
-        if (gap.IsList ? isListRaw : areArraysRaw)
+        if (gap.Json != null)
+        {
+            _json.Copy(gap.Json.Bytes.Array, 0, gap.Json.Bytes.Count);
+        }
+        else if (gap.IsList ? isListRaw : areArraysRaw)
         {
             WriteNumbers(gap.IsList ? gap.Numbers.WithNansOfJson() : gap.Numbers);
         }
@@ -88,6 +113,7 @@ private void WriteFurtherNumbers(Payload numbers, bool isList, int depth)
     }
 
     _itemsInGaps += numbers.Count;
+    _itemsInArrays += isList ? 0 : numbers.Count;
     _gaps = _gaps ?? new List<Gap>();
     _gaps.Add(new Gap
     {
@@ -105,4 +131,5 @@ private struct Gap
     public int Depth;
     public Payload Numbers;
     public bool IsList;
+    public JsonWriter Json; // Set if the numbers are already written.
 }

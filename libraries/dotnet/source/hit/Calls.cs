@@ -6,6 +6,16 @@ private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] a
         IsTyped = Target<T>.IsTyped, Binding = binding, MayBorrow = !isAsync,
     };
     request.AddArguments(arguments);
+    if (binding != null || request.HasManyItemsInArrays)
+    {
+        _isCatalogOnlyForLists = false;
+    }
+    else if (_isCatalogOnlyForLists || (request.WantsCatalog && _catalog == null))
+    {
+        _isCatalogOnlyForLists = true;
+        request.WriteArraysAsJson();
+    }
+
     var catalog = request.WantsCatalog ? KnownCatalog() : _catalog ?? Catalog.None;
     if (catalog != null)
     {

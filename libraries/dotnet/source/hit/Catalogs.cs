@@ -5,6 +5,9 @@ private static readonly ConcurrentDictionary<string, Catalog> Catalogs = new Con
 
 private volatile Catalog _catalog;
 
+// Small arrays travel raw once the signatures are known, but a raw array is read later, and fits no tuple. A long list must not cause that change.
+private volatile bool _isCatalogOnlyForLists;
+
 // Returns null unless this Hit or an earlier one has asked for it.
 private Catalog KnownCatalog()
 {
@@ -59,6 +62,7 @@ private async Task<Catalog> AskCatalogAsync(bool withAnnotations, bool isAsync, 
 {
     var request = new RequestWriter(this, "do", "list", null) { Token = token };
     request.AcceptTypes(withAnnotations);
+    _isCatalogOnlyForLists = false;
     return Remember(await ExchangeAsync(request, isAsync).ConfigureAwait(false));
 }
 
