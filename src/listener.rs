@@ -91,8 +91,12 @@ pub fn listen(
     }
     let mut listener = Listener::new(options, dir, context, socket, predecessor)?;
     listener.reloads = Some(Reloads::new(options, read));
+    let command = match &options.command[..] {
+        [] => None,
+        words => Some(Command::start(words, &[], stop)?),
+    };
     listener.report_ready();
-    run(listener, options, stop, replace)
+    run(listener, command, stop, replace)
 }
 
 /// Creates the socket or inherits it from the service manager. From then on, clients can connect and wait to be
@@ -120,21 +124,17 @@ pub fn listen_on(
         listener.reload();
         phase
     };
-    run(listener, options, stop, on_hangup).map(drop)
+    run(listener, None, stop, on_hangup).map(drop)
 }
 
 fn run(
     mut listener: Listener<'_>,
-    options: &ListenOptions,
+    mut command: Option<Command>,
     stop: &Stop,
     on_hangup: fn(Phase, &mut Listener<'_>) -> Phase,
 ) -> Result<Option<Exit>, Failure> {
     let waker = Waker::new()?;
     stop.register(&waker);
-    let mut command = match &options.command[..] {
-        [] => None,
-        words => Some(Command::start(words, &[], stop)?),
-    };
     let mut phase = Phase::Serving;
     loop {
         let exit = command.as_mut().and_then(|command| command.turn(stop));

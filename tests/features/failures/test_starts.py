@@ -73,6 +73,7 @@ def is_busy(frames: bytes) -> bool:
         "serve --listen app.sock --crashes /dev/null/crashes -- cat",
         "serve --listen app.sock -- false",
         "listen app.sock --layout typo.yaml",
+        "listen app.sock -- ./missing",
         "client --listen app.sock --wait never",
     ],
 )
