@@ -325,7 +325,8 @@ def _announce_thread(slot: str) -> None:
     number = slot.partition("/")[2]
     if _memory is not None and number.isdecimal() and int(number):
         try:  # Every Hit runs this, and `suppress` would double the cost.
-            os.pwrite(_memory, struct.pack("=Q", threading.get_ident()), int(number) * _SLOT_BYTES + _THREAD_AT)
+            if os.pread(_memory, len(_MEMORY_MARK), 0) == _MEMORY_MARK:  # If a library closed it, a file may have its number now.
+                os.pwrite(_memory, struct.pack("=Q", threading.get_ident()), int(number) * _SLOT_BYTES + _THREAD_AT)
         except (OSError, OverflowError):
             pass
 

@@ -250,9 +250,11 @@ fn find(system: &System, crashed: &Crashed<'_>) -> Result<(Place, PathBuf), Stri
         (Naming::WithPid(_), true) => place.with_pid(pid, allowance.started_at),
         // The kernel may have given up halfway, on a full disk for example. But gcore uses the same name.
         (Naming::WithPid(_), false) if allowance.limit.current != Some(0) => place.with_pid(pid, recently),
-        _ => None,
+        (_, false) => None,
+        // The server may have changed its directory, and then a recent file with this name is the user's.
+        (_, true) => place.newest(pid, recently).filter(|path| !is_taken(path)),
     };
-    match found.or_else(|| place.newest(pid, recently).filter(|_| crashed.has_core_file)) {
+    match found {
         Some(path) => Ok((place, path)),
         None if matches!(naming, Naming::Fixed(_)) && is_taken(&dir.join(pattern)) => Err(format!(
             "cannot write a core file: {} has its name; rename that, or run the server in another directory",
