@@ -112,15 +112,15 @@ fn changes_of_access(now: &ListenOptions, wanted: &ListenOptions) -> Vec<String>
         ("new address or keys for", changed),
     ];
     let hosts = hosts.iter().filter(|(_, names)| !names.is_empty());
-    let mut changes: Vec<String> = hosts.map(|(what, names)| format!("{what} {}", fold(names))).collect();
+    let mut notes: Vec<String> = hosts.map(|(what, names)| format!("{what} {}", fold(names))).collect();
     if now.others.listings() != wanted.others.listings() {
-        changes.push("the srv entries have changed".to_owned());
+        notes.push("the srv entries have changed".to_owned());
     }
     if now.tls.is_some() && now.guests != wanted.guests {
-        changes.push("the guests have changed".to_owned());
+        notes.push("the guests have changed".to_owned());
     }
-    changes.extend(key_change(now, wanted));
-    changes
+    notes.extend(key_change(now, wanted));
+    notes
 }
 
 fn key_change(now: &ListenOptions, wanted: &ListenOptions) -> Option<String> {

@@ -192,6 +192,7 @@ pub struct Standing {
 
 /// ANSWER: the result of a request, or a report that it is not finished.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of a message")]
 pub struct Answer {
     /// Id of the broadcast.
     #[n(0)]

@@ -16,6 +16,7 @@ use crate::protocol::mutation::{Bug, is_planted};
 /// message depends on `why` keeping the most useful answer. If the last answer always won, a client whose key had
 /// reached its limit on the only host with the pool would be told by its own broker that no worker serves that pool.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Wait {
     /// If the client starts over, its earlier waits count, too.
     began_at: Moment,

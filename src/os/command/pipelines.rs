@@ -194,7 +194,12 @@ mod tests {
             program(4, Some("c"), &["d"]),
             program(5, Some("d"), &["c", "d"]),
         ];
-        let pids = |reader| Vec::from_iter(writers_of(reader, &all).iter().map(|writer| writer.pid));
+        let pids = |reader| {
+            writers_of(reader, &all)
+                .iter()
+                .map(|writer| writer.pid)
+                .collect::<Vec<_>>()
+        };
         let expected: [&[u32]; 5] = [&[], &[1], &[2, 1], &[5], &[4]];
         assert_eq!(all.each_ref().map(pids), expected);
     }

@@ -75,7 +75,9 @@ fn replacing_a_key_needs_no_signal_for_listeners_and_loses_no_hit() {
         beta.entry("beta", &at[1]),
         web.key
     );
-    [&alpha, &beta, &web].iter().for_each(|machine| machine.receive(&first));
+    for machine in [&alpha, &beta, &web] {
+        machine.receive(&first);
+    }
     alpha.host.start_worker(&["--pool", "far"]);
     beta.host.start_worker(&[]);
     alpha.sh(&format!("zhit ping --wait-ready {LONG} --workers 2")).code(0);
@@ -129,7 +131,9 @@ fn replacing_a_key_needs_no_signal_for_listeners_and_loses_no_hit() {
 
         let new = beta.sh("zhit keygen --out new").code(0).text().trim_end().to_owned();
         let both = first.replace(&beta.key, &format!("[{new}, {}]", beta.key));
-        [&alpha, &beta, &web].iter().for_each(|machine| machine.receive(&both));
+        for machine in [&alpha, &beta, &web] {
+            machine.receive(&both);
+        }
         reload(&alpha);
         of_guest.wait_for_stderr("new address or keys for beta");
         keep_going("Hits while both keys are listed");
@@ -149,7 +153,9 @@ fn replacing_a_key_needs_no_signal_for_listeners_and_loses_no_hit() {
         beta.host.wait_for("the new worker", |pong| pong.workers.len() == 3);
         beta.host.take_first_worker().end_by(Signal::TERM).code(0);
         let last = first.replace(&beta.key, &new);
-        [&alpha, &beta, &web].iter().for_each(|machine| machine.receive(&last));
+        for machine in [&alpha, &beta, &web] {
+            machine.receive(&last);
+        }
         reload(&alpha);
         eventually("the guest's second change", || {
             (of_guest.times_said("keys for beta") == 2).then_some(())
@@ -161,7 +167,9 @@ fn replacing_a_key_needs_no_signal_for_listeners_and_loses_no_hit() {
     for listener in others.into_iter().chain([of_guest]) {
         listener.end_by(Signal::TERM).code(0);
     }
-    [alpha, beta, web].into_iter().for_each(|machine| machine.host.stop());
+    for machine in [alpha, beta, web] {
+        machine.host.stop();
+    }
 }
 
 #[test(wide("real time"))]
@@ -186,9 +194,9 @@ fn a_guests_listener_follows_the_hosts_that_are_added_replaced_and_retired_but_n
         machine.host.wait_for_slots(8);
     };
     let reload = "zhit reload --all --layout-only --strict";
-    [&alpha, &web]
-        .iter()
-        .for_each(|machine| machine.receive(&layout(&[&entries[0]])));
+    for machine in [&alpha, &web] {
+        machine.receive(&layout(&[&entries[0]]));
+    }
     start(&mut alpha);
     let mut listener = listen(&web, "web.sock");
     let mut running = connect(&web, "web.sock");
@@ -214,9 +222,9 @@ fn a_guests_listener_follows_the_hosts_that_are_added_replaced_and_retired_but_n
         assert_eq!(text(connect(&web, "web.sock").ask(b"x")), "alpha");
     }
 
-    [&alpha, &beta, &web]
-        .iter()
-        .for_each(|machine| machine.receive(&layout(&[&entries[0], &entries[1]])));
+    for machine in [&alpha, &beta, &web] {
+        machine.receive(&layout(&[&entries[0], &entries[1]]));
+    }
     start(&mut beta);
     alpha.sh(reload).code(0).quiet();
     listener.wait_for_stderr("added beta");
@@ -225,9 +233,9 @@ fn a_guests_listener_follows_the_hosts_that_are_added_replaced_and_retired_but_n
     alpha.sh("zhit drain beta --strict").code(0);
     beta.host.stop();
     let replaced = layout(&[&entries[0], &entries[2]]);
-    [&alpha, &next_beta, &web]
-        .iter()
-        .for_each(|machine| machine.receive(&replaced));
+    for machine in [&alpha, &next_beta, &web] {
+        machine.receive(&replaced);
+    }
     start(&mut next_beta);
     alpha.sh(reload).code(0).quiet();
     listener.wait_for_stderr("new address or keys for beta");
@@ -237,9 +245,9 @@ fn a_guests_listener_follows_the_hosts_that_are_added_replaced_and_retired_but_n
 
     next_beta.sh("zhit drain alpha --strict").code(0);
     alpha.host.stop();
-    [&next_beta, &web]
-        .iter()
-        .for_each(|machine| machine.receive(&layout(&[&entries[2]])));
+    for machine in [&next_beta, &web] {
+        machine.receive(&layout(&[&entries[2]]));
+    }
     next_beta.sh(reload).code(0).quiet();
     listener.wait_for_stderr("removed alpha");
     is_served_by("beta");

@@ -1,10 +1,11 @@
 //! When a pool is full, callers wait in their listener and take slots as the slots offer themselves (rule O7).
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::Signal;
 use support::host::{AMPLE, eventually, wait_until_asleep};
 use support::site::{Client, SocketHost, listen, server, text};
+use zhit::os::clock;
 use zhit_core::protocol::message::Pong;
 
 use super::offers::leases;
@@ -53,8 +54,10 @@ fn a_caller_hears_that_the_pool_is_full_even_if_its_listener_is_late() {
     late.send(b"t");
     wait_for_waiting(&site, 3);
     site.listener.signal(Signal::STOP);
-    let stopped_at = Instant::now();
-    eventually("the end of the wait", || (stopped_at.elapsed() > WAIT).then_some(()));
+    let stopped_at = clock::now();
+    eventually("the end of the wait", || {
+        (clock::now().since(stopped_at) > WAIT).then_some(())
+    });
     site.listener.signal(Signal::CONT);
     let over = late.over();
     assert!(over.code == 5 && over.text.contains("1 of 1 are leased"), "{over:?}");
