@@ -757,10 +757,8 @@ impl Session {
         let silence_max = self.config.silence_max();
         let silent = self.silence.length(now);
         match &self.phase {
-            // A process that has fallen behind still asks once. Otherwise it would blame a broker that it never tried.
-            Phase::Asking(asking) if asking.wait.is_untried() => {}
             Phase::Asking(asking) if asking.waits_until(&self.config).is_some_and(|until| until <= now) => {
-                self.stop_waiting(now);
+                self.on_end_of_wait(now);
             }
             Phase::Asking(asking) if asking.opens.sent().is_some() => match asking.opens.step() {
                 Step::Waiting if silent >= silence_max => self.on_route_lost(now),
@@ -808,6 +806,17 @@ impl Session {
             asking.opens.on_turned_away();
         }
         self.stop_waiting(now);
+    }
+
+    /// A process that has fallen behind still gets one turn to ask. Otherwise it would blame a broker that it never
+    /// tried. It gets no second one, because a client that is pausing sends nothing, and its wait would never end.
+    fn on_end_of_wait(&mut self, now: Moment) {
+        match &mut self.phase {
+            Phase::Asking(asking) if asking.wait.is_untried() && self.numbers.slots_ended() == 0 => {
+                asking.wait.on_asked();
+            }
+            _ => self.stop_waiting(now),
+        }
     }
 
     /// Ends the wait for a slot. If a broker may have leased a slot, the client must first withdraw its OPEN (rule O6).

@@ -100,6 +100,13 @@ fn one_fault_breaks_no_promise() {
     leniency::check(&search_all(1));
 }
 
+/// The client wakes up after its wait, and has lost two slots, so it pauses before it would ask again.
+#[test]
+fn a_wait_ends_even_if_the_client_does_not_ask_again() {
+    let plan = "deadlines KillServer@2 PauseClient(Long)@14";
+    replay(&plan.parse().unwrap());
+}
+
 /// One host has lost its worker, and the other has vanished when the client turns to it for a last attempt.
 #[test]
 fn a_client_may_give_up_after_a_last_attempt_at_a_host_that_is_gone() {

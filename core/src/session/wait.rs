@@ -52,7 +52,7 @@ impl Wait {
         &self.why
     }
 
-    /// Whether the client has neither asked for a slot nor had one.
+    /// Whether the client has neither asked for a slot nor heard from a broker during this wait.
     pub(super) fn is_untried(&self) -> bool {
         !self.has_asked && self.why == NoSlot::Unknown
     }
