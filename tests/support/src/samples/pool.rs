@@ -245,6 +245,17 @@ fn broadcasts() -> Vec<Sample> {
             }),
         ),
         sample(
+            "ANSWER.from-command",
+            Message::Answer(Answer {
+                id,
+                member,
+                path: path(),
+                status: Some(Status::Ok),
+                is_from_command: true,
+                ..Answer::default()
+            }),
+        ),
+        sample(
             "ANSWER.failed-servers",
             Message::Answer(Answer {
                 id,
