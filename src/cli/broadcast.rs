@@ -238,7 +238,7 @@ fn question(args: &BroadcastArgs, format: ReportFormat) -> Result<(Question, Opt
         [request] => Some(request.clone().into_vec()),
         [_, second, ..] => {
             let second = quoted(&second.to_string_lossy());
-            return Err(format!("unexpected argument {second}: {ONE_REQUEST}"));
+            return Err(format!("unexpected argument {second} found\n\n  tip: {ONE_REQUEST}"));
         }
     };
     if args.encoded_call {
