@@ -119,7 +119,10 @@ impl Omitted {
     /// Adds the command's layout file, which no reloaded process on this `host` reads. `theirs` is the broker's file.
     pub(crate) fn add_unread_layout(&mut self, file: &Path, host: &str, theirs: Option<&Path>) {
         let advice = match theirs {
-            Some(theirs) => format!("copy it to {}, and reload again", shell::quote(theirs)),
+            Some(theirs) => format!(
+                "they read {}, so make your change there, and reload again",
+                shell::quote(theirs)
+            ),
             None => "restart them with this --layout".to_owned(),
         };
         let file = file.display().to_string();

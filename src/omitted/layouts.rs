@@ -46,6 +46,23 @@ impl Layouts {
         self.admitted.insert(layout, admitted);
     }
 
+    /// Whether the change from one known layout to another removes a key.
+    pub(crate) fn removes_key(&self, before: LayoutDigest, after: LayoutDigest) -> bool {
+        !self.keys_removed_by(&before, &after).is_empty()
+    }
+
+    fn keys_removed_by(&self, before: &LayoutDigest, after: &LayoutDigest) -> Vec<&[u8]> {
+        let (Some(before), Some(after)) = (self.admitted.get(before), self.admitted.get(after)) else {
+            return Vec::new();
+        };
+        let kept: BTreeSet<&[u8]> = after.iter().flat_map(keys_of).collect();
+        before
+            .iter()
+            .flat_map(keys_of)
+            .filter(|key| !kept.contains(key))
+            .collect()
+    }
+
     /// Adds each host that differs from the others to `omitted`, for its most serious difference. `has_keys` is set if
     /// the cluster uses keys.
     pub(crate) fn compare(&self, has_keys: bool, omitted: &mut Omitted) -> OldKeys {
@@ -68,11 +85,8 @@ impl Layouts {
         let mut removed = BTreeMap::new();
         let mut seen = BTreeSet::new();
         for Change { host, before, after } in &self.changes {
-            if seen.insert((before, after))
-                && let (Some(before), Some(after)) = (self.admitted.get(before), self.admitted.get(after))
-            {
-                let kept: BTreeSet<&[u8]> = after.iter().flat_map(keys_of).collect();
-                for key in before.iter().flat_map(keys_of).filter(|key| !kept.contains(key)) {
+            if seen.insert((before, after)) {
+                for key in self.keys_removed_by(before, after) {
                     removed.entry(key).or_insert(host.as_str());
                 }
             }
@@ -95,7 +109,7 @@ impl Layouts {
                 let hosts = names(&group);
                 let why = format!(
                     "a key of {} still works on {}, although this reload removed it on {}; copy the new layout to {1}, and \
-                     reload again",
+                     reload again with --strict",
                     fold(&owners),
                     fold(&hosts),
                     fold(&removers)

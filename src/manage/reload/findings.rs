@@ -12,7 +12,7 @@ use crate::inspect::query::troubles::listener_notes;
 use crate::layout::{Tracker, read_file};
 use crate::manage::ReloadOptions;
 use crate::manage::orders::{HostConnection, has_worker, private_pools, require_nothing_omitted};
-use crate::omitted::{Layouts, OldKeys, Omitted};
+use crate::omitted::{Layouts, OldKeys, Omitted, What};
 use crate::runtime::{RuntimePath, layout_of_broker};
 use crate::term::exit::{ExitError, Failure};
 use crate::term::{fold, note};
@@ -124,8 +124,34 @@ impl<'a> Findings<'a> {
             && let Some(after) = self.record_layout(&pong, inventory)
         {
             self.layouts.add_change(host.name, before, after);
+            if self.layouts.removes_key(before, after) {
+                self.check_other_files(host.name, processes, report);
+            }
         }
         Ok(())
+    }
+
+    /// The hosts are compared by their brokers, but a listener or worker admits keys by its own layout file.
+    fn check_other_files(&mut self, host: &str, processes: &[Reloaded], report: &mut Report) {
+        let broker = processes.iter().find(|process| process.pool.is_empty());
+        let Some(of_broker) = broker.and_then(|broker| broker.text) else {
+            return;
+        };
+        let reads_other = |process: &&Reloaded| process.text.is_some_and(|text| text != of_broker);
+        let others: Vec<&str> = processes
+            .iter()
+            .filter(reads_other)
+            .map(|process| &*process.process)
+            .collect();
+        if !others.is_empty() {
+            let hosts = [host.to_owned()];
+            let why = format!(
+                "a removed key may still work on {host}, where the broker's layout is not that of {}; remove it there too",
+                others.join(", ")
+            );
+            self.omitted.add(What::Host, &hosts, why);
+            report.doubt_keys(&hosts);
+        }
     }
 
     fn add_private_pool(

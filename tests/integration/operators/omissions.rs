@@ -298,6 +298,26 @@ fn a_host_that_missed_a_change_is_named_and_a_missed_revocation_fails() {
 }
 
 #[test(wide("real time"))]
+fn a_revocation_names_a_listener_that_reads_another_file() {
+    let site = Site::start();
+    let alpha = &site.on("alpha").host;
+    let [socket, copy] = ["web.sock", "new.yaml"].map(|name| alpha.room().join(name));
+    let words = ["listen", socket.to_str().unwrap(), "--layout", copy.to_str().unwrap()];
+    let listener = alpha.zhit(&words).start();
+    alpha.wait_for("the listener's heartbeat", |pong| {
+        pong.state.iter().any(|state| !state.listeners.is_empty())
+    });
+    for name in NAMES {
+        site.on(name).receive(&site.layout().replace("  web: ", "# web: "));
+    }
+    let reload = site.on("ann").sh("zhit reload --all --layout-only --strict --json");
+    let reload = reload.code(3).says("a removed key may still work on alpha");
+    assert_eq!(summary(&reload)["old_keys"], serde_json::json!(["alpha"]));
+    listener.end_by(Signal::TERM).code(0);
+    site.stop();
+}
+
+#[test(wide("real time"))]
 fn a_strict_reload_waits_for_trials_and_does_not_accept_a_pending_restart() {
     let mut alpha = Machine::new("alpha");
     let server = support::site::server();
