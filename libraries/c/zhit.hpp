@@ -2963,7 +2963,9 @@ template <class R> using answers = std::map<std::string, std::conditional_t<std:
 
 /** zhit::ask_all<R> throws this unless the method returned in every server. Its `name` is "Incomplete". */
 template <class R = void> struct incomplete : error {
-    using error::error;
+    incomplete(const std::string &message, answers<R> arrived, std::map<std::string, std::string> reasons)
+        : error("Incomplete", message), values(std::move(arrived)), failed(std::move(reasons)) {
+    }
     answers<R> values;                         /* of the servers in which it did return */
     std::map<std::string, std::string> failed; /* the reason for each process, worker or host that failed */
 };
@@ -3197,7 +3199,7 @@ inline std::string describe_failures(const std::string &method, size_t returned,
         if (named == failures_named_max) {
             return text + ", and " + std::to_string(failed.size() - named) + " more";
         }
-        text += (named++ == 0 ? ", but not in " : ", ") + name + " (" + why + ")";
+        text.append(named++ == 0 ? ", but not in " : ", ").append(name).append(" (").append(why).append(")");
     }
     return text;
 }
@@ -3236,10 +3238,8 @@ template <class R = void, class... A> answers<R> ask_all(const std::string &meth
     if (failed.empty()) {
         return values;
     }
-    incomplete<R> thrown("Incomplete", detail::describe_failures(method, values.size(), failed));
-    thrown.values = std::move(values);
-    thrown.failed = std::move(failed);
-    throw thrown;
+    std::string message = detail::describe_failures(method, values.size(), failed);
+    throw incomplete<R>(message, std::move(values), std::move(failed));
 }
 
 } // namespace zhit

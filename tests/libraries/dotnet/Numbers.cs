@@ -55,7 +55,8 @@ internal static class Numbers
         Thrown<Zhit.Raised>(() => hit.Call("bytes", new List<byte>(new byte[5000])));
         doubles[0] = double.NaN;
         Check(!hit.Call<bool>("is_negative", doubles) && double.IsNaN(doubles[0]), "the sign of NaN");
-        Check(hit.Call<float>("middle", new[] { 1f, 2f, 3f }) == 2f, "a small array as a tuple, after long lists");
+        var point = new[] { 1f, 2f, 3f };
+        Check(hit.Call<float>("middle", point) == 2f, "a small array as a tuple, after long lists");
     }
 
     private static void SlicesAndListsAreNotCopied(Zhit hit)
@@ -99,13 +100,14 @@ internal static class Numbers
         Same(doubles.Result, Doubles());
         Same(bytes.Result, new byte[Many]);
         var chunks = Enumerable.Range(1, 3).Select(number => new ArraySegment<byte>(buffer, 0, buffer[0] = (byte)number));
-        Same(hit.Call<byte[][]>("chunks", chunks).Select(chunk => (int)chunk[0]), new[] { 1, 2, 3 });
+        Same(hit.Call<byte[][]>("chunks", chunks).Select(chunk => (int)chunk[0]), Enumerable.Range(1, 3));
     }
 
     // An array is converted in bulk, and each of its items alone is not. Both must agree.
     private static void ResultsAreNarrowedExactly(Zhit hit)
     {
-        var edges = new[] { 7, 8, 15, 16, 24, 31, 32, 53, 63 }.SelectMany(bits => new[] { -1L, 0, 1 }.Select(step => (1L << bits) + step));
+        var widths = new[] { 7, 8, 15, 16, 24, 31, 32, 53, 63 };
+        var edges = widths.SelectMany(bits => new[] { -1L, 0, 1 }.Select(step => (1L << bits) + step));
         var numbers = edges.SelectMany(edge => new[] { edge, unchecked(-edge) }).ToList();
         foreach (var number in numbers)
         {
