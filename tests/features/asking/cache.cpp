@@ -21,7 +21,7 @@ struct Outcome {
 struct Locked : std::exception {};
 
 std::mutex mutex;
-std::vector<std::string> cache = {"tiles/1", "tiles/2", "fonts/1"};
+std::vector<std::string> cache;
 
 std::string own_file(const std::string &name) {
     return name + "-" + std::to_string(getpid());
@@ -72,6 +72,7 @@ const zhit_method rows[] = {{"in_c()", in_c}, {nullptr, nullptr}};
 } // namespace
 
 int main() {
+    cache = {"tiles/1", "tiles/2", "fonts/1"};
     std::ofstream(own_file("server")) << getenv("ZHIT_HOST");
     zhit::server server;
     server.options.broadcasts = rows;
