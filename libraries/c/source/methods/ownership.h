@@ -109,10 +109,11 @@ static inline void zhitm_check_new_handle_(zhit_call *call) {
         zhitm_fail_(call, ZHITM_TYPE_ERROR_,
                     "a job or broadcast cannot return a handle; call it in a page. The method has run");
     } else if (all->held > ZHIT_HANDLES_MAX) {
-        zhitm_fail_(
-            call, ZHITM_VALUE_ERROR_,
-            "a page holds at most %d handles and generators (ZHIT_HANDLES_MAX); release some. The method has run",
-            ZHIT_HANDLES_MAX);
+        /* Needed by: released .NET clients, which look for " handles; release some" to add their own advice. */
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_,
+                    "a page holds at most %d handles; release some. Generators count too (ZHIT_HANDLES_MAX). The "
+                    "method has run",
+                    ZHIT_HANDLES_MAX);
     } else if (all->objects.count > ZHIT_OBJECTS_MAX) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
                     "a page keeps at most %d objects alive (ZHIT_OBJECTS_MAX), including the parents of its handles; "
