@@ -20,6 +20,9 @@ use crate::os::family::started_by;
 /// program has exited.
 const COMMAND_STOPS_WITHIN: Duration = Duration::from_secs(10);
 
+/// How long a command without a handler may take to die of SIGTERM. If it lives longer, it ignores or awaits the signal.
+const COMMAND_DIES_WITHIN: Duration = Duration::from_secs(1);
+
 /// How long a program that handles SIGTERM keeps its reader, even if the command has used up all the time.
 const CLEAN_UP_MIN: Duration = Duration::from_secs(1);
 
@@ -35,12 +38,14 @@ pub(super) struct Descendants {
     pipelines: Pipelines,
     /// If so, it may forward the signal to its programs.
     command_handles_term: bool,
+    /// From then on, a command that still runs has survived the signal. `None` once that is known.
+    survives_at: Option<Moment>,
     stop_at: Moment,
 }
 
 impl Descendants {
     /// Call this before signalling the command. Once it has exited, nothing shows whose children they were, and its
-    /// trap may already have stopped the first half of a pipeline.
+    /// death may already have ended a reader's input.
     pub(super) fn of(command: u32) -> Self {
         let mut descendants = Self {
             selection: Selection::of(command),
@@ -48,16 +53,31 @@ impl Descendants {
             others: Vec::new(),
             pipelines: Pipelines::default(),
             command_handles_term: handles_term(command),
+            survives_at: Some(clock::now() + COMMAND_DIES_WITHIN),
             stop_at: clock::now() + COMMAND_STOPS_WITHIN,
         };
         descendants.choose(started_by(command));
+        if descendants.command_handles_term {
+            descendants.on_command_survived();
+        }
         descendants
     }
 
     /// Call this while the command is still running. Returns whether it has had its time.
     pub(super) fn turn(&mut self) -> bool {
-        self.pipelines.close_inputs();
-        clock::now() >= self.stop_at
+        let now = clock::now();
+        if self.survives_at.is_some_and(|at| now >= at) {
+            self.on_command_survived();
+        }
+        now >= self.stop_at
+    }
+
+    /// The signal has cut no pipe short, so the command's pipelines are its own business until [`stop`](Self::stop).
+    /// It may be waiting for one to finish, or close one on purpose, and an input that we kept open would prevent both.
+    fn on_command_survived(&mut self) {
+        self.survives_at = None;
+        self.pipelines = Pipelines::default();
+        self.selection.forget_cut_pipes();
     }
 
     /// Sends SIGTERM to those that still run, and to the processes that they have started since. Once `is_hurried`, it

@@ -64,7 +64,7 @@ impl Pipelines {
     }
 
     /// Closes each input whose readers have exited, or have had their time to react.
-    pub(super) fn close_inputs(&mut self) {
+    fn close_inputs(&mut self) {
         let now = clock::now();
         let needs_input = |stage: &&Stage| {
             stage.program.input.is_some()

@@ -50,6 +50,11 @@ impl Selection {
         chosen
     }
 
+    /// For when their writers keep running for now. The next choice adds the pipes of those that have not finished.
+    pub(super) fn forget_cut_pipes(&mut self) {
+        self.cut.clear();
+    }
+
     /// The processes that read the command's output, as after `exec > >(tee log)`, and their descendants.
     pub(super) fn loggers_among(&self, programs: &[Program]) -> BTreeSet<u32> {
         let readers = programs

@@ -184,16 +184,51 @@ fn a_loader_under_timeout_is_stopped_with_its_writer() {
     }
 }
 
-/// The trap gives the loader ample time to see an end of input.
+/// Loses the Hit of a script once it has created `started`, and then creates `go`. Returns what `output` contains in
+/// the end.
+fn output_after_loss(script: &str) -> String {
+    let mut host = Host::serving(1, &[]);
+    let mut holder = hold(&host, script);
+    host.wait_for_file("started");
+    host.take_worker().end_by(Signal::KILL);
+    holder.wait_for_stderr("the Hit was lost");
+    host.make_file("go");
+    holder.wait().code(6);
+    std::fs::read_to_string(host.room().join("output")).unwrap_or_default()
+}
+
+/// Writes nothing until its input ends, as a compressor does.
+const SORT: &str = "sh -c 'read -r row; echo >$ROOM/started; sort' >$ROOM/output";
+
+/// Writes its last row after the loss.
+const SLOW_EXPORT: &str = "{ echo head; until [ -e $ROOM/go ]; do sleep 0.02; done; echo row; }";
+
+#[test]
+fn a_script_with_a_trap_finishes_its_running_pipeline() {
+    let script = format!("trap 'is_stopping=1' TERM; {SLOW_EXPORT} | {SORT}");
+    assert_eq!(output_after_loss(&script), "row\n");
+}
+
+#[test]
+fn a_trap_can_close_a_pipe_and_wait_for_its_reader() {
+    let script = format!(
+        "exec 3> >({SORT}); reader=$!; trap 'echo row >&3; exec 3>&-; wait $reader; exit' TERM; \
+         echo head >&3; while :; do sleep 0.02; done"
+    );
+    assert_eq!(output_after_loss(&script), "row\n");
+}
+
 #[test(wide("real time"))]
-fn a_loader_sees_no_end_of_input_when_a_trap_stops_its_writer() {
-    let trap = "trap 'kill $(jobs -p); sleep 0.5; exit' TERM";
-    for script in [
-        format!("{trap}; {EXPORT} | sh $ROOM/load & wait"),
-        format!("{trap}; mkfifo $ROOM/fifo; sh $ROOM/load <$ROOM/fifo & disown; {EXPORT} >$ROOM/fifo & wait"),
-    ] {
-        assert!(!commits(&script, ""), "{script}");
-    }
+fn a_script_that_ignores_sigterm_finishes_its_running_pipeline() {
+    let script = format!("trap '' TERM; {SLOW_EXPORT} | env --default-signal {SORT}");
+    assert_eq!(output_after_loss(&script), "row\n");
+}
+
+/// The script does not stop the pipeline, so the client does that after the script has exited.
+#[test]
+fn a_pipeline_that_a_trap_leaves_behind_is_stopped_as_a_whole() {
+    let script = format!("trap exit TERM; {EXPORT} | timeout 1000 sh $ROOM/load & wait");
+    assert!(!commits(&script, ""));
 }
 
 /// The reference states these limits. They also show that the loader of these tests can commit.
