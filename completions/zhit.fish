@@ -99,7 +99,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l max-hits -d 'Replac
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l kill-after -d 'If each process has one slot: kill it this long after a deadline, losing its Hit [default: 500ms]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l access-log -d 'Log each request as a line of JSON; - means stdout' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record -d 'Record the requests and replies of each Hit in this directory, for zhit client --replay' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-failed -d 'Like --record, but keep only Hits that were lost or had a failed request' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-failed -d 'Record each failed Hit, for zhit client --replay' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l record-max -d 'Largest input that a recording keeps in full [default: 64MiB]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l crashes -d 'Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l allow-read -d 'Let the sandbox read and run this file, or anything under this directory' -r -F
@@ -323,7 +323,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand serve" -l max-hits -d 'Replace
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l kill-after -d 'If each process has one slot: kill it this long after a deadline, losing its Hit [default: 500ms]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l access-log -d 'Log each request as a line of JSON; - means stdout' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record -d 'Record the requests and replies of each Hit in this directory, for zhit client --replay' -r -F
-complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-failed -d 'Like --record, but keep only Hits that were lost or had a failed request' -r -F
+complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-failed -d 'Record each failed Hit, for zhit client --replay' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l record-max -d 'Largest input that a recording keeps in full [default: 64MiB]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l crashes -d 'Directory for reports about a server that crashes or hangs [default: crashes in the runtime directory]' -r -F
 complete -c zhit -n "__fish_zhit_using_subcommand serve" -l allow-read -d 'Let the sandbox read and run this file, or anything under this directory' -r -F

@@ -18,7 +18,8 @@ pub(super) fn log_notice(host: &str, notice: &Notice) {
             "host {host} is unreachable: its broker has not answered for {}",
             span(*silent)
         ),
-        Notice::OtherLayout => warn!(
+        // Every correct rollout causes this. `zhit reload` and `zhit ping` report a difference that lasts.
+        Notice::OtherLayout => info!(
             "host {host} has a different layout: that is normal until a reload has reached all hosts; otherwise compare the files"
         ),
         Notice::OtherCluster { own, other } => warn!(

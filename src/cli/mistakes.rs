@@ -98,6 +98,9 @@ const STOP_TIP: &str = "stop a worker or zhit serve with Ctrl-C or SIGTERM, and 
 
 const CALL_TIP: &str = "write a method's arguments as name=TEXT or name:=JSON, or without a name, as in :=-5";
 
+const ADDRESS_TIP: &str =
+    "zhit needs no address on one machine; for several, list them under hosts in the layout (see zhit help layout)";
+
 /// Replaces clap's advice on unknown arguments. Clap always suggests putting them after `--`, but
 /// `zhit client -- --misspelt` would send the flag as a request.
 pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
@@ -113,12 +116,33 @@ pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Erro
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     if let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand)
-        && name == "stop"
+        && let Some(tip) = command_tip(name)
     {
         error.remove(ContextKind::SuggestedSubcommand);
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![STOP_TIP.into()]));
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    if is_connect_with_handler(&error) {
+        let tip = format!("--connect names a server of yours, not a broker: {ADDRESS_TIP}");
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     pointing_to_short_help(error)
+}
+
+/// Advice about a command that other tools have.
+fn command_tip(name: &str) -> Option<&'static str> {
+    match name {
+        "start" => Some("start a server with zhit serve, or a program with zhit worker; both start the broker"),
+        "stop" => Some(STOP_TIP),
+        _ => None,
+    }
+}
+
+/// Whether `--connect` conflicts with a program or builtin, which suggests that it was meant for a broker's address.
+fn is_connect_with_handler(error: &clap::Error) -> bool {
+    let flags = [ContextKind::InvalidArg, ContextKind::PriorArg].map(|kind| error.get(kind));
+    let flags: String = flags.into_iter().flatten().map(ToString::to_string).collect();
+    let has_handler = flags.contains("CMD") || flags.contains("--builtin");
+    error.kind() == ErrorKind::ArgumentConflict && flags.contains("--connect") && has_handler
 }
 
 /// Whether the unknown flag is a single typo away from the one that clap suggests.
@@ -160,6 +184,14 @@ fn tip(words: &[OsString]) -> Option<String> {
         Some(CommandArgs::Client(_) | CommandArgs::Broadcast(_)) if is_call => CALL_TIP,
         _ if is_long_flag && name == "--config" => "zhit's configuration file is the layout: use --layout FILE",
         _ if is_long_flag && name == "--threads" && has_slots => "a worker's threads are called slots: use --slots N",
+        _ if is_long_flag && name == "--workers" && has_slots => {
+            "to serve several Hits at the same time, use --slots N, or --processes N for a server"
+        }
+        _ if is_long_flag && name == "--bind" && command_in(before).is_some_and(|command| command == "serve") => {
+            "name the socket for callers with --listen; a host's own address belongs in the layout (see zhit help layout)"
+        }
+        _ if is_long_flag && matches!(name, "--connect" | "--bind" | "--broker") => ADDRESS_TIP,
+        Some(CommandArgs::Broker(_)) if name.contains("://") => ADDRESS_TIP,
         Some(CommandArgs::Broker(_)) if name == "stop" => "to stop the broker, run zhit broker --stop",
         Some(CommandArgs::Broker(_)) if name == "--port" => {
             "a broker takes its port from its host's address in the layout; see zhit help layout"
@@ -266,8 +298,11 @@ fn misplaced_program(words: &[OsString], at: usize) -> Option<String> {
     }
     // If `--` follows, the program comes after it, and the unknown word is a different mistake.
     let has_dashes = words[at..].contains(&"--".into());
-    let corrected = with_dashes(words, at);
+    let mut corrected = with_dashes(words, at);
     if !has_dashes && Cli::try_parse_from(&corrected).is_ok() {
+        if is_command_line(&words[at..]) {
+            corrected.splice(at..=at, ["--", "sh", "-c"].map(OsString::from));
+        }
         return Some(format!("put -- before the program: {}", join(&corrected)));
     }
     let has_socket = words[..at]
@@ -277,6 +312,11 @@ fn misplaced_program(words: &[OsString], at: usize) -> Option<String> {
         "name the socket with --listen, and put the program last, after --: zhit serve --listen app.sock -- CMD"
             .to_owned()
     })
+}
+
+/// Whether these words are a whole command in quotes, such as `'sort -n'`, rather than a program and its arguments.
+fn is_command_line(words: &[OsString]) -> bool {
+    matches!(words, [only] if only.as_encoded_bytes().contains(&b' ') && !Path::new(only).exists())
 }
 
 /// The command line with `--` inserted before the word at this index.

@@ -23,6 +23,9 @@ use crate::worker::WorkerOptions;
 const LISTENER_FILES: usize = 32;
 const FILES_PER_CALLER: usize = 3;
 
+/// Flags that `zhit worker -h` lists. Here they make room for those that a server needs.
+const RARE_FLAGS: [&str; 3] = ["on_broadcast", "request_end", "reuse"];
+
 const TIMEOUT_SHORT_HELP: &str = "Deadline per request [default: the layout's, or 30s]";
 const TIMEOUT_HELP: &str = "Deadline for each request on this socket [default: the layout's, or 30s]";
 const TIMEOUT_DETAILS: &str = "A caller may choose another. In a private pool, a --timeout that you set is also the default for zhit \
@@ -96,9 +99,9 @@ impl HasSettings for ServeArgs {
     const ROLE: Role = Role::Serve;
 }
 
-/// Changes the help of the shared flags whose defaults differ here.
+/// Changes the help of the shared flags that are rare here, or whose defaults differ.
 fn with_own_defaults(flag: Arg) -> Arg {
-    if flag.get_id() == "on_broadcast" {
+    if RARE_FLAGS.contains(&flag.get_id().as_str()) {
         return flag.hide_short_help(true);
     }
     let help = match flag.get_id().as_str() {

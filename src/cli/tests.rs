@@ -116,6 +116,10 @@ fn each_short_help_has_at_most_50_lines_of_80_columns() {
         assert!(name == "help" || help.contains("--layout <FILE>"), "{help}");
         assert!(name == "help" || help.contains("-v, --verbose"), "{help}");
         assert!(name != "worker" || help.contains("--on-broadcast <TEXT>"), "{help}");
+        assert!(name != "broadcast" || help.contains("--call <"), "{help}");
+        for flag in ["--record-failed <DIR>", "--broadcast-to-server"] {
+            assert!(name != "serve" || help.contains(flag), "{help}");
+        }
         assert_eq!(help.contains("--max-waiting <N>"), matches!(name, "serve" | "listen"));
         assert_eq!(help.lines().find(|line| line.chars().count() > 80), None);
     }
@@ -400,6 +404,12 @@ fn a_duration_needs_a_unit() {
         assert!(error_of(line).contains("too short"), "{line}");
     }
     assert_eq!(client("zhit client --wait 0s x").hit.wait, Some(Duration::ZERO));
+}
+
+#[test]
+fn the_longest_deadline_is_given_in_days() {
+    let error = error_of("zhit client --timeout 366d x");
+    assert!(error.contains("the maximum is 365d"), "{error}");
 }
 
 #[test]

@@ -88,7 +88,10 @@ impl<const LEAST: u64, const MOST: u64, const OR_ZERO: bool> Time<LEAST, MOST, O
     fn within_bounds(span: Duration) -> Result<Duration, String> {
         let (least, most) = (Duration::from_millis(LEAST), Duration::from_millis(MOST));
         if span > most {
-            Err(format!("is too long: the maximum is {}h", most.as_secs() / 3600))
+            Err(match most.as_secs() / 3600 {
+                hours @ ..=24 => format!("is too long: the maximum is {hours}h"),
+                hours => format!("is too long: the maximum is {}d", hours / 24),
+            })
         } else if span < least && !(OR_ZERO && span.is_zero()) {
             let least = humantime::format_duration(least);
             Err(format!("is too short: the minimum is {least}"))

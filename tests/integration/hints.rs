@@ -28,6 +28,9 @@ fn an_unexpected_argument_gets_a_fitting_tip() {
         (&["--config=shop.yaml", "ping"], "use --layout FILE"),
         (&["worker", "--threads", "4"], "use --slots N"),
         (&["serve", "--threads=4", "--", "cat"], "use --slots N"),
+        (&["worker", "--workers", "4"], "use --slots N"),
+        (&["worker", "sort -n"], "worker -- sh -c 'sort -n'\n"),
+        (&["start"], "with zhit serve"),
         (&["client", "--pol", "a"], "'--pool'"),
         (&["worker", "--max-waiting=4"], "of zhit serve and zhit listen\n"),
         (&["listen", "--max-hits", "4"], "--max-hits is an option of zhit "),
@@ -65,6 +68,25 @@ fn an_unexpected_argument_gets_a_fitting_tip() {
     assert!(!error.contains("tip:"), "{error}");
     let error = usage_error(&host, &["worker", "--max-waiting", "4"]);
     assert!(!error.contains("--max-hits"), "{error}");
+}
+
+#[test]
+fn a_brokers_address_leads_to_the_layout() {
+    let host = Host::new();
+    for line in [
+        "broker --bind tcp://*:5555",
+        "broker tcp://*:5555",
+        "worker --broker tcp://localhost:5555 -- sort",
+        "worker --connect tcp://localhost:5555 -- sort",
+        "worker --builtin echo --connect localhost:5555",
+        "serve --bind=localhost:5555 -- ./app",
+        "client --connect tcp://localhost:5555 hello",
+        "broadcast --broker localhost:5555 hello",
+        "--connect localhost:5555 ping",
+    ] {
+        let error = usage_error(&host, &line.split(' ').collect::<Vec<_>>());
+        assert!(error.contains("see zhit help layout"), "{line}: {error}");
+    }
 }
 
 #[test]

@@ -58,6 +58,16 @@ impl Fleet {
         }
     }
 
+    /// Whether the latest version has yet to pass its trial.
+    pub const fn has_trial(&self) -> bool {
+        self.rollout.trial().is_some()
+    }
+
+    /// Whether the latest version has worked and needs no trial, or no further one.
+    pub const fn is_proven(&self) -> bool {
+        !self.has_trial() && self.rollout.latest().has_worked
+    }
+
     /// Whether the version on trial has started, but must keep running a little longer before it accepts its first Hit.
     pub fn is_settling(&self) -> bool {
         self.rollout.trial().is_some_and(Trial::is_untried)

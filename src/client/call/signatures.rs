@@ -8,6 +8,9 @@ use super::document::Value;
 /// These say no more than a missing annotation.
 const UNKNOWN: [&str; 2] = ["any", "generator<any>"];
 
+/// Follows the signature of a method whose output `--into` receives.
+const STREAMS: &str = " (streams its output)";
+
 /// The `types` of a reply to `list`. Whatever is missing or invalid there leaves a signature unchanged.
 #[derive(Default)]
 pub(super) struct Types<'a> {
@@ -62,7 +65,8 @@ impl<'a> Types<'a> {
             });
         let parameters = parameters.collect::<Vec<_>>().join(", ");
         let result = known_type(method, "result").map_or_else(String::new, |kind| format!(" -> {kind}"));
-        Some(format!("{full_name}({parameters}){result}"))
+        let output = if method.is_set("pieces") { STREAMS } else { "" };
+        Some(format!("{full_name}({parameters}){result}{output}"))
     }
 
     /// Finds a method in the class or its bases. If several bases offer one, only Python knows which it uses.

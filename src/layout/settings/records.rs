@@ -61,7 +61,9 @@ pub(super) fn declarations() -> Vec<Setting> {
             ),
         GROUP
             .setting("record_failed", Change::Restart, value::<PathBuf>("DIR", |all| &mut all.records.record_failed))
-            .help("Like --record, but keep only Hits that were lost or had a failed request"),
+            .listing(Listing::ShortForServe)
+            .help("Record each failed Hit, for zhit client --replay")
+            .details("This works like --record, but keeps only Hits that were lost or had a failed request."),
         GROUP
             .setting("record_raised", Change::Restart, switch(|all| &mut all.records.record_raised))
             .help("With --record-failed, also keep Hits in which a method raised an error"),

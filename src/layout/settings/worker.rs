@@ -71,6 +71,7 @@ pub(super) fn declarations() -> Vec<Setting> {
         GROUP
             .setting("broadcast_to_server", Change::Restart, switch(|all| &mut all.worker.broadcast_to_server))
             .conflicts_with("on_broadcast")
+            .listing(Listing::ShortForServe)
             .help("Let the server itself answer zhit broadcast")
             .details(
                 "Each server process receives a connection that begins with the option broadcast (docs/sockets.md). Use this only if your \

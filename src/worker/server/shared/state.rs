@@ -151,8 +151,12 @@ impl State {
     /// Changes the fleet, and queues a task for each resulting action.
     pub(super) fn change_fleet<T>(&mut self, change: impl FnOnce(&mut Fleet, Moment, &mut Vec<Action>) -> T) -> T {
         let earlier_trouble = self.fleet.trouble();
+        let had_trial = self.fleet.has_trial();
         let mut actions = Vec::new();
         let result = change(&mut self.fleet, self.now, &mut actions);
+        if had_trial && self.fleet.is_proven() {
+            self.log(LogLine::Foreground("the new server has passed its trial".to_owned()));
+        }
         self.troubles.retain(|trouble| self.fleet.is_unresolved(trouble.id));
         let trouble = self.fleet.trouble();
         if trouble != earlier_trouble {
