@@ -1,13 +1,14 @@
 //! Runs the examples that readers paste into a terminal. A session consists of an `sh session` block and the
 //! `sh continued` blocks after it, which all run in one shell. Each block must succeed and print the `text` block that
-//! follows it, if any, by the rules in [`output`]. Other words after `sh session` name the tools that it needs.
+//! follows it, if any, by the rules in [`output`]. Other words after `sh session` name the tools that it needs,
+//! except for `tier=default` and `alone`.
 
 use harness::Test;
 use rustix::process::Signal;
 use support::cluster::addresses;
 use support::host::{Host, try_signal};
 
-use super::{Block, DEFAULT_TIER, bash, blocks, output};
+use super::{ALONE, Block, DEFAULT_TIER, bash, blocks, output};
 use crate::{name_of, named};
 
 /// Words after `sh` that make a block part of a session.
@@ -19,6 +20,13 @@ const PREAMBLE: &str = "set -eu
 export ZHIT_HOST=laptop
 trap 'kill -KILL $(jobs -p) 2>/dev/null || :' EXIT
 ";
+
+/// Installs ASP.NET Core, and sets the variables that keep dotnet offline.
+const DOTNET_PREAMBLE: &str = concat!(
+    "python3 -B '",
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/support/python/aspnet.py' >aspnet.sh; . ./aspnet.sh; export HOME=$ROOM no_proxy='*'"
+);
 
 /// Where the sessions expect the reader's clone. The room stands in for it, because it links to `libraries`.
 const CLONE: &str = "~/zhit";
@@ -45,11 +53,14 @@ pub(super) fn trials(document: &str, text: &'static str) -> Vec<Test> {
         let name = format!("manual::{document}::{}", name_of(first.heading));
         let words = first.kind.split_whitespace();
         let needs: Vec<_> = words
-            .filter(|word| !["sh", FIRST, DEFAULT_TIER].contains(word))
+            .filter(|word| !["sh", FIRST, DEFAULT_TIER, ALONE].contains(word))
             .collect();
         let mut trial = named(name, &needs, move || run(&steps));
         if first.has_mark(DEFAULT_TIER) {
             trial = trial.default_tier();
+        }
+        if first.has_mark(ALONE) {
+            trial = trial.alone();
         }
         trials.push(trial);
     }
@@ -104,9 +115,11 @@ fn run(steps: &[Step]) {
 
 /// Joins the steps into one script, and moves its hosts to an address that no other test uses.
 fn script(steps: &[Step]) -> String {
-    let awaits_hang = steps.iter().any(|step| step.commands.contains("kill -STOP"));
+    let runs = |command| steps.iter().any(|step| step.commands.contains(command));
+    let awaits_hang = runs("kill -STOP");
     let print_separator = format!("echo '{SEPARATOR}'; echo '{SEPARATOR}' >&2");
     let mut lines = vec![PREAMBLE];
+    lines.extend(runs("dotnet ").then_some(DOTNET_PREAMBLE));
     for step in steps {
         for line in step.commands.lines() {
             lines.push(line);
