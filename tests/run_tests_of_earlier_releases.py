@@ -121,12 +121,13 @@ CHANGED = [
     ("0.3.0/python/pool_start", "assert advice in site.run(", "continue  # ", "classes that servers cannot import work since 0.4.0"),
 ]
 
-# Messages that earlier tests expect word for word, and their wording since 0.11.0.
+# Messages that earlier tests expect word for word, and their wording today.
 REWORDED = {
     '"the page has ended"': '"the Hit has ended"',
     '"the page has disconnected': '"the caller disconnected',
     'TypeError, "another page"': 'TypeError, "another Hit"',
     "another page's instance": "another Hit's instance",
+    "the page has ended without Close": "the Hit has ended without Close",
     "has got only the text": "received only the text",
     "because it has raised": "because it raised",
 }

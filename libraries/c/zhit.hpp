@@ -295,7 +295,7 @@ inline void check_null(zhit_call *call, int index) {
     const zhitm_argument_ &given = call->arguments[index];
     if (call->field && !given.json && (given.is_missing || !extras_of(call).nulls.count(call->field))) {
         zhitm_fail_(call, ZHITM_TYPE_ERROR_, "the field %s %s", static_cast<const field *>(call->field)->name.c_str(),
-                    given.is_missing ? "is missing" : "must not be null, unless this page has got null in it");
+                    given.is_missing ? "is missing" : "must not be null, unless this Hit received null in it");
         throw error("TypeError", "the call has failed"); /* like other wrong types, it does not fly through `around` */
     }
 }
@@ -880,7 +880,7 @@ template <class T> struct shipped<T, std::enable_if_t<std::is_enum_v<T>>> : trai
             return registered<T>().name;
         }
         if (use.role == usage::parameter) {
-            refuse("a page could pass any number as the enum @; list its values with server.enumeration",
+            refuse("a caller could pass any number as the enum @; list its values with server.enumeration",
                    cpp_name(spelling<T>()));
         }
         return numeric_of<Number>().name;
@@ -1536,7 +1536,7 @@ template <class P> struct passed_value {
 
 /** Holds the argument of the parameter type P. */
 template <class P, class = void> struct argument : passed_value<P> {
-    static_assert(!std::is_same_v<P, plain<P> &>, "zhit: the page would not see a change of this reference; write "
+    static_assert(!std::is_same_v<P, plain<P> &>, "zhit: the caller would not see a change of this reference; write "
                                                   "const &, or a lambda that returns the out-parameter");
     plain<P> value;
 
@@ -1799,7 +1799,7 @@ inline const binding &binding_of(zhit_call *call) {
     for (size_t i = 0; i < facts.count; i++) {
         count += facts.parameters[i].type ? 1 : 0;
     }
-    refuse("write one name for each parameter that the page passes, as in \"add(a, b = 1)\"; the function has @, "
+    refuse("write one name for each parameter that the caller passes, as in \"add(a, b = 1)\"; the function has @, "
            "including those with a default in C++, and zhit::bind_back fixes the last ones",
            std::to_string(count));
 }
@@ -1922,7 +1922,7 @@ struct sequential : std::streambuf {
     pos_type seekpos(pos_type, std::ios::openmode) override {
         if (!has_ended()) {
             zhit_raise(call, "NotSeekable",
-                       "cannot seek in the stream of a page; give the library a std::stringstream");
+                       "cannot seek in a caller's stream; give the library a std::stringstream");
             throw_if_failed(call);
         }
         return -1;
@@ -1994,7 +1994,7 @@ struct upload : sequential {
         if (!has_ended() && before > 0) {
             zhit_raise(
                 call, "NotSeekable",
-                "cannot go back more than %d bytes in the stream of a page; give the library a std::stringstream",
+                "cannot go back more than %d bytes in an upload; give the library a std::stringstream",
                 int{putback_bytes});
             throw_if_failed(call);
         }
@@ -2618,7 +2618,7 @@ binding bind_setter(const std::string &text, M Base::*member) {
                                  (converter<M>::is_own || converter<std::remove_all_extents_t<M>>::is_value) &&
                                  std::is_copy_assignable_v<std::remove_all_extents_t<M>>;
     static_assert(is_settable,
-                  "zhit: a page cannot set this field safely; add zhit::read_only, and write a method that sets it");
+                  "zhit: a caller cannot set this field safely; add zhit::read_only, and write a method that sets it");
     auto run = []([[maybe_unused]] zhit_call *call, [[maybe_unused]] const void *stored) {
         if constexpr (is_settable) {
             detail::set_field<T, Options...>(call, member_of<T, M Base::*>(static_cast<T *>(zhit_self(call)), stored));
@@ -3297,7 +3297,7 @@ class server {
     /** Pages pass the names or numbers of the values that you list, and get their names. */
     template <class T> enum_builder<T> enumeration(const std::string &name) {
         static_assert(std::is_enum_v<T>,
-                      "zhit: server.enumeration needs an enum; pages pass other constants as numbers");
+                      "zhit: server.enumeration needs an enum; callers pass other constants as numbers");
         enter(detail::registered<T>(), name, detail::registration::enumeration);
         return {};
     }

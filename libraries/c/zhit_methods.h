@@ -2126,7 +2126,7 @@ static inline int zhitm_parse_members_(zhitm_parser_ *parser, int is_flags, zhit
     } while (is_flags && zhitm_take_sign_(parser, '|'));
     zhitm_add_plain_(json, is_flags ? "]" : "");
     return *parser->at != ':' ||
-           zhitm_refuse_row_(parser->text, "write a default with the name that pages use, without ", "::");
+           zhitm_refuse_row_(parser->text, "write a default with the name that callers use, without ", "::");
 }
 
 static inline int zhitm_parse_default_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {
@@ -4405,8 +4405,8 @@ static inline int zhitm_convert_handle_(const zhitm_place_ *place, const zhitm_v
     }
     zhitm_object_ *object = zhitm_find_object_(place->call, value->content);
     if (!object) {
-        return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "a handle of this page",
-                              "one that is released or belongs to another page");
+        return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "a handle of this Hit",
+                              "one that is released or belongs to another Hit");
     }
     if (!zhitm_is_current_(place->call, value->content)) {
         return 0;
@@ -5164,7 +5164,7 @@ static inline int zhitm_add_parent_(zhit_call *call, zhitm_object_ *child, zhitm
     if (all->link_count == ZHIT_LINKS_MAX) {
         return ZHITM_REFUSE_(
             call, ZHITM_VALUE_ERROR_,
-            "a page has at most %d links from objects to the parents that they keep alive (ZHIT_LINKS_MAX); release "
+            "a Hit has at most %d links from objects to the parents that they keep alive (ZHIT_LINKS_MAX); release "
             "some handles, or add zhit::independent (in C: zhit_return_independent)",
             ZHIT_LINKS_MAX);
     }
@@ -5258,16 +5258,16 @@ static inline void zhitm_check_new_handle_(zhit_call *call) {
     const zhitm_handles_ *all = &call->page->handles;
     if (call->is_last || call->page->is_broadcast) {
         zhitm_fail_(call, ZHITM_TYPE_ERROR_,
-                    "a job or broadcast cannot return a handle; call it in a page. The method has run");
+                    "a job or broadcast cannot return a handle; call it in a Hit. The method has run");
     } else if (all->held > ZHIT_HANDLES_MAX) {
         /* Needed by: released .NET clients, which look for " handles; release some" to add their own advice. */
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "a page holds at most %d handles; release some. Generators count too (ZHIT_HANDLES_MAX). The "
+                    "a Hit holds at most %d handles; release some. Generators count too (ZHIT_HANDLES_MAX). The "
                     "method has run",
                     ZHIT_HANDLES_MAX);
     } else if (all->objects.count > ZHIT_OBJECTS_MAX) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "a page keeps at most %d objects alive (ZHIT_OBJECTS_MAX), including the parents of its handles; "
+                    "a Hit keeps at most %d objects alive (ZHIT_OBJECTS_MAX), including the parents of its handles; "
                     "release some, or add zhit::independent (in C: zhit_return_independent). The method has run",
                     ZHIT_OBJECTS_MAX);
     }
@@ -5428,7 +5428,7 @@ static inline int zhitm_keep_(zhit_call *call, zhitm_object_ *kept, const char *
     const zhitm_object_ *self = zhitm_object_in_(call, ZHIT_SELF);
     zhitm_object_ *keeper = self ? self->owner : NULL;
     if (!keeper) {
-        return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "the page does not own the object that would keep %s", name);
+        return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "the Hit does not own the object that would keep %s", name);
     }
     if (kept->owner == keeper || zhitm_has_link_(keeper, kept)) {
         return 1;
@@ -5466,7 +5466,7 @@ static inline int zhit_keep_memory(zhit_call *call) {
     zhitm_objects_ *all = &call->page->handles.objects;
     if (all->count >= ZHIT_OBJECTS_MAX) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "a page keeps at most %d objects and kept arguments alive (ZHIT_OBJECTS_MAX); release some handles",
+                    "a Hit keeps at most %d objects and kept arguments alive (ZHIT_OBJECTS_MAX); release some handles",
                     ZHIT_OBJECTS_MAX);
     } else if (!call->memory) {
         void *arena = calloc(1, sizeof(zhitm_arena_));
@@ -5660,7 +5660,7 @@ static inline int zhitm_begin_next_(zhit_call *call) {
     if (!object || object->type != &call->page->service->generator_type) {
         return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
                              "cannot do next: the generator is released, a method has destroyed it, or it belongs to "
-                             "another page");
+                             "another Hit");
     }
     uint64_t batch = 1;
     call->is_list = call->request[ZHITM_KEY_BATCH_] != NULL;
@@ -5924,7 +5924,7 @@ static inline void zhitm_end_results_(zhit_call *call) {
     }
     if (line->is_lossy && !call->allows_lossy_text && call->signature) {
         zhitm_warn_once_(call->signature, ZHITM_LOSSY_TEXT_,
-                         "returns text that is not UTF-8, so the page gets U+FFFD for each invalid byte; to send the "
+                         "returns text that is not UTF-8, so the caller gets U+FFFD for each invalid byte; to send the "
                          "bytes, add zhit::as_bytes (in C: zhit_return_bytes), and return a map as pairs; to accept "
                          "U+FFFD, add zhit::lossy (in "
                          "C: zhit_allow_lossy_text)");
@@ -6134,7 +6134,7 @@ static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
     const char *object = call->request[ZHITM_KEY_OBJECT_];
     if (object && !(*self = zhitm_find_object_(call, object))) {
         return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
-                             "cannot call %s: its handle is released or belongs to another page", name);
+                             "cannot call %s: its handle is released or belongs to another Hit", name);
     }
     const zhit_type *owner = *self ? (*self)->type : NULL;
     if (*self && owner == &call->page->service->generator_type && strcmp(name, "close") == 0) {
@@ -6154,7 +6154,7 @@ static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
 static inline void zhitm_do_call_(zhit_call *call) {
     zhitm_object_ *self = NULL;
     if (!call->page->is_open && !call->page->is_broadcast) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot run the request: the page has closed its instance");
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot run the request: the Hit has closed its instance");
         return;
     }
     if (!zhitm_choose_method_(call, &self) || !zhitm_take_arguments_(call, self)) {
@@ -6175,7 +6175,7 @@ static inline void zhitm_do_open_(zhit_call *call) {
     const char *kwargs = call->request[ZHITM_KEY_KWARGS_];
     if (zhitm_first_(call->request[ZHITM_KEY_ARGS_]) || (kwargs && (*kwargs != '{' || zhitm_first_(kwargs)))) {
         zhitm_fail_(call, ZHITM_TYPE_ERROR_,
-                    "cannot open the page: a server in C takes no arguments here; pass them to a method");
+                    "cannot open the Hit: a server in C takes no arguments here; pass them to a method");
     } else {
         zhitm_open_page_(call->page);
     }
@@ -6370,7 +6370,7 @@ static inline void zhitm_on_call_(void *page, zhit_hit *hit) {
     if (page) {
         zhitm_answer_((zhitm_page_ *)page, hit);
     } else {
-        zhit_fail(hit, 1, "cannot serve the page: the server is out of memory");
+        zhit_fail(hit, 1, "cannot serve the Hit: the server is out of memory");
     }
 }
 

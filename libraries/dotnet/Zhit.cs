@@ -1235,7 +1235,7 @@ public sealed class Zhit : System.IDisposable
         var request = new RequestWriter(this, "do", "close", null);
         if (!isSuccess)
         {
-            request.AddRaised("the page has ended without Close");
+            request.AddRaised("the Hit has ended without Close");
         }
 
         try

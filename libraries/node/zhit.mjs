@@ -183,7 +183,7 @@ export class Lost extends HitError {
  */
 export class Hit {
   /**
-   * With `ttl`, this key lets another page continue the Hit: `{ hit: key }`.
+   * With `ttl`, this key lets a later web request continue the Hit: `{ hit: key }`.
    * @type {string | undefined}
    */
   key;

@@ -92,7 +92,7 @@ class Lost extends HitException
  */
 class Hit
 {
-    /** With $ttl, this key lets another page continue the Hit: `new Hit($addresses, hit: $key)`. */
+    /** With $ttl, this key lets a later web request continue the Hit: `new Hit($addresses, hit: $key)`. */
     public ?string $key = null;
 
     /** @var list<Address> The addresses that this Hit has not tried yet. */

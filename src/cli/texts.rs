@@ -128,18 +128,12 @@ Call a method with a text and a number
 zhit client --pool ./app.sock --call repeat text=ho times:=3
 Stream a file through a method
 zhit client --pool ./app.sock --call upper source@- --into out.txt < in.txt
-Exit with the program's own code
-zhit client --exit-status < names.txt || echo failed with $?
-Try one host, even if it is drained
-zhit client --on beta hello
 Send a request that begins with a dash
 zhit client -- --version
 Use one Hit for two commands
 zhit client --hold -- bash -c 'zhit client begin; zhit client commit'
 Keep a Hit open until no command has used it for an hour
 zhit client --open --ttl 1h
-End a Hit that zhit ping --hits shows
-zhit client --close 1933f5b764407117
 
 broadcast
 Run each worker's --on-broadcast, with this request on its stdin
@@ -150,8 +144,6 @@ List the workers that a broadcast would ask, and run nothing
 zhit broadcast --dry-run
 Run --on-broadcast on four workers at a time; stop after two failures
 zhit broadcast --pool web --batch 4 --stop-after 2 reload
-Compare versions, if each worker's --on-broadcast prints one
-zhit broadcast --fold version
 Run each worker's --on-broadcast, and print only replies and problems
 zhit broadcast --pool web --quiet --no-names version
 

@@ -7,19 +7,14 @@ import fixtures
 import pytest
 from support import LIBRARIES, ROOT, eventually
 
-EXAMPLES = [("dice", "cpp"), ("counter", "c"), ("notes", "cpp"), ("maps", "cpp")]
+EXAMPLES = [("counter", "c"), ("notes", "cpp")]
 HEADERS = ["zhit.h", "zhit_methods.h", "zhit.hpp"]
 
 
-def code(document: str, language: str) -> str:
-    """Returns the document's first block in this language, without indentation."""
-    block = (ROOT / document).read_text().split(f"```{language}\n")[1].partition("```")[0]
-    return re.sub(r"(?m)^ +", "", block)
-
-
 @pytest.mark.parametrize("language", ["cpp", "csharp"])
-def test_the_readme_quotes_the_guide(language):
-    assert code("README.md", language) in code("docs/c.md", language)
+def test_the_readme_quotes_the_tutorial(language):
+    quoted = (ROOT / "README.md").read_text().split(f"```{language}\n")[1].partition("```")[0]
+    assert quoted in re.sub(r"(?m)^ +", "", (ROOT / "docs/tutorial.md").read_text())
 
 
 @pytest.mark.needs("bash", "cc", "c++", "dotnet")

@@ -109,6 +109,19 @@ fn every_relative_link_resolves() {
 }
 
 #[test]
+fn a_guide_links_to_each_target_once() {
+    for (page, text) in texts(&root().join("docs")) {
+        // Programs write the other pages.
+        if is_markdown(&page) && !text.starts_with("<!--") {
+            let mut targets = links(&text);
+            targets.sort();
+            let repeated = targets.windows(2).find(|pair| pair[0] == pair[1]);
+            assert_eq!(repeated, None, "{}", page.display());
+        }
+    }
+}
+
+#[test]
 fn each_index_links_to_everything_in_its_folder() {
     // The examples' index mentions these old paths without linking to them.
     let is_old = |name: &str| ["clients", "server.py"].contains(&name);

@@ -58,7 +58,7 @@ ZHIT_NORETURN_ static inline void *zhit_watchdog_thread_(void *argument) {
     zhit_service_ *service = (zhit_service_ *)argument;
     char reason[256];
     snprintf(reason, sizeof reason,
-             "the server exits with code %d: a call still runs %d ms after its page was lost (exit_after_lost_ms)\n",
+             "the server exits with code %d: a call still runs %d ms after its Hit was lost (exit_after_lost_ms)\n",
              ZHIT_HUNG_EXIT_CODE_, service->server.exit_after_lost_ms);
     zhit_acquire_(&service->system);
     service->threads--;

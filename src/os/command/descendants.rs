@@ -20,7 +20,7 @@ use crate::os::family::started_by;
 /// program has exited.
 const COMMAND_STOPS_WITHIN: Duration = Duration::from_secs(10);
 
-/// How long a command without a handler may take to die of SIGTERM. If it lives longer, it ignores or awaits the signal.
+/// How long a command without a handler may take to die of SIGTERM. One that lives on ignores or awaits the signal.
 const COMMAND_DIES_WITHIN: Duration = Duration::from_secs(1);
 
 /// How long a program that handles SIGTERM keeps its reader, even if the command has used up all the time.

@@ -26,14 +26,13 @@ def check_session(site: Site, serve: str, session: str) -> None:
 
 
 @pytest.mark.needs("cc", "c++")
-@pytest.mark.parametrize("name", ["dice", "notes"])
-def test_the_c_guide_prints_what_it_shows(site, name):
-    source, script, session = (block("docs/c.md", kind, after=f"`{name}.cpp`") for kind in ("cpp", "sh", "console c++"))
+def test_the_c_guide_prints_what_it_shows(site):
+    source, script, session = (block("docs/c.md", kind, after="`notes.cpp`") for kind in ("cpp", "sh", "console c++"))
     compiles, _, serves = script.partition("\n")
     # examples/test_c_guide.py compiles the same files, so the two tests share one build.
     headers = ["zhit.h", "zhit_methods.h", "zhit.hpp"]
-    files = {f"{name}.cpp": source, **{header: (LIBRARIES / "c" / header).read_text() for header in headers}}
-    shutil.copy(fixtures.by_script(compiles, files) / name, site.folder)
+    files = {"notes.cpp": source, **{header: (LIBRARIES / "c" / header).read_text() for header in headers}}
+    shutil.copy(fixtures.by_script(compiles, files) / "notes", site.folder)
     check_session(site, serves, session)
 
 

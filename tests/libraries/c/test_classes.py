@@ -207,7 +207,7 @@ def test_every_wrong_binding_is_explained_at_startup(site, program):
     site.run(program, "f(op = xor)", code=1)
     for problem in (
         '"a(first, odd)": parameter odd: old::Odd is an unknown class; register it',
-        "parameter report: field state: a page could pass any number as the enum Unlisted; list its values with server.enumeration",
+        "parameter report: field state: a caller could pass any number as the enum Unlisted; list its values with server.enumeration",
         "the function has 2",
         "wchar_t",
         "the field Pointing.text points to memory that ends with the call",

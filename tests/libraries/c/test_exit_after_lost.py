@@ -16,7 +16,7 @@ ON_WINDOWS = pytest.param("windows", marks=[pytest.mark.release, pytest.mark.nee
 WARNINGS = ("-Wall", "-Wextra", "-Werror")
 SOURCE = fixtures.TESTS / "c/hanging.c"
 LIMIT_MS = "200"
-REASON = f"a call still runs {LIMIT_MS} ms after its page was lost"
+REASON = f"a call still runs {LIMIT_MS} ms after its Hit was lost"
 SERVICE_MANAGER = 'while :; do rm -f server.sock; "$@"; echo "exit code $?"; done'
 
 

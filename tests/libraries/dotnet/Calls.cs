@@ -253,7 +253,7 @@ internal static partial class Calls
     private static void OnlyCloseCommits(string address)
     {
         On(address, hit => hit.Open("a"));
-        On(address, hit => Equal(Call<string>(hit, "last_event"), "a: the page has ended without Close"));
+        On(address, hit => Equal(Call<string>(hit, "last_event"), "a: the Hit has ended without Close"));
         On(address, hit => { hit.Open("b"); hit.Close(); });
         On(address, hit => Equal(Call<string>(hit, "last_event"), "b: None"));
         On(address, hit => { hit.Open("full"); Fails<Raised>("disk full", hit.Close); });

@@ -26,7 +26,7 @@ macro_rules! excuses {
 excuses! {
     WaitEnded: "time-limits.md", "`--wait` | a caller waits for a slot";
     NothingFound: "time-limits.md", "It gives up after 5 s if the pool has no worker, or if no broker has accepted it.";
-    WorkerUnnoticed: "guarantees.md",
+    WorkerUnnoticed: "failures.md",
         "A client without `--wait` hears that the pool has no worker, and an outage or a stalled process hides the \
          new one for the rest of its 5 s.";
     BrokerSilent: "time-limits.md", "until no broker has confirmed its place for 15 s";
@@ -35,14 +35,14 @@ excuses! {
     TtlPassed: "time-limits.md", "a Hit survives without heartbeats from its client or listener";
     HandlerDied: "guarantees.md", "a server crashes | Its running Hits are lost.";
     HostLost: "guarantees.md", "a host dies | Its Hits are lost";
-    RecordsOverwritten: "guarantees.md",
+    RecordsOverwritten: "failures.md",
         "The broker of a busy host is replaced before the Hit's first request has started.";
-    OpenUnanswered: "guarantees.md",
+    OpenUnanswered: "failures.md",
         "The client's own broker has the request, but offers neither a slot nor a place in the queue for a TTL.";
-    WithdrawalUnconfirmed: "guarantees.md",
+    WithdrawalUnconfirmed: "failures.md",
         "`--wait` ends while the broker or worker is silent, and the silence lasts another 6 s.";
-    WorkerUnaccounted: "guarantees.md", "The Hit's worker is suspended, and the client gets no news of it for a TTL";
-    MoveMissed: "guarantees.md",
+    WorkerUnaccounted: "failures.md", "The Hit's worker is suspended, and the client gets no news of it for a TTL";
+    MoveMissed: "failures.md",
         "A worker dies just as it accepts the Hit, or after a TTL of suspension, and a second fault follows.";
     ListenerDied: "guarantees.md", "Connections already passed to a slot survive, but cannot move to another.";
 }

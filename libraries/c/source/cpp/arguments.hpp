@@ -21,7 +21,7 @@ template <class P> struct passed_value {
 
 /** Holds the argument of the parameter type P. */
 template <class P, class = void> struct argument : passed_value<P> {
-    static_assert(!std::is_same_v<P, plain<P> &>, "zhit: the page would not see a change of this reference; write "
+    static_assert(!std::is_same_v<P, plain<P> &>, "zhit: the caller would not see a change of this reference; write "
                                                   "const &, or a lambda that returns the out-parameter");
     plain<P> value;
 

@@ -89,7 +89,7 @@ binding bind_setter(const std::string &text, M Base::*member) {
                                  (converter<M>::is_own || converter<std::remove_all_extents_t<M>>::is_value) &&
                                  std::is_copy_assignable_v<std::remove_all_extents_t<M>>;
     static_assert(is_settable,
-                  "zhit: a page cannot set this field safely; add zhit::read_only, and write a method that sets it");
+                  "zhit: a caller cannot set this field safely; add zhit::read_only, and write a method that sets it");
     auto run = []([[maybe_unused]] zhit_call *call, [[maybe_unused]] const void *stored) {
         if constexpr (is_settable) {
             detail::set_field<T, Options...>(call, member_of<T, M Base::*>(static_cast<T *>(zhit_self(call)), stored));

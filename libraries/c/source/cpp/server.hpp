@@ -49,7 +49,7 @@ class server {
     /** Pages pass the names or numbers of the values that you list, and get their names. */
     template <class T> enum_builder<T> enumeration(const std::string &name) {
         static_assert(std::is_enum_v<T>,
-                      "zhit: server.enumeration needs an enum; pages pass other constants as numbers");
+                      "zhit: server.enumeration needs an enum; callers pass other constants as numbers");
         enter(detail::registered<T>(), name, detail::registration::enumeration);
         return {};
     }

@@ -45,7 +45,7 @@ inline const binding &binding_of(zhit_call *call) {
     for (size_t i = 0; i < facts.count; i++) {
         count += facts.parameters[i].type ? 1 : 0;
     }
-    refuse("write one name for each parameter that the page passes, as in \"add(a, b = 1)\"; the function has @, "
+    refuse("write one name for each parameter that the caller passes, as in \"add(a, b = 1)\"; the function has @, "
            "including those with a default in C++, and zhit::bind_back fixes the last ones",
            std::to_string(count));
 }

@@ -48,7 +48,7 @@ struct sequential : std::streambuf {
     pos_type seekpos(pos_type, std::ios::openmode) override {
         if (!has_ended()) {
             zhit_raise(call, "NotSeekable",
-                       "cannot seek in the stream of a page; give the library a std::stringstream");
+                       "cannot seek in a caller's stream; give the library a std::stringstream");
             throw_if_failed(call);
         }
         return -1;
@@ -120,7 +120,7 @@ struct upload : sequential {
         if (!has_ended() && before > 0) {
             zhit_raise(
                 call, "NotSeekable",
-                "cannot go back more than %d bytes in the stream of a page; give the library a std::stringstream",
+                "cannot go back more than %d bytes in an upload; give the library a std::stringstream",
                 int{putback_bytes});
             throw_if_failed(call);
         }

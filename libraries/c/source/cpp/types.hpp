@@ -181,7 +181,7 @@ inline void check_null(zhit_call *call, int index) {
     const zhitm_argument_ &given = call->arguments[index];
     if (call->field && !given.json && (given.is_missing || !extras_of(call).nulls.count(call->field))) {
         zhitm_fail_(call, ZHITM_TYPE_ERROR_, "the field %s %s", static_cast<const field *>(call->field)->name.c_str(),
-                    given.is_missing ? "is missing" : "must not be null, unless this page has got null in it");
+                    given.is_missing ? "is missing" : "must not be null, unless this Hit received null in it");
         throw error("TypeError", "the call has failed"); /* like other wrong types, it does not fly through `around` */
     }
 }

@@ -286,8 +286,8 @@ static inline int zhitm_convert_handle_(const zhitm_place_ *place, const zhitm_v
     }
     zhitm_object_ *object = zhitm_find_object_(place->call, value->content);
     if (!object) {
-        return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "a handle of this page",
-                              "one that is released or belongs to another page");
+        return zhitm_must_be_(place, ZHITM_VALUE_ERROR_, "a handle of this Hit",
+                              "one that is released or belongs to another Hit");
     }
     if (!zhitm_is_current_(place->call, value->content)) {
         return 0;

@@ -125,7 +125,7 @@ static inline int zhitm_begin_next_(zhit_call *call) {
     if (!object || object->type != &call->page->service->generator_type) {
         return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
                              "cannot do next: the generator is released, a method has destroyed it, or it belongs to "
-                             "another page");
+                             "another Hit");
     }
     uint64_t batch = 1;
     call->is_list = call->request[ZHITM_KEY_BATCH_] != NULL;

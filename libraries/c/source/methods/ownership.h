@@ -13,7 +13,7 @@ static inline int zhitm_add_parent_(zhit_call *call, zhitm_object_ *child, zhitm
     if (all->link_count == ZHIT_LINKS_MAX) {
         return ZHITM_REFUSE_(
             call, ZHITM_VALUE_ERROR_,
-            "a page has at most %d links from objects to the parents that they keep alive (ZHIT_LINKS_MAX); release "
+            "a Hit has at most %d links from objects to the parents that they keep alive (ZHIT_LINKS_MAX); release "
             "some handles, or add zhit::independent (in C: zhit_return_independent)",
             ZHIT_LINKS_MAX);
     }
@@ -107,16 +107,16 @@ static inline void zhitm_check_new_handle_(zhit_call *call) {
     const zhitm_handles_ *all = &call->page->handles;
     if (call->is_last || call->page->is_broadcast) {
         zhitm_fail_(call, ZHITM_TYPE_ERROR_,
-                    "a job or broadcast cannot return a handle; call it in a page. The method has run");
+                    "a job or broadcast cannot return a handle; call it in a Hit. The method has run");
     } else if (all->held > ZHIT_HANDLES_MAX) {
         /* Needed by: released .NET clients, which look for " handles; release some" to add their own advice. */
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "a page holds at most %d handles; release some. Generators count too (ZHIT_HANDLES_MAX). The "
+                    "a Hit holds at most %d handles; release some. Generators count too (ZHIT_HANDLES_MAX). The "
                     "method has run",
                     ZHIT_HANDLES_MAX);
     } else if (all->objects.count > ZHIT_OBJECTS_MAX) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "a page keeps at most %d objects alive (ZHIT_OBJECTS_MAX), including the parents of its handles; "
+                    "a Hit keeps at most %d objects alive (ZHIT_OBJECTS_MAX), including the parents of its handles; "
                     "release some, or add zhit::independent (in C: zhit_return_independent). The method has run",
                     ZHIT_OBJECTS_MAX);
     }
@@ -277,7 +277,7 @@ static inline int zhitm_keep_(zhit_call *call, zhitm_object_ *kept, const char *
     const zhitm_object_ *self = zhitm_object_in_(call, ZHIT_SELF);
     zhitm_object_ *keeper = self ? self->owner : NULL;
     if (!keeper) {
-        return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "the page does not own the object that would keep %s", name);
+        return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_, "the Hit does not own the object that would keep %s", name);
     }
     if (kept->owner == keeper || zhitm_has_link_(keeper, kept)) {
         return 1;
@@ -315,7 +315,7 @@ static inline int zhit_keep_memory(zhit_call *call) {
     zhitm_objects_ *all = &call->page->handles.objects;
     if (all->count >= ZHIT_OBJECTS_MAX) {
         zhitm_fail_(call, ZHITM_VALUE_ERROR_,
-                    "a page keeps at most %d objects and kept arguments alive (ZHIT_OBJECTS_MAX); release some handles",
+                    "a Hit keeps at most %d objects and kept arguments alive (ZHIT_OBJECTS_MAX); release some handles",
                     ZHIT_OBJECTS_MAX);
     } else if (!call->memory) {
         void *arena = calloc(1, sizeof(zhitm_arena_));

@@ -81,7 +81,7 @@ static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
     const char *object = call->request[ZHITM_KEY_OBJECT_];
     if (object && !(*self = zhitm_find_object_(call, object))) {
         return ZHITM_REFUSE_(call, ZHITM_VALUE_ERROR_,
-                             "cannot call %s: its handle is released or belongs to another page", name);
+                             "cannot call %s: its handle is released or belongs to another Hit", name);
     }
     const zhit_type *owner = *self ? (*self)->type : NULL;
     if (*self && owner == &call->page->service->generator_type && strcmp(name, "close") == 0) {
@@ -101,7 +101,7 @@ static inline int zhitm_choose_method_(zhit_call *call, zhitm_object_ **self) {
 static inline void zhitm_do_call_(zhit_call *call) {
     zhitm_object_ *self = NULL;
     if (!call->page->is_open && !call->page->is_broadcast) {
-        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot run the request: the page has closed its instance");
+        zhitm_fail_(call, ZHITM_VALUE_ERROR_, "cannot run the request: the Hit has closed its instance");
         return;
     }
     if (!zhitm_choose_method_(call, &self) || !zhitm_take_arguments_(call, self)) {
@@ -122,7 +122,7 @@ static inline void zhitm_do_open_(zhit_call *call) {
     const char *kwargs = call->request[ZHITM_KEY_KWARGS_];
     if (zhitm_first_(call->request[ZHITM_KEY_ARGS_]) || (kwargs && (*kwargs != '{' || zhitm_first_(kwargs)))) {
         zhitm_fail_(call, ZHITM_TYPE_ERROR_,
-                    "cannot open the page: a server in C takes no arguments here; pass them to a method");
+                    "cannot open the Hit: a server in C takes no arguments here; pass them to a method");
     } else {
         zhitm_open_page_(call->page);
     }

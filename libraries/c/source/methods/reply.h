@@ -39,7 +39,7 @@ static inline void zhitm_end_results_(zhit_call *call) {
     }
     if (line->is_lossy && !call->allows_lossy_text && call->signature) {
         zhitm_warn_once_(call->signature, ZHITM_LOSSY_TEXT_,
-                         "returns text that is not UTF-8, so the page gets U+FFFD for each invalid byte; to send the "
+                         "returns text that is not UTF-8, so the caller gets U+FFFD for each invalid byte; to send the "
                          "bytes, add zhit::as_bytes (in C: zhit_return_bytes), and return a map as pairs; to accept "
                          "U+FFFD, add zhit::lossy (in "
                          "C: zhit_allow_lossy_text)");

@@ -12,7 +12,7 @@ static inline void zhitm_on_call_(void *page, zhit_hit *hit) {
     if (page) {
         zhitm_answer_((zhitm_page_ *)page, hit);
     } else {
-        zhit_fail(hit, 1, "cannot serve the page: the server is out of memory");
+        zhit_fail(hit, 1, "cannot serve the Hit: the server is out of memory");
     }
 }
 

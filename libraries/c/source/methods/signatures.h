@@ -23,7 +23,7 @@ static inline int zhitm_parse_members_(zhitm_parser_ *parser, int is_flags, zhit
     } while (is_flags && zhitm_take_sign_(parser, '|'));
     zhitm_add_plain_(json, is_flags ? "]" : "");
     return *parser->at != ':' ||
-           zhitm_refuse_row_(parser->text, "write a default with the name that pages use, without ", "::");
+           zhitm_refuse_row_(parser->text, "write a default with the name that callers use, without ", "::");
 }
 
 static inline int zhitm_parse_default_(zhitm_parser_ *parser, zhitm_parameter_ *parameter) {

@@ -63,7 +63,7 @@ private async Task CloseInstanceAsync(bool isSuccess, bool isAsync)
     var request = new RequestWriter(this, "do", "close", null);
     if (!isSuccess)
     {
-        request.AddRaised("the page has ended without Close");
+        request.AddRaised("the Hit has ended without Close");
     }
 
     try

@@ -15,7 +15,7 @@ private void finishCalls() throws IOException {
 private static void warnOfRollback() {
     if (!HAS_WARNED_OF_ROLLBACK.getAndSet(true)) {
         System.getLogger("zhit").log(System.Logger.Level.WARNING, "zhit: __exit__ of the Python class gets an exception and may roll back, "
-                + "because this page has not called open; call hit.open() first, or in a session commit in a method");
+                + "because this Hit has not called open; call hit.open() first, or in a session commit in a method");
     }
 }
 

@@ -98,7 +98,7 @@ template <class T> struct shipped<T, std::enable_if_t<std::is_enum_v<T>>> : trai
             return registered<T>().name;
         }
         if (use.role == usage::parameter) {
-            refuse("a page could pass any number as the enum @; list its values with server.enumeration",
+            refuse("a caller could pass any number as the enum @; list its values with server.enumeration",
                    cpp_name(spelling<T>()));
         }
         return numeric_of<Number>().name;
