@@ -23,9 +23,6 @@ const COMMAND_STOPS_WITHIN: Duration = Duration::from_secs(10);
 /// How long a command without a handler may take to die of SIGTERM. One that lives on ignores or awaits the signal.
 const COMMAND_DIES_WITHIN: Duration = Duration::from_secs(1);
 
-/// How long a program that handles SIGTERM keeps its reader, even if the command has used up all the time.
-const CLEAN_UP_MIN: Duration = Duration::from_secs(1);
-
 /// How long a program that logs the command's output has to write the last lines. It normally ends with its input.
 const LOGGER_ENDS_WITHIN: Duration = Duration::from_secs(1);
 
@@ -91,10 +88,8 @@ impl Descendants {
         let still_working = self.selection.choose(running).into_iter().map(|program| program.pid);
         self.choose(still_working.flat_map(|pid| started_by(pid).into_iter().chain([pid])));
 
-        let late_at = self.stop_at.max(clock::now() + CLEAN_UP_MIN);
-        let is_late = || clock::now() >= late_at || is_hurried();
-        self.pipelines
-            .stop(is_late, |pid| self.selection.choose(started_by(pid)));
+        let chosen_below = |pid| self.selection.choose(started_by(pid));
+        self.pipelines.stop(self.stop_at, is_hurried, chosen_below);
 
         let until = clock::now() + LOGGER_ENDS_WITHIN;
         while clock::now() < until && self.loggers.iter().any(Program::is_running) {

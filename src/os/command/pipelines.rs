@@ -19,6 +19,9 @@ const READER_REACTS_WITHIN: Duration = Duration::from_secs(1);
 /// How long a reader may take for the last lines of a writer that has cleaned up.
 const READER_CATCHES_UP_WITHIN: Duration = Duration::from_secs(1);
 
+/// How long a program that handles SIGTERM keeps a reader of its data. That reader may overlap the Hit's next holder.
+const CLEAN_UP_MIN: Duration = Duration::from_secs(1);
+
 /// A program on its way out.
 struct Stage {
     program: Program,
@@ -27,6 +30,15 @@ struct Stage {
     /// When the last writer that handles SIGTERM was first seen to have exited.
     writers_ended_at: Option<Moment>,
     signalled_at: Option<Moment>,
+}
+
+impl Stage {
+    /// Whether it receives a writer's stderr, as after `2>&1 | tee`. Then it keeps a log, and loads no data.
+    fn keeps_log(&self) -> bool {
+        let chain = || self.writers.iter().chain([&self.program]);
+        let mut error_outputs = self.writers.iter().filter_map(|writer| writer.error_output.as_ref());
+        error_outputs.any(|pipe| chain().any(|reader| reader.input.as_ref() == Some(pipe)))
+    }
 }
 
 /// The programs to stop. One without pipes counts as a pipeline of its own.
@@ -76,15 +88,23 @@ impl Pipelines {
         self.inputs.keep_only(&needed);
     }
 
-    /// Signals all programs, and returns once all inputs are closed. A reader waits for its writers until `is_late`.
-    /// It may start more programs meanwhile, which `chosen_below` lists.
-    pub(super) fn stop(mut self, is_late: impl Fn() -> bool, mut chosen_below: impl FnMut(u32) -> Vec<Program>) {
+    /// Signals all programs, and returns once all inputs are closed. Unless `is_hurried`, a reader waits for its
+    /// writers for [`CLEAN_UP_MIN`], and one that keeps a log also until `logs_end_at`. It may start more programs
+    /// meanwhile, which `chosen_below` lists.
+    pub(super) fn stop(
+        mut self,
+        logs_end_at: Moment,
+        is_hurried: impl Fn() -> bool,
+        mut chosen_below: impl FnMut(u32) -> Vec<Program>,
+    ) {
+        let data_ends_at = clock::now() + CLEAN_UP_MIN;
         let mut is_first_round = true;
         loop {
-            let is_late = is_late();
+            let (now, is_hurried) = (clock::now(), is_hurried());
             // A new stage is appended, and so has its turn in the same round.
             let mut index = 0;
             while let Some(stage) = self.stages.get(index) {
+                let is_late = is_hurried || (now >= data_ends_at && (now >= logs_end_at || !self.is_logging(stage)));
                 if stage.signalled_at.is_none() && (is_late || self.is_ready(index)) {
                     if !is_first_round {
                         self.add_new(chosen_below(self.stages[index].program.pid));
@@ -108,6 +128,12 @@ impl Pipelines {
         for program in programs.into_iter().filter(|program| !known.contains(&program.pid)) {
             self.add(program, Vec::new());
         }
+    }
+
+    /// Whether this stage keeps a log, or belongs to a script that does.
+    fn is_logging(&self, stage: &Stage) -> bool {
+        let is_parent = |other: &&Stage| other.program.pid == stage.program.parent;
+        stage.keeps_log() || self.stages.iter().find(is_parent).is_some_and(Stage::keeps_log)
     }
 
     fn is_ready(&mut self, index: usize) -> bool {
@@ -181,6 +207,7 @@ mod tests {
             parent: 0,
             input: input.map(Into::into),
             outputs: outputs.iter().map(Into::into).collect(),
+            error_output: None,
             handles_term: false,
         }
     }

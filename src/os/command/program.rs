@@ -17,6 +17,8 @@ pub(super) struct Program {
     /// Its stdin, if that is a pipe.
     pub(super) input: Option<Pipe>,
     pub(super) outputs: BTreeSet<Pipe>,
+    /// Its stderr, if that is a pipe.
+    pub(super) error_output: Option<Pipe>,
     pub(super) handles_term: bool,
 }
 
@@ -30,6 +32,7 @@ impl Program {
             parent: stat.parent,
             input: pipe_at(pid, 0),
             outputs: outputs_of(pid),
+            error_output: pipe_at(pid, 2),
             handles_term: handles_term(pid),
         })
     }

@@ -33,6 +33,8 @@ impl Selection {
         let pids: BTreeSet<_> = pids.into_iter().filter(|pid| !self.is_daemon(*pid)).collect();
         let mut others: Vec<_> = pids.into_iter().filter_map(Program::of).collect();
         let mut chosen = Vec::new();
+        let mut uncut = self.command_outputs.clone();
+        uncut.extend(others.iter().flat_map(pipes_closed_by));
         // A process in another group, as under timeout(1), normally escapes. But it must not mistake the end of its
         // writer for the end of its data, and the same then applies to its own readers.
         loop {
@@ -42,7 +44,7 @@ impl Selection {
                 break;
             }
             for program in &next {
-                self.cut.extend(&program.outputs - &self.command_outputs);
+                self.cut.extend(&program.outputs - &uncut);
             }
             chosen.extend(next);
         }
@@ -72,6 +74,16 @@ impl Selection {
             || outlives_handler(pid)
             || (!self.command_ignores_hangup && ignores_hangup(pid))
     }
+}
+
+/// The pipes to a program's own children, if it handles SIGTERM. Its clean-up may close one and wait for the reader.
+fn pipes_closed_by(program: &Program) -> BTreeSet<Pipe> {
+    if !program.handles_term {
+        return BTreeSet::new();
+    }
+    let children = started_by(program.pid).into_iter();
+    let inputs = children.filter_map(|pid| pipe_at(pid, 0));
+    inputs.filter(|input| program.outputs.contains(input)).collect()
 }
 
 pub(super) fn is_in_our_group(pid: u32) -> bool {

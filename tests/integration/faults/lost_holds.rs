@@ -253,6 +253,31 @@ fn a_loader_whose_input_is_complete_finishes_before_the_trap() {
     assert!(host.room().join("committed").exists());
 }
 
+/// If the reader waited as long as a logger does, it would see the last row.
+#[test(wide("real time"))]
+fn a_loader_does_not_wait_for_a_long_clean_up() {
+    let export = "trap 'sleep 8; echo late; exit' TERM; echo head; while :; do sleep 0.02; done";
+    let script =
+        format!("sh -c \"{export}\" 2>/dev/null | sh -c 'read -r row; echo >$ROOM/started; exec cat' >$ROOM/output; :");
+    assert_eq!(output_after_loss(&script), "");
+}
+
+#[test]
+fn a_job_can_close_the_pipe_to_its_own_child_in_another_group() {
+    let job = format!(
+        "exec 3> >(exec timeout 1000 {SORT}); reader=$!; \
+         trap 'echo row >&3; exec 3>&-; wait $reader; exit' TERM; \
+         echo head >&3; while :; do sleep 0.02; done"
+    );
+    let mut host = Host::serving(1, &[]);
+    std::fs::write(host.room().join("job"), job).unwrap();
+    let holder = hold(&host, "bash $ROOM/job; :");
+    host.wait_for_file("started");
+    host.take_worker().end_by(Signal::KILL);
+    holder.wait().code(6);
+    assert_eq!(host.wait_for_file("output"), "row");
+}
+
 /// Its clean-up writes a line only after a delay, in which a signal would end its readers.
 const CAREFUL_JOB: &str = "trap 'sleep 0.3; echo cleaned; echo >$ROOM/cleaned; exit' TERM; \
                            until [ -e $ROOM/log ]; do sleep 0.02; done; \
@@ -263,10 +288,10 @@ fn a_clean_up_keeps_its_readers_and_its_last_line_is_logged() {
     for readers in ["tee $ROOM/log", "sed -u s/x/y/ | timeout 1000 tee $ROOM/log"] {
         let mut host = Host::serving(1, &[]);
         std::fs::write(host.room().join("job"), CAREFUL_JOB).unwrap();
-        let holder = hold(&host, &format!("sh $ROOM/job 2>/dev/null | {readers}; :"));
+        let holder = hold(&host, &format!("sh $ROOM/job 2>&1 | {readers}; :"));
         host.wait_for_file("started");
         host.take_worker().end_by(Signal::KILL);
-        holder.wait().code(6).wrote("cleaned\n");
+        assert!(holder.wait().code(6).text().ends_with("cleaned\n"), "{readers}");
         assert!(host.room().join("cleaned").exists(), "{readers}");
     }
 }
@@ -278,7 +303,7 @@ fn a_loader_that_starts_during_its_writers_clean_up_is_stopped_too() {
     let job = "trap 'echo row; echo >$ROOM/stopping; until [ -s $ROOM/loader ]; do sleep 0.02; done; exit' TERM; \
                echo >$ROOM/started; while :; do sleep 0.02; done";
     std::fs::write(host.room().join("job"), job).unwrap();
-    let script = "sh $ROOM/job | sh -c 'echo >$ROOM/waits; \
+    let script = "sh $ROOM/job 2>&1 | sh -c 'echo >$ROOM/waits; \
                   until [ -e $ROOM/stopping ]; do sleep 0.02; done; sh $ROOM/load; :'; :";
     let holder = hold(&host, script);
     host.wait_for_file("started");
