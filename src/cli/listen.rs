@@ -27,6 +27,12 @@ pub(super) struct ListenArgs {
     /// Protocol of the socket [default: zhit]
     #[arg(long, value_name = "HOW", value_parser = values::socket_framing())]
     framing: Option<SocketFraming>,
+    /// On a machine that is no host: adopt the layout's hosts, guests and key without SIGHUP
+    ///
+    /// zhit reload doesn't reach such a machine. With this flag, the listener rereads the layout a second after it was
+    /// last changed or touched, unless it is invalid.
+    #[arg(hide_short_help = true, long)]
+    follow_layout: bool,
     #[command(flatten)]
     listener: ListenerArgs,
     #[command(flatten)]
@@ -48,6 +54,7 @@ pub(super) fn options(
     keys.framing = args.framing.or(keys.framing);
     Ok(ListenOptions {
         command: args.cmd,
+        follows_layout: args.follow_layout,
         ..args.listener.options(place, args.pool, keys, timing, layout)?
     })
 }

@@ -28,7 +28,7 @@ pub enum Scope {
     /// It runs on a host, whose broker passes on each reload.
     Host,
     /// It runs on a machine that is no host, such as a guest's. `zhit reload --all` does not reach that machine, so the
-    /// listener follows its layout file.
+    /// listener watches its layout file.
     Outside,
     /// It belongs to a private pool, which only a reload that names the pool can reach.
     Private,
@@ -41,6 +41,9 @@ pub struct ListenOptions {
     pub place: PlaceInCluster,
     /// How the listener relates to the cluster.
     pub scope: Scope,
+    /// Whether a listener outside the cluster adopts an edit by itself. By default it doesn't, because deployments
+    /// stage new files long before the hosts use them.
+    pub follows_layout: bool,
     /// Interval, liveness and patience.
     pub timing: Timing,
     /// Settings of the Hits. Clients of the socket can change some of them.

@@ -60,7 +60,7 @@ impl Reloads {
     }
 
     /// On a machine that is no host, returns the new options if an edit to the layout file has changed the hosts, the
-    /// guests or the key. Call this on every turn.
+    /// guests or the key, and the listener may follow it. Call this on every turn.
     pub(super) fn follow(&mut self) -> Option<ListenOptions> {
         if self.adopted.scope != Scope::Outside || !self.layout.take_edit() {
             return None;
@@ -73,7 +73,12 @@ impl Reloads {
         if changes.is_empty() {
             return None;
         }
-        info!("the listener follows its layout file: {}", changes.join("; "));
+        let changes = changes.join("; ");
+        if !self.adopted.follows_layout {
+            info!("the layout file has changed ({changes}); to apply that, send SIGHUP, or use --follow-layout");
+            return None;
+        }
+        info!("the listener follows its layout file: {changes}");
         self.adopted = wanted.clone();
         Some(wanted)
     }

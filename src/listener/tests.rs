@@ -68,6 +68,7 @@ fn options(path: PathBuf) -> ListenOptions {
         idle: None,
         limit: None,
         max_waiting: None,
+        follows_layout: false,
         own_slots: 0,
         others: OtherBrokers::default(),
     }

@@ -131,6 +131,7 @@ impl ListenerArgs {
             } else {
                 Scope::Host
             },
+            follows_layout: false,
             grace: GRACE,
             clients_max: usize::MAX,
             timing,

@@ -82,7 +82,7 @@ fn replacing_a_key_needs_no_signal_for_listeners_and_loses_no_hit() {
     beta.host.start_worker(&[]);
     alpha.sh(&format!("zhit ping --wait-ready {LONG} --workers 2")).code(0);
     let tls = Tls::new(&beta.host.room()).unwrap();
-    let mut of_guest = listen(&web, "web.sock --pool default");
+    let mut of_guest = listen(&web, "web.sock --pool default --follow-layout");
     let others = [
         listen(&beta, "far.sock --pool far"),
         listen(&beta, &format!("{} --pool far {}", at[2], tls.listener_flags.join(" "))),
@@ -198,7 +198,7 @@ fn a_guests_listener_follows_the_hosts_that_are_added_replaced_and_retired_but_n
         machine.receive(&layout(&[&entries[0]]));
     }
     start(&mut alpha);
-    let mut listener = listen(&web, "web.sock");
+    let mut listener = listen(&web, "web.sock --follow-layout");
     let mut running = connect(&web, "web.sock");
     assert_eq!(text(running.ask(b"x")), "alpha");
     let is_served_by = |host: &str| {
@@ -253,6 +253,25 @@ fn a_guests_listener_follows_the_hosts_that_are_added_replaced_and_retired_but_n
     is_served_by("beta");
     listener.end_by(Signal::TERM).code(0);
     next_beta.host.stop();
+}
+
+#[test(wide("real time"))]
+fn a_guests_listener_only_reports_a_staged_layout() {
+    let [mut alpha, web] = ["alpha", "web"].map(Machine::new);
+    let at = addresses(&["alpha", "next"]);
+    let access = format!("access: {{web: {{key: {}, pools: [default]}}}}\n", web.key);
+    let [now, staged] = [0, 1].map(|index| format!("{HEAD}{}{access}{POOLS}", alpha.entry("alpha", &at[index])));
+    alpha.receive(&now);
+    web.receive(&now);
+    alpha.host.start_worker(&[]);
+    alpha.host.wait_for_slots(8);
+    let mut listener = listen(&web, "web.sock");
+    assert_eq!(text(connect(&web, "web.sock").ask(b"x")), "alpha");
+    web.receive(&staged);
+    listener.wait_for_stderr("the layout file has changed (new address or keys for alpha)");
+    assert_eq!(text(connect(&web, "web.sock").ask(b"x")), "alpha");
+    listener.end_by(Signal::TERM).code(0);
+    alpha.host.stop();
 }
 
 #[test]
