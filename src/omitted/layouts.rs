@@ -1,8 +1,8 @@
 //! Compares the layouts of the hosts that one reload has reached, to find those that missed a change. Pure.
 //!
-//! Hosts may differ on purpose: each can have its own pools or guests, or try a layout first. So only one difference is
-//! certainly a mistake, namely a key that the reload removed on one host and not on another. The command's own file
-//! plays no part, because an operator's copy need not list any guests.
+//! Hosts may differ on purpose: each can have its own pools or guests, or try a layout first. The difference that
+//! matters most is a key that the reload removed on one host and not on another. The command's own file plays no part,
+//! because an operator's copy need not list any guests.
 
 use std::collections::{BTreeMap, BTreeSet};
 

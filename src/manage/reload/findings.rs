@@ -217,10 +217,11 @@ impl<'a> Findings<'a> {
         report.doubt_keys(&certain);
         report.doubt_keys(&possible);
         let incomplete = |why: String| Err(ExitError::with(Exit::Incomplete, why));
-        let verdict = if self.reload.hosts.is_none() && !certain.is_empty() {
-            incomplete(format!("the revocation has missed {}", fold(&certain)))
-        } else if !self.reload.is_strict {
+        // Even a key that only some hosts have removed is no error by default: a guest may be meant to keep the others.
+        let verdict = if !self.reload.is_strict {
             Ok(())
+        } else if !certain.is_empty() {
+            incomplete(format!("the revocation has missed {}", fold(&certain)))
         } else if !self.not_done.is_empty() {
             incomplete(format!("--strict requires \"done\" from {}", fold(&self.not_done)))
         } else {

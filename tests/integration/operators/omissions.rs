@@ -253,7 +253,7 @@ fn a_private_pool_is_named_on_any_machine_and_reloaded_by_name() {
 }
 
 #[test(wide("CPU time"))]
-fn a_host_that_missed_a_change_is_named_and_a_missed_revocation_fails() {
+fn a_host_that_missed_a_change_is_named_and_a_missed_revocation_fails_a_strict_reload() {
     let site = Site::start();
     let reload_all = || site.on("ann").sh("zhit reload --all --layout-only --json");
     let miss_beta = || {
@@ -282,7 +282,7 @@ fn a_host_that_missed_a_change_is_named_and_a_missed_revocation_fails() {
     let visit = |host: &str| site.on("web").sh(&format!("zhit client --wait {LONG} --on {host} x"));
     revoke("alpha");
     revoke("gamma");
-    let missed = reload_all().code(3).says("a key of web still works on beta");
+    let missed = reload_all().code(0).says("a key of web still works on beta");
     assert_eq!(summary(&missed)["old_keys"], serde_json::json!(["beta"]));
     assert_eq!(entries_of(&missed), "host beta");
     visit("beta").code(0);
@@ -290,6 +290,7 @@ fn a_host_that_missed_a_change_is_named_and_a_missed_revocation_fails() {
     reload_all()
         .code(0)
         .says("on beta and on alpha,gamma disagree about web");
+    site.on("ann").sh("zhit reload --all --layout-only --strict").code(3);
     revoke("beta");
     let finished = reload_all().code(0).quiet();
     assert_eq!(summary(&finished)["old_keys"], serde_json::json!([]));
