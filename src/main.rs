@@ -3,13 +3,14 @@
 use std::process::ExitCode;
 
 use zhit::cli::{self, failed_start, roles};
-use zhit::os::signals;
 use zhit::os::signals::Unfinished;
+use zhit::os::{clock, signals};
 use zhit::term;
 use zhit_core::Exit;
 
 fn main() -> ExitCode {
     let command = cli::parse();
+    let started_at = clock::now();
     let callers = failed_start::callers_of(&command);
     let exit = match roles::run(command) {
         Ok(exit) => exit,
@@ -24,7 +25,7 @@ fn main() -> ExitCode {
     if let Some(callers) = callers
         && !matches!(exit, Exit::Success | Exit::Signal(_))
     {
-        failed_start::refuse(callers);
+        failed_start::refuse(callers, started_at);
     }
     if let Exit::Signal(signal) = exit {
         term::log::flush(term::log::HURRIED_FLUSH_MAX);

@@ -2,10 +2,11 @@
 
 use std::ffi::OsString;
 
-use zhit_core::protocol::SocketFraming;
+use zhit_core::protocol::{Moment, SocketFraming};
 use zhit_core::text::human::count;
 
 use super::Command;
+use crate::os::clock;
 use crate::sockets::failed_start::{Callers, refuse_queued};
 
 /// The callers of a command that listens on a socket. Pass them to [`refuse`] if the command fails.
@@ -25,13 +26,13 @@ pub(super) fn on_usage_error(words: &[OsString]) {
     let is_listening = |word: &str| matches!(word, "serve" | "listen" | "--listen") || word.starts_with("--listen=");
     let own_words = words.iter().skip(1).take_while(|word| *word != "--");
     if own_words.filter_map(|word| word.to_str()).any(is_listening) {
-        refuse(Callers::Unknown);
+        refuse(Callers::Unknown, clock::now());
     }
 }
 
-/// Refuses the callers that are waiting for this process, unless it has been ready.
-pub fn refuse(callers: Callers) {
-    let refused = refuse_queued(callers);
+/// Refuses the callers that are waiting for this process, unless the next start may well serve them.
+pub fn refuse(callers: Callers, started_at: Moment) {
+    let refused = refuse_queued(callers, started_at);
     if refused > 0 {
         let refused = count(refused, "waiting caller");
         crate::term::note(&format_args!("refused {refused}, because the service cannot start"));

@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use rustix::io::{Errno, ioctl_fionbio};
-use rustix::net::{RecvFlags, SocketFlags, accept_with, recv};
+use rustix::net::{RecvFlags, SocketFlags, accept_with, getsockname, recv};
 use zhit_core::frame::{Busy, Over};
 use zhit_core::protocol::{Moment, SocketFraming};
 
@@ -15,6 +15,11 @@ use super::LeavingConnection;
 use super::listen::is_from_predecessor;
 use crate::net::{Interest, Poll};
 use crate::os::{clock, spawn};
+use crate::runtime::record_failed_start;
+
+/// Callers keep waiting until starts have failed for this long, which is the default `--wait` of `zhit serve`. Many
+/// causes pass sooner, such as a database that is still starting.
+const FAILING_MAX: Duration = Duration::from_secs(10);
 
 /// The pass ends after this time, even if callers keep arriving, because it delays the next start.
 const PASS_MAX: Duration = Duration::from_secs(1);
@@ -85,12 +90,21 @@ fn protocol_of(connection: &OwnedFd, callers: Callers) -> Callers {
     }
 }
 
-/// Closes the connections that wait on the service manager's sockets, and returns their number. Does nothing if this
-/// process has been ready, because its next start will probably serve them, or if it was to replace another process,
-/// which still serves them.
-pub fn refuse_queued(callers: Callers) -> u64 {
+/// Records this failure, and returns whether the socket's callers may have waited for [`FAILING_MAX`]. If that cannot
+/// be recorded, the next start is unlikely to work either.
+fn has_failed_for_long(socket: &OwnedFd, started_at: Moment) -> bool {
+    let now = clock::now();
+    let address = format!("{:?}", getsockname(socket));
+    record_failed_start(&address, now).is_none_or(|series| series + now.since(started_at) >= FAILING_MAX)
+}
+
+/// Closes the connections that wait on the service manager's sockets, and returns their number. Does nothing if the
+/// next start may well serve them, because this process has been ready or the failures are recent. Nor does it if this
+/// process was to replace another, which still serves them.
+pub fn refuse_queued(callers: Callers, started_at: Moment) -> u64 {
     let sockets = spawn::sockets_unless_ready();
     let sockets = sockets.iter().filter(|socket| !is_from_predecessor(socket));
+    let sockets = sockets.filter(|inherited| has_failed_for_long(&inherited.socket, started_at));
     let until = clock::now() + PASS_MAX;
     let mut open = Vec::new();
     let mut count = 0;

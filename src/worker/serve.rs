@@ -65,7 +65,7 @@ pub fn serve(
     if let Some(trouble) = options.fixed.trouble() {
         warn!("{trouble}");
     }
-    if options.fixed.settings.waits_for_server() {
+    if options.fixed.settings.server_wait().is_some() {
         notify::postpone();
     }
     signals::keep_exit_statuses()?;
@@ -292,11 +292,12 @@ impl Entry {
         let mut sweep_at = clock::now() + SWEEP_EVERY;
         let mut sweeper = Sweeper::default();
         let mut may_change_host = true;
+        let ready_at = worker.fixed.settings.server_wait().map(|wait| clock::now() + wait);
         while stop.stage() == 0 && worker.failed_slots.load(Ordering::Acquire) == 0 {
             self.start_slots(tickets)?;
             self.control.turn(interval)?;
             // A worker retries a failed start for ever, which must not hold up `systemctl restart` or `apt install`.
-            if worker.fixed.settings.waits_for_server() && worker.servers.has_start_ended() {
+            if ready_at.is_some_and(|at| clock::now() >= at || worker.servers.has_start_ended()) {
                 notify::resume();
             }
             if worker.starting().is_some()

@@ -1,6 +1,7 @@
 //! The settings that a worker keeps until it restarts.
 
 use std::ffi::OsStr;
+use std::time::Duration;
 
 use super::{Allowed, Change, GROUPS, RecordSettings, Settings};
 use crate::layout::{Difference, PoolSize};
@@ -36,9 +37,9 @@ impl FixedSettings {
         self.0.worker.has_no_deadlines
     }
 
-    /// Whether the worker is ready only after its server's first start (`--wait-for-server`).
-    pub fn waits_for_server(&self) -> bool {
-        self.0.worker.waits_for_server
+    /// How long the worker waits for its server's first start before it is ready (`--wait-for-server`).
+    pub fn server_wait(&self) -> Option<Duration> {
+        self.0.worker.server_wait
     }
 
     /// What the sandbox allows; `None` if programs run without one.

@@ -8,7 +8,7 @@ use super::declaration::{Change, Group, Key, Listing, Role, Setting};
 use super::field::{switch, value};
 use crate::layout::commands::ShellText;
 use crate::layout::handler::Handler;
-use crate::layout::scalars::SpanOrZero;
+use crate::layout::scalars::{Span, SpanOrZero};
 use crate::layout::size::PoolSize;
 
 /// The settings that apply whatever the handler is.
@@ -27,8 +27,8 @@ pub struct WorkerSettings {
     pub broadcast_to_server: bool,
     /// Whether deadlines are disabled for servers.
     pub has_no_deadlines: bool,
-    /// Whether the service manager hears that the worker is ready only after its server's first start.
-    pub waits_for_server: bool,
+    /// How long the worker waits for its server's first start before it tells the service manager that it is ready.
+    pub server_wait: Option<Duration>,
 }
 
 const GROUP: Group = Group {
@@ -85,13 +85,13 @@ pub(super) fn declarations() -> Vec<Setting> {
                 "zhit automatically detects gdb and other debuggers that use ptrace(2). It cannot detect valgrind, pdb or jdb.",
             ),
         GROUP
-            .setting("wait_for_server", Change::Restart, switch(|all| &mut all.worker.waits_for_server))
+            .setting("wait_for_server", Change::Restart, value::<Span>("TIME", |all| &mut all.worker.server_wait))
             .roles(&[Role::Worker])
             .key(Key::Nowhere)
-            .help("Tell systemd that the worker is ready only once its server works")
+            .help("Tell systemd that the worker is ready only once its server works, or after this time")
             .details(
-                "The worker is also ready once the server's first start has failed, and at once if it starts no server. Allow for the \
-                 server's startup in TimeoutStartSec.",
+                "The worker is also ready once the server's first start has failed, and at once if it starts no server. Keep TIME below \
+                 TimeoutStartSec.",
             ),
     ]
 }

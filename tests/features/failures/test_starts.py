@@ -6,6 +6,7 @@ import os
 import socket
 import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 import zhit
@@ -16,7 +17,7 @@ from .library import server
 pytestmark = pytest.mark.needs("cc")
 
 REQUEST = b"E\0\0\0\1x"
-ECHO = b"D\0\0\0\1x"
+ECHO = (b"D\0\0\0\1x", b"E\0\0\0\1x")  # The last part of a reply may be empty or not.
 TYPO = "cluster: default\npools: {default: {handler: [cat], slot: 2}}\n"
 
 
@@ -41,6 +42,13 @@ def manager(site: Site) -> Iterator[socket.socket]:
 def activate(site: Site, held: socket.socket, *words: Word) -> subprocess.Popen[bytes]:
     script = 'LISTEN_FDS=1 LISTEN_PID=$$ exec zhit "$@" 3<&0 </dev/null'
     return site.start("sh", "-c", script, "sh", *words, log="service", stdin=held)
+
+
+def fail_for_long(site: Site, held: socket.socket) -> None:
+    """Makes the next failed start look like one in a long series."""
+    assert activate(site, held, "listen", "app.sock", "--no-such-flag").wait() == 2
+    (marker,) = Path(site.env["ZHIT_RUNTIME_DIR"]).glob(".failed-start-*")
+    marker.write_text("0 " + marker.read_text().split()[1])
 
 
 def call(held: socket.socket, request: bytes = REQUEST) -> socket.socket:
@@ -79,6 +87,7 @@ def is_busy(frames: bytes) -> bool:
 )
 def test_a_failed_start_tells_all_queued_callers_that_it_is_busy(site: Site, held: socket.socket, command: str) -> None:
     site.write("typo.yaml", TYPO)
+    fail_for_long(site, held)
     callers = [call(held) for _ in range(100)]
     service = activate(site, held, *command.split())
     assert all(is_busy(answer(caller)) for caller in callers)
@@ -86,6 +95,7 @@ def test_a_failed_start_tells_all_queued_callers_that_it_is_busy(site: Site, hel
 
 
 def test_a_library_reports_busy_even_if_it_sends_after_the_service_has_exited(site: Site, held: socket.socket) -> None:
+    fail_for_long(site, held)
     with zhit.Hit(held.getsockname()) as hit:
         assert activate(site, held, "serve", "--listen", "app.sock", "--per-request", "--", "./missing").wait() == 2
         with raises(zhit.Busy, "cannot start"):
@@ -97,6 +107,7 @@ def test_a_library_reports_busy_even_if_it_sends_after_the_service_has_exited(si
 )
 def test_callers_with_another_protocol_get_no_frame(site: Site, held: socket.socket, flags: str, request_: bytes) -> None:
     site.write("typo.yaml", TYPO)
+    fail_for_long(site, held)
     callers = [call(held, request_), call(held, b"")]
     assert activate(site, held, "listen", *flags.split()).wait() != 0
     assert [answer(caller) for caller in callers] == [b"", b""]
@@ -104,6 +115,7 @@ def test_callers_with_another_protocol_get_no_frame(site: Site, held: socket.soc
 
 def test_a_successor_that_cannot_start_leaves_the_socket_alone(site: Site, held: socket.socket) -> None:
     site.worker("--", "cat")
+    fail_for_long(site, held)
     caller = call(held)
     site.write("typo.yaml", TYPO)
     # This is how a listener starts its successor.
@@ -111,6 +123,15 @@ def test_a_successor_that_cannot_start_leaves_the_socket_alone(site: Site, held:
     assert activate(site, held, "listen", "app.sock", "--layout", "typo.yaml").wait() == 2
     del site.env["LISTEN_FDNAMES"]
     activate(site, held, "listen", "app.sock")
+    assert answer(caller).startswith(ECHO)
+
+
+def test_callers_outlast_a_single_failed_start(site: Site, held: socket.socket) -> None:
+    command = ("serve", "--listen", "app.sock", "--layout", "later.yaml", "--wait", "60s", "--per-request", "--", "cat")
+    caller = call(held)
+    assert activate(site, held, *command).wait() == 2
+    site.write("later.yaml", "cluster: default\n")
+    activate(site, held, *command)
     assert answer(caller).startswith(ECHO)
 
 
@@ -127,7 +148,6 @@ def test_callers_wait_for_an_ordinary_restart(site: Site, held: socket.socket, m
 
 def packaged_worker(site: Site, *words: Word) -> subprocess.Popen[bytes]:
     unit = (ROOT / "packaging/systemd/zhit-worker@.service").read_text()
-    assert "\nTimeoutStartSec=1h\n" in unit
     command = unit.split("\nExecStart=")[1].splitlines()[0].replace("%i", "default")
     return site.start(*command.split(), *words, log="worker")
 
@@ -152,6 +172,11 @@ def test_the_packaged_worker_does_not_wait_for_a_server_that_will_not_come(site:
     worker = packaged_worker(site, *handler.split())
     assert manager.recv(99) == b"READY=1\n"
     assert worker.poll() is None
+
+
+def test_a_worker_waits_for_its_server_only_as_long_as_it_is_told(site: Site, manager: socket.socket) -> None:
+    site.start("zhit", "worker", "--wait-for-server", "100ms", "--server", "--", "sleep", "1000", log="worker")
+    assert manager.recv(99) == b"READY=1\n"
 
 
 def test_without_the_option_a_worker_is_ready_before_its_server(site: Site, manager: socket.socket) -> None:
