@@ -93,7 +93,7 @@ def test_a_second_ctrl_c_kills_the_job(site: Site, shape: str) -> None:
     assert code == -signal.SIGINT and "second half" not in lines, (code, lines)
 
 
-@pytest.mark.parametrize(("executor", "initializer"), [(OURS, "default"), ("zhit:Executor", "ignores")])
+@pytest.mark.parametrize(("executor", "initializer"), [(OURS, "default"), (OURS, "top_level"), ("zhit:Executor", "ignores")])
 def test_other_jobs_end_at_the_first_ctrl_c(site: Site, executor: str, initializer: str) -> None:
     saver = Saver(site, executor, initializer, "in_block", "{'import_script': True}")
     saver.press_ctrl_c()

@@ -99,10 +99,11 @@ def _serve(hits: _Connection, frames: Frames, broadcasts: _Connection, *function
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
         signal.signal(signal.SIGINT, interrupt_call)
     server.thread.owner = os.getpid()
+    sigint_before = signal.getsignal(signal.SIGINT)
     if library.setup:
         library.setup()
     threading.Thread(target=_answer_broadcasts, args=(broadcasts, library), name="broadcast", daemon=True).start()
-    hits.send(OWN_SIGINT if Sigint.is_taken_over(interrupt_call) else READY)
+    hits.send(OWN_SIGINT if Sigint.is_taken_over(sigint_before) else READY)
     with contextlib.suppress(KeyboardInterrupt, ConnectionError):
         _serve_hits(hits, frames, server._Hit(library, library.open))
     if library.teardown:

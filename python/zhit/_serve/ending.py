@@ -38,9 +38,12 @@ class Sigint:
         return cls.has_come or signal.getsignal(signal.SIGINT) is signal.default_int_handler
 
     @staticmethod
-    def is_taken_over(ours: object) -> bool:
-        """Returns whether the user's code ignores SIGINT, or has replaced `ours` with its own handler."""
-        return signal.getsignal(signal.SIGINT) not in (ours, signal.default_int_handler, signal.SIG_DFL, None)
+    def is_taken_over(before: object) -> bool:
+        """Returns whether `setup` has replaced the handler `before` with its own, or ignores SIGINT.
+
+        A handler from the top level of a script doesn't count: it is meant for the caller, and servers get it only by importing the script.
+        """
+        return signal.getsignal(signal.SIGINT) not in (before, signal.default_int_handler, signal.SIG_DFL, None)
 
 
 class Ending:
@@ -49,8 +52,8 @@ class Ending:
     def __init__(self, report: Callable[[Literal["begins", "ends"]], None], report_own_sigint: Callable[[], None]) -> None:
         self._report, self._report_own_sigint = report, report_own_sigint
 
-    def on_set_up(self) -> None:
-        if Sigint.is_taken_over(self._on_sigint):
+    def on_set_up(self, sigint_before: object) -> None:
+        if Sigint.is_taken_over(sigint_before):
             self._report_own_sigint()
 
     def handle_signals(self) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import signal
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NoReturn
@@ -49,11 +50,12 @@ def serve_class(
         teardown = teardown and ending.reported(teardown)
 
     def setup() -> None:
+        sigint_before = signal.getsignal(signal.SIGINT)
         with _reporting(report):
             classes.set_up(cls, setup_args())
             databases.renew_connections()
         if ending:
-            ending.on_set_up()
+            ending.on_set_up(sigint_before)
 
     def open_hit() -> Session:
         if before_input:

@@ -31,8 +31,12 @@ def give_up(*_: object) -> None:
     raise RuntimeError("the handler has ended the job")
 
 
+if __name__ != "__main__" and sys.argv[2] == "top_level":
+    signal.signal(signal.SIGINT, lambda *_: None)
+
+
 def initialize(kind: str) -> None:
-    if kind != "default":
+    if kind not in ("default", "top_level"):
         handlers: dict[str, Callable[..., None] | int] = {"ignores": signal.SIG_IGN, "logs": lambda *_: log("signal"), "raises": give_up}
         signal.signal(signal.SIGINT, handlers[kind])
     atexit.register(Path("exited").touch)
