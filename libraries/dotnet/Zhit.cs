@@ -937,10 +937,10 @@ public sealed class Zhit : System.IDisposable
             request.WriteArraysAsJson();
         }
 
-        var catalog = request.WantsCatalog ? KnownCatalog() : _catalog ?? Catalog.None;
+        var catalog = request.WantsCatalog ? CatalogFor(request) : _catalog ?? Catalog.None;
         if (catalog != null)
         {
-            request.FillGaps(catalog); // Otherwise RunCallAsync does.
+            request.FillGaps(catalog, _hasListed); // Otherwise RunCallAsync does.
         }
 
         if (_mustAskForExit)
@@ -975,7 +975,7 @@ public sealed class Zhit : System.IDisposable
     {
         var request = new RequestWriter(this, "do", "open", null) { MayBorrow = !isAsync };
         request.AddArguments(arguments);
-        request.FillGaps(Catalog.None); // Only a Python class takes arguments here.
+        request.FillGaps(Catalog.None, false); // Only a Python class takes arguments here.
         if (request.Source != null || request.Into != null)
         {
             throw new System.ArgumentException("cannot open a class with a Stream or an Into: pass it to a method");
@@ -1016,7 +1016,8 @@ public sealed class Zhit : System.IDisposable
             {
                 await TakeTurnAsync(isAsync, request.Token).ConfigureAwait(false);
                 hasTurn = true;
-                request.FillGaps(KnownCatalog() ?? await ListWithinTurnAsync(isAsync, request.Token).ConfigureAwait(false));
+                var catalog = CatalogFor(request) ?? await ListWithinTurnAsync(isAsync, request.Token).ConfigureAwait(false);
+                request.FillGaps(catalog, _hasListed);
             }
 
             transfer = new Transfer(request.Finish(released), reply, request.Progress, isAsync, request.Token) { HasTurn = hasTurn };
@@ -1060,6 +1061,9 @@ public sealed class Zhit : System.IDisposable
 
     private volatile Catalog _catalog;
 
+    // Set once this Hit has asked for the signatures itself.
+    private volatile bool _hasListed;
+
     // Small arrays travel raw once the signatures are known, but a raw array is read later, and fits no tuple. A long list must not cause that change.
     private volatile bool _isCatalogOnlyForLists;
 
@@ -1073,6 +1077,12 @@ public sealed class Zhit : System.IDisposable
         }
 
         return catalog;
+    }
+
+    // Returns null if this Hit should ask for the signatures before it sends the request.
+    private Catalog CatalogFor(RequestWriter request)
+    {
+        return request.HasManyItemsInLists && !_hasListed ? null : KnownCatalog();
     }
 
     // A session without the option `pool` may belong to any pool, so it has a key of its own.
@@ -1097,6 +1107,7 @@ public sealed class Zhit : System.IDisposable
     {
         Catalog forgotten;
         Catalogs.TryRemove(ServerKey(), out forgotten);
+        _hasListed = false;
         _catalog = null;
     }
 
@@ -1136,6 +1147,7 @@ public sealed class Zhit : System.IDisposable
         }
         catch (Raised)
         {
+            _hasListed = true;
             return _catalog = Catalog.None;
         }
         catch (Failed)
@@ -1156,7 +1168,9 @@ public sealed class Zhit : System.IDisposable
             Catalogs.Clear();
         }
 
-        return _catalog = Catalogs[ServerKey()] = catalog;
+        _catalog = Catalogs[ServerKey()] = catalog;
+        _hasListed = true;
+        return catalog;
     }
 
     private async System.Threading.Tasks.Task CompareAsync(System.Type type, bool isAsync, System.Threading.CancellationToken token)
@@ -2850,6 +2864,11 @@ public sealed class Zhit : System.IDisposable
             get { return _itemsInArrays > FewItems; }
         }
 
+        public bool HasManyItemsInLists
+        {
+            get { return _itemsInGaps - _itemsInArrays > FewItems; }
+        }
+
         // Decides that the arrays travel as JSON whatever the server is, and reads them now.
         public void WriteArraysAsJson()
         {
@@ -2865,7 +2884,8 @@ public sealed class Zhit : System.IDisposable
             }
         }
 
-        public void FillGaps(Catalog catalog)
+        // Lists travel raw only if the catalog is current. An earlier Hit's may describe a C server that a Python class has since replaced.
+        public void FillGaps(Catalog catalog, bool isCurrent)
         {
             if (_gaps == null)
             {
@@ -2875,7 +2895,7 @@ public sealed class Zhit : System.IDisposable
             var draft = _json.Bytes;
             try
             {
-                Rewrite(draft, catalog, catalog.IsNative);
+                Rewrite(draft, isCurrent ? catalog : Catalog.None, catalog.IsNative);
             }
             catch (System.ArgumentException)
             {
@@ -2884,7 +2904,7 @@ public sealed class Zhit : System.IDisposable
                     throw;
                 }
 
-                Rewrite(draft, catalog, true); // A Python class gets arrays as lists, unless they exceed MaxLineBytes.
+                Rewrite(draft, Catalog.None, true); // A Python class gets arrays as lists, unless they exceed MaxLineBytes.
             }
 
             _gaps = null;

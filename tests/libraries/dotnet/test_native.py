@@ -48,3 +48,27 @@ def test_numbers_travel_in_bulk_and_arrive_unchanged(site, runtime):
     class_worker(site, "shows:Shows", "--pool", "python")
     addresses = [tcp_listener(site, "--pool", pool, "--wait", "30s") for pool in ("cpp", "python")]
     assert site.run(*fixtures.dotnet("Numbers", runtime), *addresses) == "done\n"
+
+
+REDEPLOYED = """
+using System;
+using System.IO;
+using System.Linq;
+
+foreach (var release in args)
+{
+    File.Delete("app.sock");
+    File.CreateSymbolicLink("app.sock", release);
+    using var hit = new Zhit("app.sock");
+    Console.WriteLine(hit.Call<double[]>("doubles", Enumerable.Repeat(0.5, 5000).ToList()).Length);
+}
+"""
+
+
+@pytest.mark.needs("dotnet")
+def test_a_python_class_that_replaces_a_cpp_server_gets_lists(site):
+    site.write("doubles.py", "class Doubles:\n    def doubles(self, value):\n        return value if isinstance(value, list) else []")
+    site.worker("--pool", "cpp", "--server", "--", fixtures.c(fixtures.TESTS / "c/large_values.cpp"))
+    class_worker(site, "doubles:Doubles", "--pool", "python")
+    addresses = [site.listener("--pool", pool, "--wait", "30s", address=f"{pool}.sock") for pool in ("cpp", "python")]
+    assert site.run(*fixtures.dotnet_page(REDEPLOYED), *addresses) == "5000\n5000\n"

@@ -17,6 +17,11 @@ public bool HasManyItemsInArrays
     get { return _itemsInArrays > FewItems; }
 }
 
+public bool HasManyItemsInLists
+{
+    get { return _itemsInGaps - _itemsInArrays > FewItems; }
+}
+
 // Decides that the arrays travel as JSON whatever the server is, and reads them now.
 public void WriteArraysAsJson()
 {
@@ -32,7 +37,8 @@ public void WriteArraysAsJson()
     }
 }
 
-public void FillGaps(Catalog catalog)
+// Lists travel raw only if the catalog is current. An earlier Hit's may describe a C server that a Python class has since replaced.
+public void FillGaps(Catalog catalog, bool isCurrent)
 {
     if (_gaps == null)
     {
@@ -42,7 +48,7 @@ public void FillGaps(Catalog catalog)
     var draft = _json.Bytes;
     try
     {
-        Rewrite(draft, catalog, catalog.IsNative);
+        Rewrite(draft, isCurrent ? catalog : Catalog.None, catalog.IsNative);
     }
     catch (ArgumentException)
     {
@@ -51,7 +57,7 @@ public void FillGaps(Catalog catalog)
             throw;
         }
 
-        Rewrite(draft, catalog, true); // A Python class gets arrays as lists, unless they exceed MaxLineBytes.
+        Rewrite(draft, Catalog.None, true); // A Python class gets arrays as lists, unless they exceed MaxLineBytes.
     }
 
     _gaps = null;

@@ -16,10 +16,10 @@ private async Task<T> CallMethodAsync<T>(Lease target, string method, object[] a
         request.WriteArraysAsJson();
     }
 
-    var catalog = request.WantsCatalog ? KnownCatalog() : _catalog ?? Catalog.None;
+    var catalog = request.WantsCatalog ? CatalogFor(request) : _catalog ?? Catalog.None;
     if (catalog != null)
     {
-        request.FillGaps(catalog); // Otherwise RunCallAsync does.
+        request.FillGaps(catalog, _hasListed); // Otherwise RunCallAsync does.
     }
 
     if (_mustAskForExit)
@@ -54,7 +54,7 @@ private async Task OpenInstanceAsync(object[] arguments, bool isAsync)
 {
     var request = new RequestWriter(this, "do", "open", null) { MayBorrow = !isAsync };
     request.AddArguments(arguments);
-    request.FillGaps(Catalog.None); // Only a Python class takes arguments here.
+    request.FillGaps(Catalog.None, false); // Only a Python class takes arguments here.
     if (request.Source != null || request.Into != null)
     {
         throw new ArgumentException("cannot open a class with a Stream or an Into: pass it to a method");
@@ -95,7 +95,8 @@ private async Task<ReplyReader> RunCallAsync(RequestWriter request, bool isAsync
         {
             await TakeTurnAsync(isAsync, request.Token).ConfigureAwait(false);
             hasTurn = true;
-            request.FillGaps(KnownCatalog() ?? await ListWithinTurnAsync(isAsync, request.Token).ConfigureAwait(false));
+            var catalog = CatalogFor(request) ?? await ListWithinTurnAsync(isAsync, request.Token).ConfigureAwait(false);
+            request.FillGaps(catalog, _hasListed);
         }
 
         transfer = new Transfer(request.Finish(released), reply, request.Progress, isAsync, request.Token) { HasTurn = hasTurn };

@@ -5,6 +5,9 @@ private static readonly ConcurrentDictionary<string, Catalog> Catalogs = new Con
 
 private volatile Catalog _catalog;
 
+// Set once this Hit has asked for the signatures itself.
+private volatile bool _hasListed;
+
 // Small arrays travel raw once the signatures are known, but a raw array is read later, and fits no tuple. A long list must not cause that change.
 private volatile bool _isCatalogOnlyForLists;
 
@@ -18,6 +21,12 @@ private Catalog KnownCatalog()
     }
 
     return catalog;
+}
+
+// Returns null if this Hit should ask for the signatures before it sends the request.
+private Catalog CatalogFor(RequestWriter request)
+{
+    return request.HasManyItemsInLists && !_hasListed ? null : KnownCatalog();
 }
 
 // A session without the option `pool` may belong to any pool, so it has a key of its own.
@@ -42,6 +51,7 @@ private void ForgetCatalog()
 {
     Catalog forgotten;
     Catalogs.TryRemove(ServerKey(), out forgotten);
+    _hasListed = false;
     _catalog = null;
 }
 
@@ -81,6 +91,7 @@ private async Task<Catalog> ListWithinTurnAsync(bool isAsync, CancellationToken 
     }
     catch (Raised)
     {
+        _hasListed = true;
         return _catalog = Catalog.None;
     }
     catch (Failed)
@@ -101,7 +112,9 @@ private Catalog Remember(ReplyReader reply)
         Catalogs.Clear();
     }
 
-    return _catalog = Catalogs[ServerKey()] = catalog;
+    _catalog = Catalogs[ServerKey()] = catalog;
+    _hasListed = true;
+    return catalog;
 }
 
 private async Task CompareAsync(Type type, bool isAsync, CancellationToken token)
