@@ -832,7 +832,7 @@ _zhit() {
             return 0
             ;;
         zhit__subcmd__listen)
-            opts="-v -h -V --cluster --host --key --layout --verbose --pool --framing --wait --timeout --ttl --label --mode --group --idle --limit --max-waiting --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --interval --liveness --patience --help --version"
+            opts="-v -h -V --cluster --host --key --layout --verbose --pool --framing --follow-layout --wait --timeout --ttl --label --mode --group --idle --limit --max-waiting --server-speaks-first --tls-cert --tls-key --tls-clients --insecure --interval --liveness --patience --help --version"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1433,6 +1433,10 @@ _zhit() {
                     return 0
                     ;;
                 --on-broadcast)
+                    COMPREPLY=()
+                    return 0
+                    ;;
+                --wait-for-server)
                     COMPREPLY=()
                     return 0
                     ;;

@@ -90,6 +90,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l exit-wait -d 'How l
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l slots -d 'Number of Hits to serve at the same time [default: the layout\'s, or 1]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l grace -d 'Time for running Hits to finish after SIGTERM [default: the layout\'s, or 10s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l on-broadcast -d 'Shell command that answers zhit broadcast' -r
+complete -c zhit -n "__fish_zhit_using_subcommand worker" -l wait-for-server -d 'Tell systemd that the worker is ready only once its server works, or after this time' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l processes -d 'Keep N processes of CMD, with one slot each by default' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l min-processes -d 'Keep N processes, even 0; start the rest on demand' -r
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l shrink-after -d 'With --min-processes or --reuse: end a process after this time without a Hit [default: 5m]' -r
@@ -117,7 +118,6 @@ complete -c zhit -n "__fish_zhit_using_subcommand worker" -l interrupt -d 'At a 
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l add-newline -d 'End each request with a newline if it lacks one, for scripts that use read'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l broadcast-to-server -d 'Let the server itself answer zhit broadcast'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l no-deadlines -d 'Wait for the server indefinitely while you debug it'
-complete -c zhit -n "__fish_zhit_using_subcommand worker" -l wait-for-server -d 'Tell systemd that the worker is ready only once its server works'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l preload -d 'Load the code once, and fork each process from it'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l stop-first -d 'Stop the old server before starting a new one, if two cannot run at the same time'
 complete -c zhit -n "__fish_zhit_using_subcommand worker" -l full-trial -d 'Never shorten a new release\'s trial, even if callers must wait for it'
@@ -378,6 +378,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand listen" -l interval -d 'Time b
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s v -l verbose -d 'Show each step on stderr'
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l follow-layout -d 'On a machine that is no host: adopt the layout\'s hosts, guests and key without SIGHUP'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l insecure -d 'Let other machines connect without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s h -l help -d 'Print help (see more with \'--help\')'

@@ -61,7 +61,7 @@ pub(super) struct ServeArgs {
     #[arg(long)]
     reload: bool,
     /// Like --reload, plus this file or directory; repeatable
-    #[arg(long, value_name = "PATH")]
+    #[arg(hide_short_help = true, long, value_name = "PATH")]
     watch: Vec<PathBuf>,
     /// Use an already running server instead of CMD: its Unix socket, or HOST:PORT
     ///

@@ -73,7 +73,7 @@ zhit reload
 Roll out a new server on all hosts, one after the other
 zhit reload --all --pool pdf --wait 5m
 Revoke a deleted guest's key on all hosts, while gamma is down
-zhit reload --all --layout-only --except gamma
+zhit reload --all --layout-only --strict --except gamma
 
 drain
 Take this host out of service and wait for its running Hits
@@ -92,8 +92,6 @@ zhit check new.yaml
 broker
 Start a broker that runs until you stop it
 zhit broker
-Replace the running broker, even if it was started by hand
-zhit broker --takeover
 Replace a broker that does not respond
 zhit broker --takeover --force
 Start the broker of a second cluster on this host
@@ -144,16 +142,12 @@ List the workers that a broadcast would ask, and run nothing
 zhit broadcast --dry-run
 Run --on-broadcast on four workers at a time; stop after two failures
 zhit broadcast --pool web --batch 4 --stop-after 2 reload
-Run each worker's --on-broadcast, and print only replies and problems
-zhit broadcast --pool web --quiet --no-names version
 
 ping
 Show the broker and the workers of this host
 zhit ping
 Wait until a worker is ready, then send a request
 zhit ping --wait-ready 30s && zhit client Hello
-Show which workers consider the broker hung
-zhit ping --vote
 Measure five round trips, for a script
 zhit ping --count 5 --interval 200ms --format json
 Show who is using the slots on all hosts

@@ -26,7 +26,7 @@ pub(crate) fn files(man_pages: &[Generated]) -> Vec<Generated> {
         let name = name_of(path);
         let blocks = shared_flags::linked(name, &pages);
         let notice = format!("Generated from {path} by: {WRITE}=1 cargo test --test repository");
-        let page = format!("<!-- Generated from {path}; see CONTRIBUTING.md -->\n\n{}", markdown(name, &blocks));
+        let page = format!("<!-- {notice} -->\n\n{}", markdown(name, &blocks));
         files.push((format!("docs/reference/{name}.md"), page.into_bytes()));
         if name == "zhit-layout" {
             files.push((LAYOUT_TEXT.to_owned(), (notice + &text(&blocks)).into_bytes()));

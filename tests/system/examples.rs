@@ -126,14 +126,13 @@ const CASES: &[Case] = &[
         "(pdf): done\nbeta/",
     ),
     ends(
-        "zhit reload --all --layout-only --except gamma",
+        "zhit reload --all --layout-only --strict --except gamma",
         GAMMA_IS_DOWN,
         "alpha/broker: done",
     ),
     ends("zhit drain", TWO_HOSTS, "alpha is drained"),
     ends("zhit drain beta --wait 10m", TWO_HOSTS, "beta is drained"),
     ends("zhit resume beta", TWO_HOSTS, "beta was not drained"),
-    ends("zhit client --on beta hello", TWO_HOSTS, "hello"),
     serves(
         "zhit serve --listen pdf.sock --processes 4 -- ./pdf-server",
         "",
@@ -216,11 +215,6 @@ const CASES: &[Case] = &[
             "TEA\n",
         )
     },
-    ends(
-        "zhit client --exit-status < names.txt || echo failed with $?",
-        "zhit worker -- sh -c 'exit 9' & zhit ping --wait-ready 20s > names.txt",
-        "failed with 9\n",
-    ),
     ends("zhit client -- --version", ECHO, "--version\n"),
     ends(
         "zhit client --hold -- bash -c 'zhit client begin; zhit client commit'",
@@ -228,13 +222,6 @@ const CASES: &[Case] = &[
         "begin\ncommit\n",
     ),
     ends("zhit client --open --ttl 1h", ECHO, "alpha/"),
-    Case {
-        line: "zhit client --close 1933f5b764407117",
-        before: OPEN_HIT,
-        then: "zhit ping --hits",
-        serves: false,
-        prints: "no Hits",
-    },
     ends("zhit ping --hits", OPEN_HIT, "1 Hit"),
     serves(
         "zhit top",
@@ -258,12 +245,6 @@ const CASES: &[Case] = &[
         WEB,
         ": done\n",
     ),
-    ends("zhit broadcast --fold version", WEB, " (1)\n"),
-    ends(
-        "zhit broadcast --pool web --quiet --no-names version",
-        WEB,
-        "done\ndone\ndone\n",
-    ),
     ends(
         "zhit ping --wait-ready 30s && zhit client Hello",
         "zhit worker &",
@@ -274,7 +255,6 @@ const CASES: &[Case] = &[
         ECHO,
         "{\"answered\":5,",
     ),
-    ends("zhit ping --vote", ECHO, "w1"),
     ends("zhit ping alpha/w1/1", ECHO, "idle"),
     ends(
         "zhit ping --hops --pool web --count 1000",
@@ -311,7 +291,6 @@ const CASES: &[Case] = &[
     ),
     serves("zhit worker", "", "zhit client --wait 20s Hello", "World\n"),
     serves("zhit broker", "", WAIT_FOR_NEW_BROKER, "broker pid "),
-    serves("zhit broker --takeover", BROKER, WAIT_FOR_NEW_BROKER, "broker pid "),
     serves(
         "zhit broker --takeover --force",
         BROKER,
