@@ -38,7 +38,7 @@ mod worker_dir;
 use dir::DIR_BYTES_MAX;
 pub use dir::{RuntimeDir, RuntimePath};
 pub use drained::{read_drain, store_drain};
-pub use failed_starts::record_failed_start;
+pub use failed_starts::{forget_failed_starts, record_failed_start};
 pub use files::{DeviceAndInode, PlacedFile};
 pub use identity::Identity;
 pub use layout_link::{layout_of_broker, link_layout};

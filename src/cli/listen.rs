@@ -27,7 +27,7 @@ pub(super) struct ListenArgs {
     /// Protocol of the socket [default: zhit]
     #[arg(long, value_name = "HOW", value_parser = values::socket_framing())]
     framing: Option<SocketFraming>,
-    /// On a machine that is no host: adopt the layout's hosts, guests and key without SIGHUP
+    /// On a guest's machine: adopt the layout's hosts, guests and key without SIGHUP
     ///
     /// zhit reload doesn't reach such a machine. With this flag, the listener rereads the layout a second after it was
     /// last changed or touched, unless it is invalid.

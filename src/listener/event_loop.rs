@@ -27,6 +27,7 @@ use crate::layout::ServerAddress;
 use crate::net::{Context, Interest, NetError, Poll, trace};
 use crate::os::{Waker, clock, flood, notify};
 use crate::runtime::RuntimeDir;
+use crate::sockets::failed_start;
 use crate::sockets::handover::ListenerInbox;
 use crate::sockets::{Acceptor, Listening};
 use crate::term::exit::Failure;
@@ -120,6 +121,7 @@ impl<'a> Listener<'a> {
     /// Tells the service manager that the listener is ready. After a replacement, the previous process does this
     /// instead.
     pub(super) fn report_ready(&mut self) {
+        failed_start::forget_failures();
         match &mut self.predecessor {
             Some(predecessor) => {
                 notify::continues();

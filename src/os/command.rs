@@ -46,7 +46,7 @@ pub(crate) struct Command {
     /// The strongest signal sent so far.
     last_stage: Stage,
     /// Set from [`end`](Self::end) until they have been stopped, too.
-    descendants: Option<Descendants>,
+    descendants: Option<Box<Descendants>>,
 }
 
 impl Command {
@@ -95,7 +95,7 @@ impl Command {
     /// Asks the command to exit. [`turn`](Self::turn) later stops the programs that it leaves running.
     pub(crate) fn end(&mut self) {
         if self.last_stage < Stage::Terminated && matches!(self.child.try_wait(), Ok(None)) {
-            self.descendants = Some(Descendants::of(self.child.id()));
+            self.descendants = Some(Box::new(Descendants::of(self.child.id())));
         }
         self.signal_once(Stage::Terminated, Signal::TERM);
     }

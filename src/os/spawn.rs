@@ -363,6 +363,11 @@ pub fn sockets_unless_ready() -> Vec<InheritedSocket> {
     std::mem::take(&mut sync::lock(&COPIES))
 }
 
+/// Calls `visit` for each of the [inherited sockets](inherited_sockets), unless this process has been ready.
+pub fn visit_sockets_unless_ready(visit: impl FnMut(&InheritedSocket)) {
+    sync::lock(&COPIES).iter().for_each(visit);
+}
+
 /// Closes the copies, which would otherwise keep a socket open after this process has stopped accepting on it.
 pub(super) fn on_ready() {
     sync::lock(&COPIES).clear();

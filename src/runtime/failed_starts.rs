@@ -6,9 +6,10 @@ use std::fs::File;
 use std::io::Read as _;
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::fs::{CWD, Mode, OFlags, openat};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, openat, unlinkat};
 use xxhash_rust::xxh3::xxh3_64;
 use zhit_core::protocol::Moment;
 
@@ -20,9 +21,7 @@ const GAP_MAX: Duration = Duration::from_secs(60);
 /// Records that a start on the socket with this address has failed, and returns the time since the first failure of
 /// the series. Returns `None` if the base is unusable.
 pub fn record_failed_start(address: &str, now: Moment) -> Option<Duration> {
-    let place = RuntimePath::from_env("default", "any").ok()?;
-    let base = open_level(CWD, place.base().as_os_str(), place.base(), true).ok()??;
-    let name = format!(".failed-start-{:016x}", xxh3_64(address.as_bytes()));
+    let (base, name) = locate(address)?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let mut file = File::from(openat(base.as_fd(), name, flags, Mode::RUSR | Mode::WUSR).ok()?);
     let mut text = String::new();
@@ -34,6 +33,20 @@ pub fn record_failed_start(address: &str, now: Moment) -> Option<Duration> {
     let text = format!("{:020} {:020}\n", first.as_micros(), now.as_micros());
     file.write_all_at(text.as_bytes(), 0).ok()?;
     Some(now.since(first))
+}
+
+/// Ends the series, because a start has worked.
+pub fn forget_failed_starts(address: &str) {
+    if let Some((base, name)) = locate(address) {
+        let _ = unlinkat(base.as_fd(), name, AtFlags::empty());
+    }
+}
+
+/// The base, and the name of this socket's file in it.
+fn locate(address: &str) -> Option<(Arc<File>, String)> {
+    let place = RuntimePath::from_env("default", "any").ok()?;
+    let base = open_level(CWD, place.base().as_os_str(), place.base(), true).ok()??;
+    Some((base, format!(".failed-start-{:016x}", xxh3_64(address.as_bytes()))))
 }
 
 /// The start of the series that the file describes, if a failure at `now` continues it. Times from before a reboot may

@@ -26,7 +26,7 @@
 //! | `broker.sock`, `layout`, `hosts`; the first and last also for the group in `BASE` | the broker: its role | the next broker replaces them |
 //! | `broker.log`, `broker.log.1`, `crashes/`, `drained` | the host | kept; their size is limited |
 //! | `.unfinished-…`, a file that has no name yet | its writer: the file's lock | a sweep of this or another host's broker |
-//! | `BASE/.failed-start-…` | a socket unit's service | kept; there is one for each address |
+//! | `BASE/.failed-start-…` | a socket unit's service | the next start that works |
 //! | `BASE/.this-host-…` | the daemons of the directory that it names: their roles | the next daemon, before it takes a role |
 //! | `members/w3.INCARNATION`, a worker's state | the worker: the lock on its directory | the broker, after two ttls (rule O4), even after a clean exit |
 //! | `scratch/w3.INCARNATION/` | the worker: this lock | the broker empties it, and removes it after the state file; a start without space, or another host's broker, empties it |

@@ -15,7 +15,7 @@ use super::LeavingConnection;
 use super::listen::is_from_predecessor;
 use crate::net::{Interest, Poll};
 use crate::os::{clock, spawn};
-use crate::runtime::record_failed_start;
+use crate::runtime::{forget_failed_starts, record_failed_start};
 
 /// Callers keep waiting until starts have failed for this long, which is the default `--wait` of `zhit serve`. Many
 /// causes pass sooner, such as a database that is still starting.
@@ -94,8 +94,16 @@ fn protocol_of(connection: &OwnedFd, callers: Callers) -> Callers {
 /// be recorded, the next start is unlikely to work either.
 fn has_failed_for_long(socket: &OwnedFd, started_at: Moment) -> bool {
     let now = clock::now();
-    let address = format!("{:?}", getsockname(socket));
-    record_failed_start(&address, now).is_none_or(|series| series + now.since(started_at) >= FAILING_MAX)
+    record_failed_start(&address_of(socket), now).is_none_or(|series| series + now.since(started_at) >= FAILING_MAX)
+}
+
+/// Call this just before reporting readiness, so that a later failure counts as the first.
+pub fn forget_failures() {
+    spawn::visit_sockets_unless_ready(|inherited| forget_failed_starts(&address_of(&inherited.socket)));
+}
+
+fn address_of(socket: &OwnedFd) -> String {
+    format!("{:?}", getsockname(socket))
 }
 
 /// Closes the connections that wait on the service manager's sockets, and returns their number. Does nothing if the

@@ -11,6 +11,7 @@ use super::FixedOptions;
 use crate::layout::Handler;
 use crate::os::watched::WatchedFiles;
 use crate::os::{clock, notify};
+use crate::sockets::failed_start;
 use crate::term::log::FOREGROUND;
 
 /// A foreground worker is ready only once all its processes work, and it fails if one of them cannot start before then.
@@ -88,6 +89,7 @@ impl Foreground {
         if !self.is_python_pool() {
             info!(target: FOREGROUND, "ready on {} with {} (pool {})", self.address, handlers(options, handler), options.pool);
         }
+        failed_start::forget_failures();
         notify::ready();
     }
 }

@@ -13,7 +13,6 @@ use crate::layout::size::PoolSize;
 
 /// The settings that apply whatever the handler is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct WorkerSettings {
     /// Number of slots of each worker.
     pub slots: Option<PoolSize>,

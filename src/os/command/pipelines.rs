@@ -11,6 +11,7 @@ use zhit_core::protocol::Moment;
 
 use super::pipes::{OpenInputs, pipe_at};
 use super::program::Program;
+use super::selection::is_in_our_group;
 use crate::os::{Stat, clock};
 
 /// How long a reader's input stays open after its signal, so that a handler gets to run first.
@@ -33,11 +34,15 @@ struct Stage {
 }
 
 impl Stage {
-    /// Whether it receives a writer's stderr, as after `2>&1 | tee`. Then it keeps a log, and loads no data.
-    fn keeps_log(&self) -> bool {
-        let chain = || self.writers.iter().chain([&self.program]);
-        let mut error_outputs = self.writers.iter().filter_map(|writer| writer.error_output.as_ref());
-        error_outputs.any(|pipe| chain().any(|reader| reader.input.as_ref() == Some(pipe)))
+    /// Whether it may wait for a long clean-up. One that gets a writer's stderr, as after `2>&1 | tee`, keeps a log and
+    /// loads no data. One in another process group would have run on anyway, if it had no pipe.
+    fn may_run_on(&self) -> bool {
+        let reads = |reader: &Program, writer: &Program| reader.input.is_some() && reader.input == writer.error_output;
+        let gets_errors = |writer: &Program| {
+            reads(&self.program, writer)
+                || (writer.merges_outputs && self.writers.iter().any(|filter| reads(filter, writer)))
+        };
+        self.writers.iter().any(gets_errors) || !is_in_our_group(self.program.pid)
     }
 }
 
@@ -89,11 +94,11 @@ impl Pipelines {
     }
 
     /// Signals all programs, and returns once all inputs are closed. Unless `is_hurried`, a reader waits for its
-    /// writers for [`CLEAN_UP_MIN`], and one that keeps a log also until `logs_end_at`. It may start more programs
+    /// writers for [`CLEAN_UP_MIN`], and [some](Stage::may_run_on) also until `stop_at`. It may start more programs
     /// meanwhile, which `chosen_below` lists.
     pub(super) fn stop(
         mut self,
-        logs_end_at: Moment,
+        stop_at: Moment,
         is_hurried: impl Fn() -> bool,
         mut chosen_below: impl FnMut(u32) -> Vec<Program>,
     ) {
@@ -104,7 +109,7 @@ impl Pipelines {
             // A new stage is appended, and so has its turn in the same round.
             let mut index = 0;
             while let Some(stage) = self.stages.get(index) {
-                let is_late = is_hurried || (now >= data_ends_at && (now >= logs_end_at || !self.is_logging(stage)));
+                let is_late = is_hurried || (now >= data_ends_at && (now >= stop_at || !self.waits_long(stage)));
                 if stage.signalled_at.is_none() && (is_late || self.is_ready(index)) {
                     if !is_first_round {
                         self.add_new(chosen_below(self.stages[index].program.pid));
@@ -130,10 +135,10 @@ impl Pipelines {
         }
     }
 
-    /// Whether this stage keeps a log, or belongs to a script that does.
-    fn is_logging(&self, stage: &Stage) -> bool {
+    /// Whether this stage [may run on](Stage::may_run_on), or belongs to a script that may.
+    fn waits_long(&self, stage: &Stage) -> bool {
         let is_parent = |other: &&Stage| other.program.pid == stage.program.parent;
-        stage.keeps_log() || self.stages.iter().find(is_parent).is_some_and(Stage::keeps_log)
+        stage.may_run_on() || self.stages.iter().find(is_parent).is_some_and(Stage::may_run_on)
     }
 
     fn is_ready(&mut self, index: usize) -> bool {
@@ -208,6 +213,7 @@ mod tests {
             input: input.map(Into::into),
             outputs: outputs.iter().map(Into::into).collect(),
             error_output: None,
+            merges_outputs: false,
             handles_term: false,
         }
     }

@@ -19,6 +19,8 @@ pub(super) struct Program {
     pub(super) outputs: BTreeSet<Pipe>,
     /// Its stderr, if that is a pipe.
     pub(super) error_output: Option<Pipe>,
+    /// Whether its stdout is that pipe, too.
+    pub(super) merges_outputs: bool,
     pub(super) handles_term: bool,
 }
 
@@ -26,13 +28,15 @@ impl Program {
     /// `None` if the process is gone.
     pub(super) fn of(pid: u32) -> Option<Self> {
         let stat = Stat::of(pid)?;
+        let error_output = pipe_at(pid, 2);
         Some(Self {
             pid,
             started: stat.start_ticks,
             parent: stat.parent,
             input: pipe_at(pid, 0),
             outputs: outputs_of(pid),
-            error_output: pipe_at(pid, 2),
+            merges_outputs: error_output.is_some() && error_output == pipe_at(pid, 1),
+            error_output,
             handles_term: handles_term(pid),
         })
     }

@@ -126,7 +126,12 @@ def test_a_successor_that_cannot_start_leaves_the_socket_alone(site: Site, held:
     assert answer(caller).startswith(ECHO)
 
 
-def test_callers_outlast_a_single_failed_start(site: Site, held: socket.socket) -> None:
+def test_callers_outlast_the_first_failed_start_after_a_good_one(site: Site, held: socket.socket, manager: socket.socket) -> None:
+    fail_for_long(site, held)
+    good = activate(site, held, "listen", "app.sock")
+    assert manager.recv(99) == b"READY=1\n"
+    good.terminate()
+    good.wait()
     command = ("serve", "--listen", "app.sock", "--layout", "later.yaml", "--wait", "60s", "--per-request", "--", "cat")
     caller = call(held)
     assert activate(site, held, *command).wait() == 2

@@ -262,6 +262,16 @@ fn a_loader_does_not_wait_for_a_long_clean_up() {
     assert_eq!(output_after_loss(&script), "");
 }
 
+#[test(wide("real time"))]
+fn loggers_and_readers_in_another_group_wait_for_a_long_clean_up() {
+    let job = "trap 'sleep 2; echo cleaned; exit' TERM; echo head; while :; do sleep 0.02; done";
+    for readers in ["2>&1 | cat |", "2>/dev/null | timeout 1000"] {
+        let logger = "sh -c 'read -r row; echo >$ROOM/started; exec cat' >$ROOM/output";
+        let output = output_after_loss(&format!("sh -c \"{job}\" {readers} {logger}; :"));
+        assert!(output.ends_with("cleaned\n"), "{readers}: {output}");
+    }
+}
+
 #[test]
 fn a_job_can_close_the_pipe_to_its_own_child_in_another_group() {
     let job = format!(
