@@ -378,7 +378,7 @@ complete -c zhit -n "__fish_zhit_using_subcommand listen" -l interval -d 'Time b
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l liveness -d 'Number of missed heartbeats after which a process counts as silent [default: the layout\'s, or 3]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l patience -d 'How long to wait for an overdue answer before reporting a hang [default: the layout\'s, or 5s]' -r
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s v -l verbose -d 'Show each step on stderr'
-complete -c zhit -n "__fish_zhit_using_subcommand listen" -l follow-layout -d 'On a machine that is no host: adopt the layout\'s hosts, guests and key without SIGHUP'
+complete -c zhit -n "__fish_zhit_using_subcommand listen" -l follow-layout -d 'On a guest\'s machine: adopt the layout\'s hosts, guests and key without SIGHUP'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l server-speaks-first -d 'With --framing raw: reserve a slot as soon as a client connects'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -l insecure -d 'Let other machines connect without TLS'
 complete -c zhit -n "__fish_zhit_using_subcommand listen" -s h -l help -d 'Print help (see more with \'--help\')'

@@ -102,7 +102,7 @@ export class Hit {
      */
     constructor(addresses: string, options?: HitOptions | string | null, more?: HitOptions);
     /**
-     * With `ttl`, this key lets another page continue the Hit: `{ hit: key }`.
+     * With `ttl`, this key lets a later web request continue the Hit: `{ hit: key }`.
      * @type {string | undefined}
      */
     key: string | undefined;

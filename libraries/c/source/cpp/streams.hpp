@@ -47,8 +47,7 @@ struct sequential : std::streambuf {
     }
     pos_type seekpos(pos_type, std::ios::openmode) override {
         if (!has_ended()) {
-            zhit_raise(call, "NotSeekable",
-                       "cannot seek in a caller's stream; give the library a std::stringstream");
+            zhit_raise(call, "NotSeekable", "cannot seek in a caller's stream; give the library a std::stringstream");
             throw_if_failed(call);
         }
         return -1;
@@ -118,10 +117,9 @@ struct upload : sequential {
             return traits_type::to_int_type(*gptr() = traits_type::to_char_type(other));
         }
         if (!has_ended() && before > 0) {
-            zhit_raise(
-                call, "NotSeekable",
-                "cannot go back more than %d bytes in an upload; give the library a std::stringstream",
-                int{putback_bytes});
+            zhit_raise(call, "NotSeekable",
+                       "cannot go back more than %d bytes in an upload; give the library a std::stringstream",
+                       int{putback_bytes});
             throw_if_failed(call);
         }
         return traits_type::eof();
