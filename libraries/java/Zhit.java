@@ -464,7 +464,7 @@ public final class Zhit implements Closeable {
         if (!keepsSession && mustCloseInstance) {
             new Call("close", null).run();
         } else if (keepsSession && !released.isEmpty()) {
-            new Call("list", null).send(); // This request has no other effect, so its reply does not matter.
+            new Call("list", null).send(Object.class); // This request has no other effect, so its reply does not matter.
         } else if (!keepsSession && hasNativeObjects && !Thread.currentThread().isInterrupted()) {
             destroyObjects();
         } else if (!keepsSession && hasExit) {
@@ -1109,8 +1109,12 @@ public final class Zhit implements Closeable {
                 cut(source, count).asDoubleBuffer().get((double[]) array, copied, count);
             } else if (array instanceof long[]) {
                 cut(source, count).asLongBuffer().get((long[]) array, copied, count);
-            } else {
+            } else if (array instanceof int[]) {
                 cut(source, count).asIntBuffer().get((int[]) array, copied, count);
+            } else if (array instanceof float[]) {
+                cut(source, count).asFloatBuffer().get((float[]) array, copied, count);
+            } else {
+                cut(source, count).asShortBuffer().get((short[]) array, copied, count);
             }
             copied += count;
         }
@@ -1281,12 +1285,12 @@ public final class Zhit implements Closeable {
         }
 
         private Reply run(Class<?> type) throws IOException {
-            Reply reply = send();
-            reply.decode(Zhit.this, type);
+            Reply reply = send(type);
+            reply.decode(Zhit.this);
             return reply;
         }
 
-        Reply send() throws IOException {
+        Reply send(Class<?> type) throws IOException {
             encoder.key("accept").line.append(into == null ? "[\"ndarray\",\"columns\"]" : "[\"ndarray\",\"columns\",\"pieces\"]");
             List<Long> numbers = new ArrayList<>();
             for (Long number = released.poll(); number != null; number = released.poll()) {
@@ -1295,7 +1299,7 @@ public final class Zhit implements Closeable {
             if (!numbers.isEmpty()) {
                 encoder.key("release").value(numbers, 0);
             }
-            var reply = new Reply(into);
+            var reply = new Reply(into, type);
             try {
                 ask(new Request(encoder.finish(), stream, control), reply);
             } catch (IOException | RuntimeException error) {
@@ -1691,6 +1695,7 @@ public final class Zhit implements Closeable {
         private static final byte[] PIECE_START = "{\"piece\":".getBytes(StandardCharsets.US_ASCII);
 
         private final Into into; // May be null.
+        private final Class<?> wanted; // The type that the value will be converted to.
         private final ByteArrayOutputStream line = new ByteArrayOutputStream();
         private final List<Bulk> buffers = new ArrayList<>();
         private Map<?, ?> head; // Null until the line is complete.
@@ -1701,8 +1706,9 @@ public final class Zhit implements Closeable {
         private List<Reference> references;
         private volatile boolean isAbandoned; // Set if the call ends during a write. No further write may start.
 
-        Reply(Into into) {
+        Reply(Into into, Class<?> wanted) {
             this.into = into;
+            this.wanted = wanted;
         }
 
         @Override
@@ -1731,8 +1737,8 @@ public final class Zhit implements Closeable {
             }
         }
 
-        /** Reads the complete reply, whose value will be converted to `type`. It throws the error of the method, if there is one. */
-        void decode(Zhit hit, Class<?> type) throws IOException {
+        /** Reads the complete reply. It throws the error of the method, if there is one. */
+        void decode(Zhit hit) throws IOException {
             if (defect != null) {
                 throw defect;
             } else if (head == null) {
@@ -1748,7 +1754,7 @@ public final class Zhit implements Closeable {
                 } else if (!head.containsKey("value")) {
                     throw invalid("it has neither a value nor an error");
                 }
-                decoder.keepColumns(head.get("value"), type);
+                decoder.keepColumns(head.get("value"), wanted);
                 value = decoder.value(head.get("value"), 0);
             } catch (ProtocolException error) {
                 references.forEach(Reference::release);
@@ -1805,7 +1811,8 @@ public final class Zhit implements Closeable {
             if (into != null && object.containsKey("piece")) {
                 pieceBytes = size(object.get("piece"));
             } else {
-                allocate(object.containsKey("buffers") ? expect(List.class, object.get("buffers"), "the list of buffers") : List.of(), json.ndarrays);
+                List<?> sizes = object.containsKey("buffers") ? expect(List.class, object.get("buffers"), "the list of buffers") : List.of();
+                allocate(sizes, json.ndarrays, object.get("value"));
                 head = object;
             }
             return at + 1;
@@ -1822,7 +1829,7 @@ public final class Zhit implements Closeable {
             }
         }
 
-        private void allocate(List<?> sizes, Map<Object, Map<?, ?>> ndarrays) throws ProtocolException {
+        private void allocate(List<?> sizes, Map<Object, Map<?, ?>> ndarrays, Object result) throws ProtocolException {
             if (sizes.size() > BUFFERS) {
                 throw invalid("it has more than " + BUFFERS + " buffers (BUFFERS)");
             }
@@ -1834,7 +1841,8 @@ public final class Zhit implements Closeable {
                 room -= size(size);
             }
             for (Object size : sizes) {
-                buffers.add(new Bulk(Ndarray.allocate(ndarrays.get((long) buffers.size()), (int) size(size))));
+                Map<?, ?> marker = ndarrays.get((long) buffers.size());
+                buffers.add(new Bulk(Ndarray.allocate(marker, (int) size(size), marker == result ? wanted : Object.class)));
             }
             skipFullBuffers();
         }
@@ -2436,17 +2444,35 @@ public final class Zhit implements Closeable {
             return !dtype.isEmpty() && "<>|".indexOf(dtype.charAt(0)) >= 0 && NUMERIC.contains(dtype.substring(1));
         }
 
-        /** Allocates a buffer: a typed array for the caller if `marker` is a valid vector of DTYPES, or else a byte[]. `marker` may be null. */
-        static Object allocate(Map<?, ?> marker, int size) {
+        /**
+         * Allocates a buffer: a typed array for the caller if `marker` is a valid vector, or else a byte[]. `marker` may be null. A vector of
+         * FURTHER_DTYPES gets a typed array only if that is `wanted`, because callers who name no type expect a Value.
+         */
+        static Object allocate(Map<?, ?> marker, int size, Class<?> wanted) {
             Object dtype = marker == null ? null : marker.get("dtype");
-            if (dtype != null && DTYPES.containsValue(dtype)) {
-                int itemBytes = dtype.equals("<i4") ? Integer.BYTES : Long.BYTES;
+            if (dtype != null && (DTYPES.containsValue(dtype) || dtype.equals(FURTHER_DTYPES.get(wanted)))) {
+                int itemBytes = ((String) dtype).charAt(2) - '0';
                 int length = size / itemBytes;
                 if (size % itemBytes == 0 && List.of((long) length).equals(marker.get("shape"))) {
-                    return dtype.equals("<f8") ? new double[length] : dtype.equals("<i8") ? new long[length] : new int[length];
+                    return newVector((String) dtype, length);
                 }
             }
             return new byte[size];
+        }
+
+        private static Object newVector(String dtype, int length) {
+            switch (dtype) {
+                case "<f8":
+                    return new double[length];
+                case "<f4":
+                    return new float[length];
+                case "<i8":
+                    return new long[length];
+                case "<i4":
+                    return new int[length];
+                default:
+                    return new short[length];
+            }
         }
 
         static Value checked(Value value) throws ProtocolException {

@@ -47,6 +47,8 @@ int main() {
     server.type<Page>("Page").method("words()", [](const Page &page) { return page.words; });
     server.type<Fuse>("Fuse");
     server.function("typeset(words)", [](std::vector<Word> words) { return std::make_unique<Page>(Page{words}); });
+    server.function("floats(values)", [](std::vector<float> values) { return values; });
+    server.function("shorts(values)", [](std::vector<int16_t> values) { return values; });
     server.function("channels(samples)", [](std::map<std::string, std::vector<float>> samples) { return samples; });
     server.function("pixels(values)", [](std::vector<uint8_t> values) { return values; });
     server.function("firstOf(a, b)", [](std::optional<int> a, std::optional<int> b) { return a ? a : b; });

@@ -23,6 +23,11 @@ def test_records_arrays_and_batches_arrive_and_close_waits_for_destructors(site)
     site.run(*page("Native"), site.listener("--wait", "30s"))
 
 
+def test_a_result_that_is_asked_for_as_floats_or_shorts_is_not_copied(site):
+    site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "dotnet/library.cpp"))
+    site.run(*page("Vectors"), site.listener("--wait", "30s"))
+
+
 def test_every_value_can_be_sent_back_and_an_upload_outlasts_an_early_error(site):
     site.worker("--slots", "1", "--server", "--", fixtures.c(fixtures.TESTS / "c/round_trips.cpp", *fixtures.WARNINGS))
     site.run(*page("RoundTrips"), site.listener("--wait", "30s"), tcp_listener(site, "--wait", "30s"))

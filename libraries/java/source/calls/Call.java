@@ -61,12 +61,12 @@ private final class Call {
     }
 
     private Reply run(Class<?> type) throws IOException {
-        Reply reply = send();
-        reply.decode(Zhit.this, type);
+        Reply reply = send(type);
+        reply.decode(Zhit.this);
         return reply;
     }
 
-    Reply send() throws IOException {
+    Reply send(Class<?> type) throws IOException {
         encoder.key("accept").line.append(into == null ? "[\"ndarray\",\"columns\"]" : "[\"ndarray\",\"columns\",\"pieces\"]");
         List<Long> numbers = new ArrayList<>();
         for (Long number = released.poll(); number != null; number = released.poll()) {
@@ -75,7 +75,7 @@ private final class Call {
         if (!numbers.isEmpty()) {
             encoder.key("release").value(numbers, 0);
         }
-        var reply = new Reply(into);
+        var reply = new Reply(into, type);
         try {
             ask(new Request(encoder.finish(), stream, control), reply);
         } catch (IOException | RuntimeException error) {

@@ -28,17 +28,35 @@ private static final class Ndarray {
         return !dtype.isEmpty() && "<>|".indexOf(dtype.charAt(0)) >= 0 && NUMERIC.contains(dtype.substring(1));
     }
 
-    /** Allocates a buffer: a typed array for the caller if `marker` is a valid vector of DTYPES, or else a byte[]. `marker` may be null. */
-    static Object allocate(Map<?, ?> marker, int size) {
+    /**
+     * Allocates a buffer: a typed array for the caller if `marker` is a valid vector, or else a byte[]. `marker` may be null. A vector of
+     * FURTHER_DTYPES gets a typed array only if that is `wanted`, because callers who name no type expect a Value.
+     */
+    static Object allocate(Map<?, ?> marker, int size, Class<?> wanted) {
         Object dtype = marker == null ? null : marker.get("dtype");
-        if (dtype != null && DTYPES.containsValue(dtype)) {
-            int itemBytes = dtype.equals("<i4") ? Integer.BYTES : Long.BYTES;
+        if (dtype != null && (DTYPES.containsValue(dtype) || dtype.equals(FURTHER_DTYPES.get(wanted)))) {
+            int itemBytes = ((String) dtype).charAt(2) - '0';
             int length = size / itemBytes;
             if (size % itemBytes == 0 && List.of((long) length).equals(marker.get("shape"))) {
-                return dtype.equals("<f8") ? new double[length] : dtype.equals("<i8") ? new long[length] : new int[length];
+                return newVector((String) dtype, length);
             }
         }
         return new byte[size];
+    }
+
+    private static Object newVector(String dtype, int length) {
+        switch (dtype) {
+            case "<f8":
+                return new double[length];
+            case "<f4":
+                return new float[length];
+            case "<i8":
+                return new long[length];
+            case "<i4":
+                return new int[length];
+            default:
+                return new short[length];
+        }
     }
 
     static Value checked(Value value) throws ProtocolException {

@@ -3,6 +3,7 @@ private static final class Reply extends OutputStream {
     private static final byte[] PIECE_START = "{\"piece\":".getBytes(StandardCharsets.US_ASCII);
 
     private final Into into; // May be null.
+    private final Class<?> wanted; // The type that the value will be converted to.
     private final ByteArrayOutputStream line = new ByteArrayOutputStream();
     private final List<Bulk> buffers = new ArrayList<>();
     private Map<?, ?> head; // Null until the line is complete.
@@ -13,8 +14,9 @@ private static final class Reply extends OutputStream {
     private List<Reference> references;
     private volatile boolean isAbandoned; // Set if the call ends during a write. No further write may start.
 
-    Reply(Into into) {
+    Reply(Into into, Class<?> wanted) {
         this.into = into;
+        this.wanted = wanted;
     }
 
     @Override
@@ -43,8 +45,8 @@ private static final class Reply extends OutputStream {
         }
     }
 
-    /** Reads the complete reply, whose value will be converted to `type`. It throws the error of the method, if there is one. */
-    void decode(Zhit hit, Class<?> type) throws IOException {
+    /** Reads the complete reply. It throws the error of the method, if there is one. */
+    void decode(Zhit hit) throws IOException {
         if (defect != null) {
             throw defect;
         } else if (head == null) {
@@ -60,7 +62,7 @@ private static final class Reply extends OutputStream {
             } else if (!head.containsKey("value")) {
                 throw invalid("it has neither a value nor an error");
             }
-            decoder.keepColumns(head.get("value"), type);
+            decoder.keepColumns(head.get("value"), wanted);
             value = decoder.value(head.get("value"), 0);
         } catch (ProtocolException error) {
             references.forEach(Reference::release);
@@ -117,7 +119,8 @@ private static final class Reply extends OutputStream {
         if (into != null && object.containsKey("piece")) {
             pieceBytes = size(object.get("piece"));
         } else {
-            allocate(object.containsKey("buffers") ? expect(List.class, object.get("buffers"), "the list of buffers") : List.of(), json.ndarrays);
+            List<?> sizes = object.containsKey("buffers") ? expect(List.class, object.get("buffers"), "the list of buffers") : List.of();
+            allocate(sizes, json.ndarrays, object.get("value"));
             head = object;
         }
         return at + 1;
@@ -134,7 +137,7 @@ private static final class Reply extends OutputStream {
         }
     }
 
-    private void allocate(List<?> sizes, Map<Object, Map<?, ?>> ndarrays) throws ProtocolException {
+    private void allocate(List<?> sizes, Map<Object, Map<?, ?>> ndarrays, Object result) throws ProtocolException {
         if (sizes.size() > BUFFERS) {
             throw invalid("it has more than " + BUFFERS + " buffers (BUFFERS)");
         }
@@ -146,7 +149,8 @@ private static final class Reply extends OutputStream {
             room -= size(size);
         }
         for (Object size : sizes) {
-            buffers.add(new Bulk(Ndarray.allocate(ndarrays.get((long) buffers.size()), (int) size(size))));
+            Map<?, ?> marker = ndarrays.get((long) buffers.size());
+            buffers.add(new Bulk(Ndarray.allocate(marker, (int) size(size), marker == result ? wanted : Object.class)));
         }
         skipFullBuffers();
     }

@@ -3,7 +3,7 @@ private void finishCalls() throws IOException {
     if (!keepsSession && mustCloseInstance) {
         new Call("close", null).run();
     } else if (keepsSession && !released.isEmpty()) {
-        new Call("list", null).send(); // This request has no other effect, so its reply does not matter.
+        new Call("list", null).send(Object.class); // This request has no other effect, so its reply does not matter.
     } else if (!keepsSession && hasNativeObjects && !Thread.currentThread().isInterrupted()) {
         destroyObjects();
     } else if (!keepsSession && hasExit) {

@@ -63,8 +63,12 @@ private static final class Bulk {
             cut(source, count).asDoubleBuffer().get((double[]) array, copied, count);
         } else if (array instanceof long[]) {
             cut(source, count).asLongBuffer().get((long[]) array, copied, count);
-        } else {
+        } else if (array instanceof int[]) {
             cut(source, count).asIntBuffer().get((int[]) array, copied, count);
+        } else if (array instanceof float[]) {
+            cut(source, count).asFloatBuffer().get((float[]) array, copied, count);
+        } else {
+            cut(source, count).asShortBuffer().get((short[]) array, copied, count);
         }
         copied += count;
     }
