@@ -51,6 +51,13 @@ import os, threading, time, zhit
 from engine import Engine, touch, wait_for
 pool = zhit.Pool(Engine, grace=600, wait=600)
 """
+START_DURING_EXIT = """
+import threading
+from zhit._load import greenlets
+exiting = threading.Event()
+threading._register_atexit(exiting.set)
+threading.Thread(target=lambda: print(exiting.wait() and greenlets.popen(["true"]).wait())).start()
+"""
 APPLICATION = """
 def application(environ, start_response):
     start_response("200 OK", [])
@@ -109,6 +116,10 @@ def test_exit_waits_for_jobs_and_teardown(site, patch):
     run(site, patch + POOL + "touch('go'); pool.submit('note', 'a'); pool.submit('note', 'b')")
     assert (site.folder / "notes").read_text() == "ab"
     assert (site.folder / "ended").exists()
+
+
+def test_a_process_starts_quietly_during_exit(site):
+    assert run(site, PATCHES["gevent"] + START_DURING_EXIT) == "0\n"
 
 
 @with_both_kinds_of_servers

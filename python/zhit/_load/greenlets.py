@@ -30,6 +30,7 @@ def popen(command: list[str], **arguments: Any) -> subprocess.Popen[bytes]:
     start = subprocess.Popen
     if replace_threads() and os.close.__module__.startswith("gevent"):  # The standard `Popen` would hang, because gevent defers `close`.
         start = importlib.import_module("gevent.subprocess").Popen
+        _allow_fork_during_exit()
     try:
         return start(command, **arguments)
     except TypeError as error:
@@ -37,6 +38,15 @@ def popen(command: list[str], **arguments: Any) -> subprocess.Popen[bytes]:
             raise
         fix = "call start() on the main thread" if replace_threads() else "pass subprocess=False and os=False to patch_all"
         raise RuntimeError(f"cannot start a process: gevent allows this only on its main thread; {fix}") from error
+
+
+def _allow_fork_during_exit() -> None:
+    """A pool may start a server for a pending job while the program exits. From Python 3.13, gevent 26.9 has then given the main thread a
+    placeholder handle, which its own fork hook calls with an unknown argument. The start succeeds, but the user would see a traceback."""
+    main = threading.main_thread()
+    handle: Any = getattr(main, "_os_thread_handle", None) or getattr(main, "_handle", None)
+    if type(handle).__name__ == "FakeHandle":
+        handle._set_done = lambda **_: None
 
 
 def main_frame() -> FrameType | None:
