@@ -1120,7 +1120,7 @@ class _Template:
             if files:  # Send through libc: after `setdefaulttimeout`, a socket object would make the link non-blocking for the copy too.
                 self._send(files[0], b"t", 1, NO_SIGPIPE)
             for file in files:
-                os.close(file)
+                _close_descriptor(file)
 
     def _become_copy(self, order: bytes, files: list[int]) -> None:
         """Runs in the template's child: applies the order, forks again and exits, so that the worker adopts the orphaned grandchild.
@@ -1148,7 +1148,7 @@ class _Template:
             os.write(link, b"c")
             if not os.read(link, 1):
                 os._exit(1)
-            os.close(link)
+            _close_descriptor(link)
             if outside is not None:
                 _revoke_descriptors(outside, granted)
                 self._unset_sqlite_directory()
@@ -1178,7 +1178,7 @@ class _Template:
         elif name == "sandbox":
             _refuse_escapes()
             self._check(self._syscall(self._LANDLOCK_RESTRICT_SELF, files[0], 0))
-            os.close(files.pop(0))
+            _close_descriptor(files.pop(0))
             os.chdir(os.environ["HOME"])
         else:
             os.environ[name] = str(files.pop(0))
@@ -1236,7 +1236,7 @@ class _ForkHooks:
         """Like `os.fork`, but the child calls `first` ahead of its hooks."""
         fork = os.fork
         if (gevent := sys.modules.get("gevent.os")) and fork is gevent.fork:
-            fork = gevent.fork_gevent  # This starts no event loop, which could miss the child's exit and would delay `os.close`.
+            fork = gevent.fork_gevent  # This starts no event loop, which could miss the child's exit.
         self._pending[threading.get_ident()] = first
         try:
             child = fork()
@@ -1357,13 +1357,13 @@ class _Descriptors:
             return
         if self._is_untouched(number):
             _replace_descriptor(number, file)
-        os.close(file)
+        _close_descriptor(file)
 
     def replace_standard(self, is_final: bool = False) -> None:
         for number, file in self._own_files.items():
             _replace_descriptor(number, file)
             if is_final:
-                os.close(file)
+                _close_descriptor(file)
 
     def follow_logs(self) -> None:
         """Reopens each log that has been rotated. If that fails, the copy keeps the old file."""
@@ -1373,11 +1373,17 @@ class _Descriptors:
                 old = os.fstat(number)
                 if not os.path.exists(path) or not os.path.samestat(os.stat(path), old):
                     _replace_descriptor(number, file := os.open(path, fcntl(number, F_GETFL) | os.O_CREAT, old.st_mode & 0o777))
-                    os.close(file)
+                    _close_descriptor(file)
                     self._loaded[number] = _Descriptor.of(number) or self._loaded[number]
                 os.lseek(number, 0, os.SEEK_END)
             except OSError as error:
                 os.write(2, os.fsencode(f"cannot reopen the rotated log {path}: {error.strerror}; open it in setup\n"))
+
+
+def _close_descriptor(number: int) -> None:
+    """gevent 25.9 patches `os.close` to wait for its event loop, which a template never runs. Every copy would then inherit the pipes of
+    the earlier ones, and the worker could take it for a leftover of theirs."""
+    os.closerange(number, number + 1)
 
 
 def _replace_descriptor(number: int, file: int) -> None:
@@ -1389,7 +1395,7 @@ def _revoke_descriptors(outside: set[_Descriptor], granted: set[_Descriptor | No
     for number, one in _Descriptor.all().items():
         if one not in granted and not _may_keep(number, one in outside) and _Descriptor.of(number) == one:
             _replace_descriptor(number, dead := os.open(os.devnull, os.O_PATH))  # The number stays taken, and I/O fails with EBADF.
-            os.close(dead)
+            _close_descriptor(dead)
 
 
 def _may_keep(number: int, is_from_outside: bool) -> bool:

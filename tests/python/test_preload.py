@@ -458,6 +458,16 @@ def test_a_template_under_gevent_notices_a_child_that_exits_at_once(site):
     equal((len({*templates}), len({*pids})), (1, 3))
 
 
+@pytest.mark.needs("module gevent")
+def test_a_copy_under_gevent_inherits_no_descriptors_of_earlier_copies(site):
+    """gevent 25.9, the last version for Python 3.9, leaves `os.close` to an event loop that the template never runs."""
+    code = "import gevent.monkey; gevent.monkey.patch_all(socket=False, thread=False, select=False)"
+    served = Served(site, code, "--processes", "1", "--max-hits", "1")
+    pipes = "sum(os.path.exists(path := f'/proc/self/fd/{number}') and 'pipe:' in os.readlink(path) for number in range(256))"
+    first, *later = (served(pipes) for _ in range(4))
+    equal(later, [first] * 3)
+
+
 WITHOUT_PROC = """
 def hide(event, arguments):
     if event in ("open", "os.listdir") and str(arguments[0]).startswith("/proc/"):

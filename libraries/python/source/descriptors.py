@@ -65,13 +65,13 @@ class _Descriptors:
             return
         if self._is_untouched(number):
             _replace_descriptor(number, file)
-        os.close(file)
+        _close_descriptor(file)
 
     def replace_standard(self, is_final: bool = False) -> None:
         for number, file in self._own_files.items():
             _replace_descriptor(number, file)
             if is_final:
-                os.close(file)
+                _close_descriptor(file)
 
     def follow_logs(self) -> None:
         """Reopens each log that has been rotated. If that fails, the copy keeps the old file."""
@@ -81,11 +81,17 @@ class _Descriptors:
                 old = os.fstat(number)
                 if not os.path.exists(path) or not os.path.samestat(os.stat(path), old):
                     _replace_descriptor(number, file := os.open(path, fcntl(number, F_GETFL) | os.O_CREAT, old.st_mode & 0o777))
-                    os.close(file)
+                    _close_descriptor(file)
                     self._loaded[number] = _Descriptor.of(number) or self._loaded[number]
                 os.lseek(number, 0, os.SEEK_END)
             except OSError as error:
                 os.write(2, os.fsencode(f"cannot reopen the rotated log {path}: {error.strerror}; open it in setup\n"))
+
+
+def _close_descriptor(number: int) -> None:
+    """gevent 25.9 patches `os.close` to wait for its event loop, which a template never runs. Every copy would then inherit the pipes of
+    the earlier ones, and the worker could take it for a leftover of theirs."""
+    os.closerange(number, number + 1)
 
 
 def _replace_descriptor(number: int, file: int) -> None:
@@ -97,7 +103,7 @@ def _revoke_descriptors(outside: set[_Descriptor], granted: set[_Descriptor | No
     for number, one in _Descriptor.all().items():
         if one not in granted and not _may_keep(number, one in outside) and _Descriptor.of(number) == one:
             _replace_descriptor(number, dead := os.open(os.devnull, os.O_PATH))  # The number stays taken, and I/O fails with EBADF.
-            os.close(dead)
+            _close_descriptor(dead)
 
 
 def _may_keep(number: int, is_from_outside: bool) -> bool:

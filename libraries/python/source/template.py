@@ -20,7 +20,7 @@ from operator import methodcaller
 from .constants import NO_SIGPIPE, ORDER_BYTES, ORDER_FILES
 from .context import _find_memory
 from .copy_exit import _Copy, _writable_files
-from .descriptors import _Descriptor, _Descriptors, _mappings, _refuse_escapes, _revoke_descriptors
+from .descriptors import _close_descriptor, _Descriptor, _Descriptors, _mappings, _refuse_escapes, _revoke_descriptors
 from .logs import _log_handlers, _reschedule_rotations
 from .process import _status
 from .state import _before_first_hit
@@ -129,7 +129,7 @@ class _Template:
             if files:  # Send through libc: after `setdefaulttimeout`, a socket object would make the link non-blocking for the copy too.
                 self._send(files[0], b"t", 1, NO_SIGPIPE)
             for file in files:
-                os.close(file)
+                _close_descriptor(file)
 
     def _become_copy(self, order: bytes, files: list[int]) -> None:
         """Runs in the template's child: applies the order, forks again and exits, so that the worker adopts the orphaned grandchild.
@@ -157,7 +157,7 @@ class _Template:
             os.write(link, b"c")
             if not os.read(link, 1):
                 os._exit(1)
-            os.close(link)
+            _close_descriptor(link)
             if outside is not None:
                 _revoke_descriptors(outside, granted)
                 self._unset_sqlite_directory()
@@ -187,7 +187,7 @@ class _Template:
         elif name == "sandbox":
             _refuse_escapes()
             self._check(self._syscall(self._LANDLOCK_RESTRICT_SELF, files[0], 0))
-            os.close(files.pop(0))
+            _close_descriptor(files.pop(0))
             os.chdir(os.environ["HOME"])
         else:
             os.environ[name] = str(files.pop(0))
@@ -245,7 +245,7 @@ class _ForkHooks:
         """Like `os.fork`, but the child calls `first` ahead of its hooks."""
         fork = os.fork
         if (gevent := sys.modules.get("gevent.os")) and fork is gevent.fork:
-            fork = gevent.fork_gevent  # This starts no event loop, which could miss the child's exit and would delay `os.close`.
+            fork = gevent.fork_gevent  # This starts no event loop, which could miss the child's exit.
         self._pending[threading.get_ident()] = first
         try:
             child = fork()
